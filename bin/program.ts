@@ -6,6 +6,20 @@
 import { createRequire } from "node:module";
 import type * as Commander from "commander";
 import { clusterCodes } from "../src/errors.ts";
+import { rejectInvalidUtf8 } from "./cli/arguments.ts";
+import { type CommandSpec, globalOptions, type Invocation, withQuorumHint } from "./cli/command.ts";
+import {
+  classifyPutValue,
+  doubleDashHint,
+  hasOption,
+  normalizedArguments,
+  rejectAmbiguousOptions,
+  startsWithVersion,
+  tokenize,
+} from "./cli/command-line.ts";
+import { describeFailure, exitCodes, usageError } from "./cli/exit.ts";
+import { readText } from "./cli/files.ts";
+import { createOutput, type Output, type Streams } from "./cli/output.ts";
 import { abortCommand } from "./commands/abort.ts";
 import { backupCommand } from "./commands/backup.ts";
 import { benchCommand } from "./commands/bench.ts";
@@ -44,20 +58,6 @@ import { transfersCommand } from "./commands/transfers.ts";
 import { verifyCommand } from "./commands/verify.ts";
 import { versionsCommand } from "./commands/versions.ts";
 import { weightCommand } from "./commands/weight.ts";
-import { rejectInvalidUtf8 } from "./lib/arguments.ts";
-import { type CommandSpec, globalOptions, type Invocation, withQuorumHint } from "./lib/command.ts";
-import {
-  classifyPutValue,
-  doubleDashHint,
-  hasOption,
-  normalizedArguments,
-  rejectAmbiguousOptions,
-  startsWithVersion,
-  tokenize,
-} from "./lib/command-line.ts";
-import { describeFailure, exitCodes, usageError } from "./lib/exit.ts";
-import { readText } from "./lib/files.ts";
-import { createOutput, type Output, type Streams } from "./lib/output.ts";
 
 /** All commands, in the order shown by --help. */
 export const commands: readonly CommandSpec[] = [

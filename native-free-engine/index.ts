@@ -9,8 +9,8 @@ import type { DecodedValue, ValueEncoding } from "./base/value-encoding.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
 import { newIdentity, openLocalEngine } from "./open-local.ts";
-import type { SalvageReport } from "./repair/salvage.ts";
-import type { VerifyReport } from "./repair/verify.ts";
+import type { SalvageReport } from "./tools/salvage.ts";
+import type { VerifyReport } from "./tools/verify.ts";
 
 export type {
   BatchOperation,
@@ -56,8 +56,8 @@ export {
   isEngineError,
   type Place,
 } from "./errors.ts";
-export type { SalvageReport } from "./repair/salvage.ts";
-export type { VerifyProblem, VerifyReport } from "./repair/verify.ts";
+export type { SalvageReport } from "./tools/salvage.ts";
+export type { VerifyProblem, VerifyReport } from "./tools/verify.ts";
 
 /**
  * Opens the database in the directory `location`, creating it by default. Rejects with LOCKED if it
@@ -83,7 +83,7 @@ export async function openEngine(
 /** Checks every file of the database at `location` and reports problems. Modifies nothing. */
 export async function verifyEngine(location: string): Promise<VerifyReport> {
   const directory = absolutePath(location);
-  const { verifyDatabase } = await import("./repair/verify.ts");
+  const { verifyDatabase } = await import("./tools/verify.ts");
   return verifyDatabase(nodeDisk(), directory);
 }
 
@@ -93,7 +93,7 @@ export async function verifyEngine(location: string): Promise<VerifyReport> {
  */
 export async function salvageEngine(location: string): Promise<SalvageReport> {
   const directory = absolutePath(location);
-  const { salvageDatabase } = await import("./repair/salvage.ts");
+  const { salvageDatabase } = await import("./tools/salvage.ts");
   return salvageDatabase(nodeDisk(), systemClock, directory, newIdentity);
 }
 

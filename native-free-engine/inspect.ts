@@ -5,9 +5,9 @@ import { loadHash } from "./base/hash.ts";
 import { type Disk, readWholeFile } from "./env/disk.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { parseCurrent } from "./manifest/manifest.ts";
-import type { DescribedDamage } from "./repair/inspect-entry.ts";
-import { type DescribedRecords, describeRecords } from "./repair/inspect-records.ts";
-import { type DescribedTable, describeTableFile } from "./repair/inspect-table.ts";
+import type { DescribedDamage } from "./tools/inspect-entry.ts";
+import { type DescribedRecords, describeRecords } from "./tools/inspect-records.ts";
+import { type DescribedTable, describeTableFile } from "./tools/inspect-table.ts";
 
 /** A decoded CURRENT file, which names the active manifest. */
 export interface DescribedCurrent {

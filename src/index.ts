@@ -21,8 +21,8 @@ import type {
 } from "./client/api.ts";
 import { pathSettings } from "./path-settings.ts";
 import type { NodeConfig } from "./server/config/config.ts";
-import type { Restored, RestoreOptions } from "./server/operations/restore.ts";
 import type { RunningNode } from "./server/server.ts";
+import type { Restored, RestoreOptions } from "./server/storage/restore.ts";
 
 export type {
   CustomEncoding,
@@ -146,7 +146,7 @@ export async function connect(
  */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   const resolved = withAbsolutePaths(options, ["checkpoint", "data"]);
-  return (await import("./server/operations/restore.ts")).restoreNode(resolved);
+  return (await import("./server/storage/restore.ts")).restoreNode(resolved);
 }
 
 /** Opens the embedded database in directory `location`. "everwrite/engine" also exports this. */

@@ -31,16 +31,16 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   ],
   "abstract-level": ["native-free-engine/level.ts", "native-free-engine/abstract-level/"],
   "prom-client": ["src/server/metrics/registry.ts"],
-  "@peculiar/x509": ["bin/lib/certificates/certificate.ts"],
-  "reflect-metadata": ["bin/lib/certificates/certificate.ts"],
-  "ipaddr.js": ["bin/lib/certificates/certificate.ts", "src/transport/rate-limit-key.ts"],
-  "write-file-atomic": ["bin/lib/files.ts"],
-  "crc-32": ["bin/lib/leveldb/format.ts"],
-  snappyjs: ["bin/lib/leveldb/format.ts"],
+  "@peculiar/x509": ["bin/certificates/certificate.ts"],
+  "reflect-metadata": ["bin/certificates/certificate.ts"],
+  "ipaddr.js": ["bin/certificates/certificate.ts", "src/transport/rate-limit-key.ts"],
+  "write-file-atomic": ["bin/cli/files.ts"],
+  "crc-32": ["bin/import/leveldb/format.ts"],
+  snappyjs: ["bin/import/leveldb/format.ts"],
   "node:fs": [
     "bin/backup/",
-    "bin/lib/leveldb/source.ts",
-    "bin/lib/files.ts",
+    "bin/import/leveldb/source.ts",
+    "bin/cli/files.ts",
     "native-free-engine/base/make-directory.ts",
     "native-free-engine/base/volume-entries.ts",
     "native-free-engine/env/node-disk.ts",
@@ -48,9 +48,9 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/server/files.ts",
     "src/server/logging/log-sink.ts",
     "src/server/metrics/process-metrics.ts",
-    "src/server/operations/checkpoint-files.ts",
-    "src/server/private-directory.ts",
-    "src/server/restore-staging.ts",
+    "src/server/storage/checkpoint-files.ts",
+    "src/server/storage/private-directory.ts",
+    "src/server/storage/restore-staging.ts",
     "src/volumes.ts",
   ],
   "csv-parse": ["bin/import/table-rows.ts"],
@@ -88,7 +88,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   },
   // Checkpoints and restores reuse the engine's directory lock and its portable sync and rename.
   {
-    files: /^src\/server\/(restore-staging|operations\/checkpoint-files)\.ts$/,
+    files: /^src\/server\/storage\/(restore-staging|checkpoint-files)\.ts$/,
     mayImport: /^(src\/|native-free-engine\/((errors|env\/node-disk)\.ts|base\/))/,
   },
   {
@@ -216,7 +216,7 @@ describe("the engine", () => {
 
   test("kvctl prints through one file", () => {
     const printers = ["console", "process.stdout", "process.stderr"];
-    const writers = ["bin/lib/output.ts", "src/server/logging/log-sink.ts"];
+    const writers = ["bin/cli/output.ts", "src/server/logging/log-sink.ts"];
     const others = shipped.filter(({ path }) => !writers.includes(path));
     expect(offendingNames(printers, others)).toEqual([]);
   });

@@ -15,14 +15,14 @@ const isolated = [
   "test/package.test.ts",
   "test/{bench,crash,fuzz,mutants}/**/*.test.ts",
   "test/nemesis/nemesis.test.ts",
-  "test/**/{bootstrap-option,commit,data-directory,hash,mixed-versions}.test.ts",
+  "test/**/{bootstrap-option,commit,data-directory,disk-faults,hash,mixed-versions}.test.ts",
   // The determinism guard would also trap the timers of engines that other files left open.
   "test/simulator/{corpus,determinism,determinism-guard,sim}.test.ts",
   // Those timers would also call the mocks of these files, which count calls, return a value only
   // once, or inject file system errors.
   "test/client/{calls,hedging}.test.ts",
   "test/engine/compaction/reclaimer.test.ts",
-  "test/server/{server,metrics/probes,operations/checkpoint-files}.test.ts",
+  "test/server/{server,metrics/probes,storage/checkpoint-files}.test.ts",
   // Changes the date and redirects every outgoing connection.
   "test/compat/fixtures.test.ts",
   "test/**/{adversary-f*,fairness,level-process,lock,threads}.test.ts",

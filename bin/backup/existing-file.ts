@@ -1,7 +1,7 @@
 /** Decides whether `backup create` may discard the file that it replaces. */
 
 import { stat } from "node:fs/promises";
-import { CommandError } from "../lib/exit.ts";
+import { CommandError } from "../cli/exit.ts";
 import { BackupReader } from "./file-reader.ts";
 import type { Manifest } from "./format.ts";
 import type { BackupJob } from "./job.ts";

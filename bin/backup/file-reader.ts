@@ -10,10 +10,10 @@ import { createGunzip } from "node:zlib";
 import { z } from "zod";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
 import { messageOf } from "../../src/errors.ts";
-import { escapeControls } from "../lib/bytes.ts";
-import { type EntryLine, lineParser } from "../lib/entry-lines.ts";
-import { CommandError } from "../lib/exit.ts";
-import { readLineBatches } from "../lib/line-reader.ts";
+import { escapeControls } from "../cli/bytes.ts";
+import { CommandError } from "../cli/exit.ts";
+import { type EntryLine, lineParser } from "../data/entry-lines.ts";
+import { readLineBatches } from "../data/line-reader.ts";
 import {
   checksumAlgorithm,
   checksumBytes,

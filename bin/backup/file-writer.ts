@@ -5,7 +5,7 @@ import { link, lstat, open, realpath, rename, rm, stat } from "node:fs/promises"
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
-import { CommandError } from "../lib/exit.ts";
+import { CommandError } from "../cli/exit.ts";
 import { checksumAlgorithm, signature } from "./format.ts";
 
 /**

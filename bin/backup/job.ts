@@ -1,9 +1,9 @@
 /** The state of one backup command: its file, its cancellation signal and its progress line. */
 
-import type { Invocation } from "../lib/command.ts";
-import { warn } from "../lib/output.ts";
-import { createProgress, progressBar } from "../lib/progress.ts";
-import { count, parseTimeout } from "../lib/units.ts";
+import type { Invocation } from "../cli/command.ts";
+import { warn } from "../cli/output.ts";
+import { createProgress, progressBar } from "../cli/progress.ts";
+import { count, parseTimeout } from "../cli/units.ts";
 
 /** Timeout of one attempt of a request. A key may have 16 MiB of siblings, and all owners are read. */
 export const attemptMs = 30_000;

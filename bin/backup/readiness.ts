@@ -8,8 +8,8 @@ import { setTimeout } from "node:timers/promises";
 import type { Client } from "../../src/client/api.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { Status } from "../../src/index.ts";
-import { sendAdminRequest, withBulkClient } from "../lib/connection.ts";
-import { plural } from "../lib/units.ts";
+import { plural } from "../cli/units.ts";
+import { sendAdminRequest, withBulkClient } from "../cluster/connection.ts";
 import type { BackupJob } from "./job.ts";
 
 const pollIntervalMs = 250;

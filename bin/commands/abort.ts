@@ -1,7 +1,7 @@
 /** abort: cancels staged changes and unfinished transfers. */
 
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { runMembershipChange } from "../lib/membership.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { runMembershipChange } from "../cluster/membership.ts";
 
 export const abortCommand: CommandSpec = {
   name: "abort",

@@ -2,10 +2,10 @@
 
 import type { Manifest } from "../backup/format.ts";
 import { BackupJob } from "../backup/job.ts";
-import { quote } from "../lib/bytes.ts";
-import { type CommandSpec, type Invocation, targetsCluster } from "../lib/command.ts";
-import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
-import { count, duration, plural, size } from "../lib/units.ts";
+import { quote } from "../cli/bytes.ts";
+import { type CommandSpec, type Invocation, targetsCluster } from "../cli/command.ts";
+import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
+import { count, duration, plural, size } from "../cli/units.ts";
 
 export const backupCommand: CommandSpec = {
   name: "backup",

@@ -4,9 +4,9 @@
  */
 
 import { parseArgs } from "node:util";
-import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { loadClientCredentials } from "../lib/connection.ts";
-import { usageError } from "../lib/exit.ts";
+import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
+import { loadClientCredentials } from "../cluster/connection.ts";
 
 export const benchCommand: CommandSpec = {
   name: "bench",

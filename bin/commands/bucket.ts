@@ -2,13 +2,18 @@
 
 import type { BucketProperties } from "../../src/client/api.ts";
 import type { BucketRecord } from "../../src/index.ts";
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { sendAdminRequest, timeoutOption, withBulkClient, withClient } from "../lib/connection.ts";
-import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
-import { confirm } from "../lib/membership.ts";
-import { warn } from "../lib/output.ts";
-import { formatTable } from "../lib/table.ts";
-import { parseDuration, plural } from "../lib/units.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
+import { warn } from "../cli/output.ts";
+import { formatTable } from "../cli/table.ts";
+import { parseDuration, plural } from "../cli/units.ts";
+import {
+  sendAdminRequest,
+  timeoutOption,
+  withBulkClient,
+  withClient,
+} from "../cluster/connection.ts";
+import { confirm } from "../cluster/membership.ts";
 
 export const bucketCommand: CommandSpec = {
   name: "bucket",

@@ -5,11 +5,11 @@
 
 import { join } from "node:path";
 import { decodePem } from "../../src/settings-text.ts";
-import type { CertificateIdentity, CertificateRole } from "../lib/certificates/authority.ts";
-import type { CertificatePair } from "../lib/certificates/certificate.ts";
-import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { CommandError, usageError } from "../lib/exit.ts";
-import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../lib/files.ts";
+import type { CertificateIdentity, CertificateRole } from "../certificates/authority.ts";
+import type { CertificatePair } from "../certificates/certificate.ts";
+import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { CommandError, usageError } from "../cli/exit.ts";
+import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../cli/files.ts";
 import { accessByRole } from "./token.ts";
 
 export const certCommand: CommandSpec = {
@@ -57,7 +57,7 @@ async function createCa(invocation: Invocation): Promise<void> {
   await makePrivateDirectory(directory);
   const files = certificatePaths(directory, "ca");
   rejectExistingFiles(files);
-  const { createAuthority, validFor } = await import("../lib/certificates/authority.ts");
+  const { createAuthority, validFor } = await import("../certificates/authority.ts");
   const pair = await createAuthority(validFor(days));
   await writeKeyAndCertificate(files, pair);
   return printCreated(invocation, { files, pair }, [
@@ -76,7 +76,7 @@ async function createNodeCertificate(invocation: Invocation): Promise<void> {
       "example: kvctl cert create-node node1.example.com,10.0.0.1",
     );
   }
-  const { validateCertificateName, parseHosts } = await import("../lib/certificates/authority.ts");
+  const { validateCertificateName, parseHosts } = await import("../certificates/authority.ts");
   const hosts = parseHosts(list);
   const given = invocation.options["name"];
   const name = validateCertificateName(typeof given === "string" ? given : "node");
@@ -96,7 +96,7 @@ async function createClientCertificate(invocation: Invocation): Promise<void> {
   const [, given] = invocation.args;
   if (given === undefined)
     throw usageError("missing client name", "example: kvctl cert create-client NAME --role read");
-  const { validateCertificateName } = await import("../lib/certificates/authority.ts");
+  const { validateCertificateName } = await import("../certificates/authority.ts");
   const name = validateCertificateName(given);
   const role = parseRole(invocation);
   const directory = certificateDirectory(invocation);
@@ -124,7 +124,7 @@ async function issueAndWrite(invocation: Invocation, stem: string, identity: Cer
     });
   }
   rejectExistingFiles(files);
-  const { issueCertificate, validFor } = await import("../lib/certificates/authority.ts");
+  const { issueCertificate, validFor } = await import("../certificates/authority.ts");
   const certificate = await readText(authority.certificate, decodePem);
   const key = await readText(authority.key, decodePem);
   const pair = await issueCertificate({ certificate, key }, identity, validFor(days));

@@ -1,14 +1,14 @@
 /** checkpoint: a consistent copy of a database, or of each node's directory. */
 
 import { clusterCodes, isClusterCode } from "../../src/errors.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
-import { timeoutOption, withClient } from "../lib/connection.ts";
-import { withDatabase } from "../lib/database.ts";
-import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
-import { confirm } from "../lib/membership.ts";
-import { warn } from "../lib/output.ts";
-import { formatTable } from "../lib/table.ts";
-import { count, plural, size } from "../lib/units.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
+import { warn } from "../cli/output.ts";
+import { formatTable } from "../cli/table.ts";
+import { count, plural, size } from "../cli/units.ts";
+import { timeoutOption, withClient } from "../cluster/connection.ts";
+import { confirm } from "../cluster/membership.ts";
+import { withDatabase } from "../data/database.ts";
 
 export const checkpointCommand: CommandSpec = {
   name: "checkpoint",

@@ -1,7 +1,7 @@
 /** commit: applies the staged membership changes. */
 
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { appliedChangeText, runMembershipChange } from "../lib/membership.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { appliedChangeText, runMembershipChange } from "../cluster/membership.ts";
 
 export const commitCommand: CommandSpec = {
   name: "commit",

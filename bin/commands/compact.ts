@@ -2,20 +2,20 @@
 
 import { setTimeout } from "node:timers/promises";
 import type { Client } from "../../src/client/api.ts";
-import { parseRange } from "../lib/arguments.ts";
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { withClient } from "../lib/connection.ts";
-import { diskBytes, withDatabase } from "../lib/database.ts";
-import { exitCodes, usageError } from "../lib/exit.ts";
+import { parseRange } from "../cli/arguments.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { exitCodes, usageError } from "../cli/exit.ts";
+import { createProgress } from "../cli/progress.ts";
+import { size } from "../cli/units.ts";
+import { withClient } from "../cluster/connection.ts";
 import {
   type MissingNode,
   missingNodesText,
   nodeFlag,
   rejectNodeFlag,
   requestStorage,
-} from "../lib/node-storage.ts";
-import { createProgress } from "../lib/progress.ts";
-import { size } from "../lib/units.ts";
+} from "../cluster/node-storage.ts";
+import { diskBytes, withDatabase } from "../data/database.ts";
 
 export const compactCommand: CommandSpec = {
   name: "compact",

@@ -1,9 +1,11 @@
 /** del: deletes one key, or every key with a prefix. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
-import { parseKeyArgument, parseKeyOption } from "../lib/arguments.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
-import { doubleDashHint } from "../lib/command-line.ts";
+import { parseKeyArgument, parseKeyOption } from "../cli/arguments.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { doubleDashHint } from "../cli/command-line.ts";
+import { usageError } from "../cli/exit.ts";
+import { plural } from "../cli/units.ts";
 import {
   parseContextOption,
   parseQuorumOptions,
@@ -11,10 +13,8 @@ import {
   selectBucket,
   withBulkClient,
   withClient,
-} from "../lib/connection.ts";
-import { writeDirectory } from "../lib/database.ts";
-import { usageError } from "../lib/exit.ts";
-import { plural } from "../lib/units.ts";
+} from "../cluster/connection.ts";
+import { writeDirectory } from "../data/database.ts";
 
 export const delCommand: CommandSpec = {
   name: "del",

@@ -1,6 +1,6 @@
 /** demo: runs the cluster, embedded (--embedded) or shopping cart (--cart) demo. */
 
-import type { CommandSpec, Invocation } from "../lib/command.ts";
+import type { CommandSpec, Invocation } from "../cli/command.ts";
 
 export const demoCommand: CommandSpec = {
   name: "demo",

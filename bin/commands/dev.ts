@@ -1,6 +1,6 @@
 /** dev: runs a local three-node cluster for development. The implementation is in bin/dev. */
 
-import type { CommandSpec } from "../lib/command.ts";
+import type { CommandSpec } from "../cli/command.ts";
 
 export const devCommand: CommandSpec = {
   name: "dev",

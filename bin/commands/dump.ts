@@ -2,11 +2,11 @@
 
 import { join } from "node:path";
 import { findDatabaseDirectory } from "../../src/volumes.ts";
-import { parseLimit } from "../lib/arguments.ts";
-import { quote } from "../lib/bytes.ts";
-import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { CommandError, exitCodes } from "../lib/exit.ts";
-import { exists } from "../lib/files.ts";
+import { parseLimit } from "../cli/arguments.ts";
+import { quote } from "../cli/bytes.ts";
+import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { CommandError, exitCodes } from "../cli/exit.ts";
+import { exists } from "../cli/files.ts";
 
 export const dumpCommand: CommandSpec = {
   name: "dump",

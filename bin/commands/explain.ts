@@ -1,10 +1,10 @@
 /** explain: describes the error codes of kvctl, the engine and the cluster. */
 
 import { clusterCodes } from "../../src/errors.ts";
-import { advice } from "../lib/advice.ts";
-import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { commandCodes, usageError } from "../lib/exit.ts";
-import { formatTable } from "../lib/table.ts";
+import { advice } from "../cli/advice.ts";
+import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { commandCodes, usageError } from "../cli/exit.ts";
+import { formatTable } from "../cli/table.ts";
 
 export const explainCommand: CommandSpec = {
   name: "explain",

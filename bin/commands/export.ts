@@ -7,21 +7,21 @@ import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord, Resolver, Status } from "../../src/index.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
-import { parseRange } from "../lib/arguments.ts";
-import { quote } from "../lib/bytes.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
+import { parseRange } from "../cli/arguments.ts";
+import { quote } from "../cli/bytes.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { printLines, warn } from "../cli/output.ts";
+import { createProgress } from "../cli/progress.ts";
+import { plural, rate } from "../cli/units.ts";
 import {
   parseClusterScanOptions,
   sendAdminRequest,
   timeoutOption,
   withBulkClient,
-} from "../lib/connection.ts";
-import { readDirectory } from "../lib/database.ts";
-import { bucketSettingsLine, ExportFormatter } from "../lib/export-formatter.ts";
-import { scanNodeEntries, toExportEntry } from "../lib/node-directory.ts";
-import { printLines, warn } from "../lib/output.ts";
-import { createProgress } from "../lib/progress.ts";
-import { plural, rate } from "../lib/units.ts";
+} from "../cluster/connection.ts";
+import { readDirectory } from "../data/database.ts";
+import { bucketSettingsLine, ExportFormatter } from "../data/export-formatter.ts";
+import { scanNodeEntries, toExportEntry } from "../data/node-directory.ts";
 
 export const exportCommand: CommandSpec = {
   name: "export",

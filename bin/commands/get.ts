@@ -4,17 +4,17 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import type { Found } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
-import { parseKeyArgument } from "../lib/arguments.ts";
-import { escapeBytes, parseEncoding } from "../lib/bytes.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
-import { parseQuorumOptions, selectBucket, withClient } from "../lib/connection.ts";
-import { readDirectory } from "../lib/database.ts";
-import { entryObject } from "../lib/entry-lines.ts";
-import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
-import { nodeEntryLine } from "../lib/node-directory.ts";
-import type { Output } from "../lib/output.ts";
-import { formatTable } from "../lib/table.ts";
-import { plural } from "../lib/units.ts";
+import { parseKeyArgument } from "../cli/arguments.ts";
+import { escapeBytes, parseEncoding } from "../cli/bytes.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
+import type { Output } from "../cli/output.ts";
+import { formatTable } from "../cli/table.ts";
+import { plural } from "../cli/units.ts";
+import { parseQuorumOptions, selectBucket, withClient } from "../cluster/connection.ts";
+import { readDirectory } from "../data/database.ts";
+import { entryObject } from "../data/entry-lines.ts";
+import { nodeEntryLine } from "../data/node-directory.ts";
 
 export const getCommand: CommandSpec = {
   name: "get",

@@ -1,9 +1,9 @@
 /** hints: pending hinted writes. */
 
-import { type CommandSpec, flags } from "../lib/command.ts";
-import { printAdminReply } from "../lib/connection.ts";
-import { formatTable } from "../lib/table.ts";
-import { count } from "../lib/units.ts";
+import { type CommandSpec, flags } from "../cli/command.ts";
+import { formatTable } from "../cli/table.ts";
+import { count } from "../cli/units.ts";
+import { printAdminReply } from "../cluster/connection.ts";
 
 export const hintsCommand: CommandSpec = {
   name: "hints",

@@ -12,26 +12,26 @@ import {
   ttlMsMax,
   valueBytesMax,
 } from "../../src/core/base/limits.ts";
-import { inputFlags, parseInputOptions } from "../import/options.ts";
-import type { InputRecord, ReadContext } from "../import/records.ts";
-import { RepeatedKeys } from "../import/repeated-keys.ts";
-import { parseKeyOption } from "../lib/arguments.ts";
-import { BatchWriter } from "../lib/batch-writer.ts";
-import { describeKey, escapeControls, quote } from "../lib/bytes.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
-import { parseQuorumOptions, withBulkClient } from "../lib/connection.ts";
-import { writeDirectory } from "../lib/database.ts";
+import { parseKeyOption } from "../cli/arguments.ts";
+import { describeKey, escapeControls, quote } from "../cli/bytes.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
+import { type Input, isDirectory, openInput } from "../cli/files.ts";
+import { type Output, warn } from "../cli/output.ts";
+import { createProgress, progressBar } from "../cli/progress.ts";
+import { count, duration, parseDuration, plural, rate, size } from "../cli/units.ts";
+import { parseQuorumOptions, withBulkClient } from "../cluster/connection.ts";
+import { BatchWriter } from "../data/batch-writer.ts";
+import { writeDirectory } from "../data/database.ts";
 import type {
   BucketSettingsLine,
   EntryLimits,
   EntryLine,
   InvalidLine,
-} from "../lib/entry-lines.ts";
-import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
-import { type Input, isDirectory, openInput } from "../lib/files.ts";
-import { type Output, warn } from "../lib/output.ts";
-import { createProgress, progressBar } from "../lib/progress.ts";
-import { count, duration, parseDuration, plural, rate, size } from "../lib/units.ts";
+} from "../data/entry-lines.ts";
+import { inputFlags, parseInputOptions } from "../import/options.ts";
+import type { InputRecord, ReadContext } from "../import/records.ts";
+import { RepeatedKeys } from "../import/repeated-keys.ts";
 
 export const importCommand: CommandSpec = {
   name: "import",
@@ -90,7 +90,7 @@ async function importEntries(invocation: Invocation): Promise<number> {
     throw usageError(`--on-error must be stop or skip, got ${String(onError)}`);
   }
   if (args[0] !== undefined && (await isDirectory(args[0]))) {
-    const { importLevelDb } = await import("../lib/leveldb/import.ts");
+    const { importLevelDb } = await import("../import/leveldb/import.ts");
     return importLevelDb(invocation, args[0]);
   }
   const inputOptions = parseInputOptions(options);
@@ -174,7 +174,7 @@ async function withWriter(
       use(engineWriter(engine, progress, ttlMs)),
     );
   }
-  const { ClusterWriter } = await import("../lib/cluster-writer.ts");
+  const { ClusterWriter } = await import("../data/cluster-writer.ts");
   const isBlind = invocation.options["blind"] === true;
   const { bucket } = invocation.options;
   const onlyBucket = typeof bucket === "string" ? bucket : undefined;

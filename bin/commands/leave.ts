@@ -1,7 +1,7 @@
 /** leave: decommissions a live node. */
 
-import { type CommandSpec, flags } from "../lib/command.ts";
-import { runNodeChange } from "../lib/membership.ts";
+import { type CommandSpec, flags } from "../cli/command.ts";
+import { runNodeChange } from "../cluster/membership.ts";
 
 export const leaveCommand: CommandSpec = {
   name: "leave",

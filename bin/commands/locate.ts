@@ -1,7 +1,7 @@
 /** locate: the replicas and fallback nodes of a key. */
 
-import { type CommandSpec, flags } from "../lib/command.ts";
-import { adminKeyArguments, printAdminReply } from "../lib/connection.ts";
+import { type CommandSpec, flags } from "../cli/command.ts";
+import { adminKeyArguments, printAdminReply } from "../cluster/connection.ts";
 
 export const locateCommand: CommandSpec = {
   name: "locate",

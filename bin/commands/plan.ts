@@ -1,9 +1,9 @@
 /** plan: previews the staged membership changes. */
 
 import type { Plan } from "../../src/index.ts";
-import { type CommandSpec, flags } from "../lib/command.ts";
-import { printAdminReply } from "../lib/connection.ts";
-import { planText } from "../lib/membership.ts";
+import { type CommandSpec, flags } from "../cli/command.ts";
+import { printAdminReply } from "../cluster/connection.ts";
+import { planText } from "../cluster/membership.ts";
 
 export const planCommand: CommandSpec = {
   name: "plan",

@@ -2,18 +2,18 @@
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
-import { parseKeyArgument, readValue } from "../lib/arguments.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
+import { parseKeyArgument, readValue } from "../cli/arguments.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
+import { parseDuration } from "../cli/units.ts";
 import {
   parseContextOption,
   parseQuorumOptions,
   printWriteResult,
   selectBucket,
   withClient,
-} from "../lib/connection.ts";
-import { writeDirectory } from "../lib/database.ts";
-import { usageError } from "../lib/exit.ts";
-import { parseDuration } from "../lib/units.ts";
+} from "../cluster/connection.ts";
+import { writeDirectory } from "../data/database.ts";
 
 export const putCommand: CommandSpec = {
   name: "put",

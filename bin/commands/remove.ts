@@ -1,7 +1,7 @@
 /** remove: removes a node that is permanently down. */
 
-import { type CommandSpec, flags } from "../lib/command.ts";
-import { runNodeChange } from "../lib/membership.ts";
+import { type CommandSpec, flags } from "../cli/command.ts";
+import { runNodeChange } from "../cluster/membership.ts";
 
 export const removeCommand: CommandSpec = {
   name: "remove",

@@ -2,14 +2,14 @@
 
 import type { Client } from "../../src/client/api.ts";
 import type { Status } from "../../src/index.ts";
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { sendAdminRequest, withClient } from "../lib/connection.ts";
-import { damageLines } from "../lib/damage-text.ts";
-import { exitCodes } from "../lib/exit.ts";
-import { warn } from "../lib/output.ts";
-import { createProgress, progressBar } from "../lib/progress.ts";
-import { formatTable } from "../lib/table.ts";
-import { count } from "../lib/units.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
+import { warn } from "../cli/output.ts";
+import { createProgress, progressBar } from "../cli/progress.ts";
+import { formatTable } from "../cli/table.ts";
+import { count } from "../cli/units.ts";
+import { sendAdminRequest, withClient } from "../cluster/connection.ts";
+import { damageLines } from "../cluster/damage-text.ts";
 
 export const repairCommand: CommandSpec = {
   name: "repair",

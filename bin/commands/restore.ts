@@ -1,7 +1,7 @@
 /** restore: creates a data directory from a checkpoint, for the original cluster or a new one. */
 
-import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { usageError } from "../lib/exit.ts";
+import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
 
 export const restoreCommand: CommandSpec = {
   name: "restore",

@@ -4,13 +4,13 @@
  */
 
 import type { Plan, RingState } from "../../src/index.ts";
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { sendAdminRequest, withClient } from "../lib/connection.ts";
-import { usageError } from "../lib/exit.ts";
-import { type MembershipChangeReply, planText } from "../lib/membership.ts";
-import { memberSymbol, renderRing } from "../lib/ring-diagram.ts";
-import { formatTable } from "../lib/table.ts";
-import { size } from "../lib/units.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
+import { formatTable } from "../cli/table.ts";
+import { size } from "../cli/units.ts";
+import { sendAdminRequest, withClient } from "../cluster/connection.ts";
+import { type MembershipChangeReply, planText } from "../cluster/membership.ts";
+import { memberSymbol, renderRing } from "../cluster/ring-diagram.ts";
 
 export const ringCommand: CommandSpec = {
   name: "ring",

@@ -1,7 +1,7 @@
 /** rotate-context-key: replaces the key that signs causal contexts. */
 
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { printAdminReply } from "../lib/connection.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { printAdminReply } from "../cluster/connection.ts";
 
 export const rotateContextKeyCommand: CommandSpec = {
   name: "rotate-context-key",

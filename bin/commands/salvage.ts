@@ -1,10 +1,10 @@
 /** salvage: recovers the readable data of a corrupt database. */
 
 import type { Engine, SalvageReport } from "../../native-free-engine/index.ts";
-import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { requireDatabasePath, withDatabase } from "../lib/database.ts";
-import { exitCodes } from "../lib/exit.ts";
-import { count, plural } from "../lib/units.ts";
+import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
+import { count, plural } from "../cli/units.ts";
+import { requireDatabasePath, withDatabase } from "../data/database.ts";
 
 export const salvageCommand: CommandSpec = {
   name: "salvage",

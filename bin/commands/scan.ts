@@ -3,14 +3,14 @@
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
-import { parseRange } from "../lib/arguments.ts";
-import { encode, escapeBytes, parseEncoding } from "../lib/bytes.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../lib/command.ts";
-import { parseClusterScanOptions, selectBucket, withBulkClient } from "../lib/connection.ts";
-import { readDirectory } from "../lib/database.ts";
-import { entryLine } from "../lib/entry-lines.ts";
-import { nodeEntryLine, scanNodeEntries } from "../lib/node-directory.ts";
-import { type Output, printLines } from "../lib/output.ts";
+import { parseRange } from "../cli/arguments.ts";
+import { encode, escapeBytes, parseEncoding } from "../cli/bytes.ts";
+import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { type Output, printLines } from "../cli/output.ts";
+import { parseClusterScanOptions, selectBucket, withBulkClient } from "../cluster/connection.ts";
+import { readDirectory } from "../data/database.ts";
+import { entryLine } from "../data/entry-lines.ts";
+import { nodeEntryLine, scanNodeEntries } from "../data/node-directory.ts";
 
 export const scanCommand: CommandSpec = {
   name: "scan",

@@ -1,7 +1,7 @@
 /** serve: runs a cluster node until it receives a signal, leaves the cluster or fails. */
 
-import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { exitCodes } from "../lib/exit.ts";
+import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
 
 export const serveCommand: CommandSpec = {
   name: "serve",
@@ -51,7 +51,7 @@ async function serve(invocation: Invocation): Promise<number> {
   // Restrict new files to the current user, because they contain data and secrets.
   process.umask(0o077);
   const { logSink, serveNode } = await import("../../src/server/serve.ts");
-  const { disablePretenuring } = await import("../lib/pretenuring.ts");
+  const { disablePretenuring } = await import("../cli/pretenuring.ts");
   disablePretenuring();
   // Print through the logger's writer, so that a blocked stdout or stderr cannot stall the node.
   output.redirect(logSink);

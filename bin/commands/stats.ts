@@ -1,18 +1,18 @@
 /** stats: levels, sizes and counters of a database or of running nodes. */
 
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { withClient } from "../lib/connection.ts";
-import { diskBytes, withDatabase } from "../lib/database.ts";
-import { exitCodes } from "../lib/exit.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
+import { formatTable } from "../cli/table.ts";
+import { count, plural, size } from "../cli/units.ts";
+import { withClient } from "../cluster/connection.ts";
 import {
   type EngineStatsJson,
   missingNodesText,
   nodeFlag,
   rejectNodeFlag,
   requestStorage,
-} from "../lib/node-storage.ts";
-import { formatTable } from "../lib/table.ts";
-import { count, plural, size } from "../lib/units.ts";
+} from "../cluster/node-storage.ts";
+import { diskBytes, withDatabase } from "../data/database.ts";
 
 export const statsCommand: CommandSpec = {
   name: "stats",

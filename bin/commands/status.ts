@@ -4,13 +4,13 @@ import { setTimeout } from "node:timers/promises";
 import { certificateWarningMs, skewMsMax } from "../../src/core/base/limits.ts";
 import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
-import { isConverged, isHealthy, nextPollArgs } from "../lib/cluster-health.ts";
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { sendAdminRequest, withClient } from "../lib/connection.ts";
-import { damageLines } from "../lib/damage-text.ts";
-import { exitCodes } from "../lib/exit.ts";
-import { formatTable } from "../lib/table.ts";
-import { count, duration, parseTimeout, plural } from "../lib/units.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
+import { formatTable } from "../cli/table.ts";
+import { count, duration, parseTimeout, plural } from "../cli/units.ts";
+import { isConverged, isHealthy, nextPollArgs } from "../cluster/cluster-health.ts";
+import { sendAdminRequest, withClient } from "../cluster/connection.ts";
+import { damageLines } from "../cluster/damage-text.ts";
 
 export const statusCommand: CommandSpec = {
   name: "status",

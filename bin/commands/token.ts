@@ -5,11 +5,11 @@
 
 import type { TokenEntry } from "../../src/server/auth/tokens.ts";
 import { decodeSettings } from "../../src/settings-text.ts";
-import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { CommandError, usageError } from "../lib/exit.ts";
-import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../lib/files.ts";
-import { formatTable } from "../lib/table.ts";
-import { parseDuration } from "../lib/units.ts";
+import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { CommandError, usageError } from "../cli/exit.ts";
+import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../cli/files.ts";
+import { formatTable } from "../cli/table.ts";
+import { parseDuration } from "../cli/units.ts";
 
 export const tokenCommand: CommandSpec = {
   name: "token",

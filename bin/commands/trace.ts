@@ -1,10 +1,10 @@
 /** trace: runs one get or put and prints the coordinator's timeline. */
 
 import { valueBytesMax } from "../../src/core/base/limits.ts";
-import { parseKeyArgument, readValue } from "../lib/arguments.ts";
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { parseQuorumOptions, selectBucket, withClient } from "../lib/connection.ts";
-import { usageError } from "../lib/exit.ts";
+import { parseKeyArgument, readValue } from "../cli/arguments.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
+import { parseQuorumOptions, selectBucket, withClient } from "../cluster/connection.ts";
 
 export const traceCommand: CommandSpec = {
   name: "trace",

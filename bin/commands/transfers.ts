@@ -2,11 +2,11 @@
 
 import { setTimeout } from "node:timers/promises";
 import type { Client } from "../../src/client/api.ts";
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { printAdminReply, sendAdminRequest, withClient } from "../lib/connection.ts";
-import { createProgress, progressBar } from "../lib/progress.ts";
-import { formatTable } from "../lib/table.ts";
-import { count, duration, plural, size } from "../lib/units.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { createProgress, progressBar } from "../cli/progress.ts";
+import { formatTable } from "../cli/table.ts";
+import { count, duration, plural, size } from "../cli/units.ts";
+import { printAdminReply, sendAdminRequest, withClient } from "../cluster/connection.ts";
 
 export const transfersCommand: CommandSpec = {
   name: "transfers",

@@ -1,10 +1,10 @@
 /** verify: checks every file of a database, or every table of a cluster, for corruption. */
 
 import type { VerifyReport } from "../../native-free-engine/index.ts";
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { requireDatabasePath } from "../lib/database.ts";
-import { exitCodes } from "../lib/exit.ts";
-import { plural } from "../lib/units.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
+import { plural } from "../cli/units.ts";
+import { requireDatabasePath } from "../data/database.ts";
 
 export const verifyCommand: CommandSpec = {
   name: "verify",
@@ -20,7 +20,7 @@ export const verifyCommand: CommandSpec = {
 async function verify(invocation: Invocation): Promise<number> {
   const { output, endpoints, options } = invocation;
   if (endpoints !== undefined || options["acceptLoss"] === true) {
-    return (await import("../lib/verify-cluster.ts")).verifyCluster(invocation);
+    return (await import("../cluster/verify-cluster.ts")).verifyCluster(invocation);
   }
   const { verifyEngine } = await import("../../native-free-engine/index.ts");
   const report = await verifyEngine(requireDatabasePath(invocation));

@@ -1,10 +1,10 @@
 /** versions: the versions of a key on each replica. */
 
 import type { DescribedVersions } from "../../src/index.ts";
-import { escapeBytes } from "../lib/bytes.ts";
-import { type CommandSpec, flags } from "../lib/command.ts";
-import { adminKeyArguments, printAdminReply } from "../lib/connection.ts";
-import { count } from "../lib/units.ts";
+import { escapeBytes } from "../cli/bytes.ts";
+import { type CommandSpec, flags } from "../cli/command.ts";
+import { count } from "../cli/units.ts";
+import { adminKeyArguments, printAdminReply } from "../cluster/connection.ts";
 
 export const versionsCommand: CommandSpec = {
   name: "versions",

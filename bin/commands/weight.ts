@@ -1,8 +1,8 @@
 /** weight: changes a node's share of the data. */
 
-import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { usageError } from "../lib/exit.ts";
-import { runNodeChange } from "../lib/membership.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
+import { runNodeChange } from "../cluster/membership.ts";
 
 export const weightCommand: CommandSpec = {
   name: "weight",

@@ -12,9 +12,9 @@ import {
   resolvers,
   startNode,
 } from "../../src/index.ts";
-import type { Invocation } from "../lib/command.ts";
-import { exitCodes } from "../lib/exit.ts";
-import { makeTempDirectory } from "../lib/files.ts";
+import type { Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
+import { makeTempDirectory } from "../cli/files.ts";
 
 const decoder = new TextDecoder();
 

@@ -2,9 +2,9 @@
 
 import { createRequire } from "node:module";
 import type { Engine } from "../../native-free-engine/index.ts";
-import { parseIntegerOption } from "../lib/arguments.ts";
-import type { Invocation } from "../lib/command.ts";
-import { readText } from "../lib/files.ts";
+import { parseIntegerOption } from "../cli/arguments.ts";
+import type { Invocation } from "../cli/command.ts";
+import { readText } from "../cli/files.ts";
 import type { DemoReporter } from "./reporter.ts";
 
 export interface City {

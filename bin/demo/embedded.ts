@@ -3,12 +3,12 @@
  * verifies that every acknowledged write is recovered. Exits 0 only if every check passes.
  */
 import { type Engine, openEngine, verifyEngine } from "../../native-free-engine/index.ts";
-import { BatchWriter } from "../lib/batch-writer.ts";
-import type { Invocation } from "../lib/command.ts";
-import { exitCodes } from "../lib/exit.ts";
-import { makeTempDirectory } from "../lib/files.ts";
-import { createProgress, progressBar } from "../lib/progress.ts";
-import { count, duration, plural, rate, size } from "../lib/units.ts";
+import type { Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
+import { makeTempDirectory } from "../cli/files.ts";
+import { createProgress, progressBar } from "../cli/progress.ts";
+import { count, duration, plural, rate, size } from "../cli/units.ts";
+import { BatchWriter } from "../data/batch-writer.ts";
 import { type City, countCityMismatches, loadCities, parseRecordCount } from "./cities.ts";
 import { countCorruptRecords, findLostRecords, writeAndKill } from "./crash.ts";
 import { createDemoReporter, type DemoReporter } from "./reporter.ts";

@@ -1,7 +1,7 @@
 /** Prints the result of each demo step and a final summary. */
-import { exitCodes } from "../lib/exit.ts";
-import type { Output } from "../lib/output.ts";
-import { duration } from "../lib/units.ts";
+import { exitCodes } from "../cli/exit.ts";
+import type { Output } from "../cli/output.ts";
+import { duration } from "../cli/units.ts";
 
 export type DemoReporter = ReturnType<typeof createDemoReporter>;
 

@@ -4,7 +4,7 @@
  * flushes and compactions.
  */
 import { openEngine } from "../../native-free-engine/index.ts";
-import { createOutput } from "../lib/output.ts";
+import { createOutput } from "../cli/output.ts";
 import { recordKey, recordValue } from "./records.ts";
 
 const putsInFlight = 64;

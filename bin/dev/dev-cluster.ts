@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { RunningNode, Status } from "../../src/index.ts";
 import { serveNode } from "../../src/server/serve.ts";
-import { isHealthy } from "../lib/cluster-health.ts";
+import { isHealthy } from "../cluster/cluster-health.ts";
 import { host, savePorts } from "./ports.ts";
 
 interface DevClusterOptions {

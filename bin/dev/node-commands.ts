@@ -3,8 +3,8 @@
 import { spawnSync } from "node:child_process";
 import { createInterface } from "node:readline";
 import { clusterCodes } from "../../src/errors.ts";
-import { describeFailure, usageError } from "../lib/exit.ts";
-import type { Output } from "../lib/output.ts";
+import { describeFailure, usageError } from "../cli/exit.ts";
+import type { Output } from "../cli/output.ts";
 import type { DevCluster } from "./dev-cluster.ts";
 
 /** Runs commands one at a time until the input ends or `signal` aborts. */

@@ -7,8 +7,8 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { messageOf } from "../../src/errors.ts";
-import { CommandError, usageError } from "../lib/exit.ts";
-import { exists, readText, writeNewFile } from "../lib/files.ts";
+import { CommandError, usageError } from "../cli/exit.ts";
+import { exists, readText, writeNewFile } from "../cli/files.ts";
 
 export const host = "127.0.0.1";
 export const nodeCount = 3;

@@ -2,11 +2,11 @@
 
 import { once } from "node:events";
 import { resolve } from "node:path";
-import { parseIntegerOption } from "../lib/arguments.ts";
-import type { Invocation } from "../lib/command.ts";
-import { exitCodes, usageError } from "../lib/exit.ts";
-import { makeTempDirectory } from "../lib/files.ts";
-import { type Output, warn } from "../lib/output.ts";
+import { parseIntegerOption } from "../cli/arguments.ts";
+import type { Invocation } from "../cli/command.ts";
+import { exitCodes, usageError } from "../cli/exit.ts";
+import { makeTempDirectory } from "../cli/files.ts";
+import { type Output, warn } from "../cli/output.ts";
 import { DevCluster } from "./dev-cluster.ts";
 import { runNodeCommands } from "./node-commands.ts";
 import { choosePorts, nodeCount } from "./ports.ts";

@@ -5,7 +5,7 @@ import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { messageOf } from "../../src/errors.ts";
 import { magic as backupMagic } from "../backup/format.ts";
-import { CommandError } from "../lib/exit.ts";
+import { CommandError } from "../cli/exit.ts";
 
 export type Chunks = AsyncIterable<Uint8Array>;
 

@@ -1,6 +1,6 @@
 /** Detects the format and delimiter of import input from a sample of its first lines. */
 
-import { endOfValue, findSyntaxError, rawJsonMembers } from "../lib/json-text.ts";
+import { endOfValue, findSyntaxError, rawJsonMembers } from "../data/json-text.ts";
 import { describesTable, type InputFormat, type InputOptions, selectsColumns } from "./options.ts";
 import { looksLikeHeader, structureError } from "./records.ts";
 

@@ -3,8 +3,8 @@
  * record is buffered at a time. The scanner finds record boundaries, and the parser validates each.
  */
 
-import { quote, tryDecodeUtf8 } from "../lib/bytes.ts";
-import { invalidUtf8 } from "../lib/line-reader.ts";
+import { quote, tryDecodeUtf8 } from "../cli/bytes.ts";
+import { invalidUtf8 } from "../data/line-reader.ts";
 import type { Chunks } from "./decoding.ts";
 import { jsonRecordParser, mapMemberParser } from "./json-record.ts";
 import { type InputRecord, type ReadContext, structureError } from "./records.ts";

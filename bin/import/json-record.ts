@@ -1,6 +1,6 @@
 /** Converts one JSON record to an entry: an export line, a pair, selected fields or a map member. */
 
-import { quote } from "../lib/bytes.ts";
+import { quote } from "../cli/bytes.ts";
 import {
   checkJsonLength,
   columnsHint,
@@ -8,8 +8,8 @@ import {
   entryBuilder,
   type InvalidLine,
   lineParser,
-} from "../lib/entry-lines.ts";
-import { findSyntaxError, rawJsonMember, rawJsonMembers } from "../lib/json-text.ts";
+} from "../data/entry-lines.ts";
+import { findSyntaxError, rawJsonMember, rawJsonMembers } from "../data/json-text.ts";
 import { selectsColumns } from "./options.ts";
 import {
   findName,

@@ -1,8 +1,8 @@
 /** The options of `import` that describe the input file. */
 
-import { type Encoding, parseEncoding, quote } from "../lib/bytes.ts";
-import type { Options } from "../lib/command.ts";
-import { usageError } from "../lib/exit.ts";
+import { type Encoding, parseEncoding, quote } from "../cli/bytes.ts";
+import type { Options } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
 
 const formats = ["ndjson", "json", "json-map", "csv", "tsv", "raw-tsv"] as const;
 export type InputFormat = (typeof formats)[number];

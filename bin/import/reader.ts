@@ -1,8 +1,8 @@
 /** Reads import input as batches of records: decodes it, detects its format and parses it. */
 
-import { lineParser } from "../lib/entry-lines.ts";
-import { type Input, openInput } from "../lib/files.ts";
-import { readLineBatches } from "../lib/line-reader.ts";
+import { type Input, openInput } from "../cli/files.ts";
+import { lineParser } from "../data/entry-lines.ts";
+import { readLineBatches } from "../data/line-reader.ts";
 import {
   type Chunks,
   decodeInput,

@@ -1,13 +1,13 @@
 /** Types and functions shared by the readers of all import formats. */
 
-import { quote } from "../lib/bytes.ts";
+import { quote } from "../cli/bytes.ts";
+import { CommandError } from "../cli/exit.ts";
 import type {
   BucketSettingsLine,
   EntryLimits,
   EntryLine,
   InvalidLine,
-} from "../lib/entry-lines.ts";
-import { CommandError } from "../lib/exit.ts";
+} from "../data/entry-lines.ts";
 import type { InputOptions } from "./options.ts";
 
 export interface InputRecord {

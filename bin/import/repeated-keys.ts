@@ -4,7 +4,7 @@
  * count becomes a lower bound.
  */
 
-import { toMapKey } from "../lib/bytes.ts";
+import { toMapKey } from "../cli/bytes.ts";
 
 const initialSlots = 1 << 12;
 const defaultSlotsMax = 1 << 21;

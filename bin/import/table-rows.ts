@@ -4,8 +4,8 @@
  */
 
 import { CsvError, parse } from "csv-parse/sync";
-import type { InvalidLine } from "../lib/entry-lines.ts";
-import { readLineBatches } from "../lib/line-reader.ts";
+import type { InvalidLine } from "../data/entry-lines.ts";
+import { readLineBatches } from "../data/line-reader.ts";
 import { type Chunks, markLineEnds, splitLineEnd } from "./decoding.ts";
 import { detectDelimiter, mayBeTsvExport, quotesHint, separatorLine } from "./detection.ts";
 import { type ReadContext, structureError } from "./records.ts";

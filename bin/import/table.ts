@@ -1,7 +1,7 @@
 /** Converts the rows of a CSV or TSV table to entries, using its key and value columns. */
 
-import { quote } from "../lib/bytes.ts";
-import { columnsHint, entryBuilder } from "../lib/entry-lines.ts";
+import { quote } from "../cli/bytes.ts";
+import { columnsHint, entryBuilder } from "../data/entry-lines.ts";
 import type { Chunks } from "./decoding.ts";
 import {
   findName,

@@ -13,8 +13,8 @@ import { trailerBytes, validateBlock } from "../sstable/format.ts";
 import { decodeMetadataFromFile, type TableMetadata } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { TableWriter } from "../sstable/writer.ts";
+import { scanForBlocks, tableRegions } from "../tools/salvage-table.ts";
 import { readDamagedTable } from "./read-damaged-table.ts";
-import { scanForBlocks, tableRegions } from "./salvage-table.ts";
 
 /** A key range in which a table had entries that can no longer be read. */
 export interface LostRange {

@@ -14,7 +14,7 @@ import { isError } from "../errors.ts";
 import type { NodeClock } from "./clock.ts";
 import { ClusterLog } from "./logging/cluster-log.ts";
 import { type Log, throttleLog } from "./logging/log.ts";
-import type { NodeCounters } from "./operations/counters.ts";
+import type { NodeCounters } from "./metrics/counters.ts";
 
 /** The node's state machine. Each call returns the I/O actions (effects) to perform. */
 export interface Core {

@@ -46,13 +46,13 @@ import { MembershipStatus } from "./membership/membership-status.ts";
 import { PeerDiscovery } from "./membership/peer-discovery.ts";
 import { alreadyRunningError } from "./membership/restart-checks.ts";
 import type { Membership } from "./membership/startup.ts";
+import { NodeCounters } from "./metrics/counters.ts";
 import type { NodePhase } from "./metrics/health.ts";
 import type { NodeMonitor } from "./metrics/node-monitor.ts";
-import { createCheckpointer } from "./operations/checkpoint.ts";
-import { defaultCheckpointsDirectory } from "./operations/checkpoint-files.ts";
-import { NodeCounters } from "./operations/counters.ts";
-import { DiskMonitor } from "./operations/disk-monitor.ts";
-import { runLocalCommand } from "./operations/local-commands.ts";
+import { runLocalCommand } from "./requests/local-commands.ts";
+import { createCheckpointer } from "./storage/checkpoint.ts";
+import { defaultCheckpointsDirectory } from "./storage/checkpoint-files.ts";
+import { DiskMonitor } from "./storage/disk-monitor.ts";
 
 export interface NodeServerDeps {
   readonly engine: Engine;

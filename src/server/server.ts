@@ -10,7 +10,6 @@ import { Authenticator } from "./auth/authenticator.ts";
 import { NodeClock } from "./clock.ts";
 import { enforceBindPolicy, missingSecurityFlags } from "./config/bind-policy.ts";
 import { checkConfig, listenDefault, type NodeConfig, type Settings } from "./config/config.ts";
-import { openNodeEngine, readIdentity } from "./data-directory.ts";
 import { apiRoutes } from "./http/api-routes.ts";
 import { consoleRoutes } from "./http/console-routes.ts";
 import { monitoringRoutes } from "./http/monitoring-routes.ts";
@@ -28,6 +27,7 @@ import { NodeMonitor } from "./metrics/node-monitor.ts";
 import { openFileLimit } from "./metrics/process-metrics.ts";
 import { descriptorBudget } from "./resource-limits.ts";
 import { NodeServer } from "./running-node.ts";
+import { openNodeEngine, readIdentity } from "./storage/data-directory.ts";
 
 export type { RunningNode } from "./api.ts";
 export type { NodeConfig } from "./config/config.ts";

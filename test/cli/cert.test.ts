@@ -15,8 +15,8 @@ import {
   issueCertificate,
   parseHosts,
   validFor,
-} from "../../bin/lib/certificates/authority.ts";
-import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
+} from "../../bin/certificates/authority.ts";
+import type { CertificatePair } from "../../bin/certificates/certificate.ts";
 import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 
 const dayMs = 86_400_000;

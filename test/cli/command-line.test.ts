@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { globalOptions } from "../../bin/lib/command.ts";
+import { globalOptions } from "../../bin/cli/command.ts";
 import { commands } from "../../bin/program.ts";
 import { sized } from "../support/test-size.ts";
 import { kvctl, kvctlInProcess, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";

@@ -3,13 +3,13 @@
  * staged concurrently.
  */
 import { expect, test, vi } from "vitest";
+import type { Invocation } from "../../bin/cli/command.ts";
 import { commitCommand } from "../../bin/commands/commit.ts";
-import type { Invocation } from "../../bin/lib/command.ts";
 
 const requests: { readonly name: string; readonly args?: unknown }[] = [];
 const plan = { id: "5eed5eed", epoch: 3, changes: [{ kind: "leave", node: 2 }], copies: 7 };
 
-vi.mock("../../bin/lib/connection.ts", () => ({
+vi.mock("../../bin/cluster/connection.ts", () => ({
   withClient: (_invocation: unknown, use: (client: unknown) => unknown) => use({}),
   sendAdminRequest: (_invocation: unknown, _client: unknown, name: string, args: unknown) => {
     requests.push({ name, args });

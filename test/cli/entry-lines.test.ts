@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { decode, decodeArgument, escapeBytes, quote } from "../../bin/cli/bytes.ts";
+import { duration, parseDuration, rate, size } from "../../bin/cli/units.ts";
+import { formatEntry, lineParser } from "../../bin/data/entry-lines.ts";
+import { rawJsonMember } from "../../bin/data/json-text.ts";
+import { type InputLine, readLineBatches } from "../../bin/data/line-reader.ts";
 import { decodeInput } from "../../bin/import/decoding.ts";
-import { decode, decodeArgument, escapeBytes, quote } from "../../bin/lib/bytes.ts";
-import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
-import { rawJsonMember } from "../../bin/lib/json-text.ts";
-import { type InputLine, readLineBatches } from "../../bin/lib/line-reader.ts";
-import { duration, parseDuration, rate, size } from "../../bin/lib/units.ts";
 import { pick, randomBytes, randomFrom, seed } from "../support/random.ts";
 
 const limits = { keyBytesMax: 65536, valueBytesMax: 1 << 20 };

@@ -2,10 +2,10 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
+import { escapeControls } from "../../bin/cli/bytes.ts";
+import type { Options } from "../../bin/cli/command.ts";
 import { parseInputOptions } from "../../bin/import/options.ts";
 import { readRecords } from "../../bin/import/reader.ts";
-import { escapeControls } from "../../bin/lib/bytes.ts";
-import type { Options } from "../../bin/lib/command.ts";
 import { newDatabase, scratch } from "./run-kvctl.ts";
 
 type Data = string | Buffer;

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { findSyntaxError, scanForSyntaxError, unescapedLength } from "../../bin/lib/json-text.ts";
+import { findSyntaxError, scanForSyntaxError, unescapedLength } from "../../bin/data/json-text.ts";
 
 test("the scanner accepts the same texts as JSON.parse", () => {
   const insertion = fc.constantFrom("", ...'[]{}",:\\ \n\t\0-+.0eEu\ufeff');

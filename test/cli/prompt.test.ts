@@ -1,7 +1,7 @@
 /** Tests key presses at the confirmation prompt. */
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { promptYesNo } from "../../bin/lib/membership.ts";
+import { promptYesNo } from "../../bin/cluster/membership.ts";
 
 test.each([
   ["y", "y\r", "yes"],

@@ -3,8 +3,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
+import type { Invocation } from "../../bin/cli/command.ts";
 import { salvageCommand } from "../../bin/commands/salvage.ts";
-import type { Invocation } from "../../bin/lib/command.ts";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { allVotesLostRecord } from "../../src/core/consensus/vote-recovery.ts";
 import { metaKey } from "../../src/store/keyspace.ts";

@@ -1,7 +1,7 @@
 /** Tests status formatting and health checks. */
 import { expect, test } from "vitest";
+import { isConverged, isHealthy, nextPollArgs } from "../../bin/cluster/cluster-health.ts";
 import { statusText } from "../../bin/commands/status.ts";
-import { isConverged, isHealthy, nextPollArgs } from "../../bin/lib/cluster-health.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 
 const node = (id: number, diskFull = false): NodeStatus => ({

@@ -16,10 +16,6 @@ import {
   readManifest,
 } from "../../native-free-engine/manifest/manifest.ts";
 import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
-import { describeRecords } from "../../native-free-engine/repair/inspect-records.ts";
-import { describeTableFile } from "../../native-free-engine/repair/inspect-table.ts";
-import { salvageLog } from "../../native-free-engine/repair/salvage-log.ts";
-import { verifyDatabase } from "../../native-free-engine/repair/verify.ts";
 import {
   firstEntryOffset,
   malformed,
@@ -35,6 +31,10 @@ import {
   unpackLookupResult,
 } from "../../native-free-engine/sstable/packed-block.ts";
 import { decodeProperties } from "../../native-free-engine/sstable/properties.ts";
+import { describeRecords } from "../../native-free-engine/tools/inspect-records.ts";
+import { describeTableFile } from "../../native-free-engine/tools/inspect-table.ts";
+import { salvageLog } from "../../native-free-engine/tools/salvage-log.ts";
+import { verifyDatabase } from "../../native-free-engine/tools/verify.ts";
 import { forEachOperation } from "../../native-free-engine/wal/operation.ts";
 import { replayLogs } from "../../native-free-engine/wal/replay.ts";
 import { buildSample, filesOf, type SampleFile } from "../support/corruption-samples.ts";

@@ -1,20 +1,20 @@
 /** Fuzz targets for the input lines of `kvctl import`, command-line arguments and CRDT values. */
 
+import { parseHosts } from "../../bin/certificates/authority.ts";
 import {
   parseKeyArgument as keyArgument,
   parseFormat,
   parseLimit,
   parseRange,
-} from "../../bin/lib/arguments.ts";
-import { decode } from "../../bin/lib/bytes.ts";
-import { parseHosts } from "../../bin/lib/certificates/authority.ts";
-import { type Invocation, targetsCluster } from "../../bin/lib/command.ts";
-import { parseQuorumOptions, timeoutOption } from "../../bin/lib/connection.ts";
-import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
-import { CommandError } from "../../bin/lib/exit.ts";
-import { readLineBatches } from "../../bin/lib/line-reader.ts";
-import { createOutput } from "../../bin/lib/output.ts";
-import { parseDuration } from "../../bin/lib/units.ts";
+} from "../../bin/cli/arguments.ts";
+import { decode } from "../../bin/cli/bytes.ts";
+import { type Invocation, targetsCluster } from "../../bin/cli/command.ts";
+import { CommandError } from "../../bin/cli/exit.ts";
+import { createOutput } from "../../bin/cli/output.ts";
+import { parseDuration } from "../../bin/cli/units.ts";
+import { parseQuorumOptions, timeoutOption } from "../../bin/cluster/connection.ts";
+import { formatEntry, lineParser } from "../../bin/data/entry-lines.ts";
+import { readLineBatches } from "../../bin/data/line-reader.ts";
 import { Context } from "../../src/client/context.ts";
 import type { Crdt } from "../../src/client/crdt/crdt.ts";
 import { gSet } from "../../src/client/crdt/g-set.ts";

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { lineParser } from "../../bin/lib/entry-lines.ts";
+import { lineParser } from "../../bin/data/entry-lines.ts";
 import { checkConfig } from "../../src/server/config/config.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
 import { readConfigFile } from "../../src/server/files.ts";

@@ -7,12 +7,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import {
-  createAuthority,
-  issueCertificate,
-  validFor,
-} from "../../bin/lib/certificates/authority.ts";
-import { makeCertificate } from "../../bin/lib/certificates/certificate.ts";
+import { createAuthority, issueCertificate, validFor } from "../../bin/certificates/authority.ts";
+import { makeCertificate } from "../../bin/certificates/certificate.ts";
 import { checkedTlsOptions } from "../../src/client/tls.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseCertificateIdentity } from "../../src/server/auth/certificates.ts";

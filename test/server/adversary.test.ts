@@ -3,12 +3,8 @@
  * leave data and membership unchanged.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import {
-  createAuthority,
-  issueCertificate,
-  validFor,
-} from "../../bin/lib/certificates/authority.ts";
-import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
+import { createAuthority, issueCertificate, validFor } from "../../bin/certificates/authority.ts";
+import type { CertificatePair } from "../../bin/certificates/certificate.ts";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { keyOf } from "../../src/core/base/key.ts";

@@ -9,8 +9,8 @@ import {
   createAuthority,
   issueCertificate,
   validFor,
-} from "../../bin/lib/certificates/authority.ts";
-import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
+} from "../../bin/certificates/authority.ts";
+import type { CertificatePair } from "../../bin/certificates/certificate.ts";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import type { Role } from "../../src/server/auth/authorization.ts";

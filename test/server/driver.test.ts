@@ -8,7 +8,7 @@ import type { Effect, Event, StoreOutcome, StoreWork } from "../../src/core/even
 import { NodeClock, newActor } from "../../src/server/clock.ts";
 import { type Core, Driver } from "../../src/server/driver.ts";
 import { type Log, silentLog } from "../../src/server/logging/log.ts";
-import { NodeCounters } from "../../src/server/operations/counters.ts";
+import { NodeCounters } from "../../src/server/metrics/counters.ts";
 
 afterEach(() => vi.useRealTimers());
 

@@ -1,6 +1,6 @@
 /** Requests, status and readiness while nodes stop and restart one at a time. */
 import { beforeEach, expect, test } from "vitest";
-import { isConverged } from "../../bin/lib/cluster-health.ts";
+import { isConverged } from "../../bin/cluster/cluster-health.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { PutCommand } from "../../src/core/commands.ts";
 import type { Status } from "../../src/index.ts";

@@ -1,6 +1,6 @@
 /** The `status` command under write load. */
 import { expect, test } from "vitest";
-import { nextPollArgs } from "../../bin/lib/cluster-health.ts";
+import { nextPollArgs } from "../../bin/cluster/cluster-health.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Status } from "../../src/index.ts";
 import { SimCluster } from "./cluster.ts";

@@ -5,7 +5,7 @@
 
 import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
-import { salvageDatabase } from "../../native-free-engine/repair/salvage.ts";
+import { salvageDatabase } from "../../native-free-engine/tools/salvage.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { markIncomplete } from "../../src/store/mark-incomplete.ts";

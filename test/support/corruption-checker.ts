@@ -6,7 +6,7 @@
 import { parseFileName } from "../../native-free-engine/base/file-names.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { type EngineError, isEngineError } from "../../native-free-engine/errors.ts";
-import { verifyDatabase } from "../../native-free-engine/repair/verify.ts";
+import { verifyDatabase } from "../../native-free-engine/tools/verify.ts";
 import { type Contents, type LogRecord, type Sample, sortedPairs } from "./corruption-samples.ts";
 import { directory, openFrozen } from "./frozen-env.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";

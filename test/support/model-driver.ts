@@ -5,7 +5,7 @@
 import type { Engine, Pair, Scan, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
-import { verifyDatabase } from "../../native-free-engine/repair/verify.ts";
+import { verifyDatabase } from "../../native-free-engine/tools/verify.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
 import { ModelClock } from "./model-clock.ts";
 import {

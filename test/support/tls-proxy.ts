@@ -6,8 +6,8 @@ import {
   issueCertificate,
   type Validity,
   validFor,
-} from "../../bin/lib/certificates/authority.ts";
-import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
+} from "../../bin/certificates/authority.ts";
+import type { CertificatePair } from "../../bin/certificates/certificate.ts";
 
 export const authority = await createAuthority(validFor(30));
 export const untrustedAuthority = await createAuthority(validFor(30));

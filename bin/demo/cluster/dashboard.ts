@@ -3,10 +3,10 @@
  * results, and only on a terminal.
  */
 import type { RingState, Status } from "../../../src/index.ts";
-import type { Output } from "../../lib/output.ts";
-import { progressBar } from "../../lib/progress.ts";
-import { memberSymbol, renderRing } from "../../lib/ring-diagram.ts";
-import { count } from "../../lib/units.ts";
+import type { Output } from "../../cli/output.ts";
+import { progressBar } from "../../cli/progress.ts";
+import { count } from "../../cli/units.ts";
+import { memberSymbol, renderRing } from "../../cluster/ring-diagram.ts";
 import type { LoadStats } from "./load.ts";
 
 export interface DashboardState {

@@ -1,7 +1,7 @@
 /** A demo node, running as a `kvctl serve` child process. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { CommandError } from "../../lib/exit.ts";
+import { CommandError } from "../../cli/exit.ts";
 
 export const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
 /** Number of trailing stderr characters to include in the error if the node fails to start. */

@@ -16,7 +16,7 @@ import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import type { LockRecord } from "../../../native-free-engine/env/lock-record.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { lockDirectory } from "../../../native-free-engine/env/node-lock.ts";
-import { copyFiles, findNonRegularFile } from "../../../src/server/operations/checkpoint-files.ts";
+import { copyFiles, findNonRegularFile } from "../../../src/server/storage/checkpoint-files.ts";
 import { buildReleased } from "../../compat/released.mjs";
 // @ts-expect-error: a script without type declarations.
 import { cachedNode, lockTestVersions } from "../../support/nodes.mjs";

@@ -1,8 +1,8 @@
 /** Tests that open, verify, salvage and destroy reject a LevelDB directory without modifying it. */
 import { expect, test } from "vitest";
 import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
-import { salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";
-import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
+import { salvageDatabase } from "../../../native-free-engine/tools/salvage.ts";
+import { verifyDatabase } from "../../../native-free-engine/tools/verify.ts";
 import { directory, frozenClock, newIdentity, openFrozen } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 

@@ -7,16 +7,13 @@ import { get } from "node:https";
 import { text } from "node:stream/consumers";
 import * as x509 from "@peculiar/x509";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { statusText } from "../../../bin/commands/status.ts";
 import {
   createAuthority,
   issueCertificate,
   validFor,
-} from "../../../bin/lib/certificates/authority.ts";
-import {
-  type CertificatePair,
-  makeCertificate,
-} from "../../../bin/lib/certificates/certificate.ts";
+} from "../../../bin/certificates/authority.ts";
+import { type CertificatePair, makeCertificate } from "../../../bin/certificates/certificate.ts";
+import { statusText } from "../../../bin/commands/status.ts";
 import type { Status } from "../../../src/core/admin/status.ts";
 import {
   CredentialFiles,

@@ -5,7 +5,7 @@ import {
   createAuthority,
   issueCertificate,
   validFor,
-} from "../../../bin/lib/certificates/authority.ts";
+} from "../../../bin/certificates/authority.ts";
 import { parseCertificateIdentity } from "../../../src/server/auth/certificates.ts";
 
 const authority = await createAuthority(validFor(1));

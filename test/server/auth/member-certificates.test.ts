@@ -1,7 +1,7 @@
 /** Tests which certificates may authenticate a member, and the warning before one expires. */
 import { X509Certificate } from "node:crypto";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
-import { issueCertificate, validFor } from "../../../bin/lib/certificates/authority.ts";
+import { issueCertificate, validFor } from "../../../bin/certificates/authority.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { CredentialFiles } from "../../../src/server/auth/credential-files.ts";
 import {

@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { rmSync, utimesSync } from "node:fs";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { createAuthority, validFor } from "../../../bin/lib/certificates/authority.ts";
+import { createAuthority, validFor } from "../../../bin/certificates/authority.ts";
 import { Authenticator } from "../../../src/server/auth/authenticator.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
 import type { RunningNode } from "../../../src/server/server.ts";

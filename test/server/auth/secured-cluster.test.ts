@@ -1,7 +1,7 @@
 /** Tests peer and client authentication on real nodes. */
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { createAuthority, validFor } from "../../../bin/lib/certificates/authority.ts";
+import { createAuthority, validFor } from "../../../bin/certificates/authority.ts";
 import type { Client } from "../../../src/client/api.ts";
 import type { NodeConfig } from "../../../src/server/config/config.ts";
 import type { RunningNode } from "../../../src/server/server.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { checkConfig, mergeConfigSources } from "../../../src/server/config/config.ts";
 import { readConfigFile, readSecretFile } from "../../../src/server/files.ts";
-import { prepareDirectory } from "../../../src/server/private-directory.ts";
+import { prepareDirectory } from "../../../src/server/storage/private-directory.ts";
 
 const base = mkdtempSync(join(tmpdir(), "everwrite-config-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { Agent } from "node:https";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { createAuthority, validFor } from "../../../bin/lib/certificates/authority.ts";
+import { createAuthority, validFor } from "../../../bin/certificates/authority.ts";
 import type { RunningNode } from "../../../src/index.ts";
 import { ClientConnection } from "../../../src/server/connections/client-connection.ts";
 import { AuthFixture } from "../auth-fixture.ts";

@@ -1,0 +1,117 @@
+/** Parsers for arguments and options that several commands share. */
+
+import type { ScanOptions } from "../../native-free-engine/index.ts";
+import type { LineFormat } from "../data/entry-lines.ts";
+import { decodeArgument, parseEncoding, quote } from "./bytes.ts";
+import type { Invocation, Options } from "./command.ts";
+import { CommandError, usageError } from "./exit.ts";
+import { readAll, stdinFileBytes } from "./files.ts";
+
+export function parseKeyArgument({ args, options }: Invocation): Uint8Array {
+  return decodeArgument(args[0] ?? "", parseEncoding(options), "key");
+}
+
+/** Decodes the VALUE argument, or reads raw bytes from --file or standard input. */
+export async function readValue(
+  { args, options, valueSyntax }: Invocation,
+  valueBytesMax: number,
+): Promise<Uint8Array> {
+  const argument = args[1];
+  const file = options["file"];
+  if (typeof file === "string") {
+    if (argument !== undefined) throw usageError("give either VALUE or --file, not both");
+    return readAll(file, valueBytesMax);
+  }
+  if (argument !== undefined && (argument !== "-" || valueSyntax?.followsDoubleDash)) {
+    return decodeArgument(argument, parseEncoding(options), "value");
+  }
+  if (argument === undefined && process.stdin.isTTY) {
+    throw usageError("missing value", "give VALUE, --file F, or - to read standard input");
+  }
+  const fileBytes = stdinFileBytes();
+  const value = await readAll("-", valueBytesMax);
+  const word = valueSyntax?.ambiguousArgument;
+  // In `put k -`, the user may have meant "-" as the value. After an ambiguous argument, reject
+  // stdin if it is empty, or is a file that a shell loop has partly read (`while read …; done <
+  // file`).
+  if (word === undefined || (value.length > 0 && value.length >= fileBytes)) return value;
+  const state = value.length === 0 ? "empty" : "a partly read file";
+  throw usageError(
+    `${quote(word)} is ambiguous: it makes put read standard input, which is ${state}`,
+    'to store the argument, use "put -- KEY VALUE"; to store standard input, use "put -- KEY"',
+  );
+}
+
+/**
+ * Rejects arguments and environment variables that contain U+FFFD. Node substitutes that character
+ * for invalid UTF-8, so two different names could collide. The error omits the rejected text, which
+ * may be a secret token.
+ */
+export function rejectInvalidUtf8({ db, endpoints, args, options }: Invocation): void {
+  const check = (name: string, value: unknown): void => {
+    if (!String(value).includes("\ufffd")) return;
+    throw new CommandError("KEY_ENCODING", `${name} is not valid UTF-8, or contains U+FFFD`, {
+      hint: "use UTF-8 text, or pass binary keys and values with --hex or --base64",
+    });
+  };
+  check("--db or KVCTL_DB", db);
+  check("--endpoints or KVCTL_ENDPOINTS", endpoints);
+  for (const [index, text] of args.entries()) check(`argument ${index + 1}`, text);
+  for (const [name, value] of Object.entries(options)) {
+    check(`--${name.replace(/[A-Z]/g, "-$&").toLowerCase()}`, value);
+  }
+  if (!endpoints) return;
+  for (const name of ["DC", "TOKEN", "TLS_CA", "TLS_CERT", "TLS_KEY"]) {
+    check(`KVCTL_${name}`, process.env[`KVCTL_${name}`]);
+  }
+}
+
+export function parseFormat(options: Options): LineFormat {
+  const { format = "ndjson" } = options;
+  if (format === "ndjson" || format === "tsv") return format;
+  throw usageError(`--format must be ndjson or tsv, got ${String(format)}`);
+}
+
+export function parseLimit(text: unknown): number | undefined {
+  if (text === undefined) return undefined;
+  const limit = Number(text);
+  if (/^\d+$/.test(String(text)) && Number.isSafeInteger(limit)) return limit;
+  throw usageError(`--limit must be a non-negative integer, got ${String(text)}`);
+}
+
+export function parseIntegerOption(options: Options, name: string, min: number, max: number) {
+  const text = options[name];
+  if (text === undefined) return undefined;
+  const number = Number(text);
+  if (Number.isInteger(number) && number >= min && number <= max) return number;
+  throw usageError(`--${name} must be from ${min} to ${max}, got ${String(text)}`);
+}
+
+export function parseKeyOption(options: Options, name: string): Uint8Array | undefined {
+  const text = options[name];
+  if (typeof text !== "string") return undefined;
+  return decodeArgument(text, parseEncoding(options), `--${name}`);
+}
+
+/** Converts --prefix, --gte, --lt, --reverse and --limit to scan options. */
+export function parseRange(options: Options): ScanOptions {
+  const prefix = parseKeyOption(options, "prefix");
+  const limits = { reverse: options["reverse"] === true, limit: parseLimit(options["limit"]) };
+  const gte = parseKeyOption(options, "gte");
+  const lt = parseKeyOption(options, "lt");
+  if (prefix === undefined) return { ...limits, gte, lt };
+  if (gte !== undefined || lt !== undefined)
+    throw usageError("--prefix cannot be combined with --gte or --lt");
+  return { ...limits, gte: prefix, lt: prefixUpperBound(prefix) };
+}
+
+/** Returns the exclusive end key of a prefix scan, or undefined if the prefix is all 0xff bytes. */
+function prefixUpperBound(prefix: Uint8Array): Uint8Array | undefined {
+  let length = prefix.length;
+  while (length > 0 && prefix[length - 1] === 0xff) length -= 1;
+  if (length === 0) return undefined;
+  // Copy the bytes: Buffer.slice() returns a view, so the increment would modify `prefix`.
+  const after = Uint8Array.from(prefix.subarray(0, length));
+  after[length - 1]! += 1;
+  return after;
+}

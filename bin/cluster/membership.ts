@@ -1,0 +1,180 @@
+/** The shared flow of membership commands: preview the plan, confirm, then apply. */
+
+import { createInterface } from "node:readline";
+import type { Plan } from "../../src/index.ts";
+import { escapeControls } from "../cli/bytes.ts";
+import type { Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
+import { formatTable } from "../cli/table.ts";
+import { plural, size } from "../cli/units.ts";
+import { sendAdminRequest, withClient } from "./connection.ts";
+
+export interface MembershipChangeReply {
+  /** Version number of the cluster membership. */
+  readonly epoch: number;
+  /** Increases each time `kvctl ring force` overrides the membership vote. */
+  readonly generation: number;
+  /** Number of pending partition moves. */
+  readonly moves: number;
+  /** Number of staged membership changes. */
+  readonly staged: number;
+}
+
+/** Changes the node given on the command line. `kind` is "leave", "remove" or "weight". */
+export function runNodeChange(invocation: Invocation, kind: string, extra = {}): Promise<number> {
+  const { options, args } = invocation;
+  const [node] = args;
+  const stage = options["stage"] === true;
+  return runMembershipChange(invocation, {
+    confirmationPrompt: stage ? "stage this change?" : "apply this change?",
+    planArgs: { changes: [{ kind, node, ...extra }] },
+    name: kind,
+    args: () => ({ node, stage, ...extra }),
+    formatResult: (changed, copies) =>
+      stage ? stagedText(changed) : appliedChangeText("applied", changed, copies),
+  });
+}
+
+interface MembershipCommand {
+  readonly confirmationPrompt: string;
+  /** Arguments for the `plan` request that previews the change. Undefined skips the preview. */
+  readonly planArgs: object | undefined;
+  /** Name of the admin request that applies the change. `args` builds its arguments. */
+  readonly name: string;
+  args(preview: Plan | undefined): object;
+  /** Formats the success message. `copies` is the number of replicas that the plan transfers. */
+  formatResult(changed: MembershipChangeReply, copies: number): string;
+}
+
+export function runMembershipChange(invocation: Invocation, command: MembershipCommand) {
+  const { output } = invocation;
+  const { planArgs, name } = command;
+  return withClient(invocation, async (client) => {
+    const preview =
+      planArgs && (await sendAdminRequest<Plan>(invocation, client, "plan", planArgs));
+    // Skip the prompt if the plan has no changes. The request below then fails with NOTHING_STAGED.
+    const isEmpty = preview?.changes.length === 0;
+    if (preview !== undefined && !isEmpty && !output.json) output.note(planText(preview).trimEnd());
+    const answer = isEmpty ? "yes" : await confirm(invocation, command.confirmationPrompt);
+    if (answer === "interrupted") return exitCodes.interrupted;
+    if (answer === "no") {
+      output.note("nothing was changed");
+      return exitCodes.ok;
+    }
+    const args = command.args(preview);
+    const changed = await sendAdminRequest<MembershipChangeReply>(invocation, client, name, args);
+    await output.result(changed, command.formatResult(changed, preview?.copies ?? 0));
+    return exitCodes.ok;
+  });
+}
+
+/** False if stderr is redirected. A script would then wait at a prompt that nobody sees. */
+export function isPromptVisible(): boolean {
+  const { stderr } = process;
+  return stderr.isTTY === true;
+}
+
+/** Asks for confirmation. Assumes "yes" with --yes or --json, or if stdin is not a terminal. */
+export async function confirm(
+  { options, output }: Invocation,
+  question: string,
+  signal?: AbortSignal,
+): Promise<Confirmation> {
+  const { stdin, stderr } = process;
+  if (options["yes"] === true || output.json || stdin.isTTY !== true) return "yes";
+  return promptYesNo(question, { input: stdin, output: stderr, signal });
+}
+
+/**
+ * Formats the result of an applied membership change. `copies` is the number of replicas to
+ * transfer. That number comes from the plan, because the reply's `moves` count omits the replicas
+ * that are rebuilt after a node is removed.
+ */
+export function appliedChangeText(
+  verb: string,
+  { epoch }: MembershipChangeReply,
+  copies: number,
+): string {
+  if (copies === 0) return `${verb} in epoch ${epoch}; no data moves\n`;
+  const count = plural(copies, "replica");
+  return `${verb} in epoch ${epoch}; transferring ${count}, see "kvctl transfers"\n`;
+}
+
+function stagedText({ staged }: MembershipChangeReply): string {
+  const others = staged < 2 ? "" : ` with ${plural(staged - 1, "other change")}`;
+  return `staged${others}; review with "kvctl plan", then run "kvctl commit"\n`;
+}
+
+/** Formats a plan: the changes, the required transfers and the resulting ownership. */
+export function planText(plan: Plan): string {
+  const { id, epoch, changes, moves, copies, copiesMin, bytes, balance, warnings } = plan;
+  const addresses = new Map(balance.map(({ node, address }) => [node, address]));
+  const nodeText = (node: number): string =>
+    `node ${node} (${addresses.get(node) ?? "address unknown"})`;
+  const lines = changes.map((item) => {
+    if (item.kind === "weight") return `  ${nodeText(item.node)} gets weight ${item.weight}`;
+    if (item.kind === "leave") return `  ${nodeText(item.node)} leaves`;
+    if (item.kind === "remove") return `  ${nodeText(item.node)} is removed`;
+    const { node, replaces } = item;
+    const how = replaces === undefined ? "joins" : `replaces node ${replaces}`;
+    return `  ${nodeText(node)} ${how}`;
+  });
+  const sizeText = bytes === null ? "" : `, about ${size(bytes)}`;
+  const moving = moves.filter(({ from, to }) => to.some((node) => !from.includes(node)));
+  const moved =
+    copies === 0
+      ? "no data moves"
+      : `${plural(copies, "replica")} of ${plural(moving.length, "partition")} to transfer` +
+        ` (lower bound ${copiesMin})${sizeText}`;
+  const table = formatTable(balance, {
+    id: (row) => row.node,
+    address: (row) => row.address,
+    dc: (row) => row.dc,
+    weight: (row) => row.weight,
+    state: (row) => row.state,
+    owns: (row) => row.before,
+    "will own": (row) => row.after,
+    change: (row) => formatSigned(row.after - row.before),
+  });
+  const warningText = warnings.map((warning) => `! ${warning}\n`).join("");
+  return [`plan ${id} at epoch ${epoch}`, ...lines, moved, table + warningText].join("\n");
+}
+
+function formatSigned(value: number): string {
+  if (value === 0) return "-";
+  return value > 0 ? `+${value}` : String(value);
+}
+
+type Confirmation = "yes" | "no" | "interrupted";
+
+interface Terminal {
+  readonly input: NodeJS.ReadableStream;
+  readonly output: NodeJS.WritableStream;
+  /** Closes the prompt, as Ctrl-C does. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Accepts "y" or "yes"; any other input means no. */
+export function promptYesNo(
+  question: string,
+  { input, output, signal }: Terminal,
+): Promise<Confirmation> {
+  const terminal = createInterface({ input, output, signal });
+  return new Promise((resolve) => {
+    let answer: Confirmation | undefined;
+    terminal.once("SIGINT", () => {
+      answer = "interrupted";
+      terminal.close();
+    });
+    // The close event follows an answer, Ctrl-C or Ctrl-D. Ctrl-D counts as "no".
+    terminal.once("close", () => {
+      // End the prompt line, because the user did not press Enter.
+      if (answer !== "yes" && answer !== "no") output.write("\n");
+      resolve(answer ?? (signal?.aborted ? "interrupted" : "no"));
+    });
+    terminal.question(`${escapeControls(question)} [y/N] `, (text) => {
+      answer = /^y(es)?$/i.test(text.trim()) ? "yes" : "no";
+      terminal.close();
+    });
+  });
+}

@@ -1,0 +1,71 @@
+/** `verify` on a cluster: starts a scrub on every node and polls until all have finished. */
+import { setTimeout } from "node:timers/promises";
+import type { ScrubReport } from "../../src/core/base/damage.ts";
+import type { Invocation } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
+import { formatTable } from "../cli/table.ts";
+import { count, plural, size } from "../cli/units.ts";
+import { sendAdminRequest, withClient } from "./connection.ts";
+import { damageLines } from "./damage-text.ts";
+
+type NodeReport = ScrubReport & { readonly node: number };
+
+interface ScrubReply {
+  readonly nodes: readonly NodeReport[];
+  readonly unreachable: readonly number[];
+}
+
+const pollIntervalMs = 200;
+
+export async function verifyCluster(invocation: Invocation): Promise<number> {
+  const { nodes, unreachable } = await scrubAllNodes(invocation);
+  const damaged = nodes.reduce((sum, node) => sum + countDamaged(node), 0);
+  const unverified = [
+    ...unreachable.map((node) => ({ node, failure: "it did not answer" })),
+    ...nodes.filter(({ failure }) => failure !== null),
+  ];
+  const ok = damaged === 0 && unverified.length === 0;
+  const table = formatTable(nodes, {
+    node: (row) => row.node,
+    tables: (row) => count(row.tables),
+    read: (row) => size(row.bytes),
+    damaged: (row) => count(countDamaged(row)),
+  });
+  const lines = [
+    ...nodes.flatMap(problemLines),
+    ...unverified.map(({ node, failure }) => `! node ${node} was not verified: ${failure}`),
+    ok
+      ? `ok: ${plural(nodes.length, "node")} verified`
+      : `${plural(damaged, "damaged table")} found`,
+  ];
+  await invocation.output.result({ ok, nodes, unreachable }, `${table}${lines.join("\n")}\n`);
+  if (damaged > 0) return exitCodes.failure;
+  return ok ? exitCodes.ok : exitCodes.partial;
+}
+
+function scrubAllNodes(invocation: Invocation): Promise<ScrubReply> {
+  const acceptLoss = invocation.options["acceptLoss"] === true;
+  return withClient(invocation, async (client) => {
+    const first = await sendAdminRequest<ScrubReply>(invocation, client, "scrub", { acceptLoss });
+    let reply = first;
+    while (reply.nodes.some(({ isRunning }) => isRunning)) {
+      await setTimeout(pollIntervalMs);
+      reply = await sendAdminRequest<ScrubReply>(invocation, client, "scrub-progress", {});
+    }
+    // A node that missed the first request would report an earlier scrub.
+    const unreachable = [...new Set([...first.unreachable, ...reply.unreachable])];
+    return { nodes: reply.nodes.filter(({ node }) => !unreachable.includes(node)), unreachable };
+  });
+}
+
+function countDamaged({ problems, damagedTables }: NodeReport): number {
+  return new Set([...problems, ...damagedTables].map(({ file }) => file)).size;
+}
+
+function problemLines({ node, problems, damagedTables }: NodeReport): string[] {
+  const repaired = problems.filter(({ file }) => !damagedTables.some((one) => one.file === file));
+  return [
+    ...repaired.map(({ problem }) => `  repaired a damaged table on node ${node}: ${problem}`),
+    ...damageLines(damagedTables.map((table) => ({ node, ...table }))),
+  ];
+}

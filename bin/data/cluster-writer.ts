@@ -1,0 +1,241 @@
+/**
+ * Imports entries into a cluster with bounded concurrency. Unless --blind is set, each entry
+ * replaces the existing values. Puts to the same key run in order, and puts that start together
+ * share one frame per node.
+ */
+
+import type { Bucket, Client, PutOptions } from "../../src/client/api.ts";
+import { checkBucket } from "../../src/client/input.ts";
+import { siblingBytesMax, siblingsMax } from "../../src/core/base/limits.ts";
+import { ClusterError, isClusterError } from "../../src/errors.ts";
+import type { BucketRecord } from "../../src/index.ts";
+import { describeKey, quote, toMapKey } from "../cli/bytes.ts";
+import type { BucketSettingsLine, EntryLine, InvalidLine } from "./entry-lines.ts";
+
+const putsInFlightMax = 256;
+/** Limit on unacknowledged value bytes. Bounds memory use and the queueing delay of large puts. */
+const bytesInFlightMax = 8 << 20;
+/** These errors indicate invalid bucket settings in the input, rather than a cluster failure. */
+const invalidSettingsCodes = ["BUCKET_EXISTS", "INVALID_ARGUMENT", "QUORUM_INVALID", "TTL_INVALID"];
+
+interface Sibling {
+  readonly value: string | Uint8Array;
+  readonly expiresAt: number | undefined;
+}
+
+interface ImportCounts {
+  imported: number;
+  expired: number;
+}
+
+interface WriterOptions {
+  /** The bucket that receives every entry. If undefined, each input line names its own bucket. */
+  readonly onlyBucket: string | undefined;
+  /** Write without reading the causal context first. Existing values then remain as siblings. */
+  readonly isBlind: boolean;
+  readonly r: number | undefined;
+  readonly w: number | undefined;
+  readonly strict: boolean;
+  /** The TTL of entries without expiry times. Default: the bucket's TTL. */
+  readonly ttlMs?: number | undefined;
+  /** Aborts the requests in flight. */
+  readonly signal?: AbortSignal;
+}
+
+export class ClusterWriter {
+  readonly onlyBucket: string | undefined;
+  readonly #client: Client;
+  readonly #counts: ImportCounts;
+  readonly #options: WriterOptions;
+  readonly #lastPutByKey = new Map<string, Promise<void>>();
+  #buckets: Promise<readonly BucketRecord[]> | undefined;
+  #putsInFlight = 0;
+  #bytesInFlight = 0;
+  #wakeCapacityWaiter: (() => void) | undefined;
+  #failure: { readonly error: unknown } | undefined;
+
+  constructor(client: Client, counts: ImportCounts, options: WriterOptions) {
+    if (options.onlyBucket !== undefined) checkBucket(options.onlyBucket);
+    this.onlyBucket = options.onlyBucket;
+    this.#client = client;
+    this.#counts = counts;
+    this.#options = options;
+  }
+
+  checkBucketName(name: string): InvalidLine | undefined {
+    try {
+      checkBucket(name);
+      return undefined;
+    } catch (error) {
+      if (!isClusterError(error)) throw error;
+      return { problem: error.message };
+    }
+  }
+
+  /**
+   * Creates a bucket with the settings from an import line. Never changes an existing bucket,
+   * because the keys already stored there depend on the current resolver and quorums.
+   */
+  async createBucket({ bucket, settings }: BucketSettingsLine): Promise<InvalidLine | undefined> {
+    await this.finish();
+    // Skip creation if the bucket exists with the same settings. Creation needs the admin role, and
+    // importing into existing buckets should need only the write role.
+    const known: Record<string, unknown> = { ...(await this.#bucketSettings(bucket)) };
+    const isSame = Object.entries(settings).every(([name, value]) => known[name] === value);
+    if (known["name"] === bucket && isSame) return undefined;
+    try {
+      await this.#client.createBucket(bucket, settings);
+    } catch (error) {
+      const subject = `cannot create bucket ${quote(bucket)}`;
+      if (!isClusterError(error) || !invalidSettingsCodes.includes(error.code))
+        throw prefixErrorMessage(subject, error);
+      const remedy = error.code === "BUCKET_EXISTS" ? '; change it with "kvctl bucket set"' : "";
+      return { problem: `${subject}: ${error.message}${remedy}` };
+    }
+    this.#buckets = undefined;
+    return undefined;
+  }
+
+  /** Starts a put. Returns true if the caller must await `waitForCapacity` before adding more. */
+  add(put: EntryLine): boolean {
+    const bucket = this.onlyBucket ?? put.bucket ?? "";
+    const name = `${bucket}\0${toMapKey(put.key)}`;
+    const bytes = totalBytes(valuesOf(put));
+    const before = this.#lastPutByKey.get(name);
+    this.#putsInFlight += 1;
+    this.#bytesInFlight += bytes;
+    const written = (before ?? Promise.resolve())
+      .then(async () => {
+        if (this.#failure !== undefined) return;
+        await this.#write(bucket, put);
+        this.#counts.imported += 1;
+      })
+      .catch((error: unknown) => {
+        this.#failure ??= { error: prefixErrorMessage(describeKey(put.key, bucket), error) };
+      });
+    const finished = written.then(() => {
+      if (this.#lastPutByKey.get(name) === finished) this.#lastPutByKey.delete(name);
+      this.#putsInFlight -= 1;
+      this.#bytesInFlight -= bytes;
+      this.#wakeCapacityWaiter?.();
+    });
+    this.#lastPutByKey.set(name, finished);
+    return this.#isFull || this.#failure !== undefined;
+  }
+
+  /** Waits until another put may start. Rejects if an earlier put failed. */
+  async waitForCapacity(): Promise<void> {
+    while (this.#isFull) {
+      await new Promise<void>((resolve) => {
+        this.#wakeCapacityWaiter = resolve;
+      });
+    }
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  async finish(): Promise<void> {
+    await Promise.all(this.#lastPutByKey.values());
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  get #isFull(): boolean {
+    return this.#putsInFlight >= putsInFlightMax || this.#bytesInFlight >= bytesInFlightMax;
+  }
+
+  async #bucketSettings(bucket: string): Promise<BucketRecord | undefined> {
+    if (bucket === "") return undefined;
+    this.#buckets ??= this.#client.buckets();
+    return (await this.#buckets).find(({ name }) => name === bucket);
+  }
+
+  async #write(name: string, entry: EntryLine): Promise<void> {
+    const { key, value, expiries } = entry;
+    const { isBlind, r, w, strict, signal } = this.#options;
+    const bucket = name === "" ? this.#client : this.#client.bucket(name);
+    if (entry.siblings === undefined && typeof expiries?.[0] !== "number") {
+      const ttlMs = expiries === undefined ? this.#options.ttlMs : Number.POSITIVE_INFINITY;
+      if (isBlind) await bucket.put(key, value, { w, strict, ttlMs, signal });
+      else await bucket.set(key, value, { r, w, strict, ttlMs, signal });
+      return;
+    }
+    const found = isBlind ? undefined : await bucket.get(key, { r, strict, signal });
+    const options = { context: found?.context, w, strict, signal };
+    const settings = await this.#bucketSettings(name);
+    const siblings = liveSiblings(entry, settings, this.#options.ttlMs, Date.now());
+    if (siblings.length === 0) {
+      // Every imported value has expired. Delete the key's current values, as if the entry had
+      // overwritten them and then expired.
+      if (found !== undefined && found.values.length > 0) await bucket.delete(key, options);
+      this.#counts.expired += 1;
+      return;
+    }
+    try {
+      await bucket.putSiblings(key, siblings, options);
+    } catch (error) {
+      if (!isClusterError(error, "PROTOCOL_UNSUPPORTED")) throw error;
+      // Nodes on release 0.1.0 lack putSiblings, so write each sibling separately. In a
+      // last-write-wins bucket, write only the newest sibling: each put gets a new timestamp, so a
+      // different sibling could otherwise win.
+      const kept = settings?.resolver === "lww" ? siblings.slice(-1) : siblings;
+      await putSeparately(bucket, key, kept, options);
+    }
+  }
+}
+
+/** Returns the imported values that are still readable at time `now`, oldest first. */
+function liveSiblings(
+  entry: EntryLine,
+  bucket: BucketRecord | undefined,
+  ttlOptionMs: number | undefined,
+  now: number,
+): Sibling[] {
+  const ttlMs = ttlOptionMs ?? (bucket?.ttlMs || Number.POSITIVE_INFINITY);
+  const defaultExpiry = Number.isFinite(ttlMs) ? now + ttlMs : undefined;
+  let live: Sibling[] = [];
+  for (const [i, value] of valuesOf(entry).entries()) {
+    const expiresAt =
+      entry.expiries === undefined ? defaultExpiry : (entry.expiries[i] ?? undefined);
+    if (expiresAt === undefined || expiresAt > now) live.push({ value, expiresAt });
+    // Under last-write-wins, an expired value still hides all older ones.
+    else if (bucket?.resolver === "lww") live = [];
+  }
+  return live;
+}
+
+/**
+ * Writes each sibling with a separate put, for nodes that run release 0.1.0. Checks the sibling
+ * limits first, so that an oversized set is not partly written.
+ */
+async function putSeparately(
+  bucket: Bucket,
+  key: string | Uint8Array,
+  siblings: readonly Sibling[],
+  options: PutOptions,
+): Promise<void> {
+  const bytes = totalBytes(siblings.map(({ value }) => value));
+  if (siblings.length > siblingsMax || bytes > siblingBytesMax) {
+    throw new ClusterError(
+      "TOO_MANY_SIBLINGS",
+      `${siblings.length} siblings of ${bytes} bytes exceed the limit of 0.1.0 nodes ` +
+        `(${siblingsMax} siblings, ${siblingBytesMax} bytes); upgrade every node and import again`,
+    );
+  }
+  // All puts use the same causal context, so the cluster stores their values as siblings.
+  for (const { value, expiresAt = Number.POSITIVE_INFINITY } of siblings) {
+    await bucket.put(key, value, { ...options, ttlMs: Math.max(1, expiresAt - Date.now()) });
+  }
+}
+
+function valuesOf({ value, siblings = [] }: EntryLine): (string | Uint8Array)[] {
+  return [value, ...siblings];
+}
+
+function totalBytes(values: readonly (string | Uint8Array)[]): number {
+  return values.reduce((sum, value) => sum + Buffer.byteLength(value), 0);
+}
+
+function prefixErrorMessage(subject: string, cause: unknown): unknown {
+  if (!isClusterError(cause)) return cause;
+  const { code, message, applied } = cause;
+  return new ClusterError(code, `${subject}: ${message}`, { applied, cause });
+}

@@ -1,0 +1,92 @@
+/**
+ * Opens the --db directory, which holds either an embedded database or a cluster node's data.
+ * Commands can read both kinds, but write entries only to an embedded database.
+ */
+
+import type { Engine, EngineStats } from "../../native-free-engine/index.ts";
+import type { NodeDirectory } from "../../src/store/node-directory.ts";
+import { findDatabaseDirectory } from "../../src/volumes.ts";
+import type { Invocation } from "../cli/command.ts";
+import { CommandError, usageError } from "../cli/exit.ts";
+
+/**
+ * Opens the --db directory for writing and runs `use`. Rejects a cluster node's data directory,
+ * because a direct write would bypass versioning.
+ */
+export function writeDirectory<T>(
+  invocation: Invocation,
+  mode: "write" | "create",
+  use: (engine: Engine) => Promise<T>,
+  options: { readonly workers?: boolean } = {},
+): Promise<T> {
+  const useUnlessNode = async (engine: Engine): Promise<T> => {
+    const { isNodeDirectory } = await import("../../src/store/store-format.ts");
+    if (!(await isNodeDirectory(engine))) return use(engine);
+    throw new CommandError("NODE_DIRECTORY", "cannot write directly to a node's data directory", {
+      hint: 'start the node with "kvctl serve", and write with -e HOST:PORT',
+    });
+  };
+  return withDatabase(invocation, mode, useUnlessNode, options);
+}
+
+/** Opens --db read-only. Calls `readNode` for a cluster node's directory, else `readEngine`. */
+export function readDirectory<T>(
+  invocation: Invocation,
+  readEngine: (engine: Engine) => Promise<T>,
+  readNode: (directory: NodeDirectory) => Promise<T>,
+): Promise<T> {
+  return withDatabase(invocation, "read", async (engine) => {
+    const { isNodeDirectory } = await import("../../src/store/store-format.ts");
+    if (!(await isNodeDirectory(engine))) return readEngine(engine);
+    const { NodeDirectory } = await import("../../src/store/node-directory.ts");
+    return readNode(await NodeDirectory.open(engine, Date.now()));
+  });
+}
+
+/**
+ * "read" takes no lock, so another process may be writing. "create" is like "write", but creates
+ * the database if it is missing.
+ */
+type OpenMode = "read" | "write" | "create";
+
+/**
+ * Opens the --db database, runs `use` and closes the database. `workers: false` skips loading the
+ * thread pool, which a single write does not need.
+ */
+export async function withDatabase<T>(
+  invocation: Invocation,
+  mode: OpenMode,
+  use: (engine: Engine) => Promise<T>,
+  { workers = true }: { readonly workers?: boolean } = {},
+): Promise<T> {
+  const location = requireDatabasePath(invocation);
+  // Imported lazily so that help, usage errors and cluster commands do not load the engine.
+  const { openEngine } = await import("../../native-free-engine/index.ts");
+  const access = { readOnly: mode === "read", createIfMissing: mode === "create" };
+  const engine = await openEngine(location, { ...access, workers });
+  let result: T;
+  try {
+    result = await use(engine);
+  } catch (error) {
+    // Do not let a failed close mask the original error.
+    await engine.close().catch(() => {});
+    throw error;
+  }
+  await engine.close();
+  return result;
+}
+
+export function requireDatabasePath({ db, endpoints }: Invocation): string {
+  if (db) return findDatabaseDirectory(db);
+  if (endpoints) {
+    throw usageError("this command requires a database directory, not a cluster", "use --db DIR");
+  }
+  throw usageError(
+    "no database specified",
+    "use --db DIR (KVCTL_DB), or -e HOST:PORT (KVCTL_ENDPOINTS) for a cluster",
+  );
+}
+
+export function diskBytes({ levels, logBytes }: Pick<EngineStats, "levels" | "logBytes">): number {
+  return levels.reduce((sum, { bytes }) => sum + bytes, logBytes);
+}

@@ -1,0 +1,87 @@
+/** Formats exported entries as NDJSON or TSV, and warns about fields that TSV omits. */
+
+import type { BucketRecord, ExportedSibling } from "../../src/index.ts";
+import { parseFormat } from "../cli/arguments.ts";
+import { type Encoding, escapeBytes, parseEncoding } from "../cli/bytes.ts";
+import type { Invocation } from "../cli/command.ts";
+import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
+import { type Output, warn } from "../cli/output.ts";
+import { plural } from "../cli/units.ts";
+import { entryLine, formatEntry, type LineOptions } from "./entry-lines.ts";
+
+interface Entry {
+  readonly key: Uint8Array;
+  readonly siblings: readonly Pick<ExportedSibling, "value" | "expiresAt">[];
+  /** The entry's bucket name. The output omits the name of the default bucket. */
+  readonly bucket?: string;
+  /** True if the entry's bucket has a default TTL. */
+  readonly hasBucketTtl?: boolean;
+  /** Causal history, for entries read from a node's directory. */
+  readonly versions?: string;
+}
+
+export class ExportFormatter {
+  readonly isTsv: boolean;
+  readonly #lineOptions: LineOptions;
+  readonly #output: Output;
+  #omittedExpiryCount = 0;
+  #omittedBucketNameCount = 0;
+
+  constructor({ options, output }: Invocation) {
+    this.#lineOptions = { format: parseFormat(options), encoding: parseEncoding(options) };
+    this.#output = output;
+    this.isTsv = this.#lineOptions.format === "tsv";
+    if (options["allBuckets"] !== true) return;
+    if (this.isTsv)
+      throw usageError("TSV cannot hold bucket names or settings", "use --format ndjson");
+    if (options["bucket"] !== undefined)
+      throw usageError("use --all-buckets or --bucket, not both");
+  }
+
+  formatLine(entry: Entry): string {
+    if (!this.isTsv) return jsonLine(entry, this.#lineOptions.encoding);
+    const { key, siblings, bucket = "", hasBucketTtl } = entry;
+    const [only] = siblings;
+    if (only === undefined || siblings.length > 1) {
+      throw new CommandError(
+        "CONFLICT",
+        `${escapeBytes(key)} has siblings, which TSV cannot hold`,
+        { exit: exitCodes.conflict, hint: "use --format ndjson" },
+      );
+    }
+    if (only.expiresAt !== undefined || hasBucketTtl) this.#omittedExpiryCount += 1;
+    if (bucket !== "") this.#omittedBucketNameCount += 1;
+    return formatEntry(key, only.value, this.#lineOptions);
+  }
+
+  warnOfOmittedFields(): void {
+    for (const [code, what, count] of [
+      ["EXPIRY_OMITTED", "expiry time (TTL)", this.#omittedExpiryCount],
+      ["BUCKET_NAMES_OMITTED", "bucket name", this.#omittedBucketNameCount],
+    ] as const) {
+      if (count === 0) continue;
+      const entries = plural(count, "entry", "entries");
+      const message = `TSV omits the ${what} of ${entries}; use --format ndjson`;
+      warn(this.#output, { code, message });
+    }
+  }
+}
+
+/** Formats an entry as one NDJSON line, including the line feed. */
+export function jsonLine(entry: Entry, encoding: Encoding): string {
+  const { key, siblings, bucket = "", hasBucketTtl, versions } = entry;
+  let extra = bucket === "" ? "" : `,"bucket":${JSON.stringify(bucket)}`;
+  // Write null for a value that never expires. Otherwise import would apply the bucket's TTL.
+  if (bucket !== "" || hasBucketTtl || siblings.some(({ expiresAt }) => expiresAt !== undefined)) {
+    const times = siblings.map(({ expiresAt }) => expiresAt ?? null);
+    extra += `,"expiresAt":${JSON.stringify(times.length === 1 ? times[0] : times)}`;
+  }
+  if (versions !== undefined) extra += `,"versions":${JSON.stringify(versions)}`;
+  const values = siblings.map(({ value }) => value);
+  const line = entryLine(key, values, encoding);
+  return extra === "" ? line : `${line.slice(0, -"}\n".length)}${extra}}\n`;
+}
+
+export function bucketSettingsLine({ name, r, w, resolver, ttlMs }: BucketRecord): string {
+  return `${JSON.stringify({ bucket: name, settings: { r, w, resolver, ttlMs } })}\n`;
+}

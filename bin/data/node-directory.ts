@@ -1,0 +1,43 @@
+/** Reads user entries from a node's data directory, in token order. */
+
+import type { NodeDirectory, UserEntry } from "../../src/store/node-directory.ts";
+import { parseKeyOption, parseLimit } from "../cli/arguments.ts";
+import { parseEncoding } from "../cli/bytes.ts";
+import type { Invocation } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
+import { jsonLine } from "./export-formatter.ts";
+
+/**
+ * Yields the entries selected by --prefix and --limit. Entries are stored in token order, so
+ * filtering by prefix requires a full scan.
+ */
+export async function* scanNodeEntries(
+  { options }: Invocation,
+  directory: NodeDirectory,
+): AsyncGenerator<UserEntry, void, undefined> {
+  const misplaced = ["gte", "lt", "reverse"].find((name) => options[name] !== undefined);
+  if (misplaced !== undefined) {
+    throw usageError(
+      `--${misplaced} requires key order, but a node's directory is in token order`,
+      "filter with --prefix instead",
+    );
+  }
+  const prefix = parseKeyOption(options, "prefix") ?? new Uint8Array(0);
+  let remaining = parseLimit(options["limit"]) ?? Number.POSITIVE_INFINITY;
+  if (remaining === 0) return;
+  for await (const entry of directory.entries()) {
+    if (Buffer.compare(entry.key.subarray(0, prefix.length), prefix) !== 0) continue;
+    yield entry;
+    remaining -= 1;
+    if (remaining === 0) return;
+  }
+}
+
+export function nodeEntryLine(entry: UserEntry, options: Invocation["options"]): string {
+  return jsonLine(toExportEntry(entry), parseEncoding(options));
+}
+
+export function toExportEntry({ bucket, key, values, expiries, versions }: UserEntry) {
+  const siblings = values.map((value, i) => ({ value, expiresAt: expiries[i] }));
+  return { bucket, key, siblings, versions };
+}

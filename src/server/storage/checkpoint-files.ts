@@ -1,0 +1,125 @@
+/** File system helpers that locate, create and copy checkpoint directories. */
+import fs from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
+import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
+import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
+import {
+  checkpointsDirectoryName,
+  findDatabaseDirectory,
+  hasFsGroupMode,
+  isVolumeRoot,
+} from "../../volumes.ts";
+import { tryMakePrivate } from "./private-directory.ts";
+
+const disk = nodeDisk();
+
+/**
+ * Returns DATA-checkpoints, or DATA/checkpoints if the former would be outside the data volume or
+ * cannot be created. An existing DATA-checkpoints stays in use, because scripts may read it.
+ */
+export function defaultCheckpointsDirectory(data: string): string {
+  const path = resolve(data);
+  const adjacent = `${path}-checkpoints`;
+  if (isWritable(adjacent)) return adjacent;
+  const isVolume = isVolumeRoot(path) || findDatabaseDirectory(path) !== path;
+  return isVolume || !isWritable(dirname(path)) ? join(path, checkpointsDirectoryName) : adjacent;
+}
+
+function isWritable(path: string): boolean {
+  try {
+    fs.accessSync(path, fs.constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Removes the group access that Kubernetes' `fsGroup` adds to a node's checkpoints on a mount. */
+export function makeCheckpointsPrivate(checkpoints: string, nodeName: string): void {
+  try {
+    for (const { name } of listUserEntries(checkpoints)) {
+      const path = join(checkpoints, name, nodeName);
+      if (fs.existsSync(path) && hasFsGroupMode(path)) tryMakePrivate(path);
+    }
+  } catch {
+    // A missing or unreadable checkpoint directory must not prevent the node from starting.
+  }
+}
+
+/** The kind of entry at a path. `other` includes regular files and all symbolic links. */
+export type PathKind = "missing" | "empty directory" | "directory" | "other";
+
+export function pathKind(path: string): PathKind {
+  try {
+    if (!fs.lstatSync(path).isDirectory()) return "other";
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    // ENOTDIR means that a parent component of the path is not a directory.
+    if (code === "ENOENT" || code === "ENOTDIR") return "missing";
+    throw error;
+  }
+  return disk.isEmptySync(path) ? "empty directory" : "directory";
+}
+
+/** Durably creates the absolute `path` and any missing parents with mode 0700. */
+export async function makeCheckpointDirectory(path: string): Promise<void> {
+  const topmost = makeDirectory(path, 0o700) ?? path;
+  for (let created = path; ; created = dirname(created)) {
+    await disk.syncDirectory(dirname(created));
+    if (created === topmost) return;
+  }
+}
+
+/** Renames `from` and syncs the parent directory. */
+export async function renameDurably(from: string, to: string): Promise<void> {
+  disk.renameSync(from, to);
+  await disk.syncDirectory(dirname(to));
+}
+
+/** Removes a temporary directory recursively. Ignores errors, because a leftover is harmless. */
+export async function removeDirectory(path: string): Promise<void> {
+  try {
+    await fs.promises.rm(path, { recursive: true, force: true });
+  } catch {
+    // Ignore the error. With ENOTDIR, for example, there is nothing to remove.
+  }
+}
+
+/** Lists a directory. Omits nested checkpoints, and the LOCK- socket of a crashed process. */
+function dataEntries(directory: string): fs.Dirent[] {
+  const entries = listUserEntries(directory).filter(
+    ({ name }) => name !== checkpointsDirectoryName,
+  );
+  return entries.filter((entry) => !(entry.isSocket() && entry.name.startsWith("LOCK-")));
+}
+
+/** Returns the paths of the `node-ID` subdirectories of `directory`, sorted by name. */
+export function findNodeCheckpoints(directory: string): string[] {
+  return dataEntries(directory)
+    .filter((entry) => entry.isDirectory() && /^node-\d+$/.test(entry.name))
+    .map(({ name }) => join(directory, name))
+    .sort();
+}
+
+export function findNonRegularFile(directory: string): string | undefined {
+  return dataEntries(directory).find((entry) => !entry.isFile())?.name;
+}
+
+/** Copies rather than hard-links, so that changes to the copy cannot affect the checkpoint. */
+export async function copyFiles(from: string, to: string): Promise<void> {
+  for (const { name } of dataEntries(from)) {
+    const path = join(to, name);
+    await fs.promises.copyFile(join(from, name), path, fs.constants.COPYFILE_FICLONE);
+    // The source may be read-only, and Windows can only sync a file that is open for writing.
+    await fs.promises.chmod(path, 0o600);
+    const file = disk.openSync(path, "reuse");
+    await file.sync().finally(() => file.closeSync());
+  }
+  await disk.syncDirectory(to);
+}
+
+export function totalFileBytes(directory: string): number {
+  const sizes = fs.readdirSync(directory).map((name) => fs.statSync(join(directory, name)).size);
+  return sizes.reduce((sum, size) => sum + size, 0);
+}

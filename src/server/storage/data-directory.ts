@@ -1,0 +1,77 @@
+/** Opens the storage engine in a node's data directory and reads the node's identity. */
+
+import {
+  type Engine,
+  type EngineOptions,
+  isEngineError,
+} from "../../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../../native-free-engine/online-repair.ts";
+import { type ClusterCode, ClusterError } from "../../errors.ts";
+import type { Healer } from "../../store/healing/healer.ts";
+import { metaKey } from "../../store/keyspace.ts";
+import { ensureStoreFormat } from "../../store/store-format.ts";
+import type { Settings } from "../config/config.ts";
+import { checkOpenFileLimit } from "../files.ts";
+import { decodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
+import { openFileLimit } from "../metrics/process-metrics.ts";
+import { descriptorBudget } from "../resource-limits.ts";
+import { prepareDirectory } from "./private-directory.ts";
+import { hasUnfinishedRestore } from "./restore-staging.ts";
+
+const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
+  LOCKED: "DATA_DIR_LOCKED",
+  DIRECTORY_INVALID: "DATA_DIR_INVALID",
+  FORMAT_TOO_NEW: "FORMAT_TOO_NEW",
+  CORRUPTION: "CORRUPTION",
+  DISK_FULL: "DISK_FULL",
+  IO: "IO",
+  // Opening fails with LOG_FAILED if the disk has space for the manifest but not for the WAL.
+  LOG_FAILED: "LOG_FAILED",
+  WORKER: "IO",
+  OPTION_INVALID: "CONFIG_INVALID",
+};
+
+const nodeTuning = {
+  // Delays idle compaction by 2 s (20 × 100 ms), so that a brief pause in writes cannot start it.
+  idlePeriods: 20,
+  opensOnFullDisk: true,
+};
+
+export async function openNodeEngine(settings: Settings, healer?: Healer): Promise<Engine> {
+  checkOpenFileLimit();
+  const directory = prepareDirectory(settings.data);
+  if (hasUnfinishedRestore(directory)) {
+    const message = `a restore into ${settings.data} has not finished; run "kvctl restore" again`;
+    throw new ClusterError("DATA_DIR_INVALID", message);
+  }
+  const { memtableBytes, cacheBytes, durability } = settings;
+  try {
+    const options: EngineOptions = {
+      durability,
+      groupCommit: "turn",
+      maxOpenFiles: descriptorBudget(openFileLimit()).engineFiles,
+      ...(memtableBytes === undefined ? {} : { memtableBytes }),
+      ...(cacheBytes === undefined ? {} : { cacheBytes }),
+    };
+    const engine = await openLocalEngine(directory, options, healer?.repair, nodeTuning);
+    await healer?.recover(engine).catch(async (error: unknown) => {
+      await engine.close();
+      throw error;
+    });
+    return engine;
+  } catch (error) {
+    if (!isEngineError(error)) throw error;
+    const code = clusterCodeByEngineCode[error.code] ?? "INTERNAL";
+    throw new ClusterError(code, error.message, { cause: error });
+  }
+}
+
+/**
+ * Reads the node's identity, or returns undefined for a new directory. Rejects if the directory
+ * holds a database that was not created by a cluster node.
+ */
+export async function readIdentity(engine: Engine, path: string): Promise<Identity | undefined> {
+  await ensureStoreFormat(engine);
+  const bytes = await engine.get(metaKey(identityRecordName));
+  return bytes === undefined ? undefined : decodeIdentity(bytes, path);
+}

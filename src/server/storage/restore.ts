@@ -1,0 +1,198 @@
+/**
+ * Restores a data directory from a checkpoint: verifies the checkpoint, copies it to a staging
+ * directory, updates its metadata, and moves it into place once durable.
+ *
+ * A single restored node returns to its cluster. It lacks the writes and Paxos votes since the
+ * checkpoint, so it is marked as rolled back and recovers both from its peers.
+ *
+ * For a whole cluster, every node is restored from the same named checkpoint with the same label
+ * (`whole`). A new cluster ID is derived from the label, to fence off old nodes, clients and causal
+ * contexts. Writes acknowledged before the checkpoint began are present, and hints are still
+ * delivered. No replica is rebuilt from its peers.
+ */
+
+import { createHash } from "node:crypto";
+import { join, resolve } from "node:path";
+import { type Engine, openEngine, verifyEngine } from "../../../native-free-engine/index.ts";
+import type { NodeId } from "../../core/base/ids.ts";
+import { decodeVote, encodeVote } from "../../core/consensus/vote.ts";
+import {
+  ownIncarnationsRecordName,
+  peerIncarnationsRecordName,
+} from "../../core/failure-detector/incarnations.ts";
+import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
+import { checkRing } from "../../core/ring/check-ring.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
+import { ClusterError, invalidType, messageOf } from "../../errors.ts";
+import { metaKey } from "../../store/keyspace.ts";
+import { markIncomplete } from "../../store/mark-incomplete.ts";
+import { parseAddress } from "../../transport/address.ts";
+import { findDatabaseDirectory } from "../../volumes.ts";
+import { encodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
+import type { Membership } from "../membership/startup.ts";
+import {
+  copyFiles,
+  findNodeCheckpoints,
+  findNonRegularFile,
+  pathKind,
+} from "./checkpoint-files.ts";
+import { readIdentity } from "./data-directory.ts";
+import { installDatabase, requireEmptyTarget } from "./restore-staging.ts";
+
+export interface RestoreOptions {
+  /** Path of the checkpoint's `node-ID` directory. */
+  readonly checkpoint: string;
+  /** The data directory to create. It must be missing or empty, and may be a mount point. */
+  readonly data: string;
+  /**
+   * A label for restoring the whole cluster under a new cluster ID. Use the same label on every
+   * node. Default: restore one node into its existing cluster.
+   */
+  readonly whole?: string | undefined;
+  /** With `whole`: new `HOST:PORT` addresses by node ID. Default: addresses do not change. */
+  readonly addresses?: ReadonlyMap<NodeId, string> | undefined;
+}
+
+/** The restored node's identity, its ring epoch and the absolute path of its data directory. */
+export interface Restored {
+  readonly id: NodeId;
+  readonly clusterId: string;
+  readonly address: string;
+  readonly epoch: number;
+  readonly data: string;
+}
+
+/** Restores a checkpoint into `options.data`. Throws CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY. */
+export async function restoreNode(options: RestoreOptions): Promise<Restored> {
+  if (typeof options?.checkpoint !== "string" || typeof options.data !== "string") {
+    throw invalidType("restoreNode takes { checkpoint, data }, and both must be directory paths");
+  }
+  for (const [id, address] of options.addresses ?? []) {
+    if (parseAddress(address) !== undefined) continue;
+    const message = `the address of node ${id} must be HOST:PORT, got ${JSON.stringify(address)}`;
+    throw new ClusterError("INVALID_ARGUMENT", message);
+  }
+  const data = resolve(options.data);
+  requireEmptyTarget(data);
+  // A snapshot of a volume may have the database in a subdirectory.
+  const source = findDatabaseDirectory(options.checkpoint);
+  await verifyCheckpoint(source);
+  const saved = await installDatabase(data, async (staging) => {
+    await copyFiles(source, staging);
+    return updateMetadata(staging, options);
+  });
+  const { id, clusterId, address } = saved.identity;
+  return { id, clusterId, address, epoch: saved.ring.epoch, data };
+}
+
+const pathProblems = {
+  missing: "the path does not exist",
+  "empty directory": "the directory is empty",
+  other:
+    "the path is a file or symbolic link, not a directory (for a backup file, use kvctl backup restore)",
+};
+const pathAdvice = "pass one node's checkpoint directory, such as DATA-checkpoints/NAME/node-ID";
+
+/** Verifies the whole checkpoint, so that corruption is found before a node uses the data. */
+async function verifyCheckpoint(path: string): Promise<void> {
+  const kind = pathKind(path);
+  if (kind !== "directory") throw invalidCheckpoint(path, `${pathProblems[kind]}; ${pathAdvice}`);
+  const nodeCheckpoints = findNodeCheckpoints(path);
+  if (nodeCheckpoints.length > 0) {
+    const advice = `pass the directory of the node to restore: ${nodeCheckpoints.join(" or ")}`;
+    throw invalidCheckpoint(path, `each node's checkpoint is in a subdirectory; ${advice}`);
+  }
+  const nonRegular = findNonRegularFile(path);
+  if (nonRegular !== undefined)
+    throw invalidCheckpoint(path, `${join(path, nonRegular)} is not a regular file; ${pathAdvice}`);
+  const report = await verifyEngine(path).catch((error: unknown) => {
+    throw invalidCheckpoint(path, messageOf(error));
+  });
+  const [problem] = report.problems;
+  if (problem !== undefined) throw invalidCheckpoint(path, problem.what);
+}
+
+function invalidCheckpoint(path: string, reason: string): ClusterError {
+  return new ClusterError("CHECKPOINT_INVALID", `${path} is not a valid checkpoint: ${reason}`);
+}
+
+async function updateMetadata(path: string, options: RestoreOptions): Promise<Membership> {
+  const engine = await openEngine(path, { createIfMissing: false, durability: "sync" });
+  try {
+    const saved = await readMembership(engine, options.checkpoint);
+    if (options.whole === undefined) await markIncomplete(engine);
+    else return await assignNewCluster(engine, saved, { ...options, label: options.whole });
+    return saved;
+  } finally {
+    await engine.close();
+  }
+}
+
+async function readMembership(engine: Engine, path: string): Promise<Membership> {
+  const identity = await readIdentity(engine, path).catch((error: Error) => {
+    throw invalidCheckpoint(path, error.message);
+  });
+  const bytes = await engine.get(metaKey("ring"));
+  const ring = bytes === undefined ? undefined : decodeRing(bytes);
+  if (identity === undefined || ring === undefined || checkRing(ring).length > 0) {
+    throw invalidCheckpoint(path, "the node identity or ring is missing or damaged");
+  }
+  return { identity, ring };
+}
+
+/** Writes the new cluster ID and addresses into the saved identity, ring and Paxos vote. */
+async function assignNewCluster(
+  engine: Engine,
+  { identity, ring }: Membership,
+  { label, addresses = new Map(), checkpoint }: RestoreOptions & { readonly label: string },
+): Promise<Membership> {
+  const clusterId = deriveClusterId(ring.clusterId, label);
+  const rewriteRing = (state: RingState): RingState => {
+    const members = state.members.map((member) => {
+      const address = member.state === "left" ? undefined : addresses.get(member.id);
+      return address === undefined ? member : { ...member, address };
+    });
+    return { ...state, clusterId, members };
+  };
+  const next = rewriteRing(ring);
+  const self = next.members.find(({ id }) => id === identity.id);
+  if (self === undefined)
+    throw invalidCheckpoint(checkpoint, "the saved ring does not list the node");
+  // The saved ring was valid, so any problem comes from the new addresses.
+  const [problem] = checkRing(next);
+  if (problem !== undefined) {
+    throw new ClusterError("INVALID_ARGUMENT", `invalid node addresses: ${problem}`);
+  }
+  const unknown = [...addresses.keys()].find((id) => !ring.members.some((one) => one.id === id));
+  if (unknown !== undefined) {
+    throw new ClusterError("NODE_UNKNOWN", `node ${unknown} is not a member of the cluster`);
+  }
+  const newIdentity: Identity = { ...identity, clusterId, address: self.address };
+  const bytes = await engine.get(metaKey("vote"));
+  const vote = bytes === undefined ? undefined : decodeVote(bytes);
+  const { accepted } = vote ?? {};
+  const newVote = vote && {
+    ...vote,
+    accepted: accepted && { ...accepted, state: rewriteRing(accepted.state) },
+  };
+  await engine.batch(
+    [
+      { type: "put", key: metaKey(identityRecordName), value: encodeIdentity(newIdentity) },
+      { type: "put", key: metaKey("ring"), value: encodeRing(next) },
+      newVote === undefined
+        ? { type: "del", key: metaKey("vote") }
+        : { type: "put", key: metaKey("vote"), value: encodeVote(newVote) },
+      // Delete the restart histories (incarnations). Checkpoints taken at different times can have
+      // different histories, which peers would mistake for a rolled-back data directory.
+      { type: "del", key: metaKey(ownIncarnationsRecordName) },
+      { type: "del", key: metaKey(peerIncarnationsRecordName) },
+    ],
+    { sync: true },
+  );
+  return { identity: newIdentity, ring: next };
+}
+
+/** Hashes the old cluster ID and the label, so that every restored node gets the same new ID. */
+function deriveClusterId(oldClusterId: string, label: string): string {
+  return createHash("sha256").update(`${oldClusterId}\0${label}`).digest("hex").slice(0, 32);
+}
