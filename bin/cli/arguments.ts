@@ -1,7 +1,6 @@
 /** Parsers for arguments and options that several commands share. */
 
 import type { ScanOptions } from "../../native-free-engine/index.ts";
-import type { LineFormat } from "../data/entry-lines.ts";
 import { decodeArgument, parseEncoding, quote } from "./bytes.ts";
 import type { Invocation, Options } from "./command.ts";
 import { CommandError, usageError } from "./exit.ts";
@@ -64,12 +63,6 @@ export function rejectInvalidUtf8({ db, endpoints, args, options }: Invocation):
   for (const name of ["DC", "TOKEN", "TLS_CA", "TLS_CERT", "TLS_KEY"]) {
     check(`KVCTL_${name}`, process.env[`KVCTL_${name}`]);
   }
-}
-
-export function parseFormat(options: Options): LineFormat {
-  const { format = "ndjson" } = options;
-  if (format === "ndjson" || format === "tsv") return format;
-  throw usageError(`--format must be ndjson or tsv, got ${String(format)}`);
 }
 
 export function parseLimit(text: unknown): number | undefined {

@@ -1,13 +1,12 @@
 /** Formats exported entries as NDJSON or TSV, and warns about fields that TSV omits. */
 
 import type { BucketRecord, ExportedSibling } from "../../src/index.ts";
-import { parseFormat } from "../cli/arguments.ts";
 import { type Encoding, escapeBytes, parseEncoding } from "../cli/bytes.ts";
-import type { Invocation } from "../cli/command.ts";
+import type { Invocation, Options } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { plural } from "../cli/units.ts";
-import { entryLine, formatEntry, type LineOptions } from "./entry-lines.ts";
+import { entryLine, formatEntry, type LineFormat, type LineOptions } from "./entry-lines.ts";
 
 interface Entry {
   readonly key: Uint8Array;
@@ -84,4 +83,10 @@ export function jsonLine(entry: Entry, encoding: Encoding): string {
 
 export function bucketSettingsLine({ name, r, w, resolver, ttlMs }: BucketRecord): string {
   return `${JSON.stringify({ bucket: name, settings: { r, w, resolver, ttlMs } })}\n`;
+}
+
+function parseFormat(options: Options): LineFormat {
+  const { format = "ndjson" } = options;
+  if (format === "ndjson" || format === "tsv") return format;
+  throw usageError(`--format must be ndjson or tsv, got ${String(format)}`);
 }
