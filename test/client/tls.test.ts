@@ -7,6 +7,7 @@ import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { ringOf, until } from "../server/network-fixture.ts";
 import { closedAddress } from "../support/closed-address.ts";
+import { FakeNode, text } from "./fake-node.ts";
 import {
   authority,
   expiredValidity,
@@ -14,8 +15,7 @@ import {
   openTlsProxy,
   type TlsProxy,
   untrustedAuthority,
-} from "../support/tls-proxy.ts";
-import { FakeNode, text } from "./fake-node.ts";
+} from "./tls-proxy.ts";
 
 const closers: (() => unknown)[] = [];
 const ca = authority.certificate;

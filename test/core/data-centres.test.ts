@@ -14,7 +14,7 @@ import { findRackConflicts, type Owners, planOwners } from "../../src/core/ring/
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move, RingState } from "../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
-import { leave, remove, setWeight } from "../support/ring-changes.ts";
+import { leave, remove, setWeight } from "./harness/ring-changes.ts";
 
 const emptyOwners = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
 

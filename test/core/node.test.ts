@@ -7,7 +7,7 @@ import type { Message } from "../../src/core/messages.ts";
 import { Node } from "../../src/core/node.ts";
 import type { Member } from "../../src/core/ring/ring-state.ts";
 import { applyWrite, emptyContext, noVersions } from "../../src/core/versions/versions.ts";
-import { memberOf } from "../support/replica-cluster.ts";
+import { memberOf } from "./harness/replica-cluster.ts";
 
 const dot = { actor: "a".repeat(16), counter: 1 };
 const operation = { at: 1, nonce: 1, retried: false };

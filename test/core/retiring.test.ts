@@ -7,8 +7,8 @@ import { ReplicaHandler } from "../../src/core/requests/replica.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move } from "../../src/core/ring/ring-state.ts";
 import { noVersions } from "../../src/core/versions/versions.ts";
-import { stubContext } from "../support/node-context.ts";
-import { memberOf } from "../support/replica-cluster.ts";
+import { stubContext } from "./harness/node-context.ts";
+import { memberOf } from "./harness/replica-cluster.ts";
 
 /**
  * Asks node 3 to store a hint for node 2 and returns its replies. `state` is node 3's membership

@@ -4,18 +4,15 @@
  * synced write.
  */
 import { afterAll, describe, expect, test } from "vitest";
-import {
-  afterPowerCut,
-  checkRecovery,
-  checkRecoveryWithCheckpoint,
-} from "../support/crash-checker.ts";
+import { sized } from "../support/test-size.ts";
+import { afterPowerCut, checkRecovery, checkRecoveryWithCheckpoint } from "./crash-checker.ts";
 import {
   diskFor,
   generateReclaimScript,
   generateScript,
   runScript,
   type Script,
-} from "../support/crash-scripts.ts";
+} from "./crash-scripts.ts";
 import {
   CrashPointRecorder,
   crashStatesAt,
@@ -25,10 +22,9 @@ import {
   requiredStates,
   scale,
   statesChecked,
-} from "../support/crash-states.ts";
-import type { WriteCounts } from "../support/history.ts";
-import { openEngine, ScriptDriver } from "../support/script-driver.ts";
-import { sized } from "../support/test-size.ts";
+} from "./crash-states.ts";
+import type { WriteCounts } from "./history.ts";
+import { openEngine, ScriptDriver } from "./script-driver.ts";
 
 /** A power cut is simulated at every `stride`th disk operation. */
 const stride = sized({ short: 7, long: 1 });

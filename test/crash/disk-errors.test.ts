@@ -4,14 +4,16 @@
  * survive reopening. An unhandled rejection fails the run.
  */
 import { afterAll, describe, expect, test } from "vitest";
-import { afterKill, afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
+import { randomFrom } from "../support/random.ts";
+import { sized } from "../support/test-size.ts";
+import { afterKill, afterPowerCut, checkRecovery } from "./crash-checker.ts";
 import {
   diskFor,
   generateReclaimScript,
   generateScript,
   runScript,
   type Script,
-} from "../support/crash-scripts.ts";
+} from "./crash-scripts.ts";
 import {
   countState,
   crashTestTimeoutMs,
@@ -20,10 +22,8 @@ import {
   requiredStates,
   scale,
   statesChecked,
-} from "../support/crash-states.ts";
-import { randomFrom } from "../support/random.ts";
-import { ScriptDriver } from "../support/script-driver.ts";
-import { sized } from "../support/test-size.ts";
+} from "./crash-states.ts";
+import { ScriptDriver } from "./script-driver.ts";
 
 const faults = ["EIO", "EIO-sticky", "ENOSPC", "ENOSPC-sticky", "short"] as const;
 /**

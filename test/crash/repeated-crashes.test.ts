@@ -1,9 +1,9 @@
 /** Tests that recovery survives repeated power cuts. */
 import { expect, test } from "vitest";
-import { afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { randomFrom } from "../support/random.ts";
-import { openEngine, ScriptDriver, type Setup } from "../support/script-driver.ts";
+import { afterPowerCut, checkRecovery } from "./crash-checker.ts";
+import { openEngine, ScriptDriver, type Setup } from "./script-driver.ts";
 
 const setup: Setup = { options: { memtableBytes: 4096 }, tuning: { reserveBytes: 0 } };
 const cutsMax = 5;

@@ -4,8 +4,9 @@
  * first crash must also survive the second.
  */
 import { afterAll, describe, expect, test } from "vitest";
-import { afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
-import { diskFor, generateScript, runScript, type Script } from "../support/crash-scripts.ts";
+import { sized } from "../support/test-size.ts";
+import { afterPowerCut, checkRecovery } from "./crash-checker.ts";
+import { diskFor, generateScript, runScript, type Script } from "./crash-scripts.ts";
 import {
   CrashPointRecorder,
   type CrashState,
@@ -16,10 +17,9 @@ import {
   requiredStates,
   scale,
   statesChecked,
-} from "../support/crash-states.ts";
-import { History, type WriteCounts } from "../support/history.ts";
-import { ScriptDriver } from "../support/script-driver.ts";
-import { sized } from "../support/test-size.ts";
+} from "./crash-states.ts";
+import { History, type WriteCounts } from "./history.ts";
+import { ScriptDriver } from "./script-driver.ts";
 
 const scripts = Array.from({ length: 2 * scale }, (_, i) =>
   generateScript(firstSeed + 100 + i, 24),

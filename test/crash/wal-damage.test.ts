@@ -1,8 +1,8 @@
 /** Tests handling of corrupt, truncated and unwritable WAL files. */
 import { describe, expect, test } from "vitest";
-import { History } from "../support/history.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
-import { openEngine, readContents, ScriptDriver, type Setup } from "../support/script-driver.ts";
+import { History } from "./history.ts";
+import { openEngine, readContents, ScriptDriver, type Setup } from "./script-driver.ts";
 
 const setup: Setup = { options: { memtableBytes: 4096 }, tuning: { reserveBytes: 0 } };
 

@@ -11,8 +11,8 @@ import { Node } from "../../src/core/node.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
-import { MemoryStore } from "../support/memory-store.ts";
-import { memberOf } from "../support/replica-cluster.ts";
+import { MemoryStore } from "../core/harness/memory-store.ts";
+import { memberOf } from "../core/harness/replica-cluster.ts";
 
 export const partitions = 2;
 /**

@@ -7,10 +7,10 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import type { RunningNode } from "../../src/server/server.ts";
-import { nextSourceAddress, rawUpgrade } from "../support/raw-websocket.ts";
 import { root } from "../support/root.ts";
-import { SecureCluster } from "../support/secure-cluster.ts";
 import { sized } from "../support/test-size.ts";
+import { nextSourceAddress, rawUpgrade } from "./raw-websocket.ts";
+import { SecureCluster } from "./secure-cluster.ts";
 
 const cluster = new SecureCluster();
 let node: RunningNode;

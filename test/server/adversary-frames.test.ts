@@ -13,9 +13,9 @@ import type { RunningNode } from "../../src/server/server.ts";
 import { encodeHello } from "../../src/transport/handshake.ts";
 import { requestFrameBytesMax } from "../../src/transport/sockets.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
-import { rawFrame, rawUpgrade } from "../support/raw-websocket.ts";
-import { SecureCluster } from "../support/secure-cluster.ts";
 import { sized } from "../support/test-size.ts";
+import { rawFrame, rawUpgrade } from "./raw-websocket.ts";
+import { SecureCluster } from "./secure-cluster.ts";
 
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();

@@ -21,9 +21,9 @@ import type { RunningNode } from "../../src/server/server.ts";
 import { secretLines } from "../../src/settings-text.ts";
 import { decodeHello, encodeHello, type Hello } from "../../src/transport/handshake.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
-import { nextSourceAddress, openSocket } from "../support/raw-websocket.ts";
-import { SecureCluster } from "../support/secure-cluster.ts";
 import { sized } from "../support/test-size.ts";
+import { nextSourceAddress, openSocket } from "./raw-websocket.ts";
+import { SecureCluster } from "./secure-cluster.ts";
 
 const rounds = 400;
 const random = randomFrom(seed);

@@ -20,8 +20,8 @@ import {
   type RawUpgradeOptions,
   rawFrame,
   rawUpgrade,
-} from "../support/raw-websocket.ts";
-import { SecureCluster } from "../support/secure-cluster.ts";
+} from "./raw-websocket.ts";
+import { SecureCluster } from "./secure-cluster.ts";
 
 const peer = "everwrite.peer.2";
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));

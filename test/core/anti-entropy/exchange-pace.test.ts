@@ -1,6 +1,6 @@
 /** Tests batch sizes and throttling that keep anti-entropy from delaying client requests. */
 import { describe, expect, test } from "vitest";
-import { numberedKey, ReplicaCluster } from "../../support/replica-cluster.ts";
+import { numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

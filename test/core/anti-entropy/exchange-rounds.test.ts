@@ -8,8 +8,8 @@ import { Responder } from "../../../src/core/anti-entropy/responder.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-cluster.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { memberOf } from "../harness/replica-cluster.ts";
 
 const root = { high: 1, low: 2 };
 

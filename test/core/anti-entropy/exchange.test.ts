@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { type Key, toMapKey } from "../../../src/core/base/key.ts";
 import type { Message, TreeMessage } from "../../../src/core/messages.ts";
 import { isEqual, merge, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
-import { keysIn, numberedKey, ReplicaCluster } from "../../support/replica-cluster.ts";
+import { keysIn, numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

@@ -9,10 +9,10 @@ import type { RingChange } from "../../../src/core/node-context.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { admitNode, forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import type { JoinCandidate, RingState } from "../../../src/core/ring/ring-state.ts";
-import { ConsensusCluster, memberOf, ringOf } from "../../support/consensus-cluster.ts";
-import { remove, setWeight } from "../../support/ring-changes.ts";
 import { sized } from "../../support/test-size.ts";
 import { haveSameHiddenClass } from "../../support/v8-kinds.ts";
+import { ConsensusCluster, memberOf, ringOf } from "../harness/consensus-cluster.ts";
+import { remove, setWeight } from "../harness/ring-changes.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 8, long: 40 }));

@@ -8,8 +8,8 @@ import type { Failed } from "../../../src/core/base/failure.ts";
 import type { RingChange } from "../../../src/core/node-context.ts";
 import { admitNode } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { ConsensusCluster } from "../../support/consensus-cluster.ts";
-import { setWeight } from "../../support/ring-changes.ts";
+import { ConsensusCluster } from "../harness/consensus-cluster.ts";
+import { setWeight } from "../harness/ring-changes.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? 20);

@@ -10,8 +10,8 @@ import { PhiAccrualDetector } from "../../../src/core/failure-detector/phi-accru
 import type { GossipMessage, Message } from "../../../src/core/messages.ts";
 import type { RingView } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { stubContext } from "../../support/node-context.ts";
 import { sized } from "../../support/test-size.ts";
+import { stubContext } from "../harness/node-context.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

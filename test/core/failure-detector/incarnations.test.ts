@@ -15,7 +15,7 @@ import {
 } from "../../../src/core/failure-detector/incarnations.ts";
 import type { IncarnationMessage, Message } from "../../../src/core/messages.ts";
 import type { RingView } from "../../../src/core/ring/ring.ts";
-import { stubContext } from "../../support/node-context.ts";
+import { stubContext } from "../harness/node-context.ts";
 
 const seed = Number(process.env["SEED"] ?? 20261121);
 

@@ -11,8 +11,8 @@ import { HintedHandoff } from "../../../src/core/hinted-handoff/handoff.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
-import { stubContext } from "../../support/node-context.ts";
-import { keysIn, memberOf, ReplicaCluster } from "../../support/replica-cluster.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { keysIn, memberOf, ReplicaCluster } from "../harness/replica-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

@@ -11,9 +11,9 @@ import { MoveCoordinator } from "../../../src/core/rebalance/moves.ts";
 import { admitNode, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { memberOf, ringOf } from "../../support/consensus-cluster.ts";
-import { stubContext } from "../../support/node-context.ts";
-import { leave, remove } from "../../support/ring-changes.ts";
+import { memberOf, ringOf } from "../harness/consensus-cluster.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { leave, remove } from "../harness/ring-changes.ts";
 
 const graceMs = 60_000;
 

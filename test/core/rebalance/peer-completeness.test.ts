@@ -7,8 +7,8 @@ import { expect, test } from "vitest";
 import type { Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { PeerCompleteness } from "../../../src/core/rebalance/peer-completeness.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-cluster.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { memberOf } from "../harness/replica-cluster.ts";
 
 /**
  * Returns a ring in which node 1 owns partition 0, is a pending owner of partition 1, and has no

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import type { ReplicaStatus } from "../../../src/core/messages.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { keysIn, memberOf, numberedKey, ReplicaCluster } from "../../support/replica-cluster.ts";
+import { keysIn, memberOf, numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

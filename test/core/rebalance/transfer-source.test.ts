@@ -6,8 +6,8 @@ import type { Message, ReplicaStatus, TransferMessage } from "../../../src/core/
 import { OutboundTransfers } from "../../../src/core/rebalance/outbound.ts";
 import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-cluster.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { memberOf } from "../harness/replica-cluster.ts";
 
 const request: TransferMessage & { readonly kind: "transfer-ask" } = {
   kind: "transfer-ask",

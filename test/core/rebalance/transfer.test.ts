@@ -10,7 +10,7 @@ import {
   numberedKey,
   ReplicaCluster,
   type ReplicaClusterOptions,
-} from "../../support/replica-cluster.ts";
+} from "../harness/replica-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const keys = 2_000;

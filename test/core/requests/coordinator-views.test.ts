@@ -4,11 +4,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
-import {
-  keyNamed,
-  QuorumCluster,
-  type QuorumClusterOptions,
-} from "../../support/quorum-cluster.ts";
+import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
 
 const cart = keyNamed("cart");
 const threeNodes: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };

@@ -14,11 +14,7 @@ import type { Result } from "../../../src/core/commands.ts";
 import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
 import { noVersions } from "../../../src/core/versions/versions.ts";
-import {
-  keyNamed,
-  QuorumCluster,
-  type QuorumClusterOptions,
-} from "../../support/quorum-cluster.ts";
+import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const cart = keyNamed("cart");

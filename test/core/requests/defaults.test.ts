@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { requestDefaultsOf } from "../../../src/core/requests/pending-request.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { memberOf } from "../../support/replica-cluster.ts";
+import { memberOf } from "../harness/replica-cluster.ts";
 
 const bucket = { name: "carts", resolver: "siblings", r: 0, w: 0, ttlMs: 0 } as const;
 const { resolver } = bucket;

@@ -3,7 +3,7 @@
  * message was in flight.
  */
 import { expect, test } from "vitest";
-import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
+import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
 test("a write forwarded by the sender's previous incarnation is ignored", () => {
   const cluster = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });

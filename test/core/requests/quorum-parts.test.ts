@@ -26,8 +26,8 @@ import {
   noVersions,
   type Versions,
 } from "../../../src/core/versions/versions.ts";
-import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
 import { sized } from "../../support/test-size.ts";
+import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
 const resolver = "siblings" as const;
 const seed = Number(process.env["SEED"] ?? 1);

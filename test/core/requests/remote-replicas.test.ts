@@ -9,7 +9,7 @@ import {
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
-import { keysIn, memberOf, numberedKey, ReplicaCluster } from "../../support/replica-cluster.ts";
+import { keysIn, memberOf, numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const partitions = 4;

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { ReplicaMessage } from "../../../src/core/messages.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
 import { applyWrite, noVersions } from "../../../src/core/versions/versions.ts";
-import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
+import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
 const cart = keyNamed("cart");
 const operation = { at: 1, nonce: 1, retried: false };

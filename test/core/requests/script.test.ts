@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import { replay } from "../../support/quorum-script.ts";
+import { replay } from "./quorum-script.ts";
 
 const folder = fileURLToPath(new URL("./scripts/", import.meta.url));
 const separator = "---\n";

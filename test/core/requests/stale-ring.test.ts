@@ -1,8 +1,8 @@
 /** Tests that a delayed ring message never moves a node back to an older epoch. */
 import { expect, test } from "vitest";
 import { decodeRing } from "../../../src/core/protocol/ring.ts";
-import { ConsensusCluster } from "../../support/consensus-cluster.ts";
-import { setWeight } from "../../support/ring-changes.ts";
+import { ConsensusCluster } from "../harness/consensus-cluster.ts";
+import { setWeight } from "../harness/ring-changes.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

@@ -10,8 +10,8 @@ import type { Message } from "../../../src/core/messages.ts";
 import { ReplicaHandler } from "../../../src/core/requests/replica.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { applyWrite, emptyContext, noVersions } from "../../../src/core/versions/versions.ts";
-import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-cluster.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { memberOf } from "../harness/replica-cluster.ts";
 
 const key = keyOf("", Uint8Array.of(1));
 const operation = { at: 1, nonce: 1, retried: false };

@@ -1,10 +1,6 @@
 /** Tests that reads retry replicas that are still starting. */
 import { expect, test } from "vitest";
-import {
-  keyNamed,
-  QuorumCluster,
-  type QuorumClusterOptions,
-} from "../../support/quorum-cluster.ts";
+import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
 
 const cart = keyNamed("cart");
 const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };

@@ -6,7 +6,7 @@ import type { Effect, StoreOutcome } from "../../../src/core/events.ts";
 import type { Message, MessageOf } from "../../../src/core/messages.ts";
 import { Node } from "../../../src/core/node.ts";
 import { remoteWrite } from "../../store/store-fixture.ts";
-import { memberOf } from "../../support/replica-cluster.ts";
+import { memberOf } from "../harness/replica-cluster.ts";
 
 type Write = MessageOf<"write">;
 

@@ -5,8 +5,8 @@ import { selectActiveMoves } from "../../../src/core/ring/active-moves.ts";
 import { admitNode, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Move, RingState } from "../../../src/core/ring/ring-state.ts";
-import { memberOf, ringOf } from "../../support/consensus-cluster.ts";
-import { leave } from "../../support/ring-changes.ts";
+import { memberOf, ringOf } from "../harness/consensus-cluster.ts";
+import { leave } from "../harness/ring-changes.ts";
 
 const four = ringOf(
   [1, 2, 3, 4].map((id) => memberOf(id)),

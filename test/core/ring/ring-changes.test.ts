@@ -13,9 +13,9 @@ import {
 import { planOwners } from "../../../src/core/ring/planner.ts";
 import { idleLeavingNodes } from "../../../src/core/ring/reassign.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { clusterId, memberOf, ringOf } from "../../support/consensus-cluster.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
-import { leave, remove, setWeight } from "../../support/ring-changes.ts";
+import { clusterId, memberOf, ringOf } from "../harness/consensus-cluster.ts";
+import { leave, remove, setWeight } from "../harness/ring-changes.ts";
 
 const threeNodeRing = (): RingState => ringOf([1, 2, 3].map((id) => memberOf(id)));
 

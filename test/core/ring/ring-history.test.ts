@@ -22,9 +22,9 @@ import {
   stageChange,
   stageJoin,
 } from "../../../src/core/ring/staging.ts";
-import { clusterId, memberOf } from "../../support/consensus-cluster.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
+import { clusterId, memberOf } from "../harness/consensus-cluster.ts";
 
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 3 }));
 const partitions = 32;

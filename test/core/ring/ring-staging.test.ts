@@ -16,8 +16,8 @@ import {
   stageChange,
   stageJoin,
 } from "../../../src/core/ring/staging.ts";
-import { memberOf, ringOf } from "../../support/consensus-cluster.ts";
-import { remove } from "../../support/ring-changes.ts";
+import { memberOf, ringOf } from "../harness/consensus-cluster.ts";
+import { remove } from "../harness/ring-changes.ts";
 
 const fourNodeRing = (): RingState => ringOf([1, 2, 3, 4].map((id) => memberOf(id)));
 

@@ -5,8 +5,8 @@ import { createInitialRing } from "../../../src/core/ring/membership-changes.ts"
 import { planOwners } from "../../../src/core/ring/planner.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
-import { clusterId, memberOf, ringOf as ownedRingOf } from "../../support/consensus-cluster.ts";
 import { hasSmiElements } from "../../support/v8-kinds.ts";
+import { clusterId, memberOf, ringOf as ownedRingOf } from "../harness/consensus-cluster.ts";
 
 function stateOf(members: readonly Member[], more: Partial<RingState> = {}): RingState {
   return { ...ownedRingOf(members, 64, more.n), ...more };

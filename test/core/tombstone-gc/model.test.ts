@@ -5,8 +5,8 @@
 import { describe, expect, test } from "vitest";
 import { applyWatermark, isBelowWatermark } from "../../../src/core/versions/gc-watermark.ts";
 import { prunerDefaults, VectorPruner } from "../../../src/core/versions/vector-pruner.ts";
-import { GcModel, type GcOutcome, type GcScenario, type Mutant } from "../../support/gc-model.ts";
 import { sized } from "../../support/test-size.ts";
+import { GcModel, type GcOutcome, type GcScenario, type Mutant } from "./gc-model.ts";
 
 const firstSeed = Number(process.env["SEED"] ?? 1);
 const runs = Number(process.env["RUNS"] ?? sized({ short: 32, long: 96 }));

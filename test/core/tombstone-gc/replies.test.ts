@@ -6,8 +6,8 @@ import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { GcMessage, Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { gcDefaults, TombstoneGc } from "../../../src/core/tombstone-gc/collector.ts";
-import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-cluster.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { memberOf } from "../harness/replica-cluster.ts";
 
 interface Scenario {
   readonly moves?: readonly { readonly partition: number; readonly to: readonly number[] }[];

@@ -6,8 +6,8 @@ import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { GcMessage } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { GcRound, type GcRoundResult } from "../../../src/core/tombstone-gc/round.ts";
-import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-cluster.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { memberOf } from "../harness/replica-cluster.ts";
 
 const leaderActor = "a".repeat(16);
 const peerActor = "b".repeat(16);

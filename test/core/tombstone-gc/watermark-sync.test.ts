@@ -10,8 +10,8 @@ import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Move } from "../../../src/core/ring/ring-state.ts";
 import { WatermarkSync } from "../../../src/core/tombstone-gc/watermark-sync.ts";
 import type { WatermarkUpdate } from "../../../src/core/versions/gc-watermark.ts";
-import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-cluster.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { memberOf } from "../harness/replica-cluster.ts";
 
 const partition = 0;
 const watermark: WatermarkUpdate = { round: 9, events: [], expiredBefore: 0 };

@@ -14,7 +14,7 @@ import {
   type Vector,
   withEvent,
 } from "../../../src/core/versions/vector.ts";
-import { type CausalOrder, compareVectors } from "../../support/vector-order.ts";
+import { type CausalOrder, compareVectors } from "./vector-order.ts";
 
 const seed = 20251121;
 const actors = ["a", "b", "c", "d"];

@@ -12,7 +12,7 @@ import {
   noVersions,
   type Versions,
 } from "../../../src/core/versions/versions.ts";
-import { compareVectors } from "../../support/vector-order.ts";
+import { compareVectors } from "./vector-order.ts";
 
 let writes = 0;
 

@@ -10,9 +10,9 @@ import type { Engine } from "../../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openEngine } from "../../../native-free-engine/index.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
-import { bestLoopDelay } from "../../support/loop-probe.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
+import { bestLoopDelay } from "./loop-probe.ts";
 
 /** Under load, a 10 ms timer must fire at most `ms` late in at least one of `tries` runs. */
 const latenessLimit = { ms: 30, tries: 6 };

@@ -5,7 +5,6 @@
  * writes.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type Corruption, checkCorruption } from "../../support/corruption-checker.ts";
 import {
   buildSample,
   filesOf,
@@ -14,6 +13,7 @@ import {
   type SampleShape,
 } from "../../support/corruption-samples.ts";
 import { sized } from "../../support/test-size.ts";
+import { type Corruption, checkCorruption } from "./corruption-checker.ts";
 
 interface Sweep extends SampleShape {
   /**

@@ -4,7 +4,6 @@
  * files may instead silently drop the newest writes.
  */
 import { expect, test } from "vitest";
-import { checkCorruption } from "../../support/corruption-checker.ts";
 import {
   buildSample,
   filesOf,
@@ -12,6 +11,7 @@ import {
   type Sample,
 } from "../../support/corruption-samples.ts";
 import { sized } from "../../support/test-size.ts";
+import { checkCorruption } from "./corruption-checker.ts";
 
 /**
  * Files are truncated at every `stride`th byte. Short runs use a prime, so that the tested lengths

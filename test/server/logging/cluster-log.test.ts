@@ -14,7 +14,7 @@ import { abortChanges, stageChange, stageJoin } from "../../../src/core/ring/sta
 import { ClusterLog } from "../../../src/server/logging/cluster-log.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
 import { describeRingChanges } from "../../../src/server/logging/ring-changes.ts";
-import { memberOf, ringOf } from "../../support/consensus-cluster.ts";
+import { memberOf, ringOf } from "../../core/harness/consensus-cluster.ts";
 
 const threeNodes = ringOf([1, 2, 3].map((id) => memberOf(id)));
 const newcomer = { address: "n4:7400", dc: "dc1", rack: "r1", weight: 1 };

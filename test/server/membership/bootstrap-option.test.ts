@@ -8,7 +8,7 @@ import {
   type NodeConfig,
 } from "../../../src/server/config/config.ts";
 import { freePorts } from "../../compat/ports.mjs";
-import { SecureCluster } from "../../support/secure-cluster.ts";
+import { SecureCluster } from "../secure-cluster.ts";
 
 /** Makes the node at an address fail once, just before or after it saves its membership. */
 const crashes = vi.hoisted(() => new Map<string, "before" | "after">());

@@ -3,8 +3,8 @@ import { register } from "prom-client";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { RequestStats } from "../../../src/server/metrics/request-metrics.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
-import { SecureCluster } from "../../support/secure-cluster.ts";
 import { NodeFixture } from "../node-fixture.ts";
+import { SecureCluster } from "../secure-cluster.ts";
 import { probe, scrape, scrapeText } from "./scrape.ts";
 
 let fixture: NodeFixture;

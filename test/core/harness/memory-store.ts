@@ -3,18 +3,18 @@
  * survives simulated node restarts.
  */
 
-import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
-import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
-import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import { digestOf, isSameHash } from "../../src/core/versions/digest.ts";
+import { MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";
+import type { Hash, NodeId, Partition } from "../../../src/core/base/ids.ts";
+import { type Key, partitionOf, toMapKey } from "../../../src/core/base/key.ts";
+import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
+import { digestOf, isSameHash } from "../../../src/core/versions/digest.ts";
 import {
   type Entry,
   isEqual,
   merge,
   noVersions,
   type Versions,
-} from "../../src/core/versions/versions.ts";
+} from "../../../src/core/versions/versions.ts";
 
 export class MemoryStore {
   readonly #partitions: number;

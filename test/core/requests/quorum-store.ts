@@ -3,17 +3,17 @@
  * controls failures and when writes become durable.
  */
 
-import type { NodeId } from "../../src/core/base/ids.ts";
-import { type Key, toMapKey } from "../../src/core/base/key.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import { compareKeys } from "../../src/core/requests/scan.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { type Key, toMapKey } from "../../../src/core/base/key.ts";
+import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
+import { compareKeys } from "../../../src/core/requests/scan.ts";
 import {
   applyWrite,
   type Entry,
   merge,
   noVersions,
   type Versions,
-} from "../../src/core/versions/versions.ts";
+} from "../../../src/core/versions/versions.ts";
 
 type Done = (outcome: StoreOutcome) => void;
 

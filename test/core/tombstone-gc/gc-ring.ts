@@ -3,11 +3,11 @@
  * rebuilds of new owners and cleanup of former owners.
  */
 
-import type { NodeId } from "../../src/core/base/ids.ts";
-import type { Random } from "../../src/core/base/random.ts";
-import { Ring } from "../../src/core/ring/ring.ts";
-import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
-import { emptyWatermark } from "../../src/core/versions/gc-watermark.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Random } from "../../../src/core/base/random.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
+import { emptyWatermark } from "../../../src/core/versions/gc-watermark.ts";
 import { type GcCluster, keys } from "./gc-cluster.ts";
 
 export class ModelRing {

@@ -2,9 +2,9 @@
  * Extreme engine configurations for the model test. Each makes a rare code path frequent or exposes
  * off-by-one errors at a limit.
  */
-import type { EngineOptions } from "../../native-free-engine/api.ts";
-import type { EngineTuning } from "../../native-free-engine/options.ts";
-import { pick } from "./random.ts";
+import type { EngineOptions } from "../../../native-free-engine/api.ts";
+import type { EngineTuning } from "../../../native-free-engine/options.ts";
+import { pick } from "../../support/random.ts";
 
 export interface Preset {
   readonly name: string;

@@ -4,9 +4,9 @@
  * long script runs several times, and each run clones the disk for a different range of operations.
  */
 import { appendFileSync } from "node:fs";
-import type { CrashOptions, MemoryDisk } from "./memory-disk/disk.ts";
-import { randomFrom } from "./random.ts";
-import { sized } from "./test-size.ts";
+import type { CrashOptions, MemoryDisk } from "../support/memory-disk/disk.ts";
+import { randomFrom } from "../support/random.ts";
+import { sized } from "../support/test-size.ts";
 
 /** A clone of the disk before an operation, with caller-defined state in `extra`. */
 export interface CrashPoint<T> {

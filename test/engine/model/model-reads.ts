@@ -1,5 +1,6 @@
 /** Read operations of the model test: point reads and scans, with and without snapshots. */
-import type { Range } from "../../native-free-engine/api.ts";
+import type { Range } from "../../../native-free-engine/api.ts";
+import { pick } from "../../support/random.ts";
 import type { ModelDriver, OpenScan } from "./model-driver.ts";
 import {
   bytesOf,
@@ -10,7 +11,6 @@ import {
   valueIn,
 } from "./model-oracle.ts";
 import { awaitWrite, issuePut, keyInput, overwriteBuffers, type Random } from "./model-writes.ts";
-import { pick } from "./random.ts";
 
 export async function get(driver: ModelDriver, random: Random): Promise<void> {
   const { snapshot, view } = randomView(driver, random);

@@ -2,12 +2,13 @@
  * The state of a model test: the engine under test and its expected contents (the oracle). Also
  * tracks open snapshots, scans and read-only engines. See model-operations.ts.
  */
-import type { Engine, Pair, Scan, Snapshot } from "../../native-free-engine/api.ts";
-import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { openWithEnv } from "../../native-free-engine/open.ts";
-import { verifyDatabase } from "../../native-free-engine/tools/verify.ts";
-import { MemoryDisk } from "./memory-disk/disk.ts";
-import { ModelClock } from "./model-clock.ts";
+import type { Engine, Pair, Scan, Snapshot } from "../../../native-free-engine/api.ts";
+import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
+import { verifyDatabase } from "../../../native-free-engine/tools/verify.ts";
+import { MemoryDisk } from "../../support/memory-disk/disk.ts";
+import { ModelClock } from "../../support/model-clock.ts";
+import { pick } from "../../support/random.ts";
 import {
   bytesOf,
   type Change,
@@ -21,7 +22,6 @@ import {
   withChanges,
 } from "./model-oracle.ts";
 import type { Preset } from "./model-presets.ts";
-import { pick } from "./random.ts";
 
 export const databasePath = "/db";
 const openHandlesMax = 4;

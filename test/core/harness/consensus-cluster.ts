@@ -4,19 +4,19 @@
  * checks that only one ring is decided for each epoch.
  */
 
-import type { Failed } from "../../src/core/base/failure.ts";
-import { type Random, seededRandom } from "../../src/core/base/random.ts";
-import { Epochs } from "../../src/core/consensus/epochs.ts";
-import { votersOf } from "../../src/core/consensus/proposer.ts";
-import { compareBallots, decodeVote } from "../../src/core/consensus/vote.ts";
-import type { EffectSink, StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { EpochMessage, Message } from "../../src/core/messages.ts";
-import type { RingChange } from "../../src/core/node-context.ts";
-import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
-import { checkRing } from "../../src/core/ring/check-ring.ts";
-import { planOwners } from "../../src/core/ring/planner.ts";
-import { Ring } from "../../src/core/ring/ring.ts";
-import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
+import type { Failed } from "../../../src/core/base/failure.ts";
+import { type Random, seededRandom } from "../../../src/core/base/random.ts";
+import { Epochs } from "../../../src/core/consensus/epochs.ts";
+import { votersOf } from "../../../src/core/consensus/proposer.ts";
+import { compareBallots, decodeVote } from "../../../src/core/consensus/vote.ts";
+import type { EffectSink, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
+import type { EpochMessage, Message } from "../../../src/core/messages.ts";
+import type { RingChange } from "../../../src/core/node-context.ts";
+import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
+import { checkRing } from "../../../src/core/ring/check-ring.ts";
+import { planOwners } from "../../../src/core/ring/planner.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import { stubContext } from "./node-context.ts";
 
 export const clusterId = "5eed".repeat(8);

@@ -3,35 +3,35 @@
  * on memory stores. Messages are serialized, so nodes share no objects.
  */
 
-import { Exchanges } from "../../src/core/anti-entropy/exchange.ts";
-import type { NodeId, Partition } from "../../src/core/base/ids.ts";
-import { type Key, keyOf } from "../../src/core/base/key.ts";
-import { type Random, seededRandom } from "../../src/core/base/random.ts";
-import type { EffectSink, Notice, StoreOutcome } from "../../src/core/events.ts";
-import { HintedHandoff } from "../../src/core/hinted-handoff/handoff.ts";
-import type { Message } from "../../src/core/messages.ts";
-import type { LivenessView } from "../../src/core/node-context.ts";
-import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
+import { Exchanges } from "../../../src/core/anti-entropy/exchange.ts";
+import type { NodeId, Partition } from "../../../src/core/base/ids.ts";
+import { type Key, keyOf } from "../../../src/core/base/key.ts";
+import { type Random, seededRandom } from "../../../src/core/base/random.ts";
+import type { EffectSink, Notice, StoreOutcome } from "../../../src/core/events.ts";
+import { HintedHandoff } from "../../../src/core/hinted-handoff/handoff.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import type { LivenessView } from "../../../src/core/node-context.ts";
+import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
 import {
   FormerOwnerCleanup,
   formerOwnerDefaults,
-} from "../../src/core/rebalance/former-owner-cleanup.ts";
-import { PeerCompleteness } from "../../src/core/rebalance/peer-completeness.ts";
-import { ReplicaState } from "../../src/core/rebalance/replica-state.ts";
+} from "../../../src/core/rebalance/former-owner-cleanup.ts";
+import { PeerCompleteness } from "../../../src/core/rebalance/peer-completeness.ts";
+import { ReplicaState } from "../../../src/core/rebalance/replica-state.ts";
 import {
   Transfers,
   type TransferTuning,
   transferDefaults,
-} from "../../src/core/rebalance/transfers.ts";
-import { Ring } from "../../src/core/ring/ring.ts";
-import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
+} from "../../../src/core/rebalance/transfers.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import {
   applyWrite,
   type Change,
   contextOf,
   type Entry,
   emptyContext,
-} from "../../src/core/versions/versions.ts";
+} from "../../../src/core/versions/versions.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { stubContext } from "./node-context.ts";
 

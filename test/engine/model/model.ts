@@ -1,8 +1,9 @@
 /** Runs random operations against the engine and the oracle, and shrinks any failing sequence. */
+
+import { randomFrom } from "../../support/random.ts";
 import { ModelDriver } from "./model-driver.ts";
 import { defaultWeights, operations } from "./model-operations.ts";
 import type { Preset } from "./model-presets.ts";
-import { randomFrom } from "./random.ts";
 
 export interface Step {
   readonly name: string;

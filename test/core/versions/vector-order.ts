@@ -1,5 +1,5 @@
 /** The causal order of version vectors. */
-import { includesVector, type Vector } from "../../src/core/versions/vector.ts";
+import { includesVector, type Vector } from "../../../src/core/versions/vector.ts";
 
 /** `before` means that the first vector is an ancestor of the second. */
 export type CausalOrder = "equal" | "before" | "after" | "concurrent";

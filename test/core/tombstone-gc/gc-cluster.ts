@@ -4,15 +4,19 @@
  * reorders messages.
  */
 
-import type { NodeId } from "../../src/core/base/ids.ts";
-import type { Random } from "../../src/core/base/random.ts";
-import type { GcMessage } from "../../src/core/messages.ts";
-import type { Ring } from "../../src/core/ring/ring.ts";
-import { type GcTuning, gcDefaults, TombstoneGc } from "../../src/core/tombstone-gc/collector.ts";
-import type { Versions } from "../../src/core/versions/versions.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Random } from "../../../src/core/base/random.ts";
+import type { GcMessage } from "../../../src/core/messages.ts";
+import type { Ring } from "../../../src/core/ring/ring.ts";
+import {
+  type GcTuning,
+  gcDefaults,
+  TombstoneGc,
+} from "../../../src/core/tombstone-gc/collector.ts";
+import type { Versions } from "../../../src/core/versions/versions.ts";
+import { stubContext } from "../harness/node-context.ts";
 import type { ClientWrite } from "./gc-history.ts";
 import { type Hint, ModelNode, type NodeBehaviour } from "./gc-node.ts";
-import { stubContext } from "./node-context.ts";
 
 export const keys = ["x", "y"] as const;
 

@@ -3,13 +3,18 @@
  * the file and offset.
  */
 
-import { parseFileName } from "../../native-free-engine/base/file-names.ts";
-import type { LsmEngine } from "../../native-free-engine/engine.ts";
-import { type EngineError, isEngineError } from "../../native-free-engine/errors.ts";
-import { verifyDatabase } from "../../native-free-engine/tools/verify.ts";
-import { type Contents, type LogRecord, type Sample, sortedPairs } from "./corruption-samples.ts";
-import { directory, openFrozen } from "./frozen-env.ts";
-import type { MemoryDisk } from "./memory-disk/disk.ts";
+import { parseFileName } from "../../../native-free-engine/base/file-names.ts";
+import type { LsmEngine } from "../../../native-free-engine/engine.ts";
+import { type EngineError, isEngineError } from "../../../native-free-engine/errors.ts";
+import { verifyDatabase } from "../../../native-free-engine/tools/verify.ts";
+import {
+  type Contents,
+  type LogRecord,
+  type Sample,
+  sortedPairs,
+} from "../../support/corruption-samples.ts";
+import { directory, openFrozen } from "../../support/frozen-env.ts";
+import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 
 /** The corrupted contents of one file in a sample database. */
 export interface Corruption {

@@ -1,8 +1,8 @@
 /** Write operations of the model test. The oracle applies each write once it is acknowledged. */
-import type { BatchOperation, BytesInput } from "../../native-free-engine/api.ts";
+import type { BatchOperation, BytesInput } from "../../../native-free-engine/api.ts";
+import { pick } from "../../support/random.ts";
 import type { IssuedWrite, ModelDriver } from "./model-driver.ts";
 import { bytesOf, type Change, type Stored } from "./model-oracle.ts";
-import { pick } from "./random.ts";
 
 export type Random = () => number;
 

@@ -3,10 +3,10 @@
  * sets the first seed, SEEDS the seeds per preset, and MODEL_STEPS the steps per seed.
  */
 import { describe, expect, test } from "vitest";
-import { checkModel } from "../support/model.ts";
-import { presets } from "../support/model-presets.ts";
-import { seed } from "../support/random.ts";
-import { sized } from "../support/test-size.ts";
+import { seed } from "../../support/random.ts";
+import { sized } from "../../support/test-size.ts";
+import { checkModel } from "./model.ts";
+import { presets } from "./model-presets.ts";
 
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 2 }));
 const steps = Number(process.env["MODEL_STEPS"] ?? sized({ short: 250, long: 600 }));

@@ -9,10 +9,10 @@ import type { Clock } from "../../native-free-engine/env/clock.ts";
 import { EngineError } from "../../native-free-engine/errors.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { EngineTuning } from "../../native-free-engine/options.ts";
+import type { MemoryDisk } from "../support/memory-disk/disk.ts";
+import { pick, randomFrom } from "../support/random.ts";
+import { ScriptClock } from "../support/script-clock.ts";
 import { type Change, contentsOf, History, type WriteCounts } from "./history.ts";
-import type { MemoryDisk } from "./memory-disk/disk.ts";
-import { pick, randomFrom } from "./random.ts";
-import { ScriptClock } from "./script-clock.ts";
 
 export const directory = "/db";
 

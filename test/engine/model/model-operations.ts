@@ -3,7 +3,8 @@
  * model, and compares the results. Each step has its own random seed, so removing a step from a
  * failing sequence does not change the other steps.
  */
-import { destroyDatabase } from "../../native-free-engine/destroy.ts";
+import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
+import { pick } from "../../support/random.ts";
 import type { ModelDriver } from "./model-driver.ts";
 import { bytesOf, hexPreview, valueIn } from "./model-oracle.ts";
 import * as reads from "./model-reads.ts";
@@ -17,7 +18,6 @@ import {
   type Random,
   randomTtl,
 } from "./model-writes.ts";
-import { pick } from "./random.ts";
 
 type Operation = (driver: ModelDriver, random: Random) => Promise<void> | void;
 

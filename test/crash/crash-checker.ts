@@ -10,9 +10,9 @@
 import { checksum, loadHash } from "../../native-free-engine/base/hash.ts";
 import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { LevelLimits } from "../../native-free-engine/options.ts";
+import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { countState } from "./crash-states.ts";
 import type { History, WriteCounts } from "./history.ts";
-import type { MemoryDisk } from "./memory-disk/disk.ts";
 import {
   type Checkpoint,
   openEngine,

@@ -1,8 +1,8 @@
 /** Shorthands that apply one membership change to a ring. */
-import type { Failed } from "../../src/core/base/failure.ts";
-import type { NodeId } from "../../src/core/base/ids.ts";
-import { applyChanges } from "../../src/core/ring/membership-changes.ts";
-import type { RingState } from "../../src/core/ring/ring-state.ts";
+import type { Failed } from "../../../src/core/base/failure.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { applyChanges } from "../../../src/core/ring/membership-changes.ts";
+import type { RingState } from "../../../src/core/ring/ring-state.ts";
 
 /** Starts a graceful leave. The node remains an owner and voter until its data has moved. */
 export function leave(state: RingState, node: NodeId): RingState | Failed {

@@ -4,9 +4,9 @@
  * rollover, checkpoint, close and reopen.
  */
 import type { Durability } from "../../native-free-engine/api.ts";
-import { MemoryDisk } from "./memory-disk/disk.ts";
-import { ModelClock } from "./model-clock.ts";
-import { pick, randomFrom } from "./random.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
+import { ModelClock } from "../support/model-clock.ts";
+import { pick, randomFrom } from "../support/random.ts";
 import { ScriptDriver, type Setup } from "./script-driver.ts";
 
 export interface Script {

@@ -3,19 +3,19 @@
  * arrive immediately and in order. Events are appended to `log`, and the test advances time.
  */
 
-import type { NodeId, Partition } from "../../src/core/base/ids.ts";
-import { type Key, keyOf } from "../../src/core/base/key.ts";
-import { seededRandom } from "../../src/core/base/random.ts";
-import type { Result } from "../../src/core/commands.ts";
-import type { EffectSink, Notice } from "../../src/core/events.ts";
-import type { Message, ReplicaMessage, ReplicaStatus } from "../../src/core/messages.ts";
-import { Coordinator } from "../../src/core/requests/coordinator.ts";
-import { type QuorumTuning, quorumDefaults } from "../../src/core/requests/pending-request.ts";
-import type { VersionedLiveness } from "../../src/core/requests/placement-cache.ts";
-import { ReplicaHandler } from "../../src/core/requests/replica.ts";
-import type { DataCommand } from "../../src/core/requests/validate.ts";
-import { Ring, type RingView } from "../../src/core/ring/ring.ts";
-import type { CausalContext, Versions } from "../../src/core/versions/versions.ts";
+import type { NodeId, Partition } from "../../../src/core/base/ids.ts";
+import { type Key, keyOf } from "../../../src/core/base/key.ts";
+import { seededRandom } from "../../../src/core/base/random.ts";
+import type { Result } from "../../../src/core/commands.ts";
+import type { EffectSink, Notice } from "../../../src/core/events.ts";
+import type { Message, ReplicaMessage, ReplicaStatus } from "../../../src/core/messages.ts";
+import { Coordinator } from "../../../src/core/requests/coordinator.ts";
+import { type QuorumTuning, quorumDefaults } from "../../../src/core/requests/pending-request.ts";
+import type { VersionedLiveness } from "../../../src/core/requests/placement-cache.ts";
+import { ReplicaHandler } from "../../../src/core/requests/replica.ts";
+import type { DataCommand } from "../../../src/core/requests/validate.ts";
+import { Ring, type RingView } from "../../../src/core/ring/ring.ts";
+import type { CausalContext, Versions } from "../../../src/core/versions/versions.ts";
 import { QuorumStore } from "./quorum-store.ts";
 
 export interface QuorumClusterOptions {
