@@ -3,11 +3,12 @@
  * "no"` if any attempt may have been applied.
  */
 
-import type { Failed } from "../core/base/failure.ts";
+import { unreachable } from "../../native-free-engine/base/assert.ts";
+import { type Failed, retryableCodes } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
-import type { Command } from "../core/commands.ts";
+import { type Command, copyPut, isWrite } from "../core/commands.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { NodeReply, ReplyListener } from "./connection.ts";
 
@@ -146,18 +147,6 @@ function withItem<T>(items: readonly T[], item: T): readonly T[] {
 /** `later`: retry with backoff. `elsewhere`: retry on another node. `none`: fail the call. */
 export type RetryPolicy = "later" | "elsewhere" | "none";
 
-const transientCodes: ReadonlySet<string> = new Set(["OVERLOADED", "NOT_READY", "CLOSED"]);
-/** Errors that depend on one node's health or on its view of the cluster. */
-const nodeLocalCodes: ReadonlySet<string> = new Set([
-  "QUORUM_UNAVAILABLE",
-  "DISK_FULL",
-  "HINTS_FULL",
-  "CORRUPTION",
-  "IO",
-  "LOG_FAILED",
-  "INTERNAL",
-]);
-
 /** The node took the write for an abandoned attempt. It accepts a retry on the same connection. */
 export function isLateWriteRefusal({ code, retryAfterMs }: Failed): boolean {
   return code === "NOT_READY" && retryAfterMs > 0;
@@ -166,8 +155,7 @@ export function isLateWriteRefusal({ code, retryAfterMs }: Failed): boolean {
 export function retryPolicyOf({ code }: Failed, remainingMs: number): RetryPolicy {
   // An early WRITE_TIMEOUT means that the coordinator lost its replicas. Another may reach them.
   if (code === "WRITE_TIMEOUT") return remainingMs > 2 * replyMarginMsMax ? "elsewhere" : "none";
-  if (transientCodes.has(code)) return "later";
-  return nodeLocalCodes.has(code) ? "elsewhere" : "none";
+  return retryableCodes.get(code) ?? "none";
 }
 
 /**
@@ -191,37 +179,25 @@ export function commandForAttempt(call: Call, remainingMs: number): Command {
       return { kind, key, r, strict, deadlineMs, trace, watermark };
     }
     case "put": {
-      const { kind, key, context, value, ttlMs, expiresAt, olderSiblings, w, strict, trace } =
-        command;
       const { at, nonce, retried } = command.operation;
       // A set marked `retried` may leave the old value as a sibling, so mark it only if an earlier
       // attempt may be stored.
       const isRetry = command.readFirst ? appliedStatusOf(call) !== "no" : call.attemptCount > 0;
-      const operation = { at, nonce, retried: retried || isRetry };
-      return {
-        kind,
-        key,
-        context,
-        value,
-        ttlMs,
-        expiresAt,
-        olderSiblings,
-        writtenAt: command.writtenAt,
-        readFirst: command.readFirst,
-        operation,
-        w,
-        strict,
-        deadlineMs,
-        trace,
-      };
+      const put = copyPut(command);
+      put.operation = { at, nonce, retried: retried || isRetry };
+      put.deadlineMs = deadlineMs;
+      return put;
     }
-    default:
+    case "scan":
+    case "admin":
       return { ...command, deadlineMs };
+    default:
+      return unreachable(command);
   }
 }
 
 export function hasSideEffects({ request: { command } }: Call): boolean {
-  return command.kind === "put" || (command.kind === "admin" && command.name !== "scan-buckets");
+  return command.kind === "admin" ? command.name !== "scan-buckets" : isWrite(command);
 }
 
 export function connectionLostFailure(call: Call, message: string): Failed {
@@ -250,27 +226,26 @@ export function clientClosedError(call: Call): ClusterError {
   return new ClusterError("CLOSED", "the client was closed", { applied: appliedStatusOf(call) });
 }
 
-/** Builds the error for a timed-out call. `unreachable` is set only if no node is connected. */
+/** Builds the error for a timed-out call. `connectFailure` is set only if no node is connected. */
 export function callTimeoutError(
   call: Call,
-  unreachable: ConnectFailure | undefined,
+  connectFailure: ConnectFailure | undefined,
 ): ClusterError {
   const { command, timeoutMs } = call.request;
   const applied = appliedStatusOf(call);
-  const isWrite = command.kind === "put";
   if (call.attempts.length > 0) {
     const message = `the node did not reply within ${timeoutMs} ms`;
-    return isWrite
+    return isWrite(command)
       ? new ClusterError("WRITE_TIMEOUT", `${message}; the write may still be applied`)
       : new ClusterError("READ_TIMEOUT", message, { applied });
   }
   if (call.nextAttemptAt > 0 && call.lastFailure !== undefined)
     return callFailedError(call, call.lastFailure);
-  if (unreachable === undefined) {
+  if (connectFailure === undefined) {
     const message = `all connections are too busy to serve the call within ${timeoutMs} ms`;
     return new ClusterError("OVERLOADED", message, { applied });
   }
-  const { code, reason, isPermanent } = unreachable;
+  const { code, reason, isPermanent } = connectFailure;
   const message = isPermanent
     ? `connection rejected: ${reason}`
     : `no node was reachable within ${timeoutMs} ms: ${reason}`;

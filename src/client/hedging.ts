@@ -7,6 +7,7 @@
  */
 import { HedgeBudget } from "../core/base/hedge-budget.ts";
 import { hedgeOneIn } from "../core/base/limits.ts";
+import { commandTraits } from "../core/commands.ts";
 import type { Call, ConnectionSource, NodeConnection } from "./call.ts";
 
 /** A request is overdue after this multiple of its connection's mean latency. */
@@ -36,12 +37,12 @@ export class Hedging {
   chooseTarget(call: Call, now: number): NodeConnection | undefined {
     const { command, timeoutMs } = call.request;
     const last = call.attempts.at(-1);
-    // Never hedge admin commands: they can run for a long time and are not idempotent.
-    if (last === undefined || command.kind === "admin") return undefined;
+    const { hedge } = commandTraits[command.kind];
+    if (last === undefined || hedge === "never") return undefined;
     if (call.attempts.length >= concurrentAttemptsMax || now < call.nextAttemptAt) return undefined;
 
     const { connection, sentAt } = last;
-    const hedgesOnLatency = this.#isEnabled && command.kind !== "scan";
+    const hedgesOnLatency = this.#isEnabled && hedge === "if-slow";
     const failoverMs = Math.min(failoverDelayMsMax, Math.max(failoverDelayMsMin, timeoutMs / 4));
     const hedgeMs = Math.max(hedgeDelayMsMin, overdueLatencyFactor * connection.latencyMs);
     const delayMs = hedgesOnLatency ? Math.min(hedgeMs, failoverMs) : failoverMs;

@@ -4,17 +4,10 @@
  * paused node later runs an attempt that had timed out.
  */
 
-import type { Failed } from "../core/base/failure.ts";
+import { type Failed, retryableCodes } from "../core/base/failure.ts";
 import { type Call, hasSideEffects } from "./call.ts";
 
-const outageCodes: ReadonlySet<string> = new Set([
-  "READ_TIMEOUT",
-  "WRITE_TIMEOUT",
-  "QUORUM_UNAVAILABLE",
-  "OVERLOADED",
-  "NOT_READY",
-  "CLOSED",
-]);
+const outageCodes = new Set(["READ_TIMEOUT", "WRITE_TIMEOUT", "QUORUM_UNAVAILABLE"]);
 
 /** A quorum failure within this time means that nodes were down from the start. It is not retried. */
 const startupMs = 1_000;
@@ -29,7 +22,7 @@ export class OutageRetries {
 
   shouldRetry({ code }: Failed, now: number): boolean {
     if (code === "QUORUM_UNAVAILABLE" && now - this.#startedAt < startupMs) return false;
-    return outageCodes.has(code);
+    return outageCodes.has(code) || retryableCodes.get(code) === "later";
   }
 
   /** Limits an attempt, so that a lost message leaves time for a retry. A repair needs all of it. */

@@ -1,4 +1,4 @@
-/** Client commands and their results. */
+/** Client commands, their traits and their results. */
 import type { Failed } from "./base/failure.ts";
 import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
@@ -26,7 +26,7 @@ export type Command =
       /** The causal context from the client's last read; undefined for a blind write. */
       readonly context: CausalContext | undefined;
       /** Preferred coordinator: the fastest replica of the last read. Not sent between nodes. */
-      readonly fastest?: NodeId;
+      readonly fastest?: NodeId | undefined;
       /** The value to store; undefined for a delete. */
       readonly value: Uint8Array | undefined;
       /** Time to live. 0 means no expiry, and undefined selects the bucket's TTL. */
@@ -121,5 +121,75 @@ export type Result =
   | { readonly kind: "answer"; readonly json: string }
   | Failed;
 
-export type PutCommand = Command & { readonly kind: "put" };
+export type CommandOf<K extends Command["kind"]> = Extract<Command, { readonly kind: K }>;
+export type PutCommand = CommandOf<"put">;
 export type ResultCallback = (result: Result) => void;
+
+/** The properties of a kind of command that the client, the server and the core act on. */
+interface Traits<C extends Command> {
+  /**
+   * Also the role that a data command needs. A `write` is forwarded to an owner and may be applied
+   * despite an error. It is retried, so it must carry an operation ID.
+   */
+  readonly access: "read" | "write" | "admin";
+  /** When the client sends a second attempt: if the request is slow, or only if the node is silent. */
+  readonly hedge: "if-slow" | "if-silent" | "never";
+  /** The oldest protocol version that can carry the command without changing its meaning. */
+  protocol(command: C): number;
+}
+
+export const commandTraits = {
+  get: { access: "read", hedge: "if-slow", protocol: () => 1 },
+  put: {
+    access: "write",
+    hedge: "if-slow",
+    protocol: (put) =>
+      (put.expiresAt ?? put.olderSiblings ?? put.readFirst) === undefined ? 1 : 2,
+  },
+  scan: { access: "read", hedge: "if-silent", protocol: () => 1 },
+  // Admin commands can run for a long time and are not idempotent.
+  admin: { access: "admin", hedge: "never", protocol: () => 1 },
+} as const satisfies { [K in Command["kind"]]: Traits<CommandOf<K>> };
+
+type CommandWithAccess<Access> = {
+  [K in Command["kind"]]: (typeof commandTraits)[K]["access"] extends Access ? CommandOf<K> : never;
+}[Command["kind"]];
+export type WriteCommand = CommandWithAccess<"write">;
+
+export function isRead(command: Command): command is CommandWithAccess<"read"> {
+  return commandTraits[command.kind].access === "read";
+}
+
+export function isWrite(command: Command): command is WriteCommand {
+  return commandTraits[command.kind].access === "write";
+}
+
+export function versionRequiredByCommand(command: Command): number {
+  const traits: Traits<Command> = commandTraits[command.kind];
+  return traits.protocol(command);
+}
+
+/**
+ * Returns a copy of `put` for the caller to modify. The fields are listed explicitly, because a copy
+ * made with object spread is slower to create and to read in V8.
+ */
+export function copyPut(put: PutCommand): { -readonly [K in keyof PutCommand]: PutCommand[K] } {
+  return {
+    kind: put.kind,
+    key: put.key,
+    context: put.context,
+    fastest: put.fastest,
+    value: put.value,
+    ttlMs: put.ttlMs,
+    expiresAt: put.expiresAt,
+    olderSiblings: put.olderSiblings,
+    writtenAt: put.writtenAt,
+    readFirst: put.readFirst,
+    sent: put.sent,
+    operation: put.operation,
+    w: put.w,
+    strict: put.strict,
+    deadlineMs: put.deadlineMs,
+    trace: put.trace,
+  } satisfies Record<keyof PutCommand, unknown>;
+}

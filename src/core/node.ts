@@ -14,7 +14,7 @@ import { failed } from "./base/failure.ts";
 import type { Millis, NodeId, Partition, Ticket } from "./base/ids.ts";
 import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
-import type { Result } from "./commands.ts";
+import { type Result, versionRequiredByCommand } from "./commands.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
@@ -40,7 +40,6 @@ import type {
   WriteBatchMessage,
 } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
-import { versionRequiredByCommand } from "./protocol/extensions.ts";
 import { isInGroup } from "./protocol/kinds.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";

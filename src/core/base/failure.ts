@@ -9,6 +9,23 @@ export function failed(
   return { kind: "failed", code, message, applied, retryAfterMs };
 }
 
+/**
+ * The errors after which another attempt can succeed. `later` is a transient condition. `elsewhere`
+ * depends on one node's health or on its view of the cluster.
+ */
+export const retryableCodes: ReadonlyMap<string, "later" | "elsewhere"> = new Map([
+  ["OVERLOADED", "later"],
+  ["NOT_READY", "later"],
+  ["CLOSED", "later"],
+  ["QUORUM_UNAVAILABLE", "elsewhere"],
+  ["DISK_FULL", "elsewhere"],
+  ["HINTS_FULL", "elsewhere"],
+  ["CORRUPTION", "elsewhere"],
+  ["IO", "elsewhere"],
+  ["LOG_FAILED", "elsewhere"],
+  ["INTERNAL", "elsewhere"],
+]);
+
 /** An error on the wire. The code is a stable API; the message may change. */
 export interface Failed {
   readonly kind: "failed";

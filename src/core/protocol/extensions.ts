@@ -6,7 +6,12 @@
  */
 
 import { siblingSetMax } from "../base/limits.ts";
-import type { Command, ExpiringValue, PutCommand } from "../commands.ts";
+import {
+  type Command,
+  type ExpiringValue,
+  type PutCommand,
+  versionRequiredByCommand,
+} from "../commands.ts";
 import type { Message } from "../messages.ts";
 import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
@@ -36,15 +41,10 @@ const tags = {
 export function versionRequiredBy(message: Message): number {
   if (message.kind === "write-batch" || message.kind === "write-batch-reply") return 2;
   if (message.kind === "read-batch" || message.kind === "read-batch-reply") return 2;
-  const put = putCommandOf(message);
-  if (put !== undefined) return versionRequiredByCommand(put);
+  if (message.kind === "request" || message.kind === "forward")
+    return versionRequiredByCommand(message.command);
   const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);
   return ring === undefined ? 1 : clusterProtocolOf(ring);
-}
-
-export function versionRequiredByCommand(command: Command): number {
-  if (command.kind !== "put") return 1;
-  return (command.expiresAt ?? command.olderSiblings ?? command.readFirst) === undefined ? 1 : 2;
 }
 
 export function writeExtensions(writer: WireWriter, message: Message): void {

@@ -7,7 +7,7 @@ import { failed } from "../base/failure.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
-import type { PutCommand, ResultCallback } from "../commands.ts";
+import { isWrite, type ResultCallback, type WriteCommand } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { ForwardReceiver, PendingForward } from "./forward.ts";
 import { PendingGet } from "./get.ts";
@@ -191,7 +191,7 @@ export class Coordinator {
     answer: ResultCallback,
     mayForward: boolean,
   ): void {
-    if (command.kind === "put" && mayForward && !this.#mayCoordinate(command)) {
+    if (mayForward && isWrite(command) && !this.#mayCoordinate(command)) {
       this.#startRequest(
         now,
         new PendingForward(this.#deps, ++this.#lastRequestId, command, answer),
@@ -254,7 +254,7 @@ export class Coordinator {
    * True if this node may coordinate the write: it owns the key and is not rebuilding. A rebuilding
    * owner could overlook existing siblings or fail to detect a duplicate operation.
    */
-  #mayCoordinate({ key }: PutCommand): boolean {
+  #mayCoordinate({ key }: WriteCommand): boolean {
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
     const isOwner = ring.owners(partition).includes(ring.self);

@@ -4,32 +4,18 @@
  * only once.
  */
 
-import { type Failed, failed } from "../base/failure.ts";
+import { type Failed, failed, retryableCodes } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import type { Command, PutCommand, Result, ResultCallback } from "../commands.ts";
+import type { Command, Result, ResultCallback, WriteCommand } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { PendingCommand, type RequestTable, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { readCandidatesOf } from "./placement.ts";
 import { Trace } from "./trace.ts";
 
-/** Error codes that concern only one node. After these, the write is tried on another owner. */
-const failoverCodes: ReadonlySet<string> = new Set([
-  "OVERLOADED",
-  "NOT_READY",
-  "QUORUM_UNAVAILABLE",
-  "CLOSED",
-  "DISK_FULL",
-  "HINTS_FULL",
-  "CORRUPTION",
-  "IO",
-  "LOG_FAILED",
-  "INTERNAL",
-]);
-
 /** Forwards a client's write to one owner after another, until one of them coordinates it. */
-export class PendingForward extends PendingCommand<PutCommand> {
+export class PendingForward extends PendingCommand<WriteCommand> {
   /** Nodes tried so far. The last one is the current target. */
   readonly #triedNodes: NodeId[] = [];
   #trace: Trace | undefined;
@@ -48,7 +34,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
     if (message.kind !== "forward-reply" || this.isDone || !this.#triedNodes.includes(from)) return;
     const { result } = message;
-    const shouldFailOver = result.kind === "failed" && failoverCodes.has(result.code);
+    const shouldFailOver = result.kind === "failed" && retryableCodes.has(result.code);
     if (!shouldFailOver) {
       this.#finish(now, from, result);
       return;
@@ -117,7 +103,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   }
 
   /** Returns the command, flagged as a retry if an earlier attempt may have been applied. */
-  #commandForAttempt(): PutCommand {
+  #commandForAttempt(): WriteCommand {
     const { operation } = this.command;
     if (!this.#mayBeApplied || operation.retried) return this.command;
     return { ...this.command, operation: { ...operation, retried: true } };

@@ -12,7 +12,7 @@
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
-import type { PutCommand, Result, ResultCallback } from "../commands.ts";
+import { copyPut, type PutCommand, type Result, type ResultCallback } from "../commands.ts";
 import { operationAheadMsMax } from "../versions/future-operations.ts";
 import { isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
@@ -47,8 +47,14 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
   read(({ context, fastest, degraded }) => {
     const onWritten: ResultCallback = (result) =>
       answer(degraded && result.kind === "stored" ? { ...result, degraded } : result);
-    const write = (seen: CausalContext, coordinator: NodeId): void =>
-      deps.run(toPut(set, seen, coordinator, remainingMs()), onWritten);
+    const write = (seen: CausalContext, coordinator: NodeId): void => {
+      const put = copyPut(set);
+      put.context = seen;
+      put.fastest = coordinator;
+      put.readFirst = undefined;
+      put.deadlineMs = remainingMs();
+      deps.run(put, onWritten);
+    };
     if (set.readFirst?.isOnlyAttempt) return write(context, fastest);
     // Tombstone GC removes operation IDs after clients stop retrying, so their absence proves
     // nothing about an older set. Replicas may also drop an ID that is far in the future.
@@ -64,30 +70,4 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       answer(failed("CONFLICT", `${problem}; read the key and put with its context`));
     }
   });
-}
-
-/** Lists the fields explicitly, because a copy made with object spread is slower in V8. */
-function toPut(
-  set: PutCommand,
-  context: CausalContext,
-  fastest: NodeId,
-  deadlineMs: Millis,
-): PutCommand {
-  return {
-    kind: set.kind,
-    key: set.key,
-    context,
-    fastest,
-    value: set.value,
-    ttlMs: set.ttlMs,
-    expiresAt: set.expiresAt,
-    olderSiblings: set.olderSiblings,
-    writtenAt: set.writtenAt,
-    sent: set.sent,
-    operation: set.operation,
-    w: set.w,
-    strict: set.strict,
-    deadlineMs,
-    trace: set.trace,
-  };
 }

@@ -1,4 +1,5 @@
 /** Validates client commands before anything is sent or stored. */
+import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Key } from "../base/key.ts";
 import {
@@ -10,10 +11,9 @@ import {
   ttlMsMax,
   valueBytesMax,
 } from "../base/limits.ts";
-import type { Command, ExpiringValue } from "../commands.ts";
+import type { Command, CommandOf, ExpiringValue } from "../commands.ts";
 
-type ScanCommand = Command & { readonly kind: "scan" };
-export type DataCommand = Command & { readonly kind: "get" | "put" | "scan" };
+export type DataCommand = Exclude<Command, { readonly kind: "admin" }>;
 
 export interface RingLimits {
   /** The replication factor, which is the upper limit for r and w. */
@@ -41,8 +41,10 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
         validateExpiry(command.expiresAt) ??
         validateSiblings(command.olderSiblings)
       );
-    default:
+    case "scan":
       return validateScan(command, limits.partitions);
+    default:
+      return unreachable(command);
   }
 }
 
@@ -84,7 +86,10 @@ function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Faile
     .find((error) => error !== undefined);
 }
 
-function validateScan({ partition, limit }: ScanCommand, partitions: number): Failed | undefined {
+function validateScan(
+  { partition, limit }: CommandOf<"scan">,
+  partitions: number,
+): Failed | undefined {
   if (!(Number.isInteger(partition) && partition >= 0 && partition < partitions)) {
     const range = `0..${partitions - 1}`;
     return failed("RANGE_INVALID", `partition ${partition} is out of range ${range}`);
