@@ -342,45 +342,39 @@ export class Node implements EffectSink {
       return;
     }
     if (from !== this.#self) this.#liveness.onMessage(from, now);
-    if (isInGroup(message, "replica")) this.#onReplicaMessage(now, from, message, epoch);
-    else if (isInGroup(message, "batch")) this.#onBatchMessage(now, from, message, epoch);
-    else if (isInGroup(message, "reads")) this.#onReadBatchMessage(now, from, message, epoch);
-    else this.#dispatch(now, from, message);
-  }
-
-  #onReplicaMessage(now: Millis, from: NodeId, message: ReplicaMessage, epoch: number): void {
     switch (message.kind) {
+      case "read":
+      case "read-batch":
+      case "list":
+        this.#replicaHandler.receive(now, from, message);
+        return;
       case "write":
         if (message.relay.length > 0) this.#coordinator.receive(now, from, message);
         else this.#replicaHandler.receive(now, from, message);
         this.#tombstoneGc.onPeerWrite(now, from, message);
         return;
-      case "read":
-      case "list":
+      case "write-batch":
         this.#replicaHandler.receive(now, from, message);
+        for (const write of message.writes) this.#tombstoneGc.onPeerWrite(now, from, write);
         return;
       case "read-reply":
       case "write-reply":
         this.#onReplicaReply(now, from, message, epoch);
         return;
-      default:
+      case "read-batch-reply":
+        for (const reply of message.replies) this.#onReplicaReply(now, from, reply, epoch);
+        return;
+      case "write-batch-reply":
+        for (const id of message.stored) this.#onReplicaReply(now, from, storedReply(id), epoch);
+        return;
+      case "forward":
+      case "forward-reply":
+      case "list-reply":
         this.#coordinator.receive(now, from, message);
+        return;
+      default:
+        this.#dispatch(now, from, message);
     }
-  }
-
-  #onBatchMessage(now: Millis, from: NodeId, message: WriteBatchMessage, epoch: number): void {
-    if (message.kind === "write-batch") {
-      this.#replicaHandler.write(from, message.writes);
-      for (const write of message.writes) this.#tombstoneGc.onPeerWrite(now, from, write);
-    } else {
-      for (const request of message.stored)
-        this.#onReplicaReply(now, from, storedReply(request), epoch);
-    }
-  }
-
-  #onReadBatchMessage(now: Millis, from: NodeId, message: ReadBatchMessage, epoch: number): void {
-    if (message.kind === "read-batch") this.#replicaHandler.read(now, from, message.reads);
-    else for (const reply of message.replies) this.#onReplicaReply(now, from, reply, epoch);
   }
 
   #onReplicaReply(now: Millis, from: NodeId, message: ReplicaMessage, epoch: number): void {

@@ -36,13 +36,15 @@ export async function versionsAt(
   text: string,
 ): Promise<Versions> {
   let found: StoreOutcome | undefined;
-  cluster.storeOf(node).run({ kind: "read", key: keyFrom(text), targets: [] }, (outcome) => {
+  const reads = [{ key: keyFrom(text), targets: [] }];
+  cluster.storeOf(node).run({ kind: "read-batch", reads }, (outcome) => {
     found = outcome;
   });
   await cluster.timeline.runUntil(cluster.timeline.now + 10_000, () => found !== undefined);
   if (found === undefined) throw new Error(`node ${node} does not answer`);
-  if (found.kind !== "versions") throw new Error(`node ${node} cannot read ${text}`);
-  return found.versions;
+  const result = found.kind === "read-results" ? found.results[0] : undefined;
+  if (result?.kind !== "versions") throw new Error(`node ${node} cannot read ${text}`);
+  return result.versions;
 }
 
 function toStoredKey({ vector, dots, siblings }: Versions): StoredKey {

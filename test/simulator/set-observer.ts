@@ -37,7 +37,6 @@ export class SetObserver {
 
   onStoreResult(work: StoreWork, outcome: StoreOutcome): void {
     if (this.#sets.size === 0) return;
-    if (work.kind === "read") this.#onRead(work.key, outcome);
     if (work.kind === "read-batch" && outcome.kind === "read-results")
       for (const [i, { key }] of work.reads.entries()) this.#onRead(key, outcome.results[i]!);
     if (work.kind !== "write" || outcome.kind !== "written" || outcome.isDuplicate) return;

@@ -100,9 +100,10 @@ export async function readVersions(
   key: Key,
   targets: readonly NodeId[] = [],
 ): Promise<Versions> {
-  const outcome = await runWork(store, { kind: "read", key, targets });
-  if (outcome.kind !== "versions") throw new Error(JSON.stringify(outcome));
-  return outcome.versions;
+  const outcome = await runWork(store, { kind: "read-batch", reads: [{ key, targets }] });
+  const result = outcome.kind === "read-results" ? outcome.results[0] : undefined;
+  if (result?.kind !== "versions") throw new Error(JSON.stringify(outcome));
+  return result.versions;
 }
 
 export function keyFrom(text: string, bucket = ""): Key {

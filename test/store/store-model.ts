@@ -39,7 +39,14 @@ import {
   replaySteps,
   withDiskFullFaults,
 } from "./record-history.ts";
-import { change, keyFrom, newActor, openEngineOn, remoteWrite } from "./store-fixture.ts";
+import {
+  change,
+  keyFrom,
+  newActor,
+  openEngineOn,
+  readVersions,
+  remoteWrite,
+} from "./store-fixture.ts";
 
 export const modelPartitions = 4;
 export const modelTargets: readonly NodeId[] = [7, 300];
@@ -177,11 +184,8 @@ export class StoreModel {
     return new Promise((resolve) => this.store.run(work, resolve));
   }
 
-  async stored(key: Key, target: NodeId): Promise<Versions> {
-    const targets = target === selfTarget ? [] : [target];
-    const outcome = await this.execute({ kind: "read", key, targets });
-    if (outcome.kind !== "versions") throw new Error(JSON.stringify(outcome));
-    return outcome.versions;
+  stored(key: Key, target: NodeId): Promise<Versions> {
+    return readVersions(this.store, key, target === selfTarget ? [] : [target]);
   }
 
   /**

@@ -7,7 +7,7 @@ import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.
 import { pageBytesTarget } from "../base/limits.ts";
 import type { KeyRead, StoreOutcome } from "../events.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
-import type { MessageOf, ReplicaMessage } from "../messages.ts";
+import type { Message, MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { digestOf } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
@@ -65,16 +65,18 @@ export class ReplicaHandler {
     return this.#pendingStoreOps === 0;
   }
 
-  receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
+  /** Serves a request. A single read or write is handled as a batch of one. */
+  receive(now: Millis, from: NodeId, message: Message): void {
     if (this.#isDraining) return;
-    if (message.kind === "read") this.read(now, from, [message]);
-    else if (message.kind === "write") this.write(from, [message]);
+    if (message.kind === "read-batch") this.#read(now, from, message.reads);
+    else if (message.kind === "read") this.#read(now, from, [message]);
+    else if (message.kind === "write-batch") this.#write(from, message.writes);
+    else if (message.kind === "write") this.#write(from, [message]);
     else if (message.kind === "list") this.#serveScanPage(from, message);
   }
 
   /** Serves a batch of reads: from data for this node's partitions, and otherwise from hints. */
-  read(now: Millis, from: NodeId, batch: readonly Read[]): void {
-    if (this.#isDraining) return;
+  #read(now: Millis, from: NodeId, batch: readonly Read[]): void {
     const { effects, self, tombstoneGc } = this.#deps;
     const ring = this.#deps.ring();
     const reads: AcceptedRead[] = [];
@@ -141,8 +143,7 @@ export class ReplicaHandler {
   }
 
   /** Stores a batch of writes: as data for this node's partitions, and as hints where requested. */
-  write(from: NodeId, batch: readonly Write[]): void {
-    if (this.#isDraining) return;
+  #write(from: NodeId, batch: readonly Write[]): void {
     const { effects, self } = this.#deps;
     const ring = this.#deps.ring();
     const isBusy = this.#pendingStoreOps >= repairBacklogMax;

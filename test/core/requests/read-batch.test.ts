@@ -51,14 +51,16 @@ test("a turn's reads are sent in batches of up to 256 per node", () => {
 test("a replica sends digests together and versions separately", () => {
   const cluster = createCluster();
   cluster.link(2, 1, "held");
-  cluster.node(2).replica.read(cluster.now, 1, [readOf(1), readOf(2, { full: true }), readOf(3)]);
+  const reads = [readOf(1), readOf(2, { full: true }), readOf(3)];
+  cluster.node(2).replica.receive(cluster.now, 1, { kind: "read-batch", reads });
   cluster.drain();
   expect(cluster.log).toEqual(["n2 > n1 has nothing (held)", "n2 > n1 read-batch-reply (held)"]);
 });
 
 test("each read of a batch keeps its own deadline", () => {
   const cluster = createCluster();
-  cluster.node(2).replica.read(cluster.now, 1, [readOf(1), readOf(2, { deadlineMs: 10 })]);
+  const reads = [readOf(1), readOf(2, { deadlineMs: 10 })];
+  cluster.node(2).replica.receive(cluster.now, 1, { kind: "read-batch", reads });
   cluster.now += 20;
   cluster.drain();
   expect(cluster.log).toEqual(["n2 > n1 has digest"]);
