@@ -1,6 +1,6 @@
 /**
- * `npm run adversary -- [--seconds 4] [--rounds 5] [--attacks NAME,…]` measures client latency
- * while a node is under attack. The node (with TLS and tokens) and the attacker are child
+ * `npm run campaign -- adversary [--seconds 4] [--rounds 5] [--attacks NAME,…]` measures client
+ * latency while a node is under attack. The node (with TLS and tokens) and the attacker are child
  * processes. This process sends puts and gets at a fixed rate, alternating between a baseline and
  * each attack. Exits 1 if a request fails under attack or the median p99.9 of the rounds reaches
  * 300 ms.

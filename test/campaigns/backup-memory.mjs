@@ -1,7 +1,8 @@
 /**
- * `npm run backup-memory [-- KEYS...]` measures kvctl's peak RSS in backup create, verify and
- * restore, by default for 100,000 and 1,000,000 keys with 100-byte values. The source and the target
- * are single nodes. Exits 1 if a command needs over 1.25 times its memory at the first key count.
+ * `npm run campaign -- backup-memory [KEYS...]` measures kvctl's peak RSS in backup create, verify
+ * and restore, by default for 100,000 and 1,000,000 keys with 100-byte values. The source and the
+ * target are single nodes. Exits 1 if a command needs over 1.25 times its memory at the first key
+ * count.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

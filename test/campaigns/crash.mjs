@@ -1,6 +1,6 @@
 /**
- * `npm run crash -- --states N [--seed S]` repeats the tests in test/crash with new seeds until
- * they have checked N crash states. Stops at the first failure and prints its seed.
+ * `npm run campaign -- crash --states N [--seed S]` repeats the tests in test/crash with new seeds
+ * until they have checked N crash states. Stops at the first failure and prints its seed.
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -34,7 +34,8 @@ while (states < targetStates && !failed) {
   failed = status !== 0;
   states = readStateCount();
   process.stdout.write(`seed ${seed}: ${failed ? "FAILED" : "ok"}, ${states} states so far\n`);
-  if (failed) process.stdout.write(`repeat with: npm run crash -- --seed ${seed} --states 1\n`);
+  if (failed)
+    process.stdout.write(`repeat with: npm run campaign -- crash --seed ${seed} --states 1\n`);
   seed += seedsPerRound;
 }
 rmSync(scratch, { recursive: true, force: true });

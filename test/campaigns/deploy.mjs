@@ -1,7 +1,8 @@
 /**
  * Runs the command lines of examples/deploy without a container engine. Each node is PID 1 in its
  * own network, mount and PID namespaces, and resolves names from a private hosts file only.
- * Needs Linux, root, iproute2 and curl. Usage: npm run deploy-check -- [compose|statefulset|systemd]
+ * Needs Linux, root, iproute2 and curl. Usage: npm run campaign -- deploy-check
+ * [compose|statefulset|systemd]
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";

@@ -1,4 +1,7 @@
-/** Generates the workload of `npm run drill`, and checks a cluster against its write history. */
+/**
+ * Generates the workload of `npm run campaign -- drill`, and checks a cluster against its write
+ * history.
+ */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { setTimeout } from "node:timers/promises";

@@ -1,7 +1,7 @@
 /**
- * `npm run drill` runs the procedures of docs/operations.md on real processes under continuous
- * load. It fails if an acknowledged write is lost, if a deleted key returns, or if a request fails
- * at any time other than the restart of the whole cluster.
+ * `npm run campaign -- drill` runs the procedures of docs/operations.md on real processes under
+ * continuous load. It fails if an acknowledged write is lost, if a deleted key returns, or if a
+ * request fails at any time other than the restart of the whole cluster.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -12,7 +12,7 @@ import { freePorts } from "../compat/ports.mjs";
 import { DrillLoad } from "./drill-load.mjs";
 
 if (process.argv.length > 2) {
-  console.error("usage: npm run drill (it takes no arguments)");
+  console.error("usage: npm run campaign -- drill (it takes no arguments)");
   process.exit(2);
 }
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));

@@ -1,7 +1,7 @@
 /**
- * `npm run load -- [--keys 5000000] [--value 100] [--directory DIR]` loads 16-byte keys into an
- * engine with default options, reopens it and verifies every entry. Exits 1 if the RSS of the
- * process reaches 512 MiB or the p99 event-loop delay reaches 20 ms.
+ * `npm run campaign -- load [--keys 5000000] [--value 100] [--directory DIR]` loads 16-byte keys
+ * into an engine with default options, reopens it and verifies every entry. Exits 1 if the RSS of
+ * the process reaches 512 MiB or the p99 event-loop delay reaches 20 ms.
  */
 import { createHash } from "node:crypto";
 import { mkdtempSync, rmSync } from "node:fs";

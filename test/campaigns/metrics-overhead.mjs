@@ -1,8 +1,8 @@
 /**
- * `npm run metrics-overhead [-- SECONDS]` measures the CPU cost of metrics per native request.
- * Three nodes run in a child process, from a copy of the build that can switch counting off. Short
- * rounds alternate between off and on, so that machine noise affects both alike. Exits 1 if the
- * median overhead reaches 3 %.
+ * `npm run campaign -- metrics-overhead [SECONDS]` measures the CPU cost of metrics per native
+ * request. Three nodes run in a child process, from a copy of the build that can switch counting
+ * off. Short rounds alternate between off and on, so that machine noise affects both alike. Exits 1
+ * if the median overhead reaches 3 %.
  */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";

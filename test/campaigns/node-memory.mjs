@@ -1,5 +1,5 @@
 /**
- * `node test/campaigns/node-memory.mjs [MiB]` prints the peak anonymous memory of one node while 32
+ * `npm run campaign -- node-memory [MiB]` prints the peak anonymous memory of one node while 32
  * clients write and read 1 MiB values. The node sees the given container limit, which is not
  * enforced, and gets half of it as its heap limit. Needs Linux and a built package.
  */

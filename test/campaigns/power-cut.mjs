@@ -3,7 +3,7 @@
  * engine writes to it. After a remount, the database must hold every acknowledged synced write and
  * a prefix of the later writes.
  *
- *   node test/campaigns/power-cut.mjs [--cycles 100] [--seconds 35] [--seed 1]
+ *   npm run campaign -- power-cut [--cycles 100] [--seconds 35] [--seed 1]
  *
  * Requires Linux, root, loop devices and python3 (for the ioctl). Otherwise the script prints
  * "power-cut: skipped: REASON" and exits 0.

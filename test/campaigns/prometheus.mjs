@@ -1,7 +1,8 @@
 /**
- * `npm run prometheus` checks examples/monitoring/ against a real Prometheus, which must be on the
- * PATH. Prometheus scrapes three local nodes. Every dashboard query must return data, killing a
- * node must fire the alerts, and restarting it must resolve them. Takes about a minute.
+ * `npm run campaign -- prometheus` checks examples/monitoring/ against a real Prometheus, which
+ * must be on the PATH. Prometheus scrapes three local nodes. Every dashboard query must return
+ * data, killing a node must fire the alerts, and restarting it must resolve them. Takes about a
+ * minute.
  */
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";

@@ -1,6 +1,7 @@
 /**
- * `npm run sweep [-- SEED]` corrupts the files of one node in a three-node cluster and checks the
- * replies of all nodes. Each block is corrupted in three ways. See test/simulator/sweep.test.ts.
+ * `npm run campaign -- sweep [SEED]` corrupts the files of one node in a three-node cluster and
+ * checks the replies of all nodes. Each block is corrupted in three ways. See
+ * test/simulator/sweep.test.ts.
  */
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";

@@ -1,5 +1,6 @@
 /**
- * Generates the workload of `npm run upgrade` and tracks the data that the cluster must contain.
+ * Generates the workload of `npm run campaign -- upgrade` and tracks the data that the cluster must
+ * contain.
  */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";

@@ -1,7 +1,7 @@
 /**
- * `npm run upgrade [-- 0.1.0 0.2.0]` tests a rolling upgrade of three nodes from each given release
- * (default: all), under load from old and new clients. It also rolls one node back, and verifies
- * every acknowledged write.
+ * `npm run campaign -- upgrade [0.1.0 0.2.0]` tests a rolling upgrade of three nodes from each
+ * given release (default: all), under load from old and new clients. It also rolls one node back,
+ * and verifies every acknowledged write.
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -15,7 +15,7 @@ import { expiryTimes, Load } from "./upgrade-load.mjs";
 
 const versions = process.argv.length > 2 ? process.argv.slice(2) : releasedVersions;
 if (!versions.every((version) => releasedVersions.includes(version))) {
-  console.error(`usage: npm run upgrade [-- ${releasedVersions.join(" ")}]`);
+  console.error(`usage: npm run campaign -- upgrade [${releasedVersions.join(" ")}]`);
   process.exit(2);
 }
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));

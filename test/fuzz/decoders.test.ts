@@ -11,7 +11,9 @@ const totalInputs = Number(process.env["FUZZ_INPUTS"] ?? sized({ short: 40_000, 
 describe("decoder accepts mutated input or rejects it with a documented error", () => {
   test.each(decoders)("$name", { timeout: 300_000 }, async (decoder) => {
     const inputs = inputCountOf(decoder, totalInputs);
-    const watchdog = startWatchdog(`npm run fuzz -- --decoder ${decoder.name} --seed ${seed}`);
+    const watchdog = startWatchdog(
+      `npm run campaign -- fuzz --decoder ${decoder.name} --seed ${seed}`,
+    );
     try {
       const stats = await fuzz(decoder, { seed, inputs, watchdog });
       expect(stats.inputs).toBe(inputs);

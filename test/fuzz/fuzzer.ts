@@ -115,7 +115,7 @@ async function rerunWithStack(fuzzCase: FuzzCase, first: unknown): Promise<unkno
 }
 
 function replayCommand({ name }: FuzzTarget, seed: number, input: number): string {
-  return `npm run fuzz -- --decoder ${name} --seed ${seed} --input ${input}`;
+  return `npm run campaign -- fuzz --decoder ${name} --seed ${seed} --input ${input}`;
 }
 
 /**

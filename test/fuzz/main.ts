@@ -1,6 +1,6 @@
 /**
- * `npm run fuzz -- [--inputs N] [--seed S] [--decoder NAME…] [--input I]` divides N mutated inputs
- * among the named decoders (default: all). --input replays the input with index I.
+ * `npm run campaign -- fuzz [--inputs N] [--seed S] [--decoder NAME…] [--input I]` divides N
+ * mutated inputs among the named decoders (default: all). --input replays the input with index I.
  */
 import { parseArgs } from "node:util";
 import { decoders, inputCountOf } from "./decoders.ts";
@@ -39,7 +39,9 @@ async function run(decoder: FuzzTarget): Promise<number> {
       ? inputCountOf(decoder, totalInputs)
       : totalInputs / selected.length;
   const replayIndex = values.input === undefined ? undefined : Number(values.input);
-  const watchdog = startWatchdog(`npm run fuzz -- --decoder ${decoder.name} --seed ${seed}`);
+  const watchdog = startWatchdog(
+    `npm run campaign -- fuzz --decoder ${decoder.name} --seed ${seed}`,
+  );
   const cpuBefore = process.cpuUsage();
   try {
     const options = {

@@ -1,6 +1,6 @@
 /**
- * Command line of `npm run nemesis`; run.mjs documents the flags. If network namespaces are
- * available, the program re-executes itself inside a new one.
+ * Command line of `npm run campaign -- nemesis`; run.mjs documents the flags. If network namespaces
+ * are available, the program re-executes itself inside a new one.
  */
 import { spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
@@ -165,7 +165,9 @@ function formatResult(outcome: NemesisResult): string {
     `seed ${seed}: ${wrongs.length === 0 ? "ok" : `FAILED, ${wrongs.length} violations`}`,
   ];
   if (wrongs.length > 0) {
-    lines.push(`repeat with: npm run nemesis -- --seed ${seed} --seconds ${values.seconds}`);
+    lines.push(
+      `repeat with: npm run campaign -- nemesis --seed ${seed} --seconds ${values.seconds}`,
+    );
   }
   return `${lines.join("\n")}\n`;
 }

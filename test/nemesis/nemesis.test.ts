@@ -23,7 +23,7 @@ test("five nodes under faults lose no acknowledged write and converge", async ()
     settleMsMax: 120_000,
     log: (line) => logLines.push(line),
   });
-  const replayHint = `repeat with: npm run nemesis -- --seed ${seed} --seconds ${seconds}\n`;
+  const replayHint = `repeat with: npm run campaign -- nemesis --seed ${seed} --seconds ${seconds}\n`;
   expect(outcome.wrongs, `${replayHint}${logLines.join("\n")}`).toEqual([]);
   // The thresholds are low so that the test passes on a busy machine.
   expect(outcome.writes.acked).toBeGreaterThan(sized({ short: 5, long: 20 }));

@@ -1,10 +1,10 @@
 /**
  * Runs six workloads on a cluster of real processes while injecting seeded faults.
  *
- *   npm run nemesis [-- --seed 1 --seeds 1 --seconds 120 --nodes 5 --tls yes|no
- *                       --without KIND,… --only KIND,… --pace 1 --keep DIR --json]
- *   npm run nemesis -- --doctor         list the faults that this machine supports
- *   npm run nemesis -- --mutant NAME    apply test/mutants/NAME.patch and expect a violation
+ *   npm run campaign -- nemesis [--seed 1 --seeds 1 --seconds 120 --nodes 5 --tls yes|no
+ *                                --without KIND,… --only KIND,… --pace 1 --keep DIR --json]
+ *   --doctor         list the faults that this machine supports
+ *   --mutant NAME    apply test/mutants/NAME.patch and expect a violation
  *
  * Nodes run from dist/, or from --package DIR. --keep saves the logs, node data and client history.
  * Exits 0 on success, 1 on failure and 130 when interrupted.

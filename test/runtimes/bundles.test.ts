@@ -1,6 +1,6 @@
 /**
  * Runs the package from bundles. Rolldown is configured to produce the output of esbuild and
- * webpack that breaks packages. `npm run runtimes` runs the real bundlers.
+ * webpack that breaks packages. `npm run campaign -- runtimes` runs the real bundlers.
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";

@@ -1,8 +1,8 @@
 /**
- * `npm run runtimes [-- 22 bun deno]` installs the packed tarball in a temporary project and runs
- * the programs in app/ on each runtime. On Node it also runs them under Jest, Vitest and node:test,
- * with fake timers. `esbuild`, `webpack` and `next` select the checks in bundlers.mjs. Exits 1 if a
- * check fails or a runtime cannot be installed.
+ * `npm run campaign -- runtimes [22 bun deno]` installs the packed tarball in a temporary project
+ * and runs the programs in app/ on each runtime. On Node it also runs them under Jest, Vitest and
+ * node:test, with fake timers. `esbuild`, `webpack` and `next` select the checks in bundlers.mjs.
+ * Exits 1 if a check fails or a runtime cannot be installed.
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Quick checks of fake timer and Jest support. `npm run runtimes` runs the full matrix. */
+/** Quick checks of fake timer and Jest support. The `runtimes` campaign runs the full matrix. */
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,7 @@
 /**
  * A child process floods the node with idle or rapidly reopened connections. Clients must still be
- * served, and no sockets may leak. `npm run adversary` measures latency under the same floods.
+ * served, and no sockets may leak. `npm run campaign -- adversary` measures latency under the same
+ * floods.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { join } from "node:path";

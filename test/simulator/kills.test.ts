@@ -1,7 +1,7 @@
 /**
  * Kills a node during a ring change under load. The killed node is the sender or receiver of a
  * message, or the Paxos proposer. The change must resume or succeed on retry, without data loss.
- * This test samples the protocol steps; `npm run kills` covers every step.
+ * This test samples the protocol steps; `npm run campaign -- kills` covers every step.
  */
 import { expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
@@ -34,7 +34,7 @@ test.each(ringChanges.map((change, i) => [change.name, change, seed + i] as cons
       expect.arrayContaining(["sending transfer-chunk", "sending accept", "saving ring"]),
     );
     for (const kill of kills.filter((_, i) => (i + runSeed) % sized({ short: 3, long: 1 }) === 0)) {
-      const why = `npm run kills -- --seed ${runSeed} --only ${name}: ${JSON.stringify(kill)}`;
+      const why = `npm run campaign -- kills --seed ${runSeed} --only ${name}: ${JSON.stringify(kill)}`;
       const { wasKilled, violations: found } = await runRingChange(change, runSeed, kill);
       expect({ wasKilled, found }, why).toEqual({ wasKilled: true, found: [] });
     }

@@ -1,4 +1,4 @@
-/** Corrupts a sample of one node's disk blocks. `npm run sweep` covers every block. */
+/** Corrupts a sample of one node's disk blocks. `npm run campaign -- sweep` covers every block. */
 import { expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
 import { type BlockFault, blockBytes, CorruptionSweep } from "./sweep.ts";

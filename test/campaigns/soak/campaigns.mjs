@@ -1,6 +1,6 @@
 /**
- * Defines the campaigns (long-running tests) that `npm run soak` runs. They use different random
- * seeds from `npm test`.
+ * Defines the campaigns (long-running tests) that `npm run campaign -- soak` runs. They use
+ * different random seeds from `npm test`.
  */
 import { join } from "node:path";
 import { readPatches } from "../../mutants/patches.mjs";
@@ -51,7 +51,7 @@ export const campaigns = [
       command: [node, compiledPath("simulator/kills"), ...splitArgs(`--seed ${seed} --deaths 50`)],
       units: 150,
       next: seed + 1,
-      repeat: `npm run kills -- --seed ${seed} --deaths 50`,
+      repeat: `npm run campaign -- kills --seed ${seed} --deaths 50`,
     }),
     count: (output) =>
       [...output.matchAll(/: (\d+) deaths of/g)].reduce((sum, [, count]) => sum + Number(count), 0),
@@ -69,7 +69,7 @@ export const campaigns = [
       command: [node, "test/campaigns/crash.mjs", ...splitArgs(`--seed ${seed} --states 1`)],
       units: 20_000,
       next: seed + 1000,
-      repeat: `npm run crash -- --seed ${seed} --states 1`,
+      repeat: `npm run campaign -- crash --seed ${seed} --states 1`,
     }),
     count: (output) => lastNumber(output, /(\d+) states so far/g),
   },
@@ -90,7 +90,7 @@ export const campaigns = [
       ],
       units: 200,
       next: seed + 1,
-      repeat: `npm run power-cut -- --cycles 200 --seconds 90 --seed ${seed}`,
+      repeat: `npm run campaign -- power-cut --cycles 200 --seconds 90 --seed ${seed}`,
     }),
     count: (output) => lastNumber(output, /^power-cut: (\d+) cycles/gm),
     skipped: (output) => /^power-cut: skipped: (.*)$/m.exec(output)?.[1],
@@ -126,7 +126,7 @@ export const campaigns = [
       command: [node, "test/nemesis/run.mjs", ...splitArgs(`--seed ${seed} --seconds 120`)],
       units: 1,
       next: seed + 1,
-      repeat: `npm run nemesis -- --seed ${seed} --seconds 120`,
+      repeat: `npm run campaign -- nemesis --seed ${seed} --seconds 120`,
     }),
     count: (_output, code) => (code === 0 ? 1 : 0),
   },
@@ -142,7 +142,7 @@ export const campaigns = [
       command: [node, compiledPath("fuzz"), ...splitArgs(`--inputs 2000000 --seed ${seed}`)],
       units: 2_000_000,
       next: seed + 1,
-      repeat: `npm run fuzz -- --inputs 2000000 --seed ${seed}`,
+      repeat: `npm run campaign -- fuzz --inputs 2000000 --seed ${seed}`,
     }),
     count: (output) => lastNumber(output, /^fuzz: (\d+) inputs/gm),
   },

@@ -1,7 +1,8 @@
 /**
- * `npm run soak -- [--hours H] [--jobs N] [--only KIND,…] [--directory DIR] [--fresh]` runs the
- * campaigns in parallel, in proportion to their goals. An interrupted soak resumes at the next
- * start. When a task fails, the soak saves its output and command, continues, and finally exits 1.
+ * `npm run campaign -- soak [--hours H] [--jobs N] [--only KIND,…] [--directory DIR] [--fresh]`
+ * runs the campaigns in parallel, in proportion to their goals. An interrupted soak resumes at the
+ * next start. When a task fails, the soak saves its output and command, continues, and finally
+ * exits 1.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";

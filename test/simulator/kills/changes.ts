@@ -1,4 +1,4 @@
-/** The ring changes that `npm run kills` interrupts. Each starts from a four-node cluster. */
+/** The ring changes that the `kills` campaign interrupts. Each starts from a four-node cluster. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../cluster.ts";

@@ -1,4 +1,4 @@
-/** `npm run kills`: kills each participant at each step of a ring change. See run.ts. */
+/** The `kills` campaign kills each participant at each step of a ring change. See run.ts. */
 import { parseArgs } from "node:util";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import { type RingChange, ringChanges } from "./changes.ts";
@@ -62,7 +62,7 @@ function reportFailure(
 ): void {
   if (violations.length === 0) return;
   const which = kill === undefined ? "--deaths 0" : `--death "${formatKill(kill)}"`;
-  print(`FAILED npm run kills -- --seed ${seed} --only ${name} ${which}`);
+  print(`FAILED npm run campaign -- kills --seed ${seed} --only ${name} ${which}`);
   for (const violation of violations.slice(0, violationsMax))
     print(`VIOLATION ${violation.slice(0, columnsMax)}`);
   process.exitCode = 1;

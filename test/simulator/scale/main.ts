@@ -1,6 +1,7 @@
 /**
- * `npm run scale`: measures clusters of several sizes (see measure.ts). Large clusters are slow to
- * simulate. Raise `--tick`, or run each size with `--json` and combine the results with `--from`.
+ * `npm run campaign -- scale`: measures clusters of several sizes (see measure.ts). Large clusters
+ * are slow to simulate. Raise `--tick`, or run each size with `--json` and combine the results with
+ * `--from`.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";

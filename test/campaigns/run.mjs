@@ -1,0 +1,39 @@
+/** `npm run campaign -- NAME [FLAG…]` runs a campaign. docs/testing.md describes them. */
+import { execSync } from "node:child_process";
+
+/** Campaigns that run the built package, with the path of each script. */
+const usingBuild = {
+  adversary: "./adversary.mjs",
+  "backup-memory": "./backup-memory.mjs",
+  compression: "./compression.mjs",
+  "deploy-check": "./deploy.mjs",
+  drill: "./drill.mjs",
+  load: "./load.mjs",
+  "metrics-overhead": "./metrics-overhead.mjs",
+  nemesis: "../nemesis/run.mjs",
+  "node-memory": "./node-memory.mjs",
+  "power-cut": "./power-cut.mjs",
+  prometheus: "./prometheus.mjs",
+  runtimes: "../runtimes/run.mjs",
+  upgrade: "./upgrade.mjs",
+};
+const scripts = {
+  ...usingBuild,
+  crash: "./crash.mjs",
+  soak: "./soak/main.mjs",
+  sweep: "./sweep.mjs",
+};
+/** Campaigns in TypeScript, with the folder of each main.ts. */
+const programs = { fuzz: "fuzz", kills: "simulator/kills", scale: "simulator/scale" };
+const names = Object.keys({ ...scripts, ...programs }).sort();
+
+// The campaign runs in this process, so it receives signals and reads its flags from `argv`.
+const [name] = process.argv.splice(2, 1);
+if (!names.includes(name)) {
+  if (name !== undefined) console.error(`there is no campaign "${name}"`);
+  console.error(`usage: npm run campaign -- NAME [FLAG…]\ncampaigns: ${names.join(", ")}`);
+  process.exit(2);
+}
+if (name in usingBuild) execSync("npm run --silent build", { stdio: "inherit" });
+if (name in scripts) await import(scripts[name]);
+else (await import("../support/run-compiled.mjs")).runCompiled(programs[name]);
