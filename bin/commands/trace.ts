@@ -49,8 +49,7 @@ async function trace(invocation: Invocation): Promise<void> {
     const bucket = selectBucket(client, inner);
     if (verb === "get") return (await bucket.get(key, { r, strict, trace: true })).trace;
     const value = await readValue(inner, valueBytesMax);
-    const { context } = await bucket.get(key, { r, strict });
-    return (await bucket.put(key, value, { context, w, strict, trace: true })).trace;
+    return (await bucket.set(key, value, { r, w, strict, trace: true })).trace;
   });
   const steps = JSON.parse(text ?? "[]") as readonly TraceStep[];
   const lines = steps.map(
