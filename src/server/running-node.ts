@@ -29,7 +29,8 @@ import { Peers } from "./connections/peers.ts";
 import { Driver } from "./driver.ts";
 import type { Backend } from "./http/backend.ts";
 import type { Router } from "./http/router.ts";
-import type { Admission, IncomingConnection, Listener } from "./listener/listener.ts";
+import type { Admission, IncomingConnection, MainListener } from "./listener/listener.ts";
+import type { Listeners } from "./listener/listeners.ts";
 import { JobAudit } from "./logging/job-audit.ts";
 import type { Log } from "./logging/log.ts";
 import type { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
@@ -58,7 +59,9 @@ export interface NodeServerDeps {
   readonly engine: Engine;
   /** Runs the store. */
   readonly healer: Healer;
-  readonly listener: Listener;
+  readonly listener: MainListener;
+  /** All listeners, including `listener`. */
+  readonly listeners: Listeners;
   readonly router: Router;
   readonly monitor: NodeMonitor;
   readonly auth: Authenticator;
@@ -380,11 +383,11 @@ export class NodeServer implements RunningNode {
   }
 
   async #shutDown(): Promise<void> {
-    const { listener, engine, log, auth } = this.#deps;
+    const { listeners, engine, log, auth } = this.#deps;
     auth.close();
     this.#discovery.stop();
     this.#contextKeys.close();
-    listener.refuseUpgrades();
+    listeners.drain();
     const deadline = performance.now() + drainMsMax;
     await Promise.all([this.#clients.drain(drainMsMax), this.#deps.router.drain(drainMsMax)]);
     await this.#drainCore("coordinator", deadline);
@@ -397,8 +400,8 @@ export class NodeServer implements RunningNode {
     try {
       await this.#deps.healer.close();
     } finally {
-      // Close the engine and the listener even if another close fails.
-      await Promise.allSettled([engine.close(), listener.close()]).then(([engineClosed]) => {
+      // Close the engine and the listeners even if another close fails.
+      await Promise.allSettled([engine.close(), listeners.close()]).then(([engineClosed]) => {
         if (engineClosed.status === "rejected") throw engineClosed.reason;
       });
     }

@@ -8,7 +8,6 @@ import { type Address, formatAddress, parseAddress } from "../transport/address.
 import type { RunningNode } from "./api.ts";
 import { Authenticator } from "./auth/authenticator.ts";
 import { NodeClock } from "./clock.ts";
-import { enforceBindPolicy, missingSecurityFlags } from "./config/bind-policy.ts";
 import { checkConfig, listenDefault, type NodeConfig, type Settings } from "./config/config.ts";
 import { apiRoutes } from "./http/api-routes.ts";
 import { consoleRoutes } from "./http/console-routes.ts";
@@ -16,7 +15,8 @@ import { monitoringRoutes } from "./http/monitoring-routes.ts";
 import { openApiRoute } from "./http/openapi.ts";
 import { Router } from "./http/router.ts";
 import { listen } from "./listener/listener.ts";
-import { openLog, throttleLog } from "./logging/log.ts";
+import { Listeners } from "./listener/listeners.ts";
+import { openLog } from "./logging/log.ts";
 import { bootstrapWithSeeds } from "./membership/bootstrap.ts";
 import { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import type { Identity } from "./membership/identity.ts";
@@ -24,8 +24,6 @@ import { readInitialMembers } from "./membership/initial-members.ts";
 import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
 import { bootstrapCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
-import { openFileLimit } from "./metrics/process-metrics.ts";
-import { descriptorBudget } from "./resource-limits.ts";
 import { NodeServer } from "./running-node.ts";
 import { openNodeEngine, readIdentity } from "./storage/data-directory.ts";
 
@@ -54,20 +52,17 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const router = new Router({ auth, insecure: settings.insecure, advertisedName });
     router.add([...apiRoutes(() => node?.httpBackend), openApiRoute(router.routes)]);
     router.add(consoleRoutes());
-    const logConnectionLimit = throttleLog((fields, suppressed) =>
-      log.warn("connections.full", { ...fields, suppressed }),
-    );
+    const listeners = new Listeners(settings, auth, log);
+    openResources.push(listeners);
     // Listen before joining, because members connect as soon as they learn of this node.
-    const listener = await listen({
-      ...bindAddress,
-      tls: auth.nodeTls,
-      budget: descriptorBudget(openFileLimit()),
-      onLimitReached: (limit) => logConnectionLimit({ limit }),
-      idleTimeoutMs: settings.httpIdleTimeoutMs,
-      onRequest: (request, response, connection) =>
-        void router.serve(request, response, connection),
-    });
-    openResources.push(listener);
+    const listener = await listeners.start(bindAddress, (options) =>
+      listen({
+        ...options,
+        idleTimeoutMs: settings.httpIdleTimeoutMs,
+        onRequest: (request, response, connection) =>
+          void router.serve(request, response, connection),
+      }),
+    );
     const monitor = new NodeMonitor({
       engine,
       httpConnections: listener.httpConnectionCount,
@@ -75,12 +70,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     });
     router.add(monitoringRoutes(monitor));
     router.onRequestDone = (op, code, ms) => monitor.requests.http[op].record(code, ms);
-    auth.onFilesChecked((changed) => {
-      if (changed.has("tls") && auth.nodeTls !== undefined) listener.setTls(auth.nodeTls);
-    });
     const { port } = listener.address;
-    const lacking = missingSecurityFlags(formatAddress(listener.address), settings);
-    if (lacking.length > 0) log.warn("node.insecure", { lacking });
     const address = settings.advertise ?? formatAddress({ host: bindAddress.host, port });
     const deps = { engine, settings, address, log, auth, listener, now: clock.wall };
     const contactSeeds =
@@ -93,6 +83,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       engine,
       healer,
       listener,
+      listeners,
       router,
       monitor,
       auth,
@@ -115,9 +106,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
 /** A restarted node reuses its previous address unless the settings override it. */
 function addressToListenOn(settings: Settings, identity: Identity | undefined): Address {
   const listenAt = settings.listen ?? (settings.advertise ? undefined : identity?.address);
-  const text = listenAt ?? listenDefault;
-  enforceBindPolicy(text, settings);
-  const address = parseAddress(text) as Address;
+  const address = parseAddress(listenAt ?? listenDefault) as Address;
   const previous = parseAddress(identity?.address ?? "");
   const useConfiguredPort =
     address.port !== 0 || settings.advertise !== undefined || previous === undefined;

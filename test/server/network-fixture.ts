@@ -7,7 +7,7 @@ import type { PeerAuthenticator } from "../../src/server/connections/peers.ts";
 import type {
   Admission,
   IncomingConnection,
-  Listener,
+  MainListener,
 } from "../../src/server/listener/listener.ts";
 import { listen } from "../../src/server/listener/listener.ts";
 import { formatAddress } from "../../src/transport/address.ts";
@@ -59,7 +59,7 @@ export async function until(isTrue: () => boolean, timeout = 10_000): Promise<vo
 
 /** Opens a listener that refuses connections with NOT_READY until the test replaces `admit`. */
 export async function openPort(port = 0): Promise<{
-  readonly listener: Listener;
+  readonly listener: MainListener;
   readonly address: string;
   admit: (incoming: IncomingConnection) => Admission;
 }> {

@@ -5,8 +5,8 @@ import { WebSocket } from "ws";
 import {
   type Admission,
   type IncomingConnection,
-  type Listener,
   listen,
+  type MainListener,
 } from "../../src/server/listener/listener.ts";
 import { formatAddress } from "../../src/transport/address.ts";
 import {
@@ -23,7 +23,7 @@ afterEach(async () => {
 });
 
 interface TestServer {
-  readonly listener: Listener;
+  readonly listener: MainListener;
   readonly address: string;
   readonly received: Uint8Array[];
   readonly sockets: Socket[];

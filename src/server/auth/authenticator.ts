@@ -29,11 +29,15 @@ import { type NodeCertificate, parseNodeCertificate } from "./member-certificate
 import { type Proof, ProofVerifier, prove } from "./peer-proof.ts";
 import type { TokenEntry } from "./tokens.ts";
 
-/** A WebSocket upgrade or HTTP request: headers, remote IP address and client certificate. */
-export interface ConnectionRequest {
-  readonly headers: Readonly<Record<string, unknown>>;
+/** The remote IP address of a connection, and its client certificate. */
+export interface ConnectionSource {
   readonly remote: string;
   readonly presented: PresentedCertificate | undefined;
+}
+
+/** A WebSocket upgrade or an HTTP request. */
+export interface ConnectionRequest extends ConnectionSource {
+  readonly headers: Readonly<Record<string, unknown>>;
 }
 
 /** An authenticated client. Its credential is kept to check later for expiry or revocation. */

@@ -7,7 +7,7 @@ import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../
 import type { Refused } from "../../transport/refusal.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import { auditName } from "../auth/authorization.ts";
-import type { HttpConnection } from "../listener/http-connections.ts";
+import type { TrackedConnection } from "../listener/port.ts";
 import { BodyReader } from "./body-reader.ts";
 import { checkHost, checkOrigin } from "./browser-guards.ts";
 import { applyPreconditions } from "./preconditions.ts";
@@ -63,7 +63,7 @@ export class Router {
   async serve(
     message: IncomingMessage,
     response: ServerResponse,
-    connection: HttpConnection,
+    connection: TrackedConnection,
   ): Promise<void> {
     const startedAt = performance.now();
     const match = this.#match(message);
@@ -120,7 +120,7 @@ export class Router {
     match: Match,
     message: IncomingMessage,
     readBody: () => Promise<Uint8Array>,
-    connection: HttpConnection,
+    connection: TrackedConnection,
   ): HttpResponse | Promise<HttpResponse> {
     const { auth, insecure, advertisedName } = this.#deps;
     const { route, candidates, rest, query } = match;

@@ -6,10 +6,10 @@
 import type { EventEmitter } from "node:events";
 import type { Refusal } from "../../transport/refusal.ts";
 import type { Protocol } from "../../transport/sockets.ts";
-import type { DescriptorBudget } from "../resource-limits.ts";
+import { type DescriptorBudget, descriptorBudget } from "../resource-limits.ts";
 
 type Connection = EventEmitter & { readonly destroyed: boolean; destroy(): unknown };
-export type ConnectionBudget = Omit<DescriptorBudget, "engineFiles">;
+type ConnectionBudget = Omit<DescriptorBudget, "engineFiles">;
 
 export class ConnectionLimit {
   readonly #budget: ConnectionBudget;
@@ -17,12 +17,15 @@ export class ConnectionLimit {
   /** HTTP connections between two requests, longest idle first. */
   readonly #idle = new Set<Connection>();
   readonly #httpConnections = new WeakSet<Connection>();
-  readonly #webSocketCounts: Record<Protocol, number> = { client: 0, peer: 0 };
+  readonly #longLivedCounts: Record<Protocol, number> = { client: 0, peer: 0 };
   #openCount = 0;
   /** Connections that were closed as idle, but have not emitted "close" yet. */
   #closingCount = 0;
 
-  constructor(budget: ConnectionBudget, onReached: (connectionsMax: number) => void) {
+  constructor(
+    budget: ConnectionBudget = descriptorBudget(Number.POSITIVE_INFINITY),
+    onReached: (connectionsMax: number) => void = () => undefined,
+  ) {
     this.#budget = budget;
     this.#onReached = onReached;
   }
@@ -51,10 +54,10 @@ export class ConnectionLimit {
     response.on("finish", () => socket.destroyed || this.#idle.add(socket));
   }
 
-  /** Counts a WebSocket connection, or returns the reason to refuse it. */
-  addWebSocket(socket: Connection, protocol: Protocol): Refusal | undefined {
+  /** Counts a connection that is never closed as idle, such as a WebSocket, or returns the reason to refuse it. */
+  addLongLived(socket: Connection, protocol: Protocol): Refusal | undefined {
     const { connectionsMax } = this.#budget;
-    const counts = this.#webSocketCounts;
+    const counts = this.#longLivedCounts;
     this.#idle.delete(socket);
     if (protocol === "client" && counts.client + 2 * counts.peer >= connectionsMax) {
       const problem = `the node is at its limit of ${connectionsMax} connections`;
@@ -67,6 +70,6 @@ export class ConnectionLimit {
 
   /** A connection from a peer counts twice, because this node also connects to that peer. */
   get #descriptorCount(): number {
-    return this.#openCount - this.#closingCount + this.#webSocketCounts.peer;
+    return this.#openCount - this.#closingCount + this.#longLivedCounts.peer;
   }
 }

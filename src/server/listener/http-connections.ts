@@ -6,21 +6,13 @@ import { IncomingMessage, type Server, type ServerResponse, STATUS_CODES } from 
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { handshakeMsMax } from "../../transport/sockets.ts";
-import type { ConnectionRequest } from "../auth/authenticator.ts";
-
-/** A connection that has sent at least one plain HTTP request. */
-export interface HttpConnection extends Omit<ConnectionRequest, "headers"> {
-  /** Records a served request: the handshake does not count towards the rate limit. */
-  markServed(): void;
-  /** Like `markServed`, and also lifts the limits on unauthenticated connections. */
-  markAuthenticated(): void;
-}
+import type { TrackedConnection } from "./port.ts";
 
 /** Serves a request. The handler is responsible for the Host and Expect headers. */
 export type HttpHandler = (
   request: IncomingMessage,
   response: ServerResponse,
-  connection: HttpConnection,
+  connection: TrackedConnection,
 ) => void;
 
 function offersWebSocket({ headers }: IncomingMessage): boolean {
@@ -60,14 +52,14 @@ const stallMsMin = 65_000;
 
 export interface HttpConnectionsDeps {
   readonly idleTimeoutMs: number;
-  open(socket: Socket): HttpConnection;
+  open(socket: Socket): TrackedConnection;
   readonly handle: HttpHandler;
   /** Receives each connection error first. Returns true to leave the connection open. */
   keepIfUnused(socket: Duplex, errorCode: string | undefined): boolean;
 }
 
 interface ConnectionState {
-  readonly connection: HttpConnection;
+  readonly connection: TrackedConnection;
   lastResponse: ServerResponse;
   /** Pipelined requests that wait for an earlier response. */
   queuedCount: number;
@@ -75,7 +67,7 @@ interface ConnectionState {
 
 export class HttpConnections {
   readonly #states = new Map<Duplex, ConnectionState>();
-  readonly #open: (socket: Socket) => HttpConnection;
+  readonly #open: (socket: Socket) => TrackedConnection;
   readonly #handle: HttpHandler;
 
   constructor(server: Server, { idleTimeoutMs, open, handle, keepIfUnused }: HttpConnectionsDeps) {

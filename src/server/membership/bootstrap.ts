@@ -6,7 +6,7 @@ import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
 import { createBootstrapRing } from "../../core/ring/membership-changes.ts";
 import { ClusterError } from "../../errors.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
-import type { Listener } from "../listener/listener.ts";
+import type { MainListener } from "../listener/listener.ts";
 import { bootstrapKey, decideBootstrap, type WaitingNode } from "./bootstrap-decision.ts";
 import { admitPoll, pollSeed } from "./bootstrap-poll.ts";
 import { newClusterId, newMacKey } from "./identity.ts";
@@ -21,7 +21,7 @@ import {
 
 interface BootstrapDeps extends StartupDeps {
   readonly auth: Authenticator;
-  readonly listener: Listener;
+  readonly listener: MainListener;
 }
 
 const pollIntervalMs = 250;

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { WebSocket } from "ws";
+import { ConnectionLimit } from "../../../src/server/listener/connection-limit.ts";
 import { listen } from "../../../src/server/listener/listener.ts";
 import { descriptorBudget } from "../../../src/server/resource-limits.ts";
 
@@ -11,8 +12,9 @@ async function openListener(connectionsMax: number) {
   const listener = await listen({
     host: "127.0.0.1",
     port: 0,
-    budget: { connectionsMax, reservedConnections: 2 },
-    onLimitReached: (limit) => reached.push(limit),
+    connectionLimit: new ConnectionLimit({ connectionsMax, reservedConnections: 2 }, (limit) =>
+      reached.push(limit),
+    ),
     onRequest: (request, response, connection) => {
       connection.markAuthenticated();
       if (request.url === "/running") response.flushHeaders();

@@ -1,0 +1,73 @@
+/** Starts, drains and closes a node's listeners, and applies the bind policy to each. */
+import { type Address, formatAddress } from "../../transport/address.ts";
+import type { Authenticator } from "../auth/authenticator.ts";
+import type { NodeTls } from "../auth/credential-files.ts";
+import {
+  enforceBindPolicy,
+  missingSecurityFlags,
+  type SecuritySettings,
+} from "../config/bind-policy.ts";
+import { type Log, throttleLog } from "../logging/log.ts";
+import { openFileLimit } from "../metrics/process-metrics.ts";
+import { descriptorBudget } from "../resource-limits.ts";
+import { ConnectionLimit } from "./connection-limit.ts";
+import type { PortOptions } from "./port.ts";
+
+export interface Listener {
+  /** The bound address, with the actual port if port 0 was requested. */
+  readonly address: Address;
+  /** Replaces the certificate for new connections. Has no effect on a plaintext listener. */
+  setTls(tls: NodeTls): void;
+  /** Called when shutdown begins. Refuses new clients, and still answers the requests in flight. */
+  drain(): void;
+  /** Closes all connections and resolves once the port is free. */
+  close(): Promise<void>;
+}
+
+export class Listeners {
+  readonly #started: Listener[] = [];
+  readonly #security: SecuritySettings;
+  readonly #auth: Authenticator;
+  readonly #log: Log;
+  readonly #connectionLimit: ConnectionLimit;
+
+  constructor(security: SecuritySettings, auth: Authenticator, log: Log) {
+    this.#security = security;
+    this.#auth = auth;
+    this.#log = log;
+    const logLimit = throttleLog((fields, suppressed) =>
+      log.warn("connections.full", { ...fields, suppressed }),
+    );
+    const budget = descriptorBudget(openFileLimit());
+    this.#connectionLimit = new ConnectionLimit(budget, (limit) => logLimit({ limit }));
+  }
+
+  /** Rejects with INSECURE_BIND, without calling `listen`, if the bind policy forbids `address`. */
+  async start<L extends Listener>(
+    address: Address,
+    listen: (options: PortOptions) => Promise<L>,
+  ): Promise<L> {
+    const auth = this.#auth;
+    enforceBindPolicy(formatAddress(address), this.#security);
+    const listener = await listen({
+      ...address,
+      tls: auth.nodeTls,
+      connectionLimit: this.#connectionLimit,
+    });
+    this.#started.push(listener);
+    auth.onFilesChecked((changed) => {
+      if (changed.has("tls") && auth.nodeTls !== undefined) listener.setTls(auth.nodeTls);
+    });
+    const lacking = missingSecurityFlags(formatAddress(listener.address), this.#security);
+    if (lacking.length > 0) this.#log.warn("node.insecure", { lacking });
+    return listener;
+  }
+
+  drain(): void {
+    for (const listener of this.#started) listener.drain();
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.#started.map((listener) => listener.close()));
+  }
+}

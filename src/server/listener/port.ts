@@ -1,0 +1,188 @@
+/**
+ * A listening TCP or TLS port of any protocol. It limits the rate at which handshakes start, and
+ * the number and age of connections that have not authenticated.
+ */
+import { constants } from "node:crypto";
+import type { AddressInfo, Server, Socket } from "node:net";
+import { TLSSocket, type TlsOptions, type Server as TlsServer } from "node:tls";
+import { ClusterError } from "../../errors.ts";
+import { type Address, formatAddress } from "../../transport/address.ts";
+import { rateLimitKey } from "../../transport/rate-limit-key.ts";
+import { handshakeMsMax } from "../../transport/sockets.ts";
+import type { ConnectionSource } from "../auth/authenticator.ts";
+import { describeVerifyError, type PresentedCertificate } from "../auth/certificates.ts";
+import type { NodeTls } from "../auth/credential-files.ts";
+import { ConnectionLimit } from "./connection-limit.ts";
+import { HandshakeLimiter } from "./handshake-limiter.ts";
+import { PendingConnections } from "./pending-connections.ts";
+
+export interface PortOptions extends Address {
+  /** The certificate and key for accepting TLS connections. Default: plaintext. */
+  readonly tls?: NodeTls | undefined;
+  /** Shared by all ports of a node. Default: the budget without a limit on open files. */
+  readonly connectionLimit?: ConnectionLimit;
+}
+
+export interface TrackedConnection extends ConnectionSource {
+  /** Records a served request: the handshake does not count towards the rate limit. */
+  markServed(): void;
+  /** Like `markServed`, and also lifts the limits on unauthenticated connections. */
+  markAuthenticated(): void;
+}
+
+/** At most 500 plaintext or 100 TLS handshakes start per second. */
+const handshakeIntervalMs = { plaintext: 2, tls: 10 };
+
+/**
+ * The length of the TCP accept queue. It must hold the burst from an HTTP connection pool, because
+ * TCP retries a dropped connection only after a second or more.
+ */
+const backlog = 1_024;
+
+const ignore = (): void => undefined;
+
+export class Port {
+  readonly pending = new PendingConnections();
+  readonly connectionLimit: ConnectionLimit;
+  readonly #server: Server | TlsServer;
+  readonly #options: PortOptions;
+  readonly #limiter: HandshakeLimiter;
+  readonly #closed: Promise<void>;
+
+  /** `server` must already have its "connection" handlers. Create a TLS server with `tlsOptionsOf`. */
+  constructor(server: Server | TlsServer, options: PortOptions) {
+    this.#server = server;
+    this.#options = options;
+    this.connectionLimit = options.connectionLimit ?? new ConnectionLimit();
+    this.#limiter = new HandshakeLimiter(handshakeIntervalMs[options.tls ? "tls" : "plaintext"]);
+    this.#closed = new Promise((resolve) => server.once("close", resolve));
+    trustIntermediateCas(server);
+    const handlers = server.listeners("connection");
+    server.removeAllListeners("connection");
+    server.on("connection", (socket: Socket) =>
+      this.#limitHandshake(socket, () => {
+        if (!socket.destroyed) for (const handler of handlers) handler.call(server, socket);
+      }),
+    );
+  }
+
+  /** Resolves with the bound address, which has the actual port if port 0 was requested. */
+  listen(): Promise<Address> {
+    const { host, port } = this.#options;
+    return new Promise((resolve, reject) => {
+      // Errors after a successful bind are ignored. They are transient, like EMFILE from accept.
+      this.#server.on("error", (error) => reject(listenError(this.#options, error)));
+      this.#server.listen({ host, port, backlog }, () => {
+        const bound = this.#server.address() as AddressInfo;
+        resolve({ host: bound.address, port: bound.port });
+      });
+    });
+  }
+
+  /** A connection that was served but has not authenticated may stay idle for `idleTimeoutMs`. */
+  track(socket: Socket, idleTimeoutMs: number): TrackedConnection {
+    const id = connectionId(socket);
+    let state: "new" | "served" | "authenticated" = "new";
+    const advanceTo = (next: typeof state): void => {
+      if (state === "authenticated") return;
+      if (state === "new") this.#limiter.refund();
+      state = next;
+      if (next === "authenticated") this.pending.deleteAndRaiseCap(id);
+      else this.pending.extend(id, idleTimeoutMs);
+    };
+    return {
+      ...sourceOf(socket),
+      markServed: () => advanceTo("served"),
+      markAuthenticated: () => advanceTo("authenticated"),
+    };
+  }
+
+  setTls(tls: NodeTls): void {
+    if (!this.#options.tls || !("setSecureContext" in this.#server)) return;
+    this.#server.setSecureContext(tlsOptionsOf(tls));
+    trustIntermediateCas(this.#server);
+  }
+
+  /** Closes the unauthenticated connections. Resolves once the caller has closed the others. */
+  close(): Promise<void> {
+    if (this.#server.listening) this.#server.close();
+    this.#limiter.stop();
+    this.pending.close();
+    return this.#closed;
+  }
+
+  #limitHandshake(socket: Socket, start: () => void): void {
+    const { pending } = this;
+    const id = connectionId(socket);
+    const address = rateLimitKey(socket.remoteAddress ?? "");
+    const hasDescriptor = this.connectionLimit.add(socket) || pending.evictOldest();
+    if (!hasDescriptor || !pending.add(id, address, socket)) {
+      socket.destroy();
+      return;
+    }
+    socket.on("error", ignore);
+    socket.once("close", () => {
+      pending.delete(id);
+      this.#limiter.cancel(address, start);
+    });
+    this.#limiter.schedule(address, start);
+  }
+}
+
+/**
+ * Returns the server's TLS options. The handshake succeeds even without a valid client certificate,
+ * so that the authenticator can reply with a clear error. Session resumption is disabled, because a
+ * resumed session's certificate may no longer be valid.
+ */
+export function tlsOptionsOf({ cert, key, ca }: NodeTls): TlsOptions {
+  return {
+    cert,
+    key,
+    ca,
+    minVersion: "TLSv1.3",
+    handshakeTimeout: handshakeMsMax,
+    requestCert: ca !== undefined,
+    rejectUnauthorized: false,
+    secureOptions: constants.SSL_OP_NO_TICKET,
+  };
+}
+
+/**
+ * Makes every certificate in the CA file a trust anchor. Otherwise a chain must end in a root, and
+ * trusting the root would also trust all its other CAs. `tls.Server` does not pass the option
+ * `allowPartialTrustChain` on to its secure context, so set the flag there. If a runtime lacks these
+ * internals, it still requires a root.
+ */
+function trustIntermediateCas(server: object): void {
+  const internals: { _sharedCreds?: { context?: { setAllowPartialTrustChain?(): void } } } = server;
+  internals._sharedCreds?.context?.setAllowPartialTrustChain?.();
+}
+
+export function connectionId({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
+}
+
+export function sourceOf(socket: Socket): ConnectionSource {
+  return { remote: socket.remoteAddress ?? "", presented: presentedCertificate(socket) };
+}
+
+function presentedCertificate(socket: Socket): PresentedCertificate | undefined {
+  if (!(socket instanceof TLSSocket)) return undefined;
+  const certificate = socket.getPeerX509Certificate();
+  if (certificate === undefined) return undefined;
+  const { authorized, authorizationError } = socket;
+  const problem = authorized ? undefined : describeVerifyError(String(authorizationError));
+  return { certificate, problem };
+}
+
+function listenError(address: Address, error: NodeJS.ErrnoException): ClusterError {
+  const reasons: Readonly<Record<string, string>> = {
+    EADDRINUSE: "the address is already in use",
+    EADDRNOTAVAIL: "this machine has no such address",
+    EACCES: "permission denied",
+    ENOTFOUND: "no such host",
+  };
+  const reason = reasons[error.code ?? ""] ?? error.message;
+  const message = `cannot listen on ${formatAddress(address)}: ${reason}`;
+  return new ClusterError("ADDRESS_UNAVAILABLE", message, { cause: error });
+}
