@@ -65,6 +65,11 @@ export interface FileLocation {
 /** Alias of `FileLocation`. */
 export type Place = FileLocation;
 
+/** If damage is in one of several tables, `file` is their directory and `tables` lists them. */
+export interface DamageLocation extends FileLocation {
+  readonly tables?: readonly string[];
+}
+
 export interface EngineErrorOptions {
   readonly cause?: unknown;
   /** Whether the failed operation took effect. The default depends on the error code. */
@@ -95,7 +100,7 @@ export function argumentError(message: string): TypeError {
   return Object.assign(new TypeError(message), { code: "INVALID_ARGUMENT", applied: "no" });
 }
 
-export function corruptionError(place: FileLocation, problem: string): EngineError {
+export function corruptionError(place: DamageLocation, problem: string): EngineError {
   const at = place.offset === undefined ? "" : ` at byte ${place.offset}`;
   return new EngineError("CORRUPTION", `${place.file}${at}: ${problem}`, { place });
 }
@@ -109,7 +114,7 @@ export function isEngineError(error: unknown, code?: EngineCode): error is Engin
 export function isTableDamage(error: unknown): error is EngineError {
   if (!isEngineError(error)) return false;
   if (error.code === "CORRUPTION") return true;
-  return error.place?.file.endsWith(".sst") === true && /\bEIO\b/.test(error.message);
+  return error.place?.file.endsWith(".sst") === true && hasCode(error.cause, "EIO");
 }
 
 export function errorMessage(error: unknown): string {

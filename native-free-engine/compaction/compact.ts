@@ -108,8 +108,9 @@ export function checkEntryCount(job: CompactionJob, entriesIn: number): void {
 
 /** Error for corruption that cannot be attributed to a single input table. */
 function corruptInputError(job: CompactionJob, problem: string): EngineError {
-  const names = job.runs.flat().map(({ number }) => tableName(number));
-  return corruptionError({ file: job.directory }, `${problem} in one of ${names.join(", ")}`);
+  const tables = job.runs.flat().map(({ number }) => tableName(number));
+  const place = { file: job.directory, tables };
+  return corruptionError(place, `${problem} in one of ${tables.join(", ")}`);
 }
 
 /** Writes the output tables. When a table reaches the target size, the next key starts another. */

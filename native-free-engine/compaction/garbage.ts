@@ -145,7 +145,7 @@ export class GarbageEstimator {
       return await read(handle.table());
     } catch (error) {
       if (!(error instanceof EngineError) || isResourceShortage(error)) throw error;
-      if (isTableDamage(error)) this.#repair?.report(error.message);
+      if (isTableDamage(error)) this.#repair?.report(error);
       if (error.code === "CORRUPTION") this.#corruptTables.add(table);
       else this.#unreadableTables.add(table);
       return undefined;

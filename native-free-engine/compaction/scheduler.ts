@@ -445,7 +445,7 @@ export class JobScheduler {
         retries.reset();
         return result;
       } catch (error) {
-        if (isTableDamage(error)) this.#deps.repair?.report(error.message);
+        if (isTableDamage(error)) this.#deps.repair?.report(error);
         if (!isResourceShortage(error)) throw wrapSystemError(error, job.kind);
         // Free file descriptors, then retry. The failed job has already removed its output files.
         this.#deps.descriptorCache.shrink();
@@ -501,7 +501,7 @@ export class JobScheduler {
     if (this.#failure !== undefined) return;
     const { repair } = this.#deps;
     // A damaged table is not fatal if it will be quarantined.
-    if (isTableDamage(error) && repair?.report(error.message)) {
+    if (isTableDamage(error) && repair?.report(error)) {
       this.isCompactionPaused = true;
       return;
     }

@@ -8,7 +8,7 @@ import { tableName } from "../base/file-names.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { EngineComponents } from "../components.ts";
 import type { Clock } from "../env/clock.ts";
-import { corruptionError, EngineError, errorMessage, isTableDamage } from "../errors.ts";
+import { corruptionError, type DamageLocation, EngineError, isTableDamage } from "../errors.ts";
 import { removeTrimmedTables } from "../recovery/lost-directory.ts";
 import { checkTableSize } from "../recovery/recovery.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
@@ -73,14 +73,12 @@ export class TableRepair implements RepairHooks {
     await this.saveMetadata();
   }
 
-  /** Marks each live table that the error message names as damaged. */
-  report(problem: string): boolean {
-    const named: readonly string[] = problem.match(/\d+\.sst/g) ?? [];
+  /** Marks the live tables at the error's `place` as damaged. */
+  report(error: EngineError): boolean {
+    const place: DamageLocation | undefined = error.place;
+    const files = place?.tables ?? [place?.file];
     for (const { number } of this.tables) {
-      const file = tableName(number);
-      if (!named.includes(file) || this.#problems.has(number)) continue;
-      this.#problems.set(number, problem);
-      this.#options.onDamage({ file, problem });
+      if (files.includes(tableName(number))) this.#markDamaged(number, error.message);
     }
     return this.#problems.size > 0;
   }
@@ -98,7 +96,7 @@ export class TableRepair implements RepairHooks {
       // A compaction may have deleted the file in the meantime.
       if (components.tree.tableSet.handle(table.number) === undefined) return undefined;
       if (!isTableDamage(error)) throw error;
-      this.report(error.message);
+      this.report(error);
       return { file: tableName(table.number), problem: error.message };
     }
   }
@@ -116,7 +114,7 @@ export class TableRepair implements RepairHooks {
       const losses = [...plan.lostRanges].map(([number, ranges]) => {
         const file = tableName(number);
         const problem = this.#problems.get(number) ?? `${file}: a block is unreadable`;
-        this.report(problem);
+        this.#markDamaged(number, problem);
         return { file, problem, ranges };
       });
       try {
@@ -181,8 +179,14 @@ export class TableRepair implements RepairHooks {
     return this.#attached;
   }
 
+  #markDamaged(number: number, problem: string): void {
+    if (this.#problems.has(number)) return;
+    this.#problems.set(number, problem);
+    this.#options.onDamage({ file: tableName(number), problem });
+  }
+
   #onReadError(error: unknown): void {
-    if (isTableDamage(error)) this.report(errorMessage(error));
+    if (isTableDamage(error)) this.report(error);
     else this.#options.onError(error);
   }
 

@@ -1,19 +1,11 @@
 /** Delivers the results (outcomes) of store operations, and converts errors to failed results. */
-import { isResourceShortage } from "../../native-free-engine/errors.ts";
+import { type EngineError, isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
 import type { StoreOutcome } from "../core/events.ts";
 import { isClusterError, messageOf } from "../errors.ts";
 
 export type OutcomeCallback = (outcome: StoreOutcome) => void;
 export type FailedOutcome = Extract<StoreOutcome, { kind: "failed" }>;
-
-export function toFailedOutcome(error: unknown): FailedOutcome {
-  if (isEngineError(error) || isClusterError(error)) {
-    const { code, message, applied } = error;
-    return { kind: "failed", code, message, applied };
-  }
-  return { kind: "failed", code: "INTERNAL", message: messageOf(error), applied: "maybe" };
-}
 
 /** Whether the error leaves the engine unable to write until the node restarts. */
 export function isFatal(error: unknown): boolean {
@@ -25,27 +17,29 @@ export function isFatal(error: unknown): boolean {
 /** Delivers outcomes in order from a microtask, so that no callback runs synchronously. */
 export class OutcomeQueue {
   #pendingDeliveries: (OutcomeCallback | StoreOutcome)[] = [];
-  readonly #onCorruption: ((message: string) => void) | undefined;
+  readonly #onCorruption: ((error: EngineError) => void) | undefined;
 
-  constructor(onCorruption?: (message: string) => void) {
+  constructor(onCorruption?: (error: EngineError) => void) {
     this.#onCorruption = onCorruption;
   }
 
   deliver(done: OutcomeCallback, outcome: StoreOutcome): void {
-    if (outcome.kind === "failed") this.#reportIfCorrupt(outcome);
-    else if (outcome.kind === "read-results") {
-      for (const result of outcome.results)
-        if (result.kind === "failed") this.#reportIfCorrupt(result);
-    } else if (outcome.kind === "replicated") {
-      for (const { reason } of outcome.rejected)
-        if (reason.kind === "failed") this.#reportIfCorrupt(reason);
-    }
     if (this.#pendingDeliveries.length === 0) queueMicrotask(this.#onMicrotask);
     this.#pendingDeliveries.push(done, outcome);
   }
 
-  #reportIfCorrupt({ code, message }: FailedOutcome): void {
-    if (code === "CORRUPTION") this.#onCorruption?.(message);
+  /** Converts an error to an outcome, and reports it if the engine found corruption. */
+  toFailure(error: unknown): FailedOutcome {
+    if (isEngineError(error, "CORRUPTION")) this.#onCorruption?.(error);
+    if (isEngineError(error) || isClusterError(error)) {
+      const { code, message, applied } = error;
+      return { kind: "failed", code, message, applied };
+    }
+    return { kind: "failed", code: "INTERNAL", message: messageOf(error), applied: "maybe" };
+  }
+
+  fail(done: OutcomeCallback, error: unknown): void {
+    this.deliver(done, this.toFailure(error));
   }
 
   readonly #onMicrotask = (): void => {

@@ -7,7 +7,7 @@
  */
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
-import { isTableDamage } from "../../native-free-engine/errors.ts";
+import { type EngineError, isTableDamage } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
@@ -25,7 +25,7 @@ import { HintCounts } from "./hint-counts.ts";
 import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./keyspace.ts";
 import { ManualCompaction } from "./manual-compaction.ts";
 import { MerkleTrees } from "./merkle-trees.ts";
-import { isFatal, type OutcomeCallback, OutcomeQueue, toFailedOutcome } from "./outcomes.ts";
+import { isFatal, type OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
 import { PageReader } from "./pages.ts";
 import { RecordStore } from "./record-store.ts";
 import { scanBatches } from "./scan-batches.ts";
@@ -50,7 +50,7 @@ export interface StoreOptions {
   readonly onDamage?: (partition: Partition | undefined, error: unknown) => void;
   /** Connects the store to the repair of damaged tables (healing/healer.ts). */
   readonly healing?: {
-    onCorruption(message: string): void;
+    onCorruption(error: EngineError): void;
     damagedTables(): readonly DamagedTable[];
     scrub(action: ScrubAction): ScrubReport;
   };
@@ -133,7 +133,7 @@ export class Store {
     this.#pageReader = new PageReader(context);
     this.#startupScan = new StartupScan({
       onDamage: (partition, error) => {
-        if (isTableDamage(error)) this.#healing?.onCorruption(error.message);
+        if (isTableDamage(error)) this.#healing?.onCorruption(error);
         onDamage(partition, error);
       },
       ...context,
@@ -157,7 +157,7 @@ export class Store {
       if (this.#isClosed) throw new ClusterError("CLOSED", "the store is closed");
       this.#run(work, done);
     } catch (error) {
-      this.#outcomes.deliver(done, toFailedOutcome(error));
+      this.#outcomes.fail(done, error);
     }
   }
 
@@ -186,7 +186,7 @@ export class Store {
         // reads then overlap with this one.
         Promise.resolve()
           .then(() => this.#readBatch(work.reads, done))
-          .catch((error: unknown) => this.#outcomes.deliver(done, toFailedOutcome(error)));
+          .catch((error: unknown) => this.#outcomes.fail(done, error));
         return;
       case "write":
         this.#writer.write(work, done);
@@ -226,7 +226,7 @@ export class Store {
       default:
         this.#runAsync(work).then(
           (outcome) => this.#outcomes.deliver(done, outcome),
-          (error: unknown) => this.#outcomes.deliver(done, toFailedOutcome(error)),
+          (error: unknown) => this.#outcomes.fail(done, error),
         );
     }
   }
@@ -292,7 +292,7 @@ export class Store {
           watermark: round > 0 ? watermark.events : undefined,
         });
       },
-      (error: unknown) => done(toFailedOutcome(error)),
+      (error: unknown) => done(this.#outcomes.toFailure(error)),
     );
   }
 
@@ -375,7 +375,7 @@ export class Store {
         const failure = await new Promise((resolve) =>
           this.#writer.remove(keys, isStillDropping, resolve),
         );
-        if (failure !== undefined) return toFailedOutcome(failure);
+        if (failure !== undefined) return this.#outcomes.toFailure(failure);
         if (!isStillDropping()) break;
       }
       if (isStillDropping()) await this.#context.watermarks.remove(partition);
@@ -388,7 +388,7 @@ export class Store {
 
   #reportIfFatal(error: unknown): void {
     if (this.#healing !== undefined && isTableDamage(error)) {
-      this.#healing.onCorruption(error.message);
+      this.#healing.onCorruption(error);
       return;
     }
     if (this.#hasFailed || !isFatal(error)) return;

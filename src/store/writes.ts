@@ -27,7 +27,7 @@ import {
 import { ClusterError } from "../errors.ts";
 import type { KeyState } from "./key-queue.ts";
 import { selfTarget } from "./keyspace.ts";
-import { type OutcomeCallback, type OutcomeQueue, toFailedOutcome } from "./outcomes.ts";
+import type { FailedOutcome, OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
 import type { CommitCallback } from "./pending-writes.ts";
 import type { RecordStore } from "./record-store.ts";
 import type { StoreContext } from "./store-context.ts";
@@ -58,7 +58,7 @@ export class StoreWriter {
       key,
       targets: targets.length === 0 ? selfOnly : targets,
       run: (state) => this.#applyClientWrite(state, work, done),
-      fail: (error) => this.#deps.outcomes.deliver(done, toFailedOutcome(error)),
+      fail: (error) => this.#deps.outcomes.fail(done, error),
     });
   }
 
@@ -90,7 +90,8 @@ export class StoreWriter {
     writes.forEach(({ key, versions, round }, index) => {
       let accepted = versions;
       const settle: CommitCallback = (failure) => {
-        if (failure !== undefined) rejected.push({ index, reason: toFailedOutcome(failure) });
+        if (failure !== undefined)
+          rejected.push({ index, reason: this.#deps.outcomes.toFailure(failure) });
         else if (accepted !== versions) rejected.push({ index, reason: { kind: "stale-round" } });
         onSettled(undefined);
       };
@@ -212,7 +213,7 @@ export class StoreWriter {
         done,
         failure === undefined
           ? { kind: "durable" }
-          : toFailedWrite(failure, first.versions !== cachedVersions),
+          : toFailedWrite(outcomes.toFailure(failure), first.versions !== cachedVersions),
       );
     });
   }
@@ -296,14 +297,13 @@ export class StoreWriter {
   ): CommitCallback {
     const { outcomes } = this.#deps;
     return countdown(count, (failure) => {
-      outcomes.deliver(done, failure === undefined ? outcome() : toFailedOutcome(failure));
+      outcomes.deliver(done, failure === undefined ? outcome() : outcomes.toFailure(failure));
     });
   }
 }
 
 /** A later write that was built on the failed one may carry its value to other replicas. */
-function toFailedWrite(error: unknown, hasSuccessor: boolean): StoreOutcome {
-  const outcome = toFailedOutcome(error);
+function toFailedWrite(outcome: FailedOutcome, hasSuccessor: boolean): StoreOutcome {
   return hasSuccessor ? { ...outcome, applied: "maybe" } : outcome;
 }
 

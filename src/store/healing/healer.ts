@@ -8,7 +8,7 @@
  * 5. Report the damage until anti-entropy has refilled the partitions.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { isTableDamage } from "../../../native-free-engine/errors.ts";
+import { type EngineError, isTableDamage } from "../../../native-free-engine/errors.ts";
 import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
 import { type TableLoss, TableRepair } from "../../../native-free-engine/online-repair.ts";
 import type {
@@ -130,7 +130,7 @@ export class Healer {
 
   #openStore(options: HealerOptions): Promise<Store> {
     const healing = {
-      onCorruption: (message: string) => this.repair.report(message),
+      onCorruption: (error: EngineError) => this.repair.report(error),
       damagedTables: () => this.#damagedTables(),
       scrub: (action: ScrubAction) => this.#scrub(action),
     };
@@ -181,7 +181,7 @@ export class Healer {
       if (!this.#isClosed) {
         state.store = await this.#openStore(state.options).catch(async (error: unknown) => {
           // Requests are queued, so quarantine more tables only if the store cannot open otherwise.
-          if (!isTableDamage(error) || !this.repair.report(error.message)) throw error;
+          if (!isTableDamage(error) || !this.repair.report(error)) throw error;
           await this.recover(engine);
           for (const partition of affectedPartitions(this.#entries, partitions))
             onDataRemoved(partition);
