@@ -1,19 +1,15 @@
 /** Copies the readable entries of a live table to a new table, and finds the lost key ranges. */
 import { compare } from "../base/bytes.ts";
 import { tablePath } from "../base/file-names.ts";
-import { locationSeed } from "../base/hash.ts";
 import type { EngineComponents } from "../components.ts";
 import { undefinedIfCorrupt } from "../errors.ts";
 import { estimateUncompressedBytes } from "../manifest/version.ts";
 import { codecForLevel } from "../options.ts";
-import { BlockColumns } from "../sstable/block-columns.ts";
 import type { TableFilter } from "../sstable/bloom-filter.ts";
-import { decompress } from "../sstable/compression.ts";
-import { trailerBytes, validateBlock } from "../sstable/format.ts";
-import { decodeMetadataFromFile, type TableMetadata } from "../sstable/metadata.ts";
+import { copyEntries, decodeBlocks } from "../sstable/intact-blocks.ts";
+import { decodeMetadataFromFile } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { TableWriter } from "../sstable/writer.ts";
-import { scanForBlocks, tableRegions } from "../tools/salvage-table.ts";
 import { readDamagedTable } from "./read-damaged-table.ts";
 
 /** A key range in which a table had entries that can no longer be read. */
@@ -67,17 +63,19 @@ export async function rewriteTable(
   let output: TableInfo | undefined;
   try {
     let blocks = 0;
-    for (const { body, columns, followsGap } of intactBlocks(bytes, table.number, metadata)) {
-      if (followsGap) lostRanges.push({ gte, lt: columns.key(0), filter });
-      const { entryCount, valueAt, valueLength, kind, sequence, expiry } = columns;
-      for (let i = 0; i < entryCount; i++) {
-        const key = columns.key(i);
-        if (shouldDrop(key)) continue;
-        const [at, length] = [valueAt[i]!, valueLength[i]!];
-        writer.add(key, 0, key.length, body, at, length, kind[i]!, sequence[i]!, expiry[i]!);
-      }
+    let previousEnd = 0;
+    for (const { from, to, columns } of decodeBlocks(
+      bytes,
+      table.number,
+      metadata,
+      searchBytesMax,
+    )) {
+      if (columns === undefined) continue;
+      if (from > previousEnd) lostRanges.push({ gte, lt: columns.key(0), filter });
+      previousEnd = to;
+      copyEntries(columns, writer, shouldDrop);
       // All versions of a key are in one block, so a gap can only start after the block's last key.
-      gte = successor(columns.key(entryCount - 1));
+      gte = successor(columns.key(columns.entryCount - 1));
       if (compare(gte, end) >= 0) break;
       if (++blocks % blocksPerPause === 0) await pause();
     }
@@ -87,23 +85,6 @@ export async function rewriteTable(
     return { output, lostRanges };
   } finally {
     if (output === undefined) writer.abandon();
-  }
-}
-
-function* intactBlocks(bytes: Uint8Array, number: number, metadata: TableMetadata | undefined) {
-  const regions =
-    metadata === undefined
-      ? scanForBlocks(bytes, number, searchBytesMax)
-      : tableRegions(bytes, number, metadata);
-  const columns = new BlockColumns();
-  let previousEnd = 0;
-  for (const { from, to, isBlock } of regions) {
-    const seed = locationSeed(number, from);
-    if (!isBlock || validateBlock(bytes, from, to - from, seed) !== undefined) continue;
-    const body = decompress(bytes, from, to - trailerBytes);
-    if (body === undefined || columns.decode(body, 0, body.length, 0) !== undefined) continue;
-    yield { body, columns, followsGap: from > previousEnd };
-    previousEnd = to;
   }
 }
 

@@ -24,6 +24,7 @@ import { hasCompressedValues, unpackBody } from "./packed-block.ts";
 
 /** Until the cache is full, each miss reads this many bytes (about 16 blocks) to warm it faster. */
 const prefetchBytes = 64 << 10;
+const chunkBytes = 256 << 10;
 
 /** Consecutive blocks [first, end) in their on-disk form. */
 export interface BlockRange {
@@ -120,6 +121,15 @@ export class BlockReader {
     return range.end;
   }
 
+  /** Splits the table into ranges of blocks [first, end) for a sequential read. */
+  *chunks(): Generator<[first: number, end: number]> {
+    for (let first = 0, end = 1; first < this.blockCount; first = end++) {
+      const limit = this.blockOffsets[first]! + chunkBytes;
+      while (end < this.blockCount && this.blockOffsets[end + 1]! <= limit) end++;
+      yield [first, end];
+    }
+  }
+
   /** Reads blocks [first, end) into a private buffer, bypassing the cache. */
   readRange(first: number, end: number, buffers?: ReadBufferPool): BlockRange {
     const at = this.blockOffsets[first]!;
@@ -148,15 +158,22 @@ export class BlockReader {
     return { bytes, first, end };
   }
 
+  /** Throws CORRUPTION unless a block's checksum and trailer are valid. */
+  validate(range: BlockRange, block: number): void {
+    const offset = this.blockOffsets[block]!;
+    const at = offset - this.blockOffsets[range.first]!;
+    const seed = locationSeed(this.#options.number, offset);
+    const problem = validateBlock(range.bytes, at, this.blockOffsets[block + 1]! - offset, seed);
+    if (problem !== undefined) throw this.corruptionError(block, problem);
+  }
+
   /** Verifies a block and inflates it if needed. Individually compressed values stay compressed. */
   decodeBody(range: BlockRange, block: number): BlockBody {
+    this.validate(range, block);
     const { bytes } = range;
-    const at = this.blockOffsets[block]! - this.blockOffsets[range.first]!;
-    const length = this.blockOffsets[block + 1]! - this.blockOffsets[block]!;
-    const seed = locationSeed(this.#options.number, this.blockOffsets[block]!);
-    const problem = validateBlock(bytes, at, length, seed);
-    if (problem !== undefined) throw this.corruptionError(block, problem);
-    const end = at + length - trailerBytes;
+    const start = this.blockOffsets[range.first]!;
+    const at = this.blockOffsets[block]! - start;
+    const end = this.blockOffsets[block + 1]! - start - trailerBytes;
     if (
       hasCompressedValues(bytes, at) !== (bytes[end] === codecValues) &&
       bytes[end] !== codecDeflate

@@ -11,18 +11,13 @@ import { codecDeflate } from "./format.ts";
 import type { TableMetadata } from "./metadata.ts";
 import { emptyTableCounts } from "./properties.ts";
 
-const readChunkBytes = 256 << 10;
-
 /** Throws CORRUPTION on the first problem. */
 export function verifyTable(metadata: TableMetadata, reader: BlockReader, number: number) {
   const { offsets, properties } = metadata;
   const verifier = new BlockVerifier(metadata, reader);
-  for (let first = 0; first < reader.blockCount; ) {
-    let end = first + 1;
-    while (end < reader.blockCount && offsets[end + 1]! - offsets[first]! <= readChunkBytes) end++;
+  for (const [first, end] of reader.chunks()) {
     const range = reader.readRange(first, end);
     for (let block = first; block < end; block++) verifier.verifyBlock(range, block);
-    first = end;
   }
   const { counts } = verifier;
   // Every block is valid, so any remaining mismatch is reported as an error in the table metadata.

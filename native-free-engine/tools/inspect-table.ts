@@ -1,10 +1,10 @@
 /** Lists a table file's metadata, blocks, entries and corrupt regions. */
 import type { Codec } from "../api.ts";
-import { locationSeed } from "../base/hash.ts";
 import { isEngineError } from "../errors.ts";
-import { BlockColumns } from "../sstable/block-columns.ts";
-import { codecName, decompress } from "../sstable/compression.ts";
-import { trailerBytes, validateBlock } from "../sstable/format.ts";
+import type { BlockColumns } from "../sstable/block-columns.ts";
+import { codecName } from "../sstable/compression.ts";
+import { trailerBytes } from "../sstable/format.ts";
+import { decodeBlocks } from "../sstable/intact-blocks.ts";
 import { decodeMetadataFromFile, type TableMetadata } from "../sstable/metadata.ts";
 import type { TableProperties } from "../sstable/properties.ts";
 import {
@@ -14,7 +14,6 @@ import {
   describeEntry,
   formatPreview,
 } from "./inspect-entry.ts";
-import { tableRegions } from "./salvage-table.ts";
 
 export interface DescribedBlock {
   readonly offset: number;
@@ -53,19 +52,13 @@ export function describeTableFile(
   const metadata = tryDecodeMetadata(bytes, number, damage);
   const blocks: DescribedBlock[] = [];
   const entries: DescribedEntry[] = [];
-  const columns = new BlockColumns();
   let blockCount = 0;
   let entryCount = 0;
-  for (const { from, to, isBlock } of tableRegions(bytes, number, metadata)) {
+  for (const { from, to, isBlock, columns, problem } of decodeBlocks(bytes, number, metadata)) {
     // Skip the corrupt table metadata at the end of the file, which has already been reported.
     if (!isBlock && to === bytes.length) continue;
-    const what = isBlock
-      ? validateBlock(bytes, from, to - from, locationSeed(number, from))
-      : "no valid block at this offset";
-    const body = what === undefined ? decompress(bytes, from, to - trailerBytes) : undefined;
-    const problem = body === undefined ? what : columns.decode(body, 0, body.length, 0);
-    if (problem !== undefined || body === undefined) {
-      damage.push({ offset: from, what: problem ?? "cannot decompress block" });
+    if (columns === undefined) {
+      damage.push({ offset: from, what: problem });
       continue;
     }
     blockCount += 1;
