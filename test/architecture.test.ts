@@ -73,6 +73,7 @@ const kvctlImports = new RegExp(
 /** The project files that each layer may import. The first matching rule applies. */
 const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] = [
   { files: /^native-free-engine\/base\//, mayImport: /^native-free-engine\/(base\/|errors\.ts)/ },
+  { files: /^native-free-engine\/repair\//, mayImport: /^native-free-engine\/(?!tools\/)/ },
   { files: /^native-free-engine\//, mayImport: /^native-free-engine\// },
   { files: /^src\/core\//, mayImport: /^(src\/core\/|native-free-engine\/base\/)/ },
   { files: /^src\/console\//, mayImport: /^src\/(console|core)\// },

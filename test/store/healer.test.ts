@@ -1,6 +1,10 @@
 /** Quarantines damaged tables on an in-memory disk, and checks which keys remain. */
 import { expect, test, vi } from "vitest";
+import { tableName } from "../../native-free-engine/base/file-names.ts";
+import { checkEntryCount } from "../../native-free-engine/compaction/compact.ts";
+import * as threads from "../../native-free-engine/compaction/thread-failure.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
+import { EngineError } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import { decodeMetadataFromFile } from "../../native-free-engine/sstable/metadata.ts";
@@ -8,9 +12,10 @@ import { partitionOf } from "../../src/core/base/key.ts";
 import { affectedPartitions, loadDamageLog } from "../../src/store/healing/damage-log.ts";
 import { Healer } from "../../src/store/healing/healer.ts";
 import { encodeRecordKey, metaKey, selfTarget } from "../../src/store/keyspace.ts";
+import { Store } from "../../src/store/store.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
-import { keyFrom, partitions } from "./store-fixture.ts";
+import { keyFrom, newActor, partitions, runWork } from "./store-fixture.ts";
 
 const keys = Array.from({ length: 300 }, (_, i) => keyFrom(`key ${i}`));
 const engineKeys = keys.map((key) => encodeRecordKey(key, selfTarget).slice());
@@ -106,6 +111,31 @@ test("writes continue after a compaction finds damage", async () => {
   await engine.close();
 });
 
+test("a reworded error from a read or a worker thread still starts a repair", async () => {
+  const { engine, healer } = await open(new MemoryDisk());
+  for (const name of ["a", "b", "c"])
+    await engine.put(metaKey(name), "").then(() => engine.flush());
+  const { repair } = healer;
+  const files = repair.tables.map(({ number }) => tableName(number));
+  const healing = { onCorruption: repair.report.bind(repair) } as never;
+  const store = await Store.open({ engine, partitions, newActor, healing });
+  const error = new EngineError("CORRUPTION", "reworded", { place: { file: files[0]! } });
+  vi.spyOn(engine, "get").mockRejectedValueOnce(error);
+  await runWork(store, { kind: "read", key: keys[0]!, targets: [] });
+  expect(repair.pending).toEqual([{ file: files[0], problem: "reworded" }]);
+
+  // A compaction cannot tell which of its inputs has the wrong entry count.
+  try {
+    checkEntryCount({ directory: "/db", runs: [repair.tables] } as never, 0);
+  } catch (thrown) {
+    const sent = structuredClone({ ...threads.serializeError(thrown), message: "reworded" });
+    repair.report(threads.deserializeError(sent) as EngineError);
+  }
+  expect(repair.pending.map(({ file }) => file)).toEqual(files);
+  await store.close();
+  await engine.close();
+});
+
 test("a quarantine survives a power cut at every disk operation", async () => {
   const images: MemoryDisk[] = [];
   const damaged = await damagedDisk((bytes) => flip(bytes, 20));
@@ -162,7 +192,7 @@ test.each([
     file.read = (target, at, length, position) => {
       const isBad = failsAt === undefined || (position <= failsAt && failsAt < position + length);
       if (path.endsWith(name) && isBad && clock.elapsed() < until)
-        return Promise.reject(Object.assign(new Error("EIO: i/o error"), { code: "EIO" }));
+        return Promise.reject(Object.assign(new Error("bad sector"), { code: "EIO" }));
       return read(target, at, length, position);
     };
     return file;
