@@ -3,7 +3,6 @@
  * "no"` if any attempt may have been applied.
  */
 
-import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { type Failed, retryableCodes } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
@@ -173,27 +172,19 @@ export function commandForAttempt(call: Call, remainingMs: number): Command {
   const { command } = call.request;
   const nodeMs = Math.floor(remainingMs - Math.min(replyMarginMsMax, remainingMs / 10));
   const deadlineMs = Math.min(deadlineMsMax, Math.max(deadlineMsMin, nodeMs));
-  switch (command.kind) {
-    case "get": {
-      const { kind, key, r, strict, trace, watermark } = command;
-      return { kind, key, r, strict, deadlineMs, trace, watermark };
-    }
-    case "put": {
-      const { at, nonce, retried } = command.operation;
-      // A set marked `retried` may leave the old value as a sibling, so mark it only if an earlier
-      // attempt may be stored.
-      const isRetry = command.readFirst ? appliedStatusOf(call) !== "no" : call.attemptCount > 0;
-      const put = copyPut(command);
-      put.operation = { at, nonce, retried: retried || isRetry };
-      put.deadlineMs = deadlineMs;
-      return put;
-    }
-    case "scan":
-    case "admin":
-      return { ...command, deadlineMs };
-    default:
-      return unreachable(command);
+  if (command.kind === "get") {
+    const { kind, key, r, strict, trace, watermark } = command;
+    return { kind, key, r, strict, deadlineMs, trace, watermark };
   }
+  if (!isWrite(command)) return { ...command, deadlineMs };
+  const { at, nonce, retried } = command.operation;
+  // A set marked `retried` may leave the old value as a sibling, so mark it only if an earlier
+  // attempt may be stored.
+  const isRetry = command.readFirst ? appliedStatusOf(call) !== "no" : call.attemptCount > 0;
+  const put = copyPut(command);
+  put.operation = { at, nonce, retried: retried || isRetry };
+  put.deadlineMs = deadlineMs;
+  return put;
 }
 
 export function hasSideEffects({ request: { command } }: Call): boolean {

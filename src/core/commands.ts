@@ -134,21 +134,24 @@ interface Traits<C extends Command> {
   readonly access: "read" | "write" | "admin";
   /** When the client sends a second attempt: if the request is slow, or only if the node is silent. */
   readonly hedge: "if-slow" | "if-silent" | "never";
+  /** The values of the `op` label under which the request metrics count the command. */
+  readonly ops: readonly string[];
   /** The oldest protocol version that can carry the command without changing its meaning. */
   protocol(command: C): number;
 }
 
 export const commandTraits = {
-  get: { access: "read", hedge: "if-slow", protocol: () => 1 },
+  get: { access: "read", hedge: "if-slow", ops: ["get"], protocol: () => 1 },
   put: {
     access: "write",
     hedge: "if-slow",
+    ops: ["put", "delete"],
     protocol: (put) =>
       (put.expiresAt ?? put.olderSiblings ?? put.readFirst) === undefined ? 1 : 2,
   },
-  scan: { access: "read", hedge: "if-silent", protocol: () => 1 },
+  scan: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 1 },
   // Admin commands can run for a long time and are not idempotent.
-  admin: { access: "admin", hedge: "never", protocol: () => 1 },
+  admin: { access: "admin", hedge: "never", ops: ["admin"], protocol: () => 1 },
 } as const satisfies { [K in Command["kind"]]: Traits<CommandOf<K>> };
 
 type CommandWithAccess<Access> = {

@@ -1,6 +1,10 @@
 /** Computes request rates and latency quantiles from two reads of /metrics. */
 
-export const dataOperations = ["get", "put", "delete", "scan"];
+import { commandTraits } from "../../core/commands.ts";
+
+export const dataOperations: string[] = Object.values(commandTraits)
+  .filter(({ access }) => access !== "admin")
+  .flatMap(({ ops }) => ops);
 
 /** One request counter or histogram bucket. Counters have a `code`, and buckets an `le`. */
 interface Series {

@@ -2,11 +2,13 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Command, PutCommand } from "../commands.ts";
 import { readBucket, readClientKey, writeClientKey } from "./key.ts";
+import { kindsByCode } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readContext, readOperation, writeContext } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
 const commandCodes = { get: 1, put: 2, scan: 3, admin: 4 } as const;
+const commandKinds = kindsByCode(commandCodes);
 
 const strictFlag = 1;
 const traceFlag = 2;
@@ -48,8 +50,8 @@ export function writeCommand(writer: WireWriter, command: Command): void {
 
 export function readCommand(reader: WireReader): Command {
   const code = reader.u8();
-  switch (code) {
-    case commandCodes.get: {
+  switch (commandKinds.get(code)) {
+    case "get": {
       const flags = reader.u8Below(4, "get flags");
       const key = readClientKey(reader);
       const r = readOptional(reader);
@@ -57,9 +59,9 @@ export function readCommand(reader: WireReader): Command {
       const strict = (flags & strictFlag) !== 0;
       return { kind: "get", key, r, strict, deadlineMs, trace: (flags & traceFlag) !== 0 };
     }
-    case commandCodes.put:
+    case "put":
       return readPut(reader);
-    case commandCodes.scan: {
+    case "scan": {
       const partition = reader.varint();
       const after = reader.u8Below(2, "cursor flag") === 1 ? readClientKey(reader) : undefined;
       const limit = reader.varint();
@@ -68,11 +70,11 @@ export function readCommand(reader: WireReader): Command {
       const deadlineMs = reader.varint();
       return { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs };
     }
-    case commandCodes.admin: {
+    case "admin": {
       const name = reader.text();
       return { kind: "admin", name, arguments: reader.text(), deadlineMs: reader.varint() };
     }
-    default:
+    case undefined:
       throw new UnsupportedError(reader.offset, `unknown command ${code}`);
   }
 }

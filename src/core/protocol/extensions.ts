@@ -9,6 +9,7 @@ import { siblingSetMax } from "../base/limits.ts";
 import {
   type Command,
   type ExpiringValue,
+  isWrite,
   type PutCommand,
   versionRequiredByCommand,
 } from "../commands.ts";
@@ -66,8 +67,9 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
   if (put?.writtenAt !== undefined) writeNumbers(writer, tags.writtenAt, [put.writtenAt]);
   if (put?.olderSiblings !== undefined) writeSiblings(writer, put.olderSiblings);
   if (put?.readFirst !== undefined) writeNumbers(writer, tags.readFirst, [put.readFirst.r ?? 0]);
-  if (message.kind === "forward" && put?.sent !== undefined) {
-    const times = [put.sent.at, put.sent.deadlineAt].map((time) => Math.max(0, Math.round(time)));
+  if (message.kind === "forward" && isWrite(message.command) && message.command.sent) {
+    const { at, deadlineAt } = message.command.sent;
+    const times = [at, deadlineAt].map((time) => Math.max(0, Math.round(time)));
     writeNumbers(writer, tags.sent, times);
   }
   writeWatermark(writer, message);
@@ -147,8 +149,9 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
     mutable(message.result).degraded = true;
   } else if (tag === tags.wallTime && (message.kind === "pong" || message.kind === "watch-ring")) {
     mutable(message).wallTime = reader.varint();
-  } else if (tag === tags.sent && message.kind === "forward" && put !== undefined) {
-    mutable(put).sent = { at: reader.varint(), deadlineAt: reader.varint(), isAwaited: false };
+  } else if (tag === tags.sent && message.kind === "forward" && isWrite(message.command)) {
+    const sent = { at: reader.varint(), deadlineAt: reader.varint(), isAwaited: false };
+    mutable(message.command).sent = sent;
   } else return tag === tags.watermark && readWatermark(reader, message);
   return true;
 }

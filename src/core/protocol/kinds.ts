@@ -65,6 +65,11 @@ export const kinds = {
   "read-batch-reply": 0xa1,
 } as const satisfies Record<MessageKind, number>;
 
+/** Inverts a table of wire codes. A decoder that switches on the kind is checked for missing cases. */
+export function kindsByCode<K extends string>(codes: Record<K, number>): ReadonlyMap<number, K> {
+  return new Map((Object.keys(codes) as K[]).map((kind) => [codes[kind], kind]));
+}
+
 /** Message groups in wire code order. `lane` selects one of the three connections to a peer. */
 const groups = [
   { name: "replica", lane: "data" },

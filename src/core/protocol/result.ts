@@ -6,6 +6,7 @@ import type { Failed } from "../base/failure.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
 import { readKey, writeKey } from "./key.ts";
+import { kindsByCode } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readContext, readEntries, writeContext, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
@@ -13,6 +14,7 @@ import type { WireWriter } from "./writer.ts";
 type ResultOf<K extends Result["kind"]> = Extract<Result, { readonly kind: K }>;
 
 const resultCodes = { found: 1, stored: 2, page: 3, answer: 4, failed: 5 } as const;
+const resultKinds = kindsByCode(resultCodes);
 const appliedStates: readonly Failed["applied"][] = ["no", "maybe", "yes"];
 
 const traceFlag = 1;
@@ -54,10 +56,10 @@ export function writeResult(writer: WireWriter, result: Result): void {
 
 export function readResult(reader: WireReader): Result {
   const code = reader.u8();
-  switch (code) {
-    case resultCodes.found:
+  switch (resultKinds.get(code)) {
+    case "found":
       return readGetResult(reader);
-    case resultCodes.stored: {
+    case "stored": {
       const flags = reader.u8Below(2, "put result flags");
       const context = readContext(reader);
       const fastest = reader.varint();
@@ -65,19 +67,19 @@ export function readResult(reader: WireReader): Result {
       const trace = (flags & traceFlag) === 0 ? undefined : reader.text();
       return { kind: "stored", context, fastest, acks, trace };
     }
-    case resultCodes.page: {
+    case "page": {
       const hasNext = reader.u8Below(2, "cursor flag") === 1;
       const entries = readEntries(reader);
       return { kind: "page", entries, next: hasNext ? readKey(reader) : undefined };
     }
-    case resultCodes.answer:
+    case "answer":
       return { kind: "answer", json: reader.text() };
-    case resultCodes.failed: {
+    case "failed": {
       const applied = appliedStates[reader.u8Below(appliedStates.length, "applied status")]!;
       const failure = { code: reader.text(), message: reader.text() };
       return { kind: "failed", ...failure, applied, retryAfterMs: reader.varint() };
     }
-    default:
+    case undefined:
       return reader.fail(`unknown result kind ${code}`);
   }
 }

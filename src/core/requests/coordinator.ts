@@ -200,12 +200,7 @@ export class Coordinator {
   }
 
   #coordinate(now: Millis, command: DataCommand, answer: ResultCallback): void {
-    const sent = command.kind === "put" ? command.sent : undefined;
-    if (
-      command.kind !== "put" ||
-      sent === undefined ||
-      !mayBeLate(sent, this.#deps.wallTime(now))
-    ) {
+    if (!isWrite(command) || !command.sent || !mayBeLate(command.sent, this.#deps.wallTime(now))) {
       this.#startRequest(now, this.#createRequest(command, answer));
       return;
     }
@@ -219,7 +214,7 @@ export class Coordinator {
         run: (next, onResult) => this.#startRequest(this.#now, this.#createRequest(next, onResult)),
       },
       command,
-      sent,
+      command.sent,
       answer,
     );
   }

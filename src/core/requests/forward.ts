@@ -122,7 +122,7 @@ export class PendingForward extends PendingCommand<WriteCommand> {
   }
 
   #toClientResult(result: Result): Result {
-    if (this.#trace && result.kind === "stored") return { ...result, trace: this.#trace.text() };
+    if (this.#trace && "trace" in result) return { ...result, trace: this.#trace.text() };
     const isUncertain = this.#mayBeApplied && result.kind === "failed" && result.applied === "no";
     return isUncertain ? { ...result, applied: "maybe" } : result;
   }

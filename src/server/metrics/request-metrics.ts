@@ -2,11 +2,12 @@
  * Counts client requests and their durations. Recording only increments plain numbers, because
  * prom-client would validate and hash the labels of every request.
  */
-import type { Command } from "../../core/commands.ts";
+import { type Command, commandTraits } from "../../core/commands.ts";
 import type { ClusterCode } from "../../errors.ts";
 import { counter, type Metric, type Sample } from "./metric.ts";
 
-export type RequestOp = "get" | "put" | "delete" | "scan" | "admin";
+const requestOps = Object.values(commandTraits).flatMap(({ ops }) => ops);
+export type RequestOp = (typeof requestOps)[number];
 
 /** The statistics of one protocol's requests. */
 export type ProtocolStats = Readonly<Record<RequestOp, RequestStats>>;
@@ -108,13 +109,8 @@ export class RequestStats {
 }
 
 export function createProtocolStats(protocol: string): ProtocolStats {
-  return {
-    get: new RequestStats(protocol, "get"),
-    put: new RequestStats(protocol, "put"),
-    delete: new RequestStats(protocol, "delete"),
-    scan: new RequestStats(protocol, "scan"),
-    admin: new RequestStats(protocol, "admin"),
-  };
+  const entries = requestOps.map((op) => [op, new RequestStats(protocol, op)]);
+  return Object.fromEntries(entries) as ProtocolStats;
 }
 
 export function requestMetrics(protocols: readonly ProtocolStats[]): Metric[] {
