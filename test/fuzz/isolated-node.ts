@@ -52,6 +52,7 @@ export class IsolatedNode {
   #now = 1000;
 
   constructor() {
+    this.#store.failing.add("write");
     this.#perform(this.#node.start(this.#now));
     this.#perform(this.#node.step({ kind: "tick", now: this.#now, everyMs: 100 }));
   }
@@ -94,47 +95,14 @@ export class IsolatedNode {
   }
 
   /**
-   * Runs a store operation in memory or returns a fixed result. Throws if the partition is out of
+   * Runs a store operation in memory. Throws if the partition is out of
    * range, because a real store has no state for such a partition.
    */
   #runStoreWork(work: StoreWork): StoreOutcome {
     if ("partition" in work && !(work.partition >= 0 && work.partition < partitions)) {
       throw new Error(`store operation ${work.kind} on invalid partition ${work.partition}`);
     }
-    const watermark = { round: 0, expiredBefore: 0, events: [] };
-    switch (work.kind) {
-      case "read-batch":
-        return {
-          kind: "read-results",
-          results: work.reads.map(({ key }) => ({
-            kind: "versions",
-            versions: this.#store.versionsOf(key),
-            round: 0,
-          })),
-        };
-      case "read":
-        return { kind: "versions", versions: this.#store.versionsOf(work.key), round: 0 };
-      case "write":
-        return { kind: "failed", code: "DISK_FULL", message: "no space", applied: "no" };
-      case "measure":
-        return { kind: "measured", bytes: 5, diskFull: false };
-      case "checkpoint":
-        return { kind: "checkpointed", path: work.name, bytes: 1, keys: 1 };
-      case "read-gc-states":
-        return { kind: "rounds", rounds: [] };
-      case "actor-counters":
-        return { kind: "actor-counters", ready: true, round: 0, promised: 0, events: [] };
-      case "stray-data":
-        return { kind: "stray-data", hasNoStrays: true };
-      case "read-watermark":
-        return { kind: "watermark", watermark, promised: 0 };
-      case "renew-actor":
-      case "promise-round":
-      case "install-watermark":
-        return { kind: "durable" };
-      default:
-        return this.#store.run(work);
-    }
+    return this.#store.run(work);
   }
 
   #send(to: number, message: Message): readonly Effect[] {

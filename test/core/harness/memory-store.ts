@@ -1,14 +1,16 @@
 /**
- * An in-memory store with real Merkle trees, for hinted handoff and anti-entropy tests. Its data
- * survives simulated node restarts.
+ * The in-memory store of the core tests. It uses the real version rules and Merkle trees, and never
+ * completes a GC round. The test controls failures and when writes become durable.
  */
 
 import { MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";
 import type { Hash, NodeId, Partition } from "../../../src/core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../../../src/core/base/key.ts";
-import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
+import type { KeyRead, StoreOutcome, StoreWork, StoreWorkOf } from "../../../src/core/events.ts";
+import { compareKeys } from "../../../src/core/requests/scan.ts";
 import { digestOf, isSameHash } from "../../../src/core/versions/digest.ts";
 import {
+  applyWrite,
   type Entry,
   isEqual,
   merge,
@@ -17,26 +19,65 @@ import {
 } from "../../../src/core/versions/versions.ts";
 
 export class MemoryStore {
-  readonly #partitions: number;
   readonly data = new Map<string, Entry>();
   readonly hints = new Map<NodeId, Map<string, Entry>>();
   readonly meta = new Map<string, Uint8Array>();
-  readonly #trees = new Map<Partition, MerkleTree>();
+  /** If set, every operation fails with this error code. */
+  failure: string | undefined;
   /** Operations of these kinds fail with DISK_FULL. */
   readonly failing = new Set<StoreWork["kind"]>();
+  /** While true, new hints fail with HINTS_FULL. */
+  isFullOfHints = false;
   /** While true, Merkle tree requests report `ready: false`. */
   isBuildingTrees = false;
-  merged = 0;
+  /** While true, submitted writes apply but do not become durable until `resume` is called. */
+  isSyncPaused = false;
+  /** While true, submitted operations do not start until `resume` is called. */
+  isFrozen = false;
+  readonly #partitions: number;
+  readonly #trees = new Map<Partition, MerkleTree>();
+  readonly #deferred: (() => void)[] = [];
+  readonly #actor: string;
+  #counter = 0;
 
-  constructor(partitions: number) {
+  constructor(partitions = 1, node: NodeId = 1) {
     this.#partitions = partitions;
+    this.#actor = node.toString(16).padStart(16, "0");
   }
 
-  run(work: StoreWork): StoreOutcome {
-    if (this.failing.has(work.kind)) {
-      return { kind: "failed", code: "DISK_FULL", message: "no space", applied: "no" };
+  /** Runs an operation and reports each outcome. A write reports `written`, then `durable`. */
+  submit(work: StoreWork, done: (outcome: StoreOutcome) => void): void {
+    if (this.isFrozen) {
+      this.#deferred.push(() => this.submit(work, done));
+      return;
     }
+    let outcome = this.run(work);
+    if (outcome.kind === "written") {
+      done(outcome);
+      outcome = { kind: "durable" };
+    }
+    const needsSync = ["durable", "replicated", "merged"].includes(outcome.kind);
+    if (needsSync && this.isSyncPaused) this.#deferred.push(() => done(outcome));
+    else done(outcome);
+  }
+
+  resume(): void {
+    this.isSyncPaused = false;
+    this.isFrozen = false;
+    for (const callback of this.#deferred.splice(0)) callback();
+  }
+
+  /** Runs an operation immediately and returns its first outcome. */
+  run(work: StoreWork): StoreOutcome {
+    const code = this.#errorCodeOf(work);
+    if (code) return { kind: "failed", code, message: "injected failure", applied: "no" };
     switch (work.kind) {
+      case "read":
+        return this.#read(work);
+      case "read-batch":
+        return { kind: "read-results", results: work.reads.map((read) => this.#read(read)) };
+      case "write":
+        return this.#write(work);
       case "merge": {
         const changed = work.entries.filter((entry) => this.mergeEntry(entry)).length;
         return { kind: "merged", changed, stale: 0 };
@@ -61,8 +102,13 @@ export class MemoryStore {
       case "save-meta":
         this.meta.set(work.name, work.bytes);
         return { kind: "durable" };
-      default:
+      case "store-hints":
+      case "count-hints":
+      case "read-hints":
+      case "drop-hints":
         return this.#runHints(work);
+      default:
+        return fixedOutcomeOf(work);
     }
   }
 
@@ -75,7 +121,6 @@ export class MemoryStore {
     const before = this.data.get(toMapKey(key))?.versions;
     const after = before === undefined ? versions : merge(before, versions);
     if (before !== undefined && isEqual(before, after)) return false;
-    this.merged += 1;
     this.data.set(toMapKey(key), { key, versions: after });
     const tree = this.#treeOf(partitionOf(key, this.#partitions));
     tree.replace(key, before && digestOf(before), digestOf(after));
@@ -93,7 +138,32 @@ export class MemoryStore {
     return this.#treeOf(partition).root();
   }
 
-  #runHints(work: StoreWork): StoreOutcome {
+  #errorCodeOf({ kind }: StoreWork): string | undefined {
+    if (this.failing.has(kind)) return "DISK_FULL";
+    return this.isFullOfHints && kind === "store-hints" ? "HINTS_FULL" : this.failure;
+  }
+
+  #read({ key, targets }: KeyRead) {
+    const hinted = targets.map(
+      (id) => this.hints.get(id)?.get(toMapKey(key))?.versions ?? noVersions,
+    );
+    const versions = targets.length === 0 ? this.versionsOf(key) : hinted.reduce(merge);
+    return { kind: "versions", versions, round: 0 } as const;
+  }
+
+  #write(work: StoreWorkOf<"write">): StoreOutcome {
+    const dot = { actor: this.#actor, counter: this.#counter + 1 };
+    const written = applyWrite(this.#read(work).versions, work.context, dot, work.change);
+    const siblings = written.versions.siblings.length;
+    if (siblings > work.siblingsMax) return { kind: "too-many-siblings", siblings, bytes: 0 };
+    if (!written.isDuplicate) this.#counter += 1;
+    const entry = { key: work.key, versions: written.versions };
+    if (work.targets.length === 0) this.mergeEntry(entry);
+    for (const target of work.targets) this.storeHint(target, entry);
+    return { kind: "written", round: 0, ...written };
+  }
+
+  #runHints(work: StoreWorkOf<`${"store" | "count" | "read" | "drop"}-hints`>): StoreOutcome {
     switch (work.kind) {
       case "store-hints":
         for (const target of work.targets) this.storeHint(target, work.entry);
@@ -114,12 +184,10 @@ export class MemoryStore {
           if (isUnchanged) this.hints.get(work.target)?.delete(toMapKey(key));
         }
         return { kind: "durable" };
-      default:
-        throw new Error(`MemoryStore does not support ${work.kind}`);
     }
   }
 
-  #tree(work: StoreWork & { readonly kind: "tree" }): StoreOutcome {
+  #tree(work: StoreWorkOf<"tree">): StoreOutcome {
     if (this.isBuildingTrees) return { kind: "tree", ready: false, round: 0, hashes: [] };
     const tree = this.#treeOf(work.partition);
     const hashes =
@@ -139,8 +207,7 @@ export class MemoryStore {
 
   #leaf(partition: Partition, leaves: ReadonlySet<number>) {
     const tree = this.#treeOf(partition);
-    return [...this.data.values()]
-      .filter(({ key }) => partitionOf(key, this.#partitions) === partition)
+    return this.#entriesIn(partition)
       .filter(({ key }) => leaves.has(tree.leafOf(key)))
       .map(({ key: { high, low }, versions }) => ({
         token: { high, low },
@@ -157,7 +224,7 @@ export class MemoryStore {
     return { kind: "entries", entries: page, isEnd: page.length === found.length, round: 0 };
   }
 
-  #list(work: StoreWork & { readonly kind: "list" }): StoreOutcome {
+  #list(work: StoreWorkOf<"list">): StoreOutcome {
     const { partition, after, limit, bytes } = work;
     const rest = this.#entriesIn(partition)
       .filter(({ key }) => after === undefined || compareKeys(key, after) > 0)
@@ -190,10 +257,32 @@ export class MemoryStore {
   }
 }
 
-/** Orders keys by their ring token (hash), as the real store does. */
-function compareKeys(a: Key, b: Key): number {
-  if (a.high !== b.high) return a.high - b.high;
-  return a.low - b.low || (toMapKey(a) < toMapKey(b) ? -1 : Number(toMapKey(a) > toMapKey(b)));
+/** Answers the operations whose state this store does not keep. */
+function fixedOutcomeOf(work: StoreWork): StoreOutcome {
+  switch (work.kind) {
+    case "measure":
+      return { kind: "measured", bytes: 5, diskFull: false };
+    case "checkpoint":
+      return { kind: "checkpointed", path: work.name, bytes: 1, keys: 1 };
+    case "read-gc-states":
+      return { kind: "rounds", rounds: [] };
+    case "actor-counters":
+      return { kind: "actor-counters", ready: true, round: 0, promised: 0, events: [] };
+    case "stray-data":
+      return { kind: "stray-data", hasNoStrays: true };
+    case "read-watermark":
+      return {
+        kind: "watermark",
+        watermark: { round: 0, expiredBefore: 0, events: [] },
+        promised: 0,
+      };
+    case "renew-actor":
+    case "promise-round":
+    case "install-watermark":
+      return { kind: "durable" };
+    default:
+      throw new Error(`MemoryStore does not support ${work.kind}`);
+  }
 }
 
 function pageOf(entries: readonly Entry[], bytes: number): readonly Entry[] {

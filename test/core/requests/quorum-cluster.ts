@@ -16,7 +16,7 @@ import { ReplicaHandler } from "../../../src/core/requests/replica.ts";
 import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { Ring, type RingView } from "../../../src/core/ring/ring.ts";
 import type { CausalContext, Versions } from "../../../src/core/versions/versions.ts";
-import { QuorumStore } from "./quorum-store.ts";
+import { MemoryStore } from "../harness/memory-store.ts";
 
 export interface QuorumClusterOptions {
   readonly nodes: number;
@@ -39,7 +39,7 @@ interface Envelope {
 type Link = "open" | "held" | "lost";
 
 export class QuorumNode {
-  readonly store: QuorumStore;
+  readonly store: MemoryStore;
   readonly dead = new Set<NodeId>();
   readonly latencies = new Map<NodeId, number>();
   readonly replies: { node: NodeId; tookMs: number }[] = [];
@@ -61,7 +61,7 @@ export class QuorumNode {
   readonly replica: ReplicaHandler;
 
   constructor(cluster: QuorumCluster, id: NodeId, { r, w, tuning }: QuorumClusterOptions) {
-    this.store = new QuorumStore(id);
+    this.store = new MemoryStore(1, id);
     const ring = cluster.ringOf(id);
     const { dead } = this;
     const liveness: VersionedLiveness = {
@@ -248,7 +248,7 @@ export class QuorumCluster {
     return {
       send: (to, message) => this.#send({ from: self, to, message }),
       store: (work, then) => {
-        node.store.run(work, (outcome) => {
+        node.store.submit(work, (outcome) => {
           this.#queue.push(() => {
             const isLogged = ["durable", "replicated", "failed"].includes(outcome.kind);
             const what = outcome.kind === "failed" ? outcome.code : outcome.kind;

@@ -45,14 +45,14 @@ describe("a write", () => {
   test("is refused by a non-owner unless it is a hint", () => {
     const cluster = createCluster();
     expect(deliver(cluster, 4, write)).toEqual(["n4 > n1 not-owner"]);
-    expect(cluster.node(4).store.entries.size).toBe(0);
+    expect(cluster.node(4).store.data.size).toBe(0);
   });
 
   test("sent as a hint is stored per target, separately from the node's own data", () => {
     const cluster = createCluster();
     expect(deliver(cluster, 4, { ...write, hintFor: [2, 3] }).at(-1)).toBe("n4 > n1 stored");
     expect([...cluster.node(4).store.hints.keys()]).toEqual([2, 3]);
-    expect(cluster.node(4).store.entries.size).toBe(0);
+    expect(cluster.node(4).store.data.size).toBe(0);
   });
 
   test("that is both a copy and a hint is acknowledged when both are durable", () => {
@@ -82,9 +82,9 @@ describe("a write", () => {
     deliver(cluster, 3, { ...write, repair: true });
     store.resume();
     cluster.drain();
-    expect(store.entries.size).toBe(512);
+    expect(store.data.size).toBe(512);
     deliver(cluster, 3, { ...write, repair: true });
-    expect(store.entries.size).toBe(513);
+    expect(store.data.size).toBe(513);
   });
 
   test("is dropped after its deadline", () => {
@@ -97,7 +97,7 @@ describe("a read", () => {
 
   test("returns the replica state and digest, plus the versions on request", () => {
     const cluster = createCluster();
-    cluster.node(2).store.put({ key: cart, versions });
+    cluster.node(2).store.mergeEntry({ key: cart, versions });
     cluster.node(2).replicaState = "catching-up";
     expect(deliver(cluster, 2, read)).toEqual(["n2 > n1 has milk {n1:1}, catching-up"]);
     expect(deliver(cluster, 2, { ...read, full: false })).toEqual([
@@ -109,7 +109,7 @@ describe("a read", () => {
   test("on a fallback node returns hinted values and reports the state as rebuilding", () => {
     const cluster = createCluster();
     expect(deliver(cluster, 4, read)).toEqual(["n4 > n1 has nothing, rebuilding"]);
-    cluster.node(4).store.storeHints([2], { key: cart, versions });
+    cluster.node(4).store.storeHint(2, { key: cart, versions });
     expect(deliver(cluster, 4, read)).toEqual(["n4 > n1 has milk {n1:1}, rebuilding"]);
   });
 
@@ -123,7 +123,7 @@ describe("a read", () => {
 describe("a list", () => {
   test("returns no keys for an unowned or nonexistent partition", () => {
     const cluster = createCluster();
-    cluster.node(2).store.put({ key: cart, versions });
+    cluster.node(2).store.mergeEntry({ key: cart, versions });
     const list: ReplicaMessage = {
       kind: "list",
       request: 5,
