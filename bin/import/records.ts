@@ -63,26 +63,35 @@ export function listNames(names: readonly string[]): string {
   return names.slice(0, 20).map(quote).join(", ") + (names.length > 20 ? ", …" : "");
 }
 
-/** docs/scripting.md lists these words. Words that are common as data, such as "type", are omitted. */
-const columnWords = new Set(
-  `address age amount author balance capital city code comment company cost count country currency data
-  date definition department description email id isbn key mobile name number phone population
-  price product qty quantity salary score sku slug stock surname telephone timestamp title
-  translation url user username uuid value word year zip`.split(/\s+/),
+/** docs/scripting.md lists both sets. Words that are common as data, such as "type", are omitted. */
+const columnSuffixes = wordSet(
+  "amount city code count country data date description email id key name price product qty " +
+    "quantity sku title user username value",
+);
+/** Column names only as a whole cell, so that a row such as `email,Email address` stays data. */
+const columnWords = wordSet(
+  "address age author balance capital comment company cost currency definition department isbn " +
+    "mobile number phone population salary score slug stock surname telephone timestamp " +
+    "translation url uuid word year zip",
 );
 const columnNameLengthMax = 200;
 
-/** True if the cell's last word is a column word, as in "price", "Unit price" and "userId". */
-function isColumnName(cell: string): boolean {
-  if (cell.length > columnNameLengthMax) return false;
-  const words = cell.replace(/e-mail$/i, "email");
-  return [/[ _-]/, /(?<=[a-z])(?=[A-Z])/].some((gap) =>
-    columnWords.has(words.split(gap).at(-1)!.toLowerCase()),
-  );
+function wordSet(words: string): ReadonlySet<string> {
+  return new Set(words.split(" "));
 }
 
-/** True if a row has at least two non-empty cells and all of them are column names. */
+/** True for cells such as "phone", "price", "Unit price" and "userId". */
+function isColumnName(cell: string): boolean {
+  if (cell.length > columnNameLengthMax) return false;
+  const words = cell
+    .replace(/e-mail$/i, "email")
+    .replace(/(?<=[a-z])I[dD]$/, " id")
+    .toLowerCase();
+  return columnWords.has(words) || columnSuffixes.has(words.split(/[ _-]/).at(-1)!);
+}
+
+/** True if a row has at least two different non-empty cells and all of them are column names. */
 export function looksLikeHeader(cells: readonly string[]): boolean {
   const names = cells.map((cell) => cell.trim()).filter((name) => name !== "");
-  return names.length > 1 && names.every(isColumnName);
+  return new Set(names.map((name) => name.toLowerCase())).size > 1 && names.every(isColumnName);
 }
