@@ -110,7 +110,9 @@ function healthLines(cluster: Status): string[] {
   const full = nodes.filter(({ diskFull }) => diskFull).map(({ id }) => id);
   if (full.length > 0) {
     const noun = full.length === 1 ? "node" : "nodes";
-    lines.push(`! disk full on ${noun} ${full.join(", ")}: only reads and deletes are accepted`);
+    lines.push(
+      `! disk full on ${noun} ${full.join(", ")}: puts are refused, and deletes too if the reserve is used up`,
+    );
   }
   lines.push(...nodes.filter(isSkewed).map(clockSkewLine));
   lines.push(...certificateLines(nodes, Date.now()));

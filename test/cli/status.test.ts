@@ -42,7 +42,7 @@ test("status lists nodes with a full disk and is unhealthy", () => {
   expect([isHealthy(full), isConverged(full)]).toEqual([false, false]);
   expect(statusText(full)).toMatch(/^ 2 +h:2 +FULL /m);
   expect(statusText(full)).toContain(
-    "disk full on nodes 2, 3: only reads and deletes are accepted",
+    "disk full on nodes 2, 3: puts are refused, and deletes too if the reserve is used up",
   );
   expect(statusText(healthy)).not.toMatch(/FULL|disk full/);
 });
