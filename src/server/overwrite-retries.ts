@@ -68,6 +68,9 @@ function remainingMsUntil(deadlineAt: number): number {
 function ignoreContention(error: unknown): undefined {
   const isContention =
     isClusterError(error, "TOO_MANY_SIBLINGS") || isClusterError(error, "CONFLICT");
-  if (!isContention || error.applied !== "no") throw error;
-  return undefined;
+  if (!isContention) throw error;
+  if (error.applied === "no") return undefined;
+  // One owner timed out and the next one refused. A retry could apply the write twice.
+  const message = "an owner of the key did not answer in time; the write may still be applied";
+  throw new ClusterError("WRITE_TIMEOUT", message, { applied: "maybe" });
 }

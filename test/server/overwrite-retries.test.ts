@@ -61,3 +61,10 @@ test("an overwrite that is refused until its timeout fails with OVERLOADED", asy
   const result = new OverwriteRetries().run({ group: "key", timeoutMs: 20, attempt });
   await expect(result).rejects.toMatchObject({ code: "OVERLOADED", applied: "no" });
 });
+
+test("a refusal after an attempt that may have been applied is reported as a timeout", async () => {
+  const uncertain = new ClusterError("TOO_MANY_SIBLINGS", "full", { applied: "maybe" });
+  const attempt = () => Promise.reject(uncertain);
+  const result = new OverwriteRetries().run({ group: "key", timeoutMs: 60_000, attempt });
+  await expect(result).rejects.toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
+});
