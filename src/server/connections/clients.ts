@@ -200,7 +200,8 @@ export class Clients {
   ): void {
     // Without the caller's clock, only a pause of this process shows that a write is late.
     const sentAt = this.#wallTime() - this.#pauses.backlogAgeMs(performance.now());
-    const sent = command.kind === "put" ? sendTimeAt(command, sentAt, true) : undefined;
+    const sent =
+      command.kind === "put" ? (command.sent ?? sendTimeAt(command, sentAt, true)) : undefined;
     const verified = this.#isClosed
       ? failed("NOT_READY", "the node has stopped; use another node")
       : (this.authorize(caller, command) ??
@@ -208,6 +209,11 @@ export class Clients {
     const key = "key" in command ? command.key : undefined;
     if (verified.kind === "failed") answer({ result: verified, token: undefined });
     else this.request(verified, caller.by, (result) => answer(this.#signContext(result, key)));
+  }
+
+  /** Returns `sent` for an HTTP write on a closed connection, if its caller may have given up. */
+  abandonedSendTime(): SendTime | undefined {
+    return this.#pauses.abandonedSendTime(performance.now(), this.#wallTime());
   }
 
   /** Submits a request that comes from this process rather than from a client connection. */

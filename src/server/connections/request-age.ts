@@ -13,6 +13,8 @@ import type { Operation } from "../../core/versions/operations.ts";
 const pauseCheckIntervalMs = 250;
 /** After a pause, requests that arrive within this time may have been queued during the pause. */
 const backlogMs = 250;
+/** The same for a request on a closed connection, which is much more likely to have been queued. */
+const closedBacklogMs = 2_000;
 
 /** Detects that this process did not run, for example after SIGSTOP or a VM migration. */
 export class PauseDetector {
@@ -20,12 +22,26 @@ export class PauseDetector {
   #checkedAt = performance.now();
   #resumedAt = Number.NEGATIVE_INFINITY;
   #pauseMs = 0;
+  /** The start of the latest series of pauses that were at most `closedBacklogMs` apart. */
+  #pausedAt = 0;
 
   /** Returns how long a request that is read now may have waited because of a pause. */
   backlogAgeMs(now: Millis): Millis {
     this.#check(now);
     const sinceResumeMs = now - this.#resumedAt;
     return sinceResumeMs <= backlogMs ? this.#pauseMs + sinceResumeMs : 0;
+  }
+
+  /**
+   * Returns the send time of a write whose caller has closed its side of the connection. If the
+   * write may have waited because of a pause, the caller counts as having given up. Otherwise the
+   * result is undefined: some callers half-close after each request and still read the response.
+   */
+  abandonedSendTime(now: Millis, wallTime: Millis): SendTime | undefined {
+    this.#check(now);
+    if (now - this.#resumedAt > closedBacklogMs) return undefined;
+    const at = wallTime - (now - this.#pausedAt);
+    return { at, deadlineAt: at, isAwaited: false };
   }
 
   stop(): void {
@@ -38,6 +54,7 @@ export class PauseDetector {
       // The backlog of the previous pause may still be unread.
       const hasBacklog = this.#checkedAt - this.#resumedAt <= backlogMs;
       this.#pauseMs = hasBacklog ? Math.max(this.#pauseMs, gapMs) : gapMs;
+      if (this.#checkedAt - this.#resumedAt > closedBacklogMs) this.#pausedAt = this.#checkedAt;
       this.#resumedAt = now;
     }
     this.#checkedAt = now;

@@ -9,7 +9,7 @@ import type { Clients } from "../connections/clients.ts";
 
 /** The parts of a running node that the API needs. */
 export interface Backend {
-  readonly clients: Pick<Clients, "authorize" | "execute">;
+  readonly clients: Pick<Clients, "abandonedSendTime" | "authorize" | "execute">;
   readonly contextKeys: Pick<ContextKeys, "activeKeys">;
   ring(): RingState;
 }

@@ -6,7 +6,7 @@ import { newOperation } from "../../client/operation-ids.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../client/results.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
-import type { PutCommand } from "../../core/commands.ts";
+import type { PutCommand, SendTime } from "../../core/commands.ts";
 import { failedReadPrefix } from "../../core/requests/set.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
@@ -27,6 +27,14 @@ const emptyContextText = "0";
 const noBytes = new Uint8Array(0);
 
 export type WriteRetries = OverwriteRetries<Executed<PutCommand>>;
+
+interface Write {
+  readonly key: Key;
+  /** Undefined for a delete. */
+  readonly value: Uint8Array | undefined;
+  /** Set if the caller may have given up, and then written the key again on another node. */
+  readonly sent?: SendTime | undefined;
+}
 
 export async function readKey(
   backend: Backend,
@@ -74,7 +82,7 @@ export async function writeKey(
   // Authorize now, so that a forbidden write neither buffers its body nor reads the key.
   const refusal = backend.clients.authorize(
     caller,
-    putCommand(key, isDelete ? undefined : noBytes, query, 0),
+    putCommand({ key, value: isDelete ? undefined : noBytes }, query, 0),
   );
   if (refusal !== undefined) throw toError(refusal);
   const unsupported = refuseUnsupportedHeaders(message.headers);
@@ -84,12 +92,12 @@ export async function writeKey(
     throw invalidArgument("pass either Everwrite-Context or blind=true, not both");
   // A DELETE also waits for its body, so that a truncated request has no effect.
   const body = await request.readBody();
-  await checkCallerIsWaiting(message);
-  const value = isDelete ? undefined : body;
+  const sent = (await hasCallerClosed(message)) ? backend.clients.abandonedSendTime() : undefined;
+  const write = { key, value: isDelete ? undefined : body, sent };
   const deadlineMs = Math.round(query.timeoutMs ?? deadlineMsDefault);
   const stored = await (context === undefined && !query.blind
-    ? overwrite(backend, retries, caller, key, value, query).catch(rethrowFailedRead)
-    : execute(backend, caller, putCommand(key, value, query, deadlineMs), context).catch(
+    ? overwrite(backend, retries, caller, write, query).catch(rethrowFailedRead)
+    : execute(backend, caller, putCommand(write, query, deadlineMs), context).catch(
         rethrowWithHttpRemedy,
       ));
   const headers = {
@@ -105,17 +113,16 @@ async function overwrite(
   backend: Backend,
   retries: WriteRetries,
   caller: Caller,
-  key: Key,
-  value: Uint8Array | undefined,
+  write: Write,
   query: Query,
 ): Promise<Executed<PutCommand>> {
   const { r, w, strict = false, timeoutMs = deadlineMsDefault } = query;
   const readFirst = { r, isOnlyAttempt: true } as const;
   const { stored, isSuperseded } = await retries.run({
-    group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(key)}`,
+    group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(write.key)}`,
     timeoutMs,
     attempt: (deadlineMs) =>
-      execute(backend, caller, putCommand(key, value, query, deadlineMs, readFirst)),
+      execute(backend, caller, putCommand(write, query, deadlineMs, readFirst)),
   });
   // The other write's context would let this caller supersede a value that it has not read.
   return isSuperseded ? { result: stored.result, context: undefined } : stored;
@@ -136,15 +143,10 @@ function rethrowWithHttpRemedy(error: ClusterError): never {
   throw new ClusterError(error.code, `${problem}; ${remedy}`, { applied: error.applied });
 }
 
-/**
- * Rejects if the caller has closed the connection. It may have sent the write to another node since,
- * and then newer writes, which this request would overwrite. The close is read one event-loop turn
- * after a request that was queued with it.
- */
-async function checkCallerIsWaiting({ socket }: IncomingMessage): Promise<void> {
+/** The close is read one event-loop turn after a request that was queued with it. */
+async function hasCallerClosed({ socket }: IncomingMessage): Promise<boolean> {
   await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
-  if (socket.readableEnded || socket.destroyed)
-    throw new ClusterError("ABORTED", "the caller closed the connection before the write began");
+  return socket.readableEnded || socket.destroyed;
 }
 
 /** The key may come in a header, because browsers and proxies normalize paths such as `a//b`. */
@@ -163,8 +165,7 @@ function getCommand(key: Key, { r, strict = false, timeoutMs = deadlineMsDefault
 }
 
 function putCommand(
-  key: Key,
-  value: Uint8Array | undefined,
+  { key, value, sent }: Write,
   { ttlMs, w, strict = false }: Query,
   deadlineMs: number,
   readFirst?: PutCommand["readFirst"],
@@ -176,6 +177,7 @@ function putCommand(
     value,
     ttlMs: toWireTtl(ttlMs === "Infinity" ? Number.POSITIVE_INFINITY : ttlMs),
     readFirst,
+    sent,
     operation: newOperation(),
     w,
     strict,
