@@ -62,45 +62,40 @@ export class StoreWriter {
     });
   }
 
-  merge({ entries, round, lwwBuckets }: StoreWorkOf<"merge">, done: OutcomeCallback): void {
-    let changed = 0;
-    let stale = 0;
-    const outcome = (): StoreOutcome => ({ kind: "merged", changed, stale });
-    const onCommit = this.#deliverAfterCommits(entries.length, done, outcome);
-    for (const { key, versions } of entries) {
-      this.#deps.records.enqueue({
-        key,
-        targets: selfOnly,
-        run: (state) => {
-          const filtered = this.#dropStaleVersions(state, versions, round);
-          if (filtered !== versions) stale += 1;
-          if (this.#mergeRecord(state, selfTarget, filtered, lwwBuckets)) changed += 1;
-          whenDurable(state, selfOnly, onCommit);
-        },
-        fail: onCommit,
-      });
-    }
+  /** Like `replicate`, but the batch has one GC round, and fails as a whole if any entry fails. */
+  merge({ entries, round, ...rules }: StoreWorkOf<"merge">, done: OutcomeCallback): void {
+    const writes = entries.map(({ key, versions }) => ({ key, versions, round }));
+    this.replicate({ ...rules, kind: "replicate", writes }, done, (rejected, changed) => {
+      for (const { reason } of rejected) if (reason.kind === "failed") return reason;
+      return { kind: "merged", changed, stale: rejected.length };
+    });
   }
 
   /** Merges a batch of replica writes. A write that fails does not affect the others. */
-  replicate({ writes, lwwBuckets }: StoreWorkOf<"replicate">, done: OutcomeCallback): void {
+  replicate(
+    { writes, lwwBuckets }: StoreWorkOf<"replicate">,
+    done: OutcomeCallback,
+    toOutcome: (rejected: RejectedWrite[], changed: number) => StoreOutcome = toReplicated,
+  ): void {
+    const { records, outcomes } = this.#deps;
     const rejected: RejectedWrite[] = [];
-    const outcome = (): StoreOutcome => ({ kind: "replicated", rejected });
-    const onSettled = this.#deliverAfterCommits(writes.length, done, outcome);
+    let changed = 0;
+    const onSettled = countdown(writes.length, () =>
+      outcomes.deliver(done, toOutcome(rejected, changed)),
+    );
     writes.forEach(({ key, versions, round }, index) => {
       let accepted = versions;
       const settle: CommitCallback = (failure) => {
-        if (failure !== undefined)
-          rejected.push({ index, reason: this.#deps.outcomes.toFailure(failure) });
+        if (failure !== undefined) rejected.push({ index, reason: outcomes.toFailure(failure) });
         else if (accepted !== versions) rejected.push({ index, reason: { kind: "stale-round" } });
         onSettled(undefined);
       };
-      this.#deps.records.enqueue({
+      records.enqueue({
         key,
         targets: selfOnly,
         run: (state) => {
           accepted = this.#dropStaleVersions(state, versions, round);
-          this.#mergeRecord(state, selfTarget, accepted, lwwBuckets);
+          if (this.#mergeRecord(state, selfTarget, accepted, lwwBuckets)) changed += 1;
           whenDurable(state, selfOnly, settle);
         },
         fail: settle,
@@ -113,7 +108,7 @@ export class StoreWriter {
     done: OutcomeCallback,
   ): void {
     const { records } = this.#deps;
-    const onCommit = this.#deliverAfterCommits(1, done, () => ({ kind: "durable" }));
+    const onCommit = this.#deliverAfterCommits(1, done);
     records.enqueue({
       key: entry.key,
       targets,
@@ -128,7 +123,7 @@ export class StoreWriter {
 
   /** Deletes delivered hints, except those that changed after they were read for delivery. */
   dropHints({ target, entries }: StoreWorkOf<"drop-hints">, done: OutcomeCallback): void {
-    const onCommit = this.#deliverAfterCommits(entries.length, done, () => ({ kind: "durable" }));
+    const onCommit = this.#deliverAfterCommits(entries.length, done);
     for (const { key, digest } of entries) {
       const isUnchanged = (stored: Versions): boolean => isSameHash(digestOf(stored), digest);
       this.#deleteIf(key, target, isUnchanged, onCommit);
@@ -290,16 +285,17 @@ export class StoreWriter {
     throw new ClusterError("HINTS_FULL", message);
   }
 
-  #deliverAfterCommits(
-    count: number,
-    done: OutcomeCallback,
-    outcome: () => StoreOutcome,
-  ): CommitCallback {
+  #deliverAfterCommits(count: number, done: OutcomeCallback): CommitCallback {
     const { outcomes } = this.#deps;
     return countdown(count, (failure) => {
-      outcomes.deliver(done, failure === undefined ? outcome() : outcomes.toFailure(failure));
+      if (failure === undefined) outcomes.deliver(done, { kind: "durable" });
+      else outcomes.fail(done, failure);
     });
   }
+}
+
+function toReplicated(rejected: readonly RejectedWrite[]): StoreOutcome {
+  return { kind: "replicated", rejected };
 }
 
 /** A later write that was built on the failed one may carry its value to other replicas. */

@@ -37,13 +37,9 @@ describe("a corrupt record", () => {
     const store = await Store.open({ engine, partitions, newActor, onDamage });
     await store.ready();
     expect(onDamage).toHaveBeenCalledWith(partition, expect.anything());
-    const works = [
-      { kind: "read", key: cart, targets: [] },
-      { kind: "merge", entries: [{ key: cart, versions: remoteWrite("x") }], round: 0 },
-    ] as const;
-    for (const work of works) {
-      expect(await runWork(store, work)).toMatchObject({ kind: "failed", code: "CORRUPTION" });
-    }
+    const entries = [{ key: cart, versions: remoteWrite("x") }];
+    const merged = await runWork(store, { kind: "merge", entries, round: 0 });
+    expect(merged).toMatchObject({ kind: "failed", code: "CORRUPTION" });
     const reads = [cart, other].map((key) => ({ key, targets: [] }));
     expect(await runWork(store, { kind: "read-batch", reads })).toMatchObject({
       results: [{ code: "CORRUPTION" }, { kind: "versions" }],
@@ -113,7 +109,8 @@ describe("closing", () => {
     const opened = await openStore();
     const pending = writeDurably(opened.store, cart, change("milk"));
     const closing = opened.store.close();
-    const late = await runWork(opened.store, { kind: "read", key: cart, targets: [] });
+    const reads = [{ key: cart, targets: [] }];
+    const late = await runWork(opened.store, { kind: "read-batch", reads });
     expect(late).toMatchObject({ kind: "failed", code: "CLOSED", applied: "no" });
     await closing;
     expect(valuesIn((await pending).versions)).toEqual(["milk"]);
