@@ -29,10 +29,10 @@ import type { ContextSigner } from "../auth/context-keys.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import { opOf, type ProtocolStats, type RequestStats } from "../metrics/request-metrics.ts";
+import { PauseDetector, sendTimeAt, WriteAgeEstimator } from "../requests/request-age.ts";
+import { scanWithinScope } from "../requests/scoped-scan.ts";
 import { ClientConnection, type ClientLimits, type SignedResult } from "./client-connection.ts";
 import type { StartRead } from "./read-window.ts";
-import { PauseDetector, sendTimeAt, WriteAgeEstimator } from "./request-age.ts";
-import { scanWithinScope } from "./scoped-scan.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
 type PutCommand = Command & { readonly kind: "put" };

@@ -1,6 +1,6 @@
 /** The route table of the `/v1` API. It drives both request handling and the OpenAPI document. */
 import { ClusterError } from "../../errors.ts";
-import { OverwriteRetries } from "../overwrite-retries.ts";
+import { OverwriteRetries } from "../requests/overwrite-retries.ts";
 import type { Backend } from "./backend.ts";
 import { getRing, getStatus, listBuckets } from "./cluster-handlers.ts";
 import { readKey, type WriteRetries, writeKey } from "./key-handlers.ts";

@@ -12,7 +12,7 @@ import { findBucket } from "../../core/ring/buckets.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import type { Caller } from "../auth/authorization.ts";
-import type { OverwriteRetries } from "../overwrite-retries.ts";
+import type { OverwriteRetries } from "../requests/overwrite-retries.ts";
 import { type Backend, type Executed, execute, toError } from "./backend.ts";
 import type { Query } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";

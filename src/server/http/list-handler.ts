@@ -1,8 +1,8 @@
 /** Handles `GET /v1/kv`: fills one page of keys from consecutive partitions. */
 import { deadlineAfter } from "../../client/input.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
+import { decryptCursor, encryptCursor } from "../requests/list-cursor.ts";
 import { type Backend, execute } from "./backend.ts";
-import { decryptCursor, encryptCursor } from "./list-cursor.ts";
 import { listLimitDefault, type Query } from "./parameters.ts";
 import { percentEncode } from "./percent-encoding.ts";
 import { jsonResponse } from "./responses.ts";

@@ -1,6 +1,6 @@
 /** Writes that wait in the socket of a paused node for longer than their timeout. */
 import { afterAll, afterEach, expect, test, vi } from "vitest";
-import { PauseDetector } from "../../../src/server/connections/request-age.ts";
+import { PauseDetector } from "../../../src/server/requests/request-age.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { send } from "./http-client.ts";
 

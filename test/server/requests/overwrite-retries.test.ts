@@ -1,8 +1,8 @@
 /** The order in which refused overwrites of one key retry and share a result. */
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { ClusterError } from "../../src/errors.ts";
-import { OverwriteRetries } from "../../src/server/overwrite-retries.ts";
+import { ClusterError } from "../../../src/errors.ts";
+import { OverwriteRetries } from "../../../src/server/requests/overwrite-retries.ts";
 
 const refusal = new ClusterError("TOO_MANY_SIBLINGS", "full");
 
