@@ -34,8 +34,7 @@ const entries = [
  */
 const chunkPatterns = {
   // The only library code that kvctl loads at startup.
-  shared:
-    /^src\/(errors|(settings|terminal)-text|volumes|core\/base\/limits)\.ts$|\/real-timers\.ts$/,
+  shared: /^src\/(errors|(settings|terminal)-text|volumes|core\/base\/limits)\.ts$/,
   base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
@@ -44,17 +43,6 @@ const chunkPatterns = {
   bench: /^bench\/run\.ts$/,
   // Keep this chunk last. Otherwise it would also contain the library modules that kvctl imports.
   kvctl: /^bin\/program\.ts$/,
-};
-
-/** Globals that test runners fake. The output imports them from real-timers.ts instead. */
-const timerGlobals = [
-  ...["setTimeout", "clearTimeout", "setInterval", "clearInterval"],
-  ...["setImmediate", "queueMicrotask", "performance"],
-];
-const realTimers = join(root, "native-free-engine/base/real-timers.ts");
-const inject = {
-  ...Object.fromEntries(timerGlobals.map((name) => [name, [realTimers, name]])),
-  "Date.now": [realTimers, "dateNow"],
 };
 
 /**
@@ -104,7 +92,7 @@ const sharedOptions = {
   platform: "node",
   // All packages are external, except the runtime helpers for syntax that Node 20 lacks.
   external: /^(?!@oxc-project\/)[@a-z]/,
-  transform: { target: "es2023", inject },
+  transform: { target: "es2023" },
   // Keeps constant names and source path comments in the output.
   optimization: { inlineConst: false },
 };

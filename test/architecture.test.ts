@@ -77,7 +77,10 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   { files: /^native-free-engine\//, mayImport: /^native-free-engine\// },
   { files: /^src\/core\//, mayImport: /^(src\/core\/|native-free-engine\/base\/)/ },
   { files: /^src\/console\//, mayImport: /^src\/(console|core)\// },
-  { files: /^src\/transport\//, mayImport: /^src\/((transport|core)\/|errors\.ts)/ },
+  {
+    files: /^src\/transport\//,
+    mayImport: /^src\/((transport|core)\/|errors\.ts)|\/real-timers\.ts$/,
+  },
   {
     files: /^src\/client\//,
     mayImport: /^(src\/((client|transport|core)\/|errors\.ts)|native-free-engine\/base\/)/,
@@ -205,10 +208,12 @@ describe("the engine", () => {
     // The exempt files need real time: they implement `Clock` and the timeout for unresponsive
     // worker threads.
     const exempt = ["system-clock.ts", "real-timers.ts", "compaction/thread-workers.ts"];
-    const banned = ["Date.now", "Math.random", "performance", "setTimeout", "setInterval"];
+    const banned = ["dateNow", "Math.random", "performance", "setTimeout", "setInterval"];
     const inside = engine.filter(({ path }) => !exempt.some((edge) => path.endsWith(edge)));
     expect(offendingNames(banned, inside)).toEqual([]);
-    expect(offendingLines(/new Date\(\)/).filter((place) => /^native/.test(place))).toEqual([]);
+    // Biome bans the other fakeable clocks, but cannot match a call without arguments.
+    const library = /^(native|src\/(?!console))/;
+    expect(offendingLines(/new Date\(\)/).filter((place) => library.test(place))).toEqual([]);
   });
 
   test("prints nothing, and reads no environment", () => {

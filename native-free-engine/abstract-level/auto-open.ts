@@ -2,7 +2,7 @@
  * abstract-level opens each new database and sublevel from the global `queueMicrotask`. Jest's fake
  * timers hold that callback back, so operations would wait forever for the database to open.
  */
-import { isFake } from "../base/real-timers.ts";
+import { isFake, queueMicrotask } from "../base/real-timers.ts";
 
 interface Openable {
   readonly status: string;

@@ -1,13 +1,10 @@
 /**
- * Timers and clocks that keep running while an application's tests use fake timers. The build
- * replaces each use of the corresponding global with an import from this module (see .build.mjs).
- * Everwrite's own unit tests run the sources, so they can still fake the globals.
+ * Timers and clocks that keep running while an application's tests use fake timers. The library
+ * imports them instead of using the globals, which .biome.json forbids.
  */
-import { performance } from "node:perf_hooks";
+import { performance as realPerformance } from "node:perf_hooks";
 import timers from "node:timers";
 import { scheduler } from "node:timers/promises";
-
-export { performance };
 
 /** Node's `Timeout` class, which no module exports. */
 type TimeoutClass = new (
@@ -25,15 +22,30 @@ export function isFake(builtin: { readonly name: string }): boolean {
 
 // Jest fakes only the globals. Vitest and node:test also patch node:timers, so these exports need
 // substitutes if the fakes were installed before this module was loaded.
-export const setTimeout = isFake(timers.setTimeout)
-  ? (timerFactory({ repeats: false }) ?? timers.setTimeout)
-  : timers.setTimeout;
-export const setInterval = isFake(timers.setInterval)
-  ? (timerFactory({ repeats: true }) ?? timers.setInterval)
-  : timers.setInterval;
-export const clearTimeout = isFake(timers.clearTimeout) ? closeTimer : timers.clearTimeout;
-export const clearInterval = isFake(timers.clearInterval) ? closeTimer : timers.clearInterval;
-export const setImmediate = isFake(timers.setImmediate) ? runNextTurn : timers.setImmediate;
+export let setTimeout = unlessFake(timers.setTimeout, () => timerFactory({ repeats: false }));
+export let setInterval = unlessFake(timers.setInterval, () => timerFactory({ repeats: true }));
+export let clearTimeout = unlessFake(timers.clearTimeout, () => closeTimer);
+export let clearInterval = unlessFake(timers.clearInterval, () => closeTimer);
+export let setImmediate = unlessFake(timers.setImmediate, () => runNextTurn);
+export let performance = realPerformance;
+/** Replaces `Date.now`. Clients and nodes must agree on the time with other processes. */
+export let dateNow = (): number =>
+  isFake(Date) ? Math.floor(performance.timeOrigin + performance.now()) : Date.now();
+
+/**
+ * Lets Everwrite's own tests and simulator control time: binds the exports above to the globals
+ * that the caller has replaced. Returns a function that restores them.
+ */
+export function bindToGlobals(): () => void {
+  const saved = { setTimeout, setInterval, clearTimeout, clearInterval, setImmediate, performance };
+  const savedDateNow = dateNow;
+  const bind = (source: typeof saved, now: () => number): void => {
+    ({ setTimeout, setInterval, clearTimeout, clearInterval, setImmediate, performance } = source);
+    dateNow = now;
+  };
+  bind(globalThis, () => Date.now());
+  return () => bind(saved, savedDateNow);
+}
 
 const resolved = Promise.resolve();
 
@@ -41,10 +53,9 @@ export function queueMicrotask(callback: () => void): void {
   void resolved.then(callback);
 }
 
-/** Replaces `Date.now`. Clients and nodes must agree on the time with other processes. */
-export function dateNow(): number {
-  const date = globalThis.Date;
-  return isFake(date) ? Math.floor(performance.timeOrigin + performance.now()) : date.now();
+/** A substitute supports only the forms of call that the library uses. */
+function unlessFake<T extends { readonly name: string }>(builtin: T, substitute: () => unknown): T {
+  return isFake(builtin) ? ((substitute() as T | undefined) ?? builtin) : builtin;
 }
 
 /**

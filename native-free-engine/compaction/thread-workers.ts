@@ -8,6 +8,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Piscina } from "piscina";
 import { assert } from "../base/assert.ts";
+import { clearInterval, clearTimeout, setInterval, setTimeout } from "../base/real-timers.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError, errorMessage, isEngineError, workerInitFailedCode } from "../errors.ts";
 import type { Job, JobResult } from "./job.ts";

@@ -2,10 +2,12 @@
  * The real `Clock`. `sleep` keeps the process alive, so that a pending operation always settles.
  * Call `sleep` only while work is pending, or the process cannot exit.
  */
+
+import { clearTimeout, performance, setImmediate, setTimeout } from "../base/real-timers.ts";
 import type { Clock } from "./clock.ts";
 
 export const systemClock: Clock = {
-  // The build does not replace `globalThis.Date`, so tests can expire TTLs with a fake date.
+  // Unlike `dateNow`, this follows a fake date, so that an application's tests can expire TTLs.
   now: () => globalThis.Date.now(),
   elapsed: () => performance.now(),
   sleep: (ms) => (ms <= 0 ? nextTurn() : sleepUntil(performance.now() + ms)),

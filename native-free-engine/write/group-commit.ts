@@ -11,6 +11,7 @@
  */
 
 import type { BatchOperation, BytesInput } from "../api.ts";
+import { queueMicrotask } from "../base/real-timers.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";

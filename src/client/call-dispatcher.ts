@@ -2,6 +2,12 @@
  * Dispatches calls to connections and handles timeouts, retries and hedging. One deadline covers
  * all attempts of a call. All attempts of a write share an operation ID, so it applies once.
  */
+
+import {
+  clearInterval,
+  performance,
+  setInterval,
+} from "../../native-free-engine/base/real-timers.ts";
 import type { Failed } from "../core/base/failure.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";

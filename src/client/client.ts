@@ -3,6 +3,11 @@
  * surface only through calls, never as events or uncaught exceptions.
  */
 
+import {
+  clearTimeout,
+  performance,
+  setTimeout,
+} from "../../native-free-engine/base/real-timers.ts";
 import { type ValueCodec, viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";

@@ -5,6 +5,7 @@
  */
 
 import { assert } from "../../native-free-engine/base/assert.ts";
+import { dateNow, performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { failed } from "../core/base/failure.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { NumberTable } from "../core/base/number-table.ts";
@@ -83,7 +84,7 @@ export class Connection {
         this.#frameWriter = new FrameWriter(this.#socket.version);
         this.#openedAt = performance.now();
         deps.keepAlive.add(this.#socket);
-        this.#enqueue({ kind: "watch-ring", wallTime: Date.now() });
+        this.#enqueue({ kind: "watch-ring", wallTime: dateNow() });
       },
       onMessage: (bytes) => this.#receive(bytes),
       onClose: (reason, code) => this.#onClose(reason, code),

@@ -1,5 +1,6 @@
 /** Turns the `token` and `tls` options into the credentials of each new connection. */
 
+import { clearTimeout, setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { type ClusterCode, ClusterError, invalidArgument, messageOf } from "../errors.ts";
 import type { DialTls, Headers } from "../transport/sockets.ts";

@@ -1,6 +1,7 @@
 /** Validates and converts the arguments of client calls before anything is sent. */
 
 import { types } from "node:util";
+import { performance } from "../../native-free-engine/base/real-timers.ts";
 import { describeType, findLoneSurrogate } from "../../native-free-engine/base/text.ts";
 import {
   findValueCodec,

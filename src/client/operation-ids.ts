@@ -1,4 +1,6 @@
 /** Creates the operation IDs that identify writes across retries. */
+
+import { dateNow } from "../../native-free-engine/base/real-timers.ts";
 import { siblingSetMax } from "../core/base/limits.ts";
 import type { Operation } from "../core/versions/operations.ts";
 
@@ -13,7 +15,7 @@ let lastNonce = 0;
  * round trip only if its ID is the key's newest, so consecutive writes need ascending IDs.
  */
 export function newOperation(): Operation {
-  const at = Date.now();
+  const at = dateNow();
   lastNonce = (at === lastAt ? lastNonce + nonceStep : Math.random() * 0xf0000000) >>> 0;
   lastAt = at;
   return { at, nonce: lastNonce, retried: false };

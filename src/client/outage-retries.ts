@@ -4,6 +4,7 @@
  * paused node later runs an attempt that had timed out.
  */
 
+import { performance } from "../../native-free-engine/base/real-timers.ts";
 import { type Failed, retryableCodes } from "../core/base/failure.ts";
 import { type Call, hasSideEffects } from "./call.ts";
 

@@ -3,6 +3,13 @@
  * connections are reopened with exponential backoff and jitter. The pool never throws or emits
  * errors.
  */
+
+import {
+  clearTimeout,
+  performance,
+  queueMicrotask,
+  setTimeout,
+} from "../../native-free-engine/base/real-timers.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";

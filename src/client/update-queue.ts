@@ -2,6 +2,8 @@
  * Runs a client's updates of the same key one at a time. Concurrent updates would create siblings,
  * and one of two concurrent CRDT changes under the same writer name would be lost.
  */
+
+import { clearTimeout, setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import { abortedError } from "./call.ts";

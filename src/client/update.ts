@@ -1,5 +1,6 @@
 /** Read-modify-write of one key. It implements `update`, `set`, `delete` and `expire`. */
 
+import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
@@ -134,7 +135,7 @@ export class Update {
         ...this.#writeOptions(found),
         writtenAt: this.#timestampToKeep(found),
       };
-      const expiresAt = Date.now() + ttlMs;
+      const expiresAt = dateNow() + ttlMs;
       const siblings = values.map((value) => ({ value, expiresAt }));
       const stored =
         values.length === 1
@@ -171,7 +172,7 @@ export class Update {
     const found = await this.#read();
     const expiresAt = found.values.length === 0 ? undefined : await this.#expiresAt(found);
     // The node's clock decides expiry. Report at least 1 ms even if the client's clock is ahead.
-    return expiresAt === undefined ? undefined : Math.max(1, expiresAt - Date.now());
+    return expiresAt === undefined ? undefined : Math.max(1, expiresAt - dateNow());
   }
 
   async #applyChange(change: ChangeFunction, found: Found): Promise<Uint8Array | undefined> {
@@ -302,7 +303,7 @@ export class Update {
     }
     if (expiresAt === Number.POSITIVE_INFINITY) return { ttlMs: expiresAt };
     if (ring !== undefined && clusterProtocolOf(ring) >= 2) return { expiresAt };
-    return { ttlMs: Math.min(ttlMsMax, Math.max(1, expiresAt - Date.now())) };
+    return { ttlMs: Math.min(ttlMsMax, Math.max(1, expiresAt - dateNow())) };
   }
 
   #backOff(roundStartedAt: number, wakeUp?: Promise<void>): Promise<void> {

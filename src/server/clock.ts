@@ -3,6 +3,7 @@
  * Expiry, write times and credentials use the wall clock, so they follow a correction at once.
  */
 import { randomBytes } from "node:crypto";
+import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
 import type { Actor, Millis } from "../core/base/ids.ts";
 
 /** A smaller change of the offset between the two clocks counts as measurement error. */
@@ -15,7 +16,7 @@ export class NodeClock {
   readonly #origin: Millis;
   #wallOffsetMs = 0;
 
-  constructor(wall: () => number = Date.now, elapsed: () => number = () => performance.now()) {
+  constructor(wall: () => number = dateNow, elapsed: () => number = () => performance.now()) {
     this.wall = wall;
     this.#readElapsedMs = elapsed;
     this.#origin = wall() - elapsed();
@@ -44,7 +45,7 @@ let lastActorTimestampMs = 0;
  * ms followed by 22 random bits, so IDs sort by age.
  */
 export function newActor(): Actor {
-  lastActorTimestampMs = Math.max(Date.now(), lastActorTimestampMs + 1);
+  lastActorTimestampMs = Math.max(dateNow(), lastActorTimestampMs + 1);
   const randomBits = randomBytes(3).readUIntBE(0, 3) & 0x3fffff;
   const value = (BigInt(lastActorTimestampMs) << 22n) | BigInt(randomBits);
   return BigInt.asUintN(64, value).toString(16).padStart(16, "0");

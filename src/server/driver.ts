@@ -4,6 +4,7 @@
  * logged and fails only the current event, so remote input cannot crash the node.
  */
 
+import { clearInterval, setInterval } from "../../native-free-engine/base/real-timers.ts";
 import { failed } from "../core/base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
 import type { Command, Result } from "../core/commands.ts";

@@ -4,6 +4,7 @@
  */
 
 import { randomBytes } from "node:crypto";
+import { performance, setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
 import type { NodeId } from "../core/base/ids.ts";

@@ -1,4 +1,6 @@
 /** Delivers the results (outcomes) of store operations, and converts errors to failed results. */
+
+import { queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
 import type { StoreOutcome } from "../core/events.ts";

@@ -4,6 +4,7 @@
  * scan reports corruption and continues.
  */
 
+import { setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import { isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError, type Pair, type Snapshot } from "../../native-free-engine/index.ts";
 import type { Partition } from "../core/base/ids.ts";

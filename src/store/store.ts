@@ -7,6 +7,7 @@
  */
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
+import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isTableDamage } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
@@ -69,7 +70,7 @@ type CallbackWorkKind =
   | ("read" | "read-batch" | "write" | "merge" | "replicate" | "store-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
-const defaultClock: StoreClock = { now: () => Date.now(), elapsed: () => performance.now() };
+const defaultClock: StoreClock = { now: () => dateNow(), elapsed: () => performance.now() };
 const hintBytesMaxDefault = 1 << 30;
 const keysPerDeleteBatch = 256;
 

@@ -2,6 +2,12 @@
  * Terminates a connection after two unanswered pings in a row, for example if the peer hangs. The
  * count is reset if this process stalls, because it cannot read replies during a stall.
  */
+import {
+  clearInterval,
+  performance,
+  setInterval,
+} from "../../native-free-engine/base/real-timers.ts";
+
 export interface ProbeTarget {
   /** Sends a ping. Returns false if nothing was received since the previous probe. */
   probe(): boolean;

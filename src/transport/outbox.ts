@@ -3,6 +3,8 @@
  * when full or at the end of the event-loop turn. Messages over the buffer limit are dropped and
  * counted.
  */
+
+import { setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { frameBytesTarget } from "../core/base/limits.ts";
 import type { Message } from "../core/messages.ts";
 import type { FrameWriter } from "../core/protocol/codec.ts";

@@ -6,6 +6,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import * as Ws from "ws";
+import { setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import {
   contextBytesMax,
   frameBytesMax,

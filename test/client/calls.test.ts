@@ -1,6 +1,7 @@
 /** Tests timeouts, retries and cancellation of calls, with fake connections and fake timers. */
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
+import { useFakeTimers } from "../support/fake-timers.ts";
 import {
   advanceTime,
   createDispatcher,
@@ -14,11 +15,8 @@ import {
 import { found, refusal, stored } from "./fake-node.ts";
 
 beforeEach(() => {
-  vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] });
+  useFakeTimers("setInterval", "clearInterval", "performance");
   vi.advanceTimersByTime(1000);
-});
-afterEach(() => {
-  vi.useRealTimers();
 });
 
 describe("call deadline", () => {

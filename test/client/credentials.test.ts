@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { ConnectOptions } from "../../src/client/api.ts";
 import { credentialSource } from "../../src/client/credentials.ts";
 import { AuthFixture } from "../server/auth-fixture.ts";
+import { useFakeTimers } from "../support/fake-timers.ts";
 
 let fixture: AuthFixture;
 
@@ -10,10 +11,7 @@ beforeEach(() => {
   fixture = new AuthFixture();
 });
 
-afterEach(async () => {
-  vi.useRealTimers();
-  await fixture.close();
-});
+afterEach(() => fixture.close());
 
 test("a bucket handle keeps working after its client's token is replaced", async () => {
   let token = fixture.token("old", "write");
@@ -72,7 +70,7 @@ test("connect reports a function that fails or returns an invalid result", async
 });
 
 test("concurrent connections share one call, and a call that hangs is repeated", async () => {
-  vi.useFakeTimers();
+  useFakeTimers();
   const token = vi
     .fn<() => Promise<string>>()
     .mockReturnValueOnce(new Promise(() => {}))

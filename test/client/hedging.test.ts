@@ -1,5 +1,6 @@
 /** Tests that the client hedges slow requests and fails over from an unresponsive node. */
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
+import { useFakeTimers } from "../support/fake-timers.ts";
 import {
   adminCommand,
   advanceTime,
@@ -14,11 +15,8 @@ import {
 import { found, stored } from "./fake-node.ts";
 
 beforeEach(() => {
-  vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] });
+  useFakeTimers("setInterval", "clearInterval", "performance");
   vi.advanceTimersByTime(1000);
-});
-afterEach(() => {
-  vi.useRealTimers();
 });
 
 describe("hedging", () => {

@@ -1,6 +1,7 @@
 /** Tests the retries of kvctl's bulk commands, with fake connections and fake timers. */
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { OutageRetries } from "../../src/client/outage-retries.ts";
+import { useFakeTimers } from "../support/fake-timers.ts";
 import {
   advanceTime,
   createDispatcher,
@@ -10,12 +11,7 @@ import {
 } from "./fake-connections.ts";
 import { refusal, stored } from "./fake-node.ts";
 
-beforeEach(() => {
-  vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] });
-});
-afterEach(() => {
-  vi.useRealTimers();
-});
+beforeEach(() => useFakeTimers("setInterval", "clearInterval", "performance"));
 
 function startWrite(timeoutMs: number) {
   const outageRetries = new OutageRetries(5000);

@@ -6,6 +6,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import { inFlightMax, RequestWindow } from "../../src/client/request-window.ts";
 import { pickCandidate } from "../../src/client/routing.ts";
+import { useFakeTimers } from "../support/fake-timers.ts";
 import { advanceTime, FakeConnection, putCommand, requestFor } from "./fake-connections.ts";
 import { stored } from "./fake-node.ts";
 
@@ -97,7 +98,7 @@ describe("overloaded nodes", () => {
   }
 
   beforeEach(() => {
-    vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] });
+    useFakeTimers("setInterval", "clearInterval", "performance");
     vi.advanceTimersByTime(1_000);
     count = 0;
     connections = [new SlowConnection(), new SlowConnection(), new SlowConnection()];
@@ -119,7 +120,6 @@ describe("overloaded nodes", () => {
   });
   afterEach(() => {
     calls.close();
-    vi.useRealTimers();
   });
 
   /** Starts `writesPerMs` writes per millisecond for `forMs`, and returns how many succeeded. */

@@ -6,7 +6,7 @@ import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { errorMessage } from "../../native-free-engine/errors.ts";
 import { messageOf } from "../../src/errors.ts";
-import { identifiersIn, readSources, root } from "../support/sources.ts";
+import { readSources, root } from "../support/sources.ts";
 
 const library = readSources(["src", "native-free-engine"]).filter(
   ({ path }) => !path.startsWith("src/console/"),
@@ -62,23 +62,6 @@ test("require and import share one copy of each entry point", () => {
 test("an error from another realm keeps its message", () => {
   const error: unknown = runInNewContext('new Error("disk is full")');
   expect([errorMessage(error), messageOf(error)]).toEqual(["disk is full", "disk is full"]);
-});
-
-test("the library uses only the timers and clocks that the build redirects to real-timers.ts", () => {
-  const fakeable = [
-    /^(process\.(nextTick|hrtime)|AbortSignal\.timeout|clearImmediate|node:timers.*)$/,
-    /^global(This)?\.((set|clear)(Timeout|Interval|Immediate)|queueMicrotask|performance|Date)$/,
-  ];
-  const uses = library.flatMap((source) =>
-    [...identifiersIn(source), ...source.packages]
-      .filter((name) => fakeable.some((pattern) => pattern.test(name)))
-      .concat(source.text.match(/new Date\(\)/) ?? [])
-      .map((name) => `${source.path}: ${name}`),
-  );
-  expect(uses.filter((use) => !use.includes("/real-timers.ts")).sort()).toEqual([
-    "native-free-engine/abstract-level/auto-open.ts: globalThis.queueMicrotask",
-    "native-free-engine/env/system-clock.ts: globalThis.Date",
-  ]);
 });
 
 test("the library pairs instanceof Error and Uint8Array with a check that works across realms", () => {

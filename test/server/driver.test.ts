@@ -2,15 +2,14 @@
  * Tests the driver, which performs I/O for a node's state machines. Covers the order of I/O, timer
  * ticks, and exceptions that the state machines throw.
  */
-import { afterEach, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 import type { Result } from "../../src/core/commands.ts";
 import type { Effect, Event, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { NodeClock, newActor } from "../../src/server/clock.ts";
 import { type Core, Driver } from "../../src/server/driver.ts";
 import { type Log, silentLog } from "../../src/server/logging/log.ts";
 import { NodeCounters } from "../../src/server/metrics/counters.ts";
-
-afterEach(() => vi.useRealTimers());
+import { useFakeTimers } from "../support/fake-timers.ts";
 
 interface DriverFixture {
   readonly driver: Driver;
@@ -122,7 +121,7 @@ test("every store outcome, synchronous or not, is delivered with its ticket", as
 });
 
 test("ticks arrive every 10 ms with monotonic time", () => {
-  vi.useFakeTimers();
+  useFakeTimers();
   const { driver, events } = createDriver(() => []);
   driver.start();
   vi.advanceTimersByTime(100);
@@ -134,7 +133,7 @@ test("ticks arrive every 10 ms with monotonic time", () => {
 });
 
 test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
-  vi.useFakeTimers();
+  useFakeTimers();
   const { driver, events } = createDriver((event) => (event.kind === "link" ? [ping(2)] : []));
   driver.start();
   const ticksWithin = (ms: number): number => {

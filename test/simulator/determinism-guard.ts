@@ -8,6 +8,7 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
 import promisedTimers from "node:timers/promises";
+import { bindToGlobals } from "../../native-free-engine/base/real-timers.ts";
 
 export class NondeterminismError extends Error {
   override readonly name = "NondeterminismError";
@@ -52,7 +53,7 @@ export async function withDeterminismGuard<T>(run: () => Promise<T>): Promise<T>
   trap(crypto.webcrypto, "getRandomValues");
   for (const name of Object.keys(fs)) if (/^[a-z]/.test(name)) trap(fs, name);
   for (const name of Object.keys(fs.promises)) trap(fs.promises, name);
-  restore.push(trapDate());
+  restore.push(trapDate(), bindToGlobals());
   syncBuiltinESMExports();
   try {
     return await run();

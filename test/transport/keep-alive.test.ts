@@ -1,13 +1,11 @@
 /** Tests detection of dead connections. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { KeepAlive } from "../../src/transport/keep-alive.ts";
+import { useFakeTimers } from "../support/fake-timers.ts";
 
-beforeEach(() => {
-  vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] });
-});
+beforeEach(() => useFakeTimers("setInterval", "clearInterval", "performance"));
 afterEach(() => {
   vi.restoreAllMocks();
-  vi.useRealTimers();
 });
 
 function stubSocket(isAlive: boolean) {

@@ -7,6 +7,8 @@
  * because a peer can read all data. With none of these files, every connection is accepted;
  * config/bind-policy.ts then restricts the node to loopback by default.
  */
+
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import type { CertificateExpiry } from "../../core/admin/report.ts";
 import type { ClusterCode } from "../../errors.ts";
 import { rateLimitKey } from "../../transport/rate-limit-key.ts";

@@ -5,6 +5,8 @@
  * Peers exchange keys when they connect and when their keys change, so a node that was down catches
  * up. A key is durable before it is used or sent. Clients never receive keys.
  */
+
+import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import type { Key } from "../../core/base/key.ts";
 import {
   type ContextPayload,

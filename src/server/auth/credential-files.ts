@@ -5,6 +5,11 @@
 
 import type { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
+import {
+  clearInterval,
+  dateNow,
+  setInterval,
+} from "../../../native-free-engine/base/real-timers.ts";
 import { isResourceShortage } from "../../../native-free-engine/errors.ts";
 import type { CertificateExpiry } from "../../core/admin/report.ts";
 import { certificateWarningMs } from "../../core/base/limits.ts";
@@ -115,7 +120,7 @@ export class CredentialFiles {
       } else if (watched.transientFailure === undefined) continue;
       for (const part of this.#reload(watched)) changed.add(part);
     }
-    if (Math.abs(Date.now() - this.#expiryCheckedAt) >= expiryCheckIntervalMs)
+    if (Math.abs(dateNow() - this.#expiryCheckedAt) >= expiryCheckIntervalMs)
       this.#warnIfExpiring();
     this.#onChecked(changed);
   }
@@ -193,7 +198,7 @@ export class CredentialFiles {
     parsePem(tlsKey, `the PEM private key of ${tlsCert}`, () => createSecureContext({ cert, key }));
     const trusted =
       ca === undefined ? [] : parsePem(tlsCa!, "a PEM CA certificate", () => parseCertificates(ca));
-    const chain = buildChain(leaf, intermediates, trusted, Date.now());
+    const chain = buildChain(leaf, intermediates, trusted, dateNow());
     // A change to the CA file alone always applies, so that an operator can stop trusting a CA.
     if (this.#chain !== undefined && cert !== before?.cert) checkReplacement(this.#chain, chain);
     this.#chain = chain;
@@ -214,12 +219,12 @@ export class CredentialFiles {
 
   #warnIfExpiring(): void {
     if (this.#chain === undefined) return;
-    this.#expiryCheckedAt = Date.now();
+    this.#expiryCheckedAt = dateNow();
     const { leaf, issuers, trusted } = this.#chain;
     for (const certificate of [leaf, ...issuers]) {
       const path = trusted.includes(certificate) ? this.#paths.tlsCa : this.#paths.tlsCert;
       const fields = { path, subject: subjectOf(certificate), validTo: certificate.validTo };
-      const leftMs = expiryOf(certificate) - Date.now();
+      const leftMs = expiryOf(certificate) - dateNow();
       if (leftMs < 0) this.#log.error("certificate.expired", fields);
       else if (leftMs < certificateWarningMs) this.#log.warn("certificate.expires", fields);
     }
@@ -233,7 +238,7 @@ export class CredentialFiles {
 function checkReplacement(current: CertificateChain, next: CertificateChain): void {
   const untrusted = trustProblem(next);
   if (untrusted !== undefined && trustProblem(current) === undefined) throw new Error(untrusted);
-  const now = Date.now();
+  const now = dateNow();
   const invalid = validityProblem(next, now);
   if (invalid !== undefined && invalid !== validityProblem(current, now))
     throw new NotValidNowError(invalid);

@@ -3,6 +3,8 @@
  * then stops reading requests. It closes the connection with code 1013 if the client then accepts
  * no bytes for a long time, and with code 1002 after an invalid frame.
  */
+
+import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { RequestId } from "../../core/base/ids.ts";
 import { NumberTable } from "../../core/base/number-table.ts";

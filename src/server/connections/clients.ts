@@ -3,6 +3,12 @@
  * IDs, verifies and signs causal contexts, and enforces the limits of each WebSocket connection.
  */
 
+import {
+  clearTimeout,
+  dateNow,
+  performance,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
 import type { Key } from "../../core/base/key.ts";
@@ -103,7 +109,7 @@ export class Clients {
 
   constructor(deps: ClientsDeps) {
     this.#deps = deps;
-    this.#wallTime = deps.wallTime ?? (() => Date.now());
+    this.#wallTime = deps.wallTime ?? (() => dateNow());
     this.#logRefusal = throttleLog(
       (fields, suppressed) => deps.log.audit("command.refused", { ...fields, suppressed }),
       refusalLogIntervalMs,

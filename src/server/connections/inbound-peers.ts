@@ -2,6 +2,8 @@
  * Tracks inbound peer connections. Only one process may use a node ID. While that process responds,
  * any other process with the ID is refused, such as one started from a copied data directory.
  */
+
+import { setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import type { Lane } from "../../core/messages.ts";
 import type { Hello } from "../../transport/handshake.ts";

@@ -6,6 +6,11 @@
  * accepts connections, and a restarted peer sends requests before this node has reconnected to it.
  */
 
+import {
+  clearTimeout,
+  performance,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import type { Message } from "../../core/messages.ts";
 import type { FrameWriter } from "../../core/protocol/codec.ts";

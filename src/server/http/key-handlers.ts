@@ -1,5 +1,6 @@
 /** Handles GET, PUT and DELETE of one key. */
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
+import { dateNow, setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import { Context } from "../../client/context.ts";
 import { checkedKey, toWireTtl } from "../../client/input.ts";
 import { newOperation } from "../../client/operation-ids.ts";
@@ -59,7 +60,7 @@ export async function readKey(
     const expiries = result.expiries.map((time) => time || Number.POSITIVE_INFINITY);
     const isLww = findBucket(backend.ring(), key.bucket)?.resolver === "lww";
     const expiresAt = expiryOf({ values, written: result.written, expiries }, isLww);
-    headers["Everwrite-Ttl-Ms"] = `${Math.max(1, expiresAt - Date.now())}`;
+    headers["Everwrite-Ttl-Ms"] = `${Math.max(1, expiresAt - dateNow())}`;
   }
   const resolver = values.length > 1 ? findBucketResolver(backend.ring(), key.bucket) : undefined;
   const value = resolver?.(writtenValues(result)) ?? (areAllEqual(values) ? values[0] : undefined);

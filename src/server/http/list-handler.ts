@@ -1,4 +1,6 @@
 /** Handles `GET /v1/kv`: fills one page of keys from consecutive partitions. */
+
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { deadlineAfter } from "../../client/input.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
 import { decryptCursor, encryptCursor } from "../requests/list-cursor.ts";

@@ -3,6 +3,11 @@
  * are matched raw, because normalizing `a//b` or `a/../b` would change a key.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
+import {
+  clearTimeout,
+  performance,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
 import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../errors.ts";
 import type { Refused } from "../../transport/refusal.ts";
 import type { Authenticator } from "../auth/authenticator.ts";

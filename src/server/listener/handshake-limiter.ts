@@ -5,6 +5,7 @@
  * Waiting addresses are served round-robin, so a flood from one does not lock out the others.
  * Within an address the newest connection goes first, because older ones may have timed out.
  */
+import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
 
 const burstMax = 4;
 

@@ -5,6 +5,7 @@
 import { IncomingMessage, type Server, type ServerResponse, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import { handshakeMsMax } from "../../transport/sockets.ts";
 import type { TrackedConnection } from "./port.ts";
 

@@ -7,6 +7,7 @@ import http, { type IncomingMessage } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import { Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import { setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { type Refusal, type Refused, sendRefusal } from "../../transport/refusal.ts";
 import {
   type AdmittedConnection,

@@ -2,6 +2,11 @@
  * Caps the number and the age of connections that have not authenticated yet. At a cap, a new
  * connection evicts the oldest one, so stalled handshakes cannot hold every slot.
  */
+import {
+  clearTimeout,
+  performance,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
 
 const pendingPerAddressMax = 256;
 /** The cap once an address has authenticated over HTTP. Pools open hundreds of connections at once. */

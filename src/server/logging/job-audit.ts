@@ -1,5 +1,6 @@
 /** Writes the jobs that clients report (core/admin/job-report.ts) to the audit log. */
 
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { json, tryParseJson } from "../../core/admin/handler.ts";
 import { type JobName, type JobReport, jobReportedBy } from "../../core/admin/job-report.ts";
 import { isObject } from "../../core/admin/survey-schema.ts";

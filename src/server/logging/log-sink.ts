@@ -4,6 +4,7 @@
  */
 import { constants, fstatSync, openSync, writeSync } from "node:fs";
 import { isatty } from "node:tty";
+import { setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { escapeControls } from "../../terminal-text.ts";
 
 const bufferBytesMax = 1 << 20;

@@ -4,6 +4,7 @@
  */
 
 import { isatty } from "node:tty";
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { eventMessages } from "./event-messages.ts";
 import { logSink } from "./log-sink.ts";
 

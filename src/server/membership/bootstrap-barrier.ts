@@ -2,6 +2,8 @@
  * Keeps an initial member unready until it has connected to every other member, which proves that
  * they have saved the ring. The barrier survives a crash, and never applies again once it opens.
  */
+
+import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import type { Member } from "../../core/ring/ring-state.ts";

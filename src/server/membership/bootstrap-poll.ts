@@ -2,6 +2,8 @@
  * Both sides of the poll between bootstrapping nodes. The request is `ring-record`, which members of
  * every release answer with their ring. An empty node answers with its `WaitingNode` state instead.
  */
+
+import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { parseCandidate } from "../../core/admin/membership.ts";
 import { failed } from "../../core/base/failure.ts";
 import type { Result } from "../../core/commands.ts";

@@ -2,6 +2,8 @@
  * Starts an empty node that has `bootstrapExpect`. The node polls its seeds until it can join their
  * cluster or create one with them. bootstrap-decision.ts has the rules.
  */
+
+import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
 import { createBootstrapRing } from "../../core/ring/membership-changes.ts";
 import { ClusterError } from "../../errors.ts";

@@ -3,6 +3,7 @@
  * error, or the timeout expires. It never falls back to creating a new cluster.
  */
 
+import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";

@@ -3,6 +3,12 @@
  * its seeds, the unreachable addresses and one connected peer where the members are. Only one of
  * two nodes has to find the other, because its handshake announces its own address.
  */
+
+import {
+  clearTimeout,
+  performance,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import type { MemberAddresses } from "../../core/ring/address-changes.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";

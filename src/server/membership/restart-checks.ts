@@ -2,6 +2,8 @@
  * Checks that a node with data may resume at its configured address. The checks run before the
  * node connects as a member, so a refused copy of a data directory cannot affect the cluster.
  */
+
+import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import type { Member, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";

@@ -2,6 +2,8 @@
  * Sends one admin command over a temporary connection, for a node that is not a member. The node
  * authenticates as a peer, because the reply to `join` contains secrets.
  */
+
+import { clearTimeout, dateNow, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { encodeHello, joiningHello } from "../../transport/handshake.ts";
@@ -25,7 +27,7 @@ export async function sendSeedRequest(
   const first = await sendOnce(address, command, auth, 0);
   if (first.clock === undefined) return first.response;
   // Authentication failed, possibly because of clock skew. Retry with the seed node's time.
-  const clockOffsetMs = first.clock - Date.now();
+  const clockOffsetMs = first.clock - dateNow();
   return (await sendOnce(address, command, auth, clockOffsetMs)).response;
 }
 
@@ -46,7 +48,7 @@ function sendOnce(
     const timer = setTimeout(() => {
       settle(failed("READ_TIMEOUT", `${address}: no response within ${Math.round(timeoutMs)} ms`));
     }, timeoutMs);
-    const hello = encodeHello(joiningHello(Date.now()));
+    const hello = encodeHello(joiningHello(dateNow()));
     const proof = auth.prove(hello, clockOffsetMs);
     const socket = dial({
       address,

@@ -3,10 +3,15 @@
  * observer and a 10 ms timer that cannot be stopped, so every closed node would leak both.
  */
 import { readdirSync, readFileSync } from "node:fs";
+import {
+  dateNow,
+  performance,
+  setImmediate,
+} from "../../../native-free-engine/base/real-timers.ts";
 import { counter, gauge, type Metric, type Sample } from "./metric.ts";
 
 export function processMetrics(): Metric[] {
-  const startSeconds = Math.round(Date.now() / 1000 - process.uptime());
+  const startSeconds = Math.round(dateNow() / 1000 - process.uptime());
   const userSeconds = (): number => process.cpuUsage().user / 1e6;
   const systemSeconds = (): number => process.cpuUsage().system / 1e6;
   const memory = (field: keyof NodeJS.MemoryUsage) => () => process.memoryUsage()[field];

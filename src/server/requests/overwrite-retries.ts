@@ -3,6 +3,8 @@
  * sibling limit. If all of them retried at once, most would be refused again. Instead one retries
  * per key, and the waiting ones share its success: each counts as written, and then overwritten.
  */
+
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
 

@@ -6,6 +6,12 @@
  * An estimate that is too high costs a read and at most a retry (core/requests/late-put.ts), so a
  * client with a wrong clock can still write. `now` is on the `performance.now()` clock.
  */
+
+import {
+  clearInterval,
+  performance,
+  setInterval,
+} from "../../../native-free-engine/base/real-timers.ts";
 import type { Millis } from "../../core/base/ids.ts";
 import type { PutCommand, SendTime } from "../../core/commands.ts";
 import type { Operation } from "../../core/versions/operations.ts";

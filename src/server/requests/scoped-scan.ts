@@ -2,6 +2,8 @@
  * Scans for WebSocket clients that are limited to key prefixes. A page's `next` is the last key that
  * the replicas examined, which may be outside the prefix, and the wire format cannot conceal it.
  */
+
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { failed } from "../../core/base/failure.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import type { Command, ResultCallback } from "../../core/commands.ts";

@@ -3,6 +3,12 @@
  * is full, the monitor also forces compactions. Otherwise deleted data would occupy space until new
  * writes triggered a compaction. It also reports an engine failure that no write has met yet.
  */
+
+import {
+  clearInterval,
+  performance,
+  setInterval,
+} from "../../../native-free-engine/base/real-timers.ts";
 import { isTableDamage } from "../../../native-free-engine/errors.ts";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { isFatal } from "../../store/outcomes.ts";

@@ -28,6 +28,7 @@ import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { ioError, isEngineError } from "../../../native-free-engine/errors.ts";
 import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
+import { useFakeTimers } from "../../support/fake-timers.ts";
 import { compactionJob, flushJob, put } from "../job-fixture.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
@@ -265,15 +266,11 @@ describe("the pool", () => {
     const workers = open();
     const { tables } = await workers.run(flushInto(1));
     const started = threads.length;
-    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
-    try {
-      await Promise.all([100, 200].map((from) => workers.run(compactInto(from, tables))));
-      const ends = threads.slice(started).map((thread) => once(thread, "exit"));
-      vi.advanceTimersByTime(60_000);
-      await Promise.all(ends);
-    } finally {
-      vi.useRealTimers();
-    }
+    useFakeTimers("setTimeout", "clearTimeout");
+    await Promise.all([100, 200].map((from) => workers.run(compactInto(from, tables))));
+    const ends = threads.slice(started).map((thread) => once(thread, "exit"));
+    vi.advanceTimersByTime(60_000);
+    await Promise.all(ends);
     expect((await workers.run(flushInto(2))).entriesOut).toBe(3000);
   });
 

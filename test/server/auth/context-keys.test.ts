@@ -1,11 +1,12 @@
 /** Tests rotation, persistence and propagation of the keys that sign causal contexts. */
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import type { Status } from "../../../src/core/admin/status.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
 import type { MacKeys } from "../../../src/server/auth/context-keys.ts";
 import { ContextKeys } from "../../../src/server/auth/context-keys.ts";
 import { newMacKey } from "../../../src/server/membership/identity.ts";
+import { useFakeTimers } from "../../support/fake-timers.ts";
 import { AuthFixture } from "../auth-fixture.ts";
 import { clusterId } from "../network-fixture.ts";
 
@@ -45,8 +46,7 @@ const formatKeys = (keys: MacKeys): string =>
 const keyNumberOf = (token: Uint8Array): number | undefined => token[1];
 
 describe("on one node", () => {
-  beforeEach(() => void vi.useFakeTimers());
-  afterEach(() => void vi.useRealTimers());
+  beforeEach(() => useFakeTimers());
 
   test("a new key is saved and broadcast, and signs after 5 s", async () => {
     const { contextKeys, seal, opens, saved, broadcasts } = createNode();

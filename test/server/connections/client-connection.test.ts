@@ -1,15 +1,14 @@
 /** Tests when a client with unsent responses is disconnected. */
-import { afterEach, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 import {
   ClientConnection,
   clientLimits,
 } from "../../../src/server/connections/client-connection.ts";
 import { OutboxFlusher } from "../../../src/transport/outbox.ts";
-
-afterEach(() => void vi.useRealTimers());
+import { useFakeTimers } from "../../support/fake-timers.ts";
 
 test("a slow client stays connected while it makes progress", () => {
-  vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
+  useFakeTimers("setInterval", "clearInterval");
   const socket = {
     version: 2,
     bufferedBytes: 2 * clientLimits.pauseBytes,

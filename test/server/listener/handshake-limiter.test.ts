@@ -1,16 +1,16 @@
 /** Tests that the handshake rate limiter (a token bucket) enforces its rate and is fair. */
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { beforeEach, expect, test, vi } from "vitest";
 import { HandshakeLimiter } from "../../../src/server/listener/handshake-limiter.ts";
+import { useFakeTimers } from "../../support/fake-timers.ts";
 
 let limiter: HandshakeLimiter;
 let started: string[];
 
 beforeEach(() => {
-  vi.useFakeTimers();
+  useFakeTimers();
   limiter = new HandshakeLimiter(10);
   started = [];
 });
-afterEach(() => void vi.useRealTimers());
 
 function schedule(address: string, count: number): void {
   for (let i = 0; i < count; i++) limiter.schedule(address, () => started.push(`${address}${i}`));

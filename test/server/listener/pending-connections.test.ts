@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { AuthBackoff } from "../../../src/server/auth/authenticator.ts";
 import { PendingConnections } from "../../../src/server/listener/pending-connections.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
+import { useFakeTimers } from "../../support/fake-timers.ts";
 import { AuthFixture } from "../auth-fixture.ts";
 
 describe("pending connections", () => {
@@ -11,11 +12,10 @@ describe("pending connections", () => {
   let evicted: string[];
 
   beforeEach(() => {
-    vi.useFakeTimers({ toFake: ["performance", "setTimeout", "clearTimeout"] });
+    useFakeTimers("performance", "setTimeout", "clearTimeout");
     pending = new PendingConnections();
     evicted = [];
   });
-  afterEach(() => void vi.useRealTimers());
 
   const add = (id: string, address: string) =>
     pending.add(id, address, { destroy: () => evicted.push(id) });

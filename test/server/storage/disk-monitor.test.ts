@@ -1,13 +1,11 @@
 /** Tests logging and forced compaction on a full disk. */
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { beforeEach, expect, test, vi } from "vitest";
 import type { EngineStats } from "../../../native-free-engine/index.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
 import { DiskMonitor } from "../../../src/server/storage/disk-monitor.ts";
+import { useFakeTimers } from "../../support/fake-timers.ts";
 
-beforeEach(
-  () => void vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] }),
-);
-afterEach(() => void vi.useRealTimers());
+beforeEach(() => useFakeTimers("setInterval", "clearInterval", "performance"));
 
 test("logs a full disk, failed compaction and recovery once each", async () => {
   const stats = { diskFull: false, userBytes: 10 };

@@ -1,7 +1,8 @@
 /**
  * Binds the global timers, clocks and random sources to the simulation. The client and the node's
- * client listener use these globals directly, unlike the core.
+ * client listener use them through real-timers.ts, unlike the core.
  */
+import { bindToGlobals } from "../../../native-free-engine/base/real-timers.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { MachineClock } from "../clocks.ts";
 import type { Timeline } from "../timeline.ts";
@@ -53,6 +54,7 @@ export class VirtualGlobals {
           return bytes;
         },
       }),
+      bindToGlobals(),
     ];
     try {
       return await run();
