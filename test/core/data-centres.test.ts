@@ -14,40 +14,22 @@ import { findRackConflicts, type Owners, planOwners } from "../../src/core/ring/
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move, RingState } from "../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
-import { leave, remove, setWeight } from "./harness/ring-changes.ts";
-
-const emptyOwners = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
-
-function memberOf(id: number, dc: string, more: Partial<Member> = {}): Member {
-  return { id, address: `n${id}:7400`, dc, rack: "r1", weight: 1, state: "member", ...more };
-}
+import {
+  clusterId,
+  emptyOwners,
+  leave,
+  memberOf,
+  remove,
+  ringWith,
+  setWeight,
+} from "./harness/rings.ts";
 
 /** Creates the given number of members per data centre, with consecutive IDs. */
 function membersIn(counts: Readonly<Record<string, number>>): Member[] {
   let id = 0;
   return Object.entries(counts).flatMap(([dc, count]) =>
-    Array.from({ length: count }, () => memberOf(++id, dc)),
+    Array.from({ length: count }, () => memberOf(++id, { dc })),
   );
-}
-
-function stateOf(
-  members: readonly Member[],
-  owners: Owners,
-  more: { readonly n?: number; readonly moves?: readonly Move[] } = {},
-): RingState {
-  const { n = 3, moves = [] } = more;
-  const clusterId = "5eed".repeat(8);
-  return {
-    clusterId,
-    generation: 1,
-    epoch: 1,
-    n,
-    members,
-    owners,
-    moves,
-    buckets: [],
-    staged: [],
-  };
 }
 
 function ownersInDc(owners: Owners, members: readonly Member[], dc: string): Owners {
@@ -65,7 +47,7 @@ describe("a plan", () => {
   test("gives each data centre n copies of each partition, evenly over its members", () => {
     const members = membersIn({ east: 5, west: 4, south: 3 });
     const owners = planOwners(members, 3, emptyOwners(64));
-    expect(checkRing(stateOf(members, owners))).toEqual([]);
+    expect(checkRing(ringWith(members, owners))).toEqual([]);
     for (const dc of ["east", "west", "south"]) {
       const rows = ownersInDc(owners, members, dc);
       expect(new Set(rows.map((row) => row.length))).toEqual(new Set([3]));
@@ -89,7 +71,7 @@ describe("a plan", () => {
   test("gives a data centre with fewer than n members one copy on each", () => {
     const members = membersIn({ east: 4, west: 2, south: 1 });
     const owners = planOwners(members, 3, emptyOwners(32));
-    expect(checkRing(stateOf(members, owners))).toEqual([]);
+    expect(checkRing(ringWith(members, owners))).toEqual([]);
     for (const row of owners) expect(row.length).toBe(3 + 2 + 1);
     for (const row of ownersInDc(owners, members, "west")) expect([...row].sort()).toEqual([5, 6]);
   });
@@ -113,11 +95,11 @@ describe("a plan", () => {
       const gone = dcMembers[pick(random, dcMembers.length)];
       last += Number(grows);
       members = grows
-        ? [...members, memberOf(last, dc)]
+        ? [...members, memberOf(last, { dc })]
         : members.filter((member) => member !== gone);
       const next = planOwners(members, 3, owners);
       const message = `seed ${seed}, step ${step}`;
-      expect(checkRing(stateOf(members, next)), message).toEqual([]);
+      expect(checkRing(ringWith(members, next)), message).toEqual([]);
       for (const other of names) {
         const before = ownersInDc(owners, members, other);
         const after = ownersInDc(next, members, other);
@@ -130,7 +112,7 @@ describe("a plan", () => {
   test("assigns replicas to a new data centre, and drops one when its last member leaves", () => {
     const members = membersIn({ east: 3 });
     const before = planOwners(members, 3, emptyOwners(16));
-    const more = [...members, memberOf(4, "west"), memberOf(5, "west")];
+    const more = [...members, memberOf(4, { dc: "west" }), memberOf(5, { dc: "west" })];
     const grown = planOwners(more, 3, before);
     expect(ownersInDc(grown, more, "east")).toEqual(before);
     for (const row of ownersInDc(grown, more, "west")) expect([...row].sort()).toEqual([4, 5]);
@@ -143,7 +125,7 @@ describe("a plan", () => {
   test("treats rack names as local to each data centre", () => {
     const racks = ["r1", "r2", "r3"];
     const members = ["east", "west"].flatMap((dc, d) =>
-      Array.from({ length: 6 }, (_, i) => memberOf(d * 6 + i + 1, dc, { rack: racks[i % 3]! })),
+      Array.from({ length: 6 }, (_, i) => memberOf(d * 6 + i + 1, { dc, rack: racks[i % 3]! })),
     );
     const owners = planOwners(members, 3, emptyOwners(64));
     expect(findRackConflicts(members, owners)).toEqual([]);
@@ -157,14 +139,14 @@ describe("a ring state", () => {
   const owners = planOwners(members, 3, emptyOwners(4));
 
   test("may hold n copies in each data centre", () => {
-    expect(checkRing(stateOf(members, owners))).toEqual([]);
+    expect(checkRing(ringWith(members, owners))).toEqual([]);
   });
 
   test("must not hold more than n copies in one data centre", () => {
     const crowded = [[1, 2, 3, 4, 5], ...owners.slice(1)];
-    expect(checkRing(stateOf(members, crowded)).join()).toMatch(/more than n = 3/);
+    expect(checkRing(ringWith(members, crowded)).join()).toMatch(/more than n = 3/);
     const moves = [{ partition: 0, to: [1, 5, 6, 7, 8] }];
-    expect(checkRing(stateOf(members, owners, { moves })).join()).toMatch(/more than n = 3/);
+    expect(checkRing(ringWith(members, owners, { moves })).join()).toMatch(/more than n = 3/);
   });
 });
 
@@ -173,7 +155,7 @@ describe("a node", () => {
   const row = [1, 2, 3, 5, 6, 7];
   const owners: Owners = [row, [2, 3, 4, 6, 7, 8], row, row];
   const ring = (self: number, moves: readonly Move[] = []): Ring =>
-    new Ring(stateOf(members, owners, { moves }), self);
+    new Ring(ringWith(members, owners, { moves }), self);
 
   test("splits owners into local and remote by data centre", () => {
     expect(ring(1).localOwners(0)).toEqual([1, 2, 3]);
@@ -199,16 +181,16 @@ describe("a node", () => {
   });
 
   test("treats all owners as local while its own data centre has no replicas", () => {
-    const south = [...members, memberOf(9, "south")];
+    const south = [...members, memberOf(9, { dc: "south" })];
     const moves = [{ partition: 0, to: [...row, 9] }];
-    const view = new Ring(stateOf(south, owners, { moves }), 9);
+    const view = new Ring(ringWith(south, owners, { moves }), 9);
     expect(view.localOwners(0)).toEqual(row);
     expect(view.localPendingOwners(0)).toEqual([...row, 9]);
     expect(view.remoteReplicas(0)).toEqual([]);
     expect(new Set(view.preferenceList(0)).size).toBe(9);
     // Node 1 groups remote replicas by data centre. The new node 9 is in a third data centre, so it
     // forms its own group.
-    const east = new Ring(stateOf(south, owners, { moves }), 1);
+    const east = new Ring(ringWith(south, owners, { moves }), 1);
     expect(east.remoteReplicas(0)).toEqual([[5, 6, 7], [9]]);
   });
 
@@ -225,11 +207,11 @@ describe("a random history of changes in several data centres", () => {
 
   function applyRandomChange(state: RingState, random: () => number, step: number): RingState {
     const owning = state.members.filter((one) => one.state === "member");
-    const one = owning[pick(random, owning.length)] ?? memberOf(1, "east");
+    const one = owning[pick(random, owning.length)] ?? memberOf(1, { dc: "east" });
     const roll = pick(random, 12);
     const many = owning.length > 9;
     if (roll < 3 && !many) {
-      const { address, rack, weight } = memberOf(1_000 + step, "east");
+      const { address, rack, weight } = memberOf(1_000 + step, { dc: "east" });
       const dc = names[pick(random, 3)] ?? "east";
       const next = admitNode(state, { address, rack, weight, dc });
       return "kind" in next ? state : next;
@@ -253,8 +235,8 @@ describe("a random history of changes in several data centres", () => {
   test("is valid at each step and ends with n copies in each data centre", () => {
     const random = randomFrom(seed + 5);
     for (let round = 0; round < 12; round++) {
-      const member = memberOf(1, "east");
-      let state = createInitialRing({ clusterId: "5eed".repeat(8), member, n: 3, partitions: 16 });
+      const member = memberOf(1, { dc: "east" });
+      let state = createInitialRing({ clusterId, member, n: 3, partitions: 16 });
       for (let step = 0; step < 80; step++) {
         const next = applyRandomChange(state, random, round * 1_000 + step);
         const why = `seed ${seed}, round ${round}, step ${step}`;
@@ -274,7 +256,7 @@ describe("a random history of changes in several data centres", () => {
 
   test("forcing the ring without a lost data centre moves no other replicas", () => {
     const members = membersIn({ east: 3, west: 3 });
-    const before = stateOf(members, planOwners(members, 3, emptyOwners(16)));
+    const before = ringWith(members, planOwners(members, 3, emptyOwners(16)));
     const after = forceGeneration(before, [4, 5, 6]);
     if ("kind" in after) throw new Error(after.message);
     expect(checkRing(after)).toEqual([]);

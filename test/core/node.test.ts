@@ -1,29 +1,12 @@
 /** Tests node-level handling of events that span several state machines. */
 import { expect, test } from "vitest";
-import { keyOf } from "../../src/core/base/key.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import type { Effect, StoreWork } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { Node } from "../../src/core/node.ts";
 import type { Member } from "../../src/core/ring/ring-state.ts";
-import { applyWrite, emptyContext, noVersions } from "../../src/core/versions/versions.ts";
-import { memberOf } from "./harness/replica-cluster.ts";
-
-const dot = { actor: "a".repeat(16), counter: 1 };
-const operation = { at: 1, nonce: 1, retried: false };
-const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(2) };
-const { versions } = applyWrite(noVersions, emptyContext, dot, change);
-const replicaWrite: Message = {
-  kind: "write",
-  request: 5,
-  key: keyOf("", Uint8Array.of(1)),
-  versions,
-  round: 0,
-  hintFor: [],
-  relay: [],
-  repair: false,
-  deadlineMs: 1_000,
-};
+import { replicaWrite } from "./harness/replica-write.ts";
+import { memberOf, ringWith } from "./harness/rings.ts";
 
 /**
  * Starts node 1 of a three-node ring in which every node owns every partition. `third` overrides
@@ -32,17 +15,7 @@ const replicaWrite: Message = {
 function startNode(third: Partial<Member>): Node {
   const members = [memberOf(1), memberOf(2), { ...memberOf(3), ...third }];
   const row = third.state === "left" ? [1, 2] : [1, 2, 3];
-  const ring = {
-    clusterId: "5eed".repeat(8),
-    generation: 1,
-    epoch: 5,
-    n: 3,
-    members,
-    owners: [row, row],
-    moves: [],
-    buckets: [],
-    staged: [],
-  };
+  const ring = ringWith(members, [row, row], { epoch: 5 });
   const node = new Node({ self: 1, started: 1, ring, random: seededRandom(1), r: 2, w: 2 });
   node.start(1);
   return node;
@@ -58,7 +31,7 @@ function storeWorkKinds(effects: readonly Effect[]): readonly StoreWork["kind"][
 }
 
 test("a message from a node that left is ignored and answered with the ring", () => {
-  const event = { kind: "message", now: 2, from: 3, message: replicaWrite } as const;
+  const event = { kind: "message", now: 2, from: 3, message: replicaWrite() } as const;
   expect(storeWorkKinds(startNode({}).step(event))).toEqual(["replicate"]);
   const effects = startNode({ state: "left" }).step(event);
   expect(storeWorkKinds(effects)).toEqual([]);
@@ -72,7 +45,7 @@ test("a message from a node that left is ignored and answered with the ring", ()
 });
 
 test("a message from an unknown node is ignored", () => {
-  const event = { kind: "message", now: 2, from: 9, message: replicaWrite } as const;
+  const event = { kind: "message", now: 2, from: 9, message: replicaWrite() } as const;
   expect(storeWorkKinds(startNode({}).step(event))).toEqual([]);
 });
 

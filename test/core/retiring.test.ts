@@ -1,14 +1,14 @@
 /** Tests that a leaving node stops accepting hints once it has no replicas. */
 
 import { expect, test } from "vitest";
-import { keyOf } from "../../src/core/base/key.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { ReplicaHandler } from "../../src/core/requests/replica.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move } from "../../src/core/ring/ring-state.ts";
-import { noVersions } from "../../src/core/versions/versions.ts";
-import { stubContext } from "./harness/node-context.ts";
-import { memberOf } from "./harness/replica-cluster.ts";
+import { MemoryStore } from "./harness/memory-store.ts";
+import { stubContext, stubEffects } from "./harness/node-context.ts";
+import { replicaWrite } from "./harness/replica-write.ts";
+import { memberOf, membersOf, ringWith } from "./harness/rings.ts";
 
 /**
  * Asks node 3 to store a hint for node 2 and returns its replies. `state` is node 3's membership
@@ -18,50 +18,21 @@ function repliesToHint(state: Member["state"], moves: readonly Move[]): readonly
   const sent: Message[] = [];
   // As in a real node, store operations complete after the message has been handled.
   const completions: (() => void)[] = [];
-  const ring = new Ring(
-    {
-      clusterId: "5eed".repeat(8),
-      generation: 1,
-      epoch: 1,
-      n: 2,
-      moves,
-      members: [memberOf(1), memberOf(2), { ...memberOf(3), state }],
-      owners: [[1, 2]],
-      buckets: [],
-      staged: [],
-    },
-    3,
-  );
+  const members = [...membersOf(2), memberOf(3, { state })];
+  const ring = new Ring(ringWith(members, [[1, 2]], { n: 2, moves }), 3);
+  const store = new MemoryStore();
   const replica = new ReplicaHandler({
     ...stubContext(),
     self: 3,
     effects: {
-      send: (_to, message) => sent.push(message),
-      store: ({ kind }, then) =>
-        completions.push(() =>
-          then(
-            kind === "replicate" ? { kind: "replicated", rejected: [] } : { kind: "durable" },
-            0,
-          ),
-        ),
-      notice: () => {},
+      ...stubEffects(sent),
+      store: (work, then) => completions.push(() => then(store.run(work), 0)),
     },
     ring: () => ring,
     replicaState: { of: () => "current" },
     tombstoneGc: { isWatermarkCurrent: () => true },
   });
-  const key = keyOf("", Uint8Array.of(1));
-  replica.receive(0, 1, {
-    kind: "write",
-    request: 5,
-    key,
-    versions: noVersions,
-    round: 0,
-    hintFor: [2],
-    relay: [],
-    repair: false,
-    deadlineMs: 1_000,
-  });
+  replica.receive(0, 1, replicaWrite({ hintFor: [2] }));
   for (const complete of completions) complete();
   return sent;
 }

@@ -9,10 +9,9 @@ import type { Effect, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { Node } from "../../src/core/node.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
-import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
 import { MemoryStore } from "../core/harness/memory-store.ts";
-import { memberOf } from "../core/harness/replica-cluster.ts";
+import { membersOf, ringWith } from "../core/harness/rings.ts";
 
 export const partitions = 2;
 /**
@@ -21,18 +20,11 @@ export const partitions = 2;
  */
 const stepsMax = 20_000;
 const ownerIds = [1, 2, 3];
-export const ring: RingState = {
-  clusterId: "5eed".repeat(8),
-  generation: 1,
+export const ring = ringWith(membersOf(4), [ownerIds, ownerIds], {
   epoch: 5,
-  n: 3,
   protocol: 2,
-  members: [1, 2, 3, 4].map((id) => memberOf(id)),
-  owners: [ownerIds, ownerIds],
   moves: [{ partition: 1, to: [1, 2, 4] }],
-  buckets: [],
-  staged: [],
-};
+});
 
 type InputEvent = Parameters<Node["step"]>[0];
 

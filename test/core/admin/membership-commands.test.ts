@@ -9,8 +9,8 @@ import type { Result } from "../../../src/core/commands.ts";
 import { forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { memberOf, ringOf } from "../harness/consensus-cluster.ts";
 import { stubContext } from "../harness/node-context.ts";
+import { memberOf, ringOf } from "../harness/rings.ts";
 
 /**
  * Runs membership commands on one node, with a consensus stub that decides every proposal

@@ -1,8 +1,7 @@
 /** Tests batch sizes and throttling that keep anti-entropy from delaying client requests. */
 import { describe, expect, test } from "vitest";
+import { seed } from "../harness/network.ts";
 import { numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
-
-const seed = Number(process.env["SEED"] ?? 1);
 
 function haveConverged(cluster: ReplicaCluster): boolean {
   return cluster.state.owners.every((owners, partition) => {
@@ -17,7 +16,7 @@ function hasPulled(cluster: ReplicaCluster): boolean {
 
 describe(`replicas that differ in many keys (seed ${seed})`, () => {
   test("limit the number of digests and entries per message", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 2 });
     for (let i = 0; i < 12_000; i++) cluster.put(1, numberedKey(i), "x", [1]);
     cluster.start();
     cluster.run(120_000, () => haveConverged(cluster));
@@ -40,7 +39,7 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
 
   test("are throttled during a rebuild, but not during a manual repair", () => {
     const measureSyncMs = (begin: (cluster: ReplicaCluster) => void): number => {
-      const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+      const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 2 });
       for (let i = 0; i < 1_500; i++) cluster.put(1, numberedKey(i), "older", [1, 2]);
       cluster.start();
       cluster.run(5_000);

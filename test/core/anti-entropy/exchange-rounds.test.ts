@@ -8,8 +8,8 @@ import { Responder } from "../../../src/core/anti-entropy/responder.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { stubContext } from "../harness/node-context.ts";
-import { memberOf } from "../harness/replica-cluster.ts";
+import { stubContext, stubEffects } from "../harness/node-context.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 const root = { high: 1, low: 2 };
 
@@ -20,28 +20,11 @@ const root = { high: 1, low: 2 };
 function createResponder(hash = root) {
   const sent: Message[] = [];
   const rounds: object[] = [];
-  const members = [memberOf(1), memberOf(2)];
-  const state = {
-    clusterId: "5eed".repeat(8),
-    generation: 1,
-    epoch: 1,
-    n: 2,
-    members,
-    owners: [[1, 2]],
-    moves: [],
-    buckets: [],
-    staged: [],
-  };
-  const hashes = [hash];
-  const tree: StoreOutcome = { kind: "tree", ready: true, round: 5, hashes };
-  const ring = new Ring(state, 1);
+  const tree: StoreOutcome = { kind: "tree", ready: true, round: 5, hashes: [hash] };
+  const ring = new Ring(ringWith(membersOf(2), [[1, 2]], { n: 2 }), 1);
   const machine = new Responder({
     ...stubContext(),
-    effects: {
-      send: (_to, message) => sent.push(message),
-      store: (_work, then) => then(tree, 0),
-      notice: () => {},
-    },
+    effects: stubEffects(sent, () => tree),
     ring: () => ring,
     onRoundMismatch: (_now, peer, theirs) => rounds.push({ peer, ...theirs }),
   });

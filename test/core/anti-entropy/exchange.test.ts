@@ -3,9 +3,8 @@ import { describe, expect, test } from "vitest";
 import { type Key, toMapKey } from "../../../src/core/base/key.ts";
 import type { Message, TreeMessage } from "../../../src/core/messages.ts";
 import { isEqual, merge, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
+import { seed } from "../harness/network.ts";
 import { keysIn, numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
-
-const seed = Number(process.env["SEED"] ?? 1);
 
 function mergeAllReplicas(cluster: ReplicaCluster): Map<string, { key: Key; versions: Versions }> {
   const all = new Map<string, { key: Key; versions: Versions }>();
@@ -79,7 +78,7 @@ describe("replicas that differ", () => {
   });
 
   test("exchange only the keys that differ", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 2 });
     for (let i = 0; i < 500; i++) cluster.put(1, numberedKey(i), "same", [1, 2]);
     cluster.start();
     cluster.run(5_000);
@@ -106,7 +105,7 @@ describe("replicas that differ", () => {
   });
 
   test("transfer large differences in pages of bounded size", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 8 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 8 });
     for (let i = 0; i < 300; i++) cluster.put(1 + (i % 2), numberedKey(i), "x".repeat(5_000));
     cluster.start();
     cluster.run(60_000, () => haveConverged(cluster));
@@ -125,7 +124,7 @@ describe("replicas that differ", () => {
   });
 
   test("are not repaired when the only difference is an in-flight write", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 2 });
     for (let i = 0; i < 50; i++) cluster.put(1, numberedKey(i), "same", [1, 2]);
     cluster.start();
     cluster.run(20_000);
@@ -142,7 +141,7 @@ describe("replicas that differ", () => {
   });
 
   test("sync a constantly changing leaf rarely, but do not starve it", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 2 });
     cluster.start();
     cluster.run(5_000);
     cluster.sent.length = 0;
@@ -158,7 +157,7 @@ describe("replicas that differ", () => {
   });
 
   test.each([1, 2])("wait until node %i has built its Merkle trees", (node) => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2 });
     diverge(cluster, { keys: 20, writes: 40 });
     cluster.store(node).isBuildingTrees = true;
     cluster.start();
@@ -172,7 +171,7 @@ describe("replicas that differ", () => {
   });
 
   test("converge after a peer crashes during an exchange", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 2 });
     for (let i = 0; i < 2_000; i++) cluster.put(1, numberedKey(i), "x".repeat(500));
     cluster.start();
     cluster.run(60_000, () => cluster.store(2).data.size > 200);
@@ -185,7 +184,7 @@ describe("replicas that differ", () => {
   });
 
   test("stop the exchange when the node loses ownership of the partition", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3, n: 2, partitions: 2 });
+    const cluster = new ReplicaCluster({ nodes: 3, n: 2, partitions: 2 });
     const keys = keysIn(0, 2, 500);
     for (const key of keys) cluster.put(2, key, "x".repeat(500));
     cluster.start();
@@ -201,7 +200,7 @@ describe("replicas that differ", () => {
   });
 
   test("converge after a node with a full disk accepts writes again", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2 });
     diverge(cluster, { keys: 20, writes: 40 });
     cluster.store(2).failing.add("merge");
     cluster.start();
@@ -214,7 +213,7 @@ describe("replicas that differ", () => {
 
 describe("anti-entropy cost", () => {
   test("one stale key among 100,000 of a partition is found with 3 KB of messages", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 2 });
     const keys = keysIn(0, 2, 100_000);
     const entry = cluster.put(1, keys[0]!, "same", [1, 2]);
     for (const key of keys.slice(1)) {
@@ -234,7 +233,7 @@ describe("anti-entropy cost", () => {
   });
 
   test("a partition in sync costs one request and one reply, at most 35 bytes in total", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 256 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 256 });
     for (let i = 0; i < 2_000; i++) cluster.put(1, numberedKey(i), "same", [1, 2]);
     cluster.start();
     cluster.run(5_000);
@@ -248,7 +247,7 @@ describe("anti-entropy cost", () => {
   });
 
   test("the exchange rate does not drop when the background budget is low", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 256 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 256 });
     cluster.start();
     cluster.run(5_000);
     cluster.share = 0.1;
@@ -261,7 +260,7 @@ describe("anti-entropy cost", () => {
 
 describe("manual repair", () => {
   test("compares all partitions immediately and reports the keys transferred", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3, partitions: 64 });
+    const cluster = new ReplicaCluster({ nodes: 3, partitions: 64 });
     cluster.start();
     cluster.run(5_000);
     diverge(cluster, { keys: 200, writes: 400 });
@@ -281,7 +280,7 @@ describe("manual repair", () => {
   });
 
   test("finishes when a peer crashes, and counts the failed exchanges", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3, partitions: 64 });
+    const cluster = new ReplicaCluster({ nodes: 3, partitions: 64 });
     cluster.start();
     cluster.run(5_000);
     diverge(cluster, { keys: 200, writes: 400 });
@@ -296,7 +295,7 @@ describe("manual repair", () => {
   });
 
   test("does not count keys as sent if the peer failed to store them", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2 });
     cluster.start();
     cluster.run(5_000);
     cluster.put(1, numberedKey(1), "newer");
@@ -308,7 +307,7 @@ describe("manual repair", () => {
   });
 
   test("finishes immediately in a single-node cluster", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 1 });
+    const cluster = new ReplicaCluster({ nodes: 1 });
     cluster.start();
     cluster.run(100);
     const outcomes: unknown[] = [];
@@ -334,7 +333,7 @@ describe("invalid messages", () => {
     },
   ];
   test.each(bad)("are refused: $kind", (message) => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2 });
     cluster.start();
     cluster.run(5_000);
     cluster.sent.length = 0;
@@ -346,7 +345,7 @@ describe("invalid messages", () => {
   });
 
   test("a reply from the wrong peer is ignored", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3, partitions: 2 });
+    const cluster = new ReplicaCluster({ nodes: 3, partitions: 2 });
     cluster.start();
     cluster.run(5_000);
     cluster.put(1, keysIn(0, 2, 1)[0]!, "newer");
@@ -367,7 +366,7 @@ describe("invalid messages", () => {
   });
 
   test("unsolicited replies are ignored", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2 });
     cluster.start();
     cluster.run(5_000);
     cluster.sent.length = 0;

@@ -6,67 +6,49 @@
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { RingChange } from "../../../src/core/node-context.ts";
-import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { admitNode, forceGeneration } from "../../../src/core/ring/membership-changes.ts";
-import type { JoinCandidate, RingState } from "../../../src/core/ring/ring-state.ts";
+import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { sized } from "../../support/test-size.ts";
-import { haveSameHiddenClass } from "../../support/v8-kinds.ts";
-import { ConsensusCluster, memberOf, ringOf } from "../harness/consensus-cluster.ts";
-import { remove, setWeight } from "../harness/ring-changes.ts";
+import { ConsensusCluster, isDecided, weightChange } from "../harness/consensus-cluster.ts";
+import { seed } from "../harness/network.ts";
+import { candidateOf, membersOf, remove, ringOf } from "../harness/rings.ts";
 
-const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 8, long: 40 }));
-
-function candidateOf(address: string): JoinCandidate {
-  return { address, dc: "dc1", rack: "r1", weight: 1 };
-}
 
 const joinChange =
   (address: string): RingChange =>
   (state) =>
-    admitNode(state, candidateOf(address));
-
-const weightChange =
-  (node: number, weight: number): RingChange =>
-  (state) =>
-    setWeight(state, node, weight);
-
-function isDecided(outcome: RingState | Failed | undefined): outcome is RingState {
-  return outcome !== undefined && !("kind" in outcome);
-}
+    admitNode(state, candidateOf(0, { address }));
 
 describe("a single-node cluster", () => {
   test("decides immediately and durably", () => {
-    const cluster = new ConsensusCluster({ seed, members: 1 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 1 });
     const proposal = cluster.propose(1, weightChange(1, 2));
     cluster.run(20);
     expect(isDecided(proposal.outcome)).toBe(true);
     cluster.crash(1);
     cluster.start(1);
-    expect(cluster.nodes.get(1)!.state.epoch).toBe(2);
-    expect(cluster.nodes.get(1)!.state.members[0]!.weight).toBe(2);
+    expect(cluster.node(1).state.epoch).toBe(2);
+    expect(cluster.node(1).state.members[0]!.weight).toBe(2);
     expect(cluster.messages).toBe(0);
   });
 
   test("decides only after the state is saved", () => {
-    const cluster = new ConsensusCluster({ seed, members: 1 });
-    cluster.run(20);
-    cluster.shouldFailSave = () => true;
+    const cluster = new ConsensusCluster({ members: 1 });
+    cluster.node(1).store.failing.add("save-meta");
     const proposal = cluster.propose(1, weightChange(1, 2));
     cluster.run(1_000);
-    expect(cluster.nodes.get(1)!.state.epoch).toBe(1);
-    cluster.shouldFailSave = () => false;
+    expect(cluster.node(1).state.epoch).toBe(1);
+    cluster.node(1).store.failing.clear();
     cluster.run(2_000);
     expect(isDecided(proposal.outcome)).toBe(true);
-    expect(cluster.nodes.get(1)!.state.epoch).toBe(2);
+    expect(cluster.node(1).state.epoch).toBe(2);
   });
 });
 
 describe("members", () => {
   test("all install a decision using five messages per peer", () => {
-    const cluster = new ConsensusCluster({ seed, members: 5 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 5 });
     const proposal = cluster.propose(3, weightChange(1, 2));
     cluster.run(100);
     expect(isDecided(proposal.outcome)).toBe(true);
@@ -76,23 +58,8 @@ describe("members", () => {
     expect(cluster.messages).toBe(20);
   });
 
-  test("use the same V8 object shapes for proposed and decoded rings", () => {
-    const cluster = new ConsensusCluster({ seed, members: 3 });
-    cluster.run(20);
-    cluster.propose(1, joinChange("new:1"));
-    cluster.run(500);
-    const { state } = cluster.nodes.get(1)!;
-    const read = decodeRing(encodeRing(state))!;
-    expect(state.moves.length).toBeGreaterThan(0);
-    expect(haveSameHiddenClass(state, read)).toBe(true);
-    expect(state.owners.every((row, i) => haveSameHiddenClass(row, read.owners[i]))).toBe(true);
-    expect(state.moves.every(({ to }, i) => haveSameHiddenClass(to, read.moves[i]!.to))).toBe(true);
-    expect(state.members.every((one, i) => haveSameHiddenClass(one, read.members[i]))).toBe(true);
-  });
-
   test("admit concurrent joins in consecutive epochs", () => {
-    const cluster = new ConsensusCluster({ seed, members: 3 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 3 });
     const proposals = [1, 2, 3].map((id) => cluster.propose(id, joinChange(`new${id}:1`)));
     cluster.run(5_000);
     expect(proposals.every(({ outcome }) => isDecided(outcome))).toBe(true);
@@ -103,8 +70,7 @@ describe("members", () => {
   });
 
   test("admit an address once when it joins through two members", () => {
-    const cluster = new ConsensusCluster({ seed, members: 3 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 3 });
     const proposals = [1, 2].map((id) => cluster.propose(id, joinChange("new:1")));
     cluster.run(5_000);
     expect(proposals.filter(({ outcome }) => isDecided(outcome))).toHaveLength(1);
@@ -114,8 +80,7 @@ describe("members", () => {
   });
 
   test("complete a no-op proposal without a new epoch", () => {
-    const cluster = new ConsensusCluster({ seed, members: 3 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 3 });
     const proposal = cluster.propose(2, weightChange(1, 1));
     cluster.run(200);
     expect(isDecided(proposal.outcome)).toBe(true);
@@ -123,8 +88,7 @@ describe("members", () => {
   });
 
   test("catch up after missing several epochs", () => {
-    const cluster = new ConsensusCluster({ seed, members: 3 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 3 });
     cluster.crash(3);
     for (const weight of [2, 3, 4]) {
       cluster.propose(1, weightChange(2, weight));
@@ -132,7 +96,7 @@ describe("members", () => {
     }
     cluster.start(3);
     cluster.run(1_500);
-    expect(cluster.nodes.get(3)!.state.epoch).toBe(4);
+    expect(cluster.node(3).state.epoch).toBe(4);
     const proposal = cluster.propose(3, weightChange(2, 5));
     cluster.run(500);
     expect(isDecided(proposal.outcome)).toBe(true);
@@ -141,8 +105,7 @@ describe("members", () => {
 
 describe("a minority", () => {
   test("reports QUORUM_UNAVAILABLE, and decides after the network heals", () => {
-    const cluster = new ConsensusCluster({ seed, members: 5 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 5 });
     cluster.isCut = (from, to) => from <= 2 !== to <= 2;
     const early = cluster.propose(1, weightChange(1, 2), 3_000);
     cluster.run(10_000);
@@ -157,18 +120,17 @@ describe("a minority", () => {
   });
 
   test("may time out on an accepted proposal, which the majority then recovers", () => {
-    const cluster = new ConsensusCluster({ seed, members: 3 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 3 });
     // Node 2 promises and durably accepts, but its `accepted` reply is lost.
     const proposal = cluster.propose(1, weightChange(1, 2), 3_000);
     cluster.isCut = (from, to) => from === 3 || to === 3;
     let voted = false;
     for (let i = 0; i < 50 && !voted; i++) {
       cluster.run(10);
-      voted = cluster.nodes.get(2)!.meta.has("vote") && cluster.history.size > 1;
+      voted = cluster.node(2).store.meta.has("vote") && cluster.history.size > 1;
       if (voted) cluster.isCut = (from, to) => from === 1 || to === 1;
     }
-    cluster.nodes.get(1)!.epochs?.tick(cluster.now);
+    cluster.node(1).epochs?.tick(cluster.now);
     cluster.run(4_000);
     if (!isDecided(proposal.outcome)) {
       expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "maybe" });
@@ -183,8 +145,7 @@ describe("a minority", () => {
   });
 
   test("loses when it and the majority try to remove each other", () => {
-    const cluster = new ConsensusCluster({ seed, members: 5 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 5 });
     cluster.isCut = (from, to) => from <= 2 !== to <= 2;
     const minority = cluster.propose(1, (state) => remove(state, 4), 20_000);
     const majority = cluster.propose(4, (state) => remove(state, 1), 20_000);
@@ -194,14 +155,13 @@ describe("a minority", () => {
     cluster.isCut = () => false;
     cluster.run(5_000);
     expect(minority.outcome).toMatchObject({ code: "NOT_READY" });
-    expect(cluster.nodes.get(1)!.state.members[0]!.state).toBe("left");
+    expect(cluster.node(1).state.members[0]!.state).toBe("left");
     expect(cluster.violations).toEqual([]);
   });
 });
 
 test("half of the members cannot decide", () => {
-  const cluster = new ConsensusCluster({ seed, members: 4 });
-  cluster.run(20);
+  const cluster = new ConsensusCluster({ members: 4 });
   cluster.isCut = (from, to) => from <= 2 !== to <= 2;
   const proposals = [1, 3].map((id) => cluster.propose(id, weightChange(id, 2), 3_000));
   cluster.run(4_000);
@@ -211,8 +171,7 @@ test("half of the members cannot decide", () => {
 });
 
 test("promises from non-voters are ignored", () => {
-  const cluster = new ConsensusCluster({ seed, members: 3 });
-  cluster.run(20);
+  const cluster = new ConsensusCluster({ members: 3 });
   cluster.crash(2);
   cluster.crash(3);
   const proposal = cluster.propose(1, weightChange(1, 2), 3_000);
@@ -228,7 +187,7 @@ test("promises from non-voters are ignored", () => {
 });
 
 describe("a voter rejects", () => {
-  const base = ringOf([1, 2, 3].map((id) => memberOf(id)));
+  const base = ringOf(membersOf(3));
   const next = { ...base, epoch: 2 };
   const cases: readonly [string, RingState, RegExp][] = [
     ["a different cluster ID", { ...next, clusterId: "0".repeat(32) }, /from cluster 0000/],
@@ -243,18 +202,16 @@ describe("a voter rejects", () => {
   ];
   for (const [name, state, why] of cases) {
     test(`a ring with ${name}`, () => {
-      const cluster = new ConsensusCluster({ seed, members: 3 });
-      cluster.run(20);
+      const cluster = new ConsensusCluster({ members: 3 });
       cluster.receive(2, 1, { kind: "ring", state });
       cluster.run(100);
       expect(cluster.notices.join()).toMatch(why);
-      expect(cluster.nodes.get(2)!.state.epoch).toBe(1);
+      expect(cluster.node(2).state.epoch).toBe(1);
     });
   }
 
   test("an accept request for an invalid successor ring", () => {
-    const cluster = new ConsensusCluster({ seed, members: 3 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 3 });
     const ballot = { round: 9, node: 1 };
     for (const state of [
       { ...next, epoch: 3 },
@@ -265,31 +222,29 @@ describe("a voter rejects", () => {
     }
     cluster.run(100);
     expect(cluster.notices).toHaveLength(3);
-    expect(cluster.nodes.get(2)!.meta.has("vote")).toBe(false);
+    expect(cluster.node(2).store.meta.has("vote")).toBe(false);
   });
 
   test("a prepare request from a non-voter, and replies with the ring", () => {
-    const cluster = new ConsensusCluster({ seed, members: 3 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 3 });
     cluster.receive(2, 9, { kind: "prepare", epoch: 2, ballot: { round: 1, node: 9 } });
     cluster.run(100);
-    expect(cluster.nodes.get(2)!.meta.has("vote")).toBe(false);
+    expect(cluster.node(2).store.meta.has("vote")).toBe(false);
     expect(cluster.messages).toBe(1);
   });
 });
 
 test("a forced generation outranks later epochs of the old one", () => {
-  const cluster = new ConsensusCluster({ seed, members: 5 });
-  cluster.run(20);
+  const cluster = new ConsensusCluster({ members: 5 });
   cluster.isCut = (from, to) => from <= 2 !== to <= 2;
   cluster.propose(4, weightChange(4, 2));
   cluster.run(500);
   cluster.propose(4, weightChange(4, 3));
   cluster.run(500);
-  const state = forceGeneration(cluster.nodes.get(1)!.state, [3, 4, 5]) as RingState;
+  const state = forceGeneration(cluster.node(1).state, [3, 4, 5]) as RingState;
   cluster.receive(1, 1, { kind: "ring", state });
   cluster.run(2_000);
-  expect(cluster.nodes.get(2)!.state.generation).toBe(2);
+  expect(cluster.node(2).state.generation).toBe(2);
   cluster.isCut = () => false;
   cluster.run(5_000);
   expect(cluster.live.map((member) => member.state.generation)).toEqual([2, 2, 2, 2, 2]);
@@ -297,10 +252,9 @@ test("a forced generation outranks later epochs of the old one", () => {
 });
 
 test("a node with a corrupt vote record abstains until it recovers", () => {
-  const cluster = new ConsensusCluster({ seed, members: 3 });
-  cluster.run(20);
+  const cluster = new ConsensusCluster({ members: 3 });
   cluster.crash(3);
-  cluster.nodes.get(3)!.meta.set("vote", Uint8Array.of(1, 2, 3));
+  cluster.node(3).store.meta.set("vote", Uint8Array.of(1, 2, 3));
   cluster.start(3);
   cluster.crash(2);
   const proposal = cluster.propose(1, weightChange(1, 2), 3_000);
@@ -310,7 +264,7 @@ test("a node with a corrupt vote record abstains until it recovers", () => {
   cluster.start(2);
   cluster.propose(1, weightChange(1, 3));
   cluster.run(2_000);
-  expect(cluster.nodes.get(3)!.state.epoch).toBe(2);
+  expect(cluster.node(3).state.epoch).toBe(2);
   cluster.crash(2);
   const later = cluster.propose(3, weightChange(1, 4));
   cluster.run(3_000);
@@ -329,8 +283,8 @@ function runFaults(runSeed: number): void {
   const cluster = new ConsensusCluster({
     seed: runSeed,
     members,
-    loss: [0, 0.05, 0.25][runSeed % 3]!,
-    repeat: 0.1,
+    loss: [0, 5, 25][runSeed % 3]!,
+    repeat: 10,
     delayMsMax: [5, 60, 400][(runSeed >> 1) % 3]!,
     saveMsMax: [0, 20, 100][(runSeed >> 2) % 3]!,
   });

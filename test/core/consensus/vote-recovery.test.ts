@@ -5,27 +5,17 @@
 
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
-import type { RingChange } from "../../../src/core/node-context.ts";
 import { admitNode } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { ConsensusCluster } from "../harness/consensus-cluster.ts";
-import { setWeight } from "../harness/ring-changes.ts";
+import { ConsensusCluster, isDecided, weightChange } from "../harness/consensus-cluster.ts";
+import { seed } from "../harness/network.ts";
+import { candidateOf } from "../harness/rings.ts";
 
-const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? 20);
-
-const weightChange =
-  (node: number, weight: number): RingChange =>
-  (state) =>
-    setWeight(state, node, weight);
-
-function isDecided(outcome: RingState | Failed | undefined): outcome is RingState {
-  return outcome !== undefined && !("kind" in outcome);
-}
 
 function force(cluster: ConsensusCluster, node: number, lost: readonly number[]) {
   const proposal: { outcome?: RingState | Failed } = {};
-  cluster.nodes.get(node)!.epochs!.force(lost, (outcome) => {
+  cluster.node(node).epochs!.force(lost, (outcome) => {
     proposal.outcome = outcome;
   });
   return proposal;
@@ -33,9 +23,9 @@ function force(cluster: ConsensusCluster, node: number, lost: readonly number[])
 
 /** Copies the node's disk. The returned function restarts the node from that copy. */
 function snapshot(cluster: ConsensusCluster, node: number): () => void {
-  const copy = new Map(cluster.nodes.get(node)!.meta);
+  const copy = new Map(cluster.node(node).store.meta);
   return () => {
-    const { meta } = cluster.nodes.get(node)!;
+    const { meta } = cluster.node(node).store;
     cluster.crash(node);
     meta.clear();
     for (const [name, bytes] of copy) meta.set(name, bytes);
@@ -48,13 +38,12 @@ function decideWithoutNode2(): {
   readonly cluster: ConsensusCluster;
   readonly rollBack: () => void;
 } {
-  const cluster = new ConsensusCluster({ seed, members: 3 });
-  cluster.run(20);
+  const cluster = new ConsensusCluster({ members: 3 });
   const rollBack = snapshot(cluster, 3);
   cluster.isCut = (from, to) =>
-    from === 2 || to === 2 || (from === 1 && cluster.nodes.get(1)!.state.epoch > 1);
+    from === 2 || to === 2 || (from === 1 && cluster.node(1).state.epoch > 1);
   const proposal = cluster.propose(1, weightChange(1, 2));
-  for (let i = 0; i < 50 && proposal.outcome === undefined; i++) cluster.run(10);
+  cluster.run(500, () => proposal.outcome !== undefined);
   expect(isDecided(proposal.outcome)).toBe(true);
   cluster.crash(1);
   // Let node 1's in-flight messages be dropped before the network partition ends.
@@ -75,7 +64,7 @@ describe("a voter with a rolled-back disk", () => {
   test("abstains until all peers report their votes, which preserves the decision", () => {
     const { cluster, rollBack } = decideWithoutNode2();
     rollBack();
-    cluster.nodes.get(3)!.epochs!.startVoteRecovery();
+    cluster.node(3).epochs!.startVoteRecovery();
     const conflicting = cluster.propose(2, weightChange(1, 9), 3_000);
     cluster.run(4_000);
     expect(conflicting.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
@@ -84,7 +73,7 @@ describe("a voter with a rolled-back disk", () => {
     cluster.crash(3);
     cluster.start(3);
     cluster.run(2_000);
-    expect(cluster.nodes.get(2)!.state.epoch).toBe(1);
+    expect(cluster.node(2).state.epoch).toBe(1);
     cluster.start(1);
     cluster.run(3_000);
     const later = cluster.propose(3, weightChange(2, 5));
@@ -98,12 +87,12 @@ describe("a voter with a rolled-back disk", () => {
     const { cluster, rollBack } = decideWithoutNode2();
     rollBack();
     cluster.run(20);
-    const epochs = cluster.nodes.get(3)!.epochs!;
-    cluster.shouldFailSave = (node) => node === 3;
+    const epochs = cluster.node(3).epochs!;
+    cluster.node(3).store.failing.add("save-meta");
     epochs.startVoteRecovery();
     cluster.run(500);
     expect(epochs.isRecoveryStateSaved).toBe(false);
-    cluster.shouldFailSave = () => false;
+    cluster.node(3).store.failing.clear();
     cluster.run(500);
     expect(epochs.isRecoveryStateSaved).toBe(true);
     cluster.crash(3);
@@ -114,13 +103,12 @@ describe("a voter with a rolled-back disk", () => {
   });
 
   test("votes again in a two-node cluster as soon as its peer replies", () => {
-    const cluster = new ConsensusCluster({ seed, members: 2 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 2 });
     const rollBack = snapshot(cluster, 2);
     cluster.propose(1, weightChange(1, 3));
     cluster.run(500);
     rollBack();
-    cluster.nodes.get(2)!.epochs!.startVoteRecovery();
+    cluster.node(2).epochs!.startVoteRecovery();
     cluster.run(3_000);
     const proposals = [1, 2].map((node) => cluster.propose(node, weightChange(node, 7)));
     cluster.run(5_000);
@@ -130,9 +118,8 @@ describe("a voter with a rolled-back disk", () => {
   });
 
   test("is blocked by a second recovering voter until a ring is forced", () => {
-    const cluster = new ConsensusCluster({ seed, members: 2, startsNewMembers: false });
-    cluster.run(20);
-    for (const node of [1, 2]) cluster.nodes.get(node)!.epochs!.startVoteRecovery();
+    const cluster = new ConsensusCluster({ members: 2, startsNewMembers: false });
+    for (const node of [1, 2]) cluster.node(node).epochs!.startVoteRecovery();
     const stuck = cluster.propose(1, weightChange(1, 2), 5_000);
     cluster.run(6_000);
     expect(stuck.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
@@ -145,10 +132,9 @@ describe("a voter with a rolled-back disk", () => {
   });
 
   test("also recovers from a corrupt vote record", () => {
-    const cluster = new ConsensusCluster({ seed, members: 2 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 2 });
     cluster.crash(2);
-    cluster.nodes.get(2)!.meta.set("vote", new Uint8Array([9, 9]));
+    cluster.node(2).store.meta.set("vote", new Uint8Array([9, 9]));
     cluster.start(2);
     const proposal = cluster.propose(1, weightChange(1, 2));
     cluster.run(4_000);
@@ -164,11 +150,10 @@ describe("random detected disk rollbacks", () => {
       const cluster = new ConsensusCluster({
         seed: runSeed,
         members: 3,
-        loss: 0.1,
+        loss: 10,
         startsNewMembers: false,
       });
       const { random } = cluster;
-      cluster.run(20);
       let copies = [1, 2, 3].map((node) => snapshot(cluster, node));
       for (let step = 0; step < 40; step++) {
         const node = 1 + random.below(3);
@@ -178,7 +163,7 @@ describe("random detected disk rollbacks", () => {
         if (random.below(8) === 0) {
           // Roll back only node 3: consensus cannot recover if a majority loses its votes.
           copies[2]!();
-          cluster.nodes.get(3)!.epochs!.startVoteRecovery();
+          cluster.node(3).epochs!.startVoteRecovery();
         }
         if (random.below(10) === 0) {
           cluster.crash(node);
@@ -199,8 +184,7 @@ describe("random detected disk rollbacks", () => {
 
 describe("a forced ring", () => {
   test("restores a two-node cluster that permanently lost one node", () => {
-    const cluster = new ConsensusCluster({ seed, members: 2, startsNewMembers: false });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 2, startsNewMembers: false });
     cluster.crash(2);
     const stuck = cluster.propose(1, weightChange(1, 2), 1_000);
     cluster.run(2_000);
@@ -208,11 +192,10 @@ describe("a forced ring", () => {
     const proposal = force(cluster, 1, [2]);
     cluster.run(100);
     expect(isDecided(proposal.outcome)).toBe(true);
-    const { state } = cluster.nodes.get(1)!;
+    const { state } = cluster.node(1);
     expect(state).toMatchObject({ generation: 2, epoch: 1_000_002 });
     expect(state.owners.every((row) => row.length === 1 && row[0] === 1)).toBe(true);
-    const newcomer = { address: "n2:7400", dc: "dc1", rack: "r1", weight: 1 };
-    const joined = cluster.propose(1, (ring) => admitNode(ring, newcomer));
+    const joined = cluster.propose(1, (ring) => admitNode(ring, candidateOf(2)));
     cluster.run(500);
     expect(isDecided(joined.outcome)).toBe(true);
     expect(cluster.newest.members.map(({ id, state: role }) => [id, role])).toEqual([
@@ -223,26 +206,25 @@ describe("a forced ring", () => {
     // Node 2, which was forced out of the ring, restarts and learns of its removal.
     cluster.start(2);
     cluster.run(3_000);
-    expect(cluster.nodes.get(2)!.state.generation).toBe(2);
+    expect(cluster.node(2).state.generation).toBe(2);
     expect(cluster.violations).toEqual([]);
   });
 
   test("is adopted by the survivors and fences off a majority that is still running", () => {
-    const cluster = new ConsensusCluster({ seed, members: 5 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 5 });
     const isDeclaredLost = (node: number): boolean => node <= 3;
     cluster.isCut = (from, to) => isDeclaredLost(from) !== isDeclaredLost(to);
     const proposal = force(cluster, 4, [1, 2, 3]);
     cluster.run(1_500);
     expect(isDecided(proposal.outcome)).toBe(true);
-    expect(cluster.nodes.get(5)!.state.generation).toBe(2);
+    expect(cluster.node(5).state.generation).toBe(2);
     // The isolated majority decides seven more epochs in generation 1. The ring from `ring force`
     // has generation 2, so it must supersede all of those epochs.
     for (let weight = 2; weight < 9; weight++) {
       cluster.propose(1, weightChange(1, weight));
       cluster.run(500);
     }
-    expect(cluster.nodes.get(1)!.state).toMatchObject({ generation: 1, epoch: 8 });
+    expect(cluster.node(1).state).toMatchObject({ generation: 1, epoch: 8 });
     cluster.isCut = () => false;
     cluster.run(3_000);
     for (const member of cluster.live) expect(member.state).toEqual(cluster.newest);
@@ -255,18 +237,16 @@ describe("a forced ring", () => {
   });
 
   test("is identical when forced independently on two survivors", () => {
-    const cluster = new ConsensusCluster({ seed, members: 5 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 5 });
     for (const node of [3, 4, 5]) cluster.crash(node);
     for (const node of [1, 2]) force(cluster, node, [3, 4, 5]);
     cluster.run(2_000);
     expect(cluster.violations).toEqual([]);
-    expect(cluster.nodes.get(2)!.state).toEqual(cluster.nodes.get(1)!.state);
+    expect(cluster.node(2).state).toEqual(cluster.node(1).state);
   });
 
   test("is rejected if the lost list contains all nodes or an unknown node", () => {
-    const cluster = new ConsensusCluster({ seed, members: 2 });
-    cluster.run(20);
+    const cluster = new ConsensusCluster({ members: 2 });
     expect(force(cluster, 1, [1, 2]).outcome).toMatchObject({ code: "INVALID_ARGUMENT" });
     expect(force(cluster, 1, [7]).outcome).toMatchObject({ code: "NODE_UNKNOWN" });
   });
@@ -280,8 +260,7 @@ describe("conflicting proposals across a network partition", () => {
     [2, 1],
   ] as const) {
     test(`at most one succeeds with ${side} of ${members} members isolated`, () => {
-      const cluster = new ConsensusCluster({ seed, members });
-      cluster.run(20);
+      const cluster = new ConsensusCluster({ members });
       cluster.isCut = (from, to) => from <= side !== to <= side;
       const smallSide = cluster.propose(1, weightChange(1, 2), 3_000);
       const largeSide = cluster.propose(members, weightChange(1, 3), 3_000);

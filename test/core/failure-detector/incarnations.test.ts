@@ -13,16 +13,17 @@ import {
   encodeIncarnations,
   Incarnations,
 } from "../../../src/core/failure-detector/incarnations.ts";
-import type { IncarnationMessage, Message } from "../../../src/core/messages.ts";
-import type { RingView } from "../../../src/core/ring/ring.ts";
-import { stubContext } from "../harness/node-context.ts";
+import type { IncarnationMessage } from "../../../src/core/messages.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import { MemoryStore } from "../harness/memory-store.ts";
+import { Network } from "../harness/network.ts";
+import { stubContext, stubLiveness } from "../harness/node-context.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 const seed = Number(process.env["SEED"] ?? 20261121);
 
-type Disk = Map<string, Uint8Array>;
-
 interface Host {
-  disk: Disk;
+  readonly store: MemoryStore;
   started: number;
   running: Process | undefined;
   rollbacks: number;
@@ -32,62 +33,46 @@ interface Process {
   readonly incarnations: Incarnations;
   heartbeat: number;
   isRebuilt: boolean;
-  readonly pending: (() => void)[];
 }
 
 /** Simulated nodes that gossip their heartbeats once per second. */
-class IncarnationCluster {
-  now = 1_000_000;
+class IncarnationCluster extends Network<Host> {
   readonly notices: Notice[] = [];
-  readonly hosts: readonly Host[];
-  loss = 0;
-  readonly #random = seededRandom(seed);
-  #inFlight: { at: number; from: NodeId; to: NodeId; message: Message | Beat }[] = [];
+  protected override tickMs = 100;
 
   constructor(count: number) {
-    this.hosts = Array.from({ length: count }, () => ({
-      disk: new Map(),
-      started: 0,
-      running: undefined,
-      rollbacks: 0,
-    }));
-    for (let id = 1; id <= count; id++) this.start(id);
-  }
-
-  host(id: NodeId): Host {
-    const host = this.hosts[id - 1];
-    if (host === undefined) throw new Error(`there is no node ${id}`);
-    return host;
+    super({ seed, delayMsMax: 300 });
+    for (let id = 1; id <= count; id++)
+      this.nodes.set(id, {
+        store: new MemoryStore(),
+        started: 0,
+        running: undefined,
+        rollbacks: 0,
+      });
+    for (const id of this.nodes.keys()) this.start(id);
   }
 
   start(id: NodeId): void {
-    const host = this.host(id);
+    const host = this.node(id);
     host.started = Math.max(this.now, host.started + 1);
-    const pending: (() => void)[] = [];
-    const { disk, started } = host;
     const effects: EffectSink = {
-      send: (to, message) => this.#send(id, to, message),
-      store: (work, then) => {
-        pending.push(() => {
-          if (work.kind === "load-meta") {
-            then({ kind: "meta", bytes: disk.get(work.name) }, this.now);
-          } else if (work.kind === "save-meta") {
-            disk.set(work.name, work.bytes);
-            then({ kind: "durable" }, this.now);
-          }
-        });
-      },
+      send: (to, message) =>
+        this.#send(id, to, (peer) => peer.receive(this.now, id, message as IncarnationMessage)),
+      store: (work, then) =>
+        this.schedule(1, () => {
+          if (host.running === running) then(host.store.run(work), this.now);
+        }),
       notice: (notice) => this.notices.push(notice),
     };
-    const members = this.hosts.map((_, i) => ({ id: i + 1, state: "member" as const }));
+    const ring = new Ring(ringWith(membersOf(this.nodes.size), [[1]]), id);
     const running: Process = {
       incarnations: new Incarnations({
         ...stubContext(),
         self: id,
-        started,
+        started: host.started,
         effects,
-        liveness: { isLive: (node: NodeId) => this.host(node).running !== undefined } as never,
-        ring: () => ({ state: { members } }) as unknown as RingView,
+        liveness: stubLiveness((node) => this.node(node).running !== undefined),
+        ring: () => ring,
         heartbeat: () => running.heartbeat,
         isRebuilt: () => running.isRebuilt,
         onRollback: () => {
@@ -97,42 +82,33 @@ class IncarnationCluster {
       }),
       heartbeat: 0,
       isRebuilt: true,
-      pending,
     };
     host.running = running;
     running.incarnations.start();
   }
 
   stop(id: NodeId): void {
-    this.host(id).running = undefined;
+    this.node(id).running = undefined;
   }
 
-  copyDisk(id: NodeId): Pick<Host, "disk" | "started"> {
-    const { disk, started } = this.host(id);
-    return { disk: new Map(disk), started };
+  copyDisk(id: NodeId) {
+    const { store, started } = this.node(id);
+    return { meta: new Map(store.meta), started };
   }
 
-  restoreDisk(id: NodeId, copy: Pick<Host, "disk" | "started">): void {
+  restoreDisk(id: NodeId, copy: ReturnType<IncarnationCluster["copyDisk"]>): void {
+    const host = this.node(id);
     this.stop(id);
-    Object.assign(this.host(id), { disk: new Map(copy.disk), started: copy.started });
+    host.started = copy.started;
+    host.store.meta.clear();
+    for (const [name, bytes] of copy.meta) host.store.meta.set(name, bytes);
   }
 
-  run(ms: number): void {
-    for (const end = this.now + ms; this.now < end; ) {
-      this.now += 100;
-      for (const [i, { running, started }] of this.hosts.entries()) {
-        if (running === undefined) continue;
-        for (const work of running.pending.splice(0)) work();
-        running.incarnations.tick(this.now);
-        if (this.now % 1_000 === 0) this.#sendHeartbeat(i + 1, running, started);
-      }
-      const due = this.#inFlight.filter(({ at }) => at <= this.now);
-      this.#inFlight = this.#inFlight.filter(({ at }) => at > this.now);
-      for (const { from, to, message } of due) {
-        const incarnations = this.host(to).running?.incarnations;
-        if ("node" in message) incarnations?.onHeartbeat(message);
-        else incarnations?.receive(this.now, from, message as IncarnationMessage);
-      }
+  tick(): void {
+    for (const [id, { running, started }] of this.nodes) {
+      if (running === undefined) continue;
+      running.incarnations.tick(this.now);
+      if (this.now % 1_000 === 0) this.#sendHeartbeat(id, running, started);
     }
   }
 
@@ -140,28 +116,24 @@ class IncarnationCluster {
   #sendHeartbeat(id: NodeId, running: Process, started: number): void {
     running.heartbeat = Math.min(running.heartbeat + 1, running.incarnations.heartbeatMax);
     if (running.incarnations.heartbeatMax === 0) return;
-    const others = this.hosts.map((_, i) => i + 1).filter((other) => other !== id);
-    const to = others[this.#random.below(others.length)] ?? id;
-    this.#send(id, to, { node: id, started, heartbeat: running.heartbeat });
+    const to = this.pick([...this.nodes.keys()].filter((other) => other !== id)) ?? id;
+    const heartbeat = { node: id, started, heartbeat: running.heartbeat };
+    this.#send(id, to, (peer) => peer.onHeartbeat(heartbeat));
   }
 
-  #send(from: NodeId, to: NodeId, message: Message | Beat): void {
-    if (this.#random.below(100) < this.loss) return;
-    this.#inFlight.push({ at: this.now + this.#random.below(300), from, to, message });
+  #send(from: NodeId, to: NodeId, deliver: (peer: Incarnations) => void): void {
+    this.transmit(from, to, () => {
+      const { running } = this.node(to);
+      if (running !== undefined) deliver(running.incarnations);
+    });
   }
-}
-
-interface Beat {
-  readonly node: NodeId;
-  readonly started: number;
-  readonly heartbeat: number;
 }
 
 test("the rollback check completes once a majority of voters has replied", () => {
   const cluster = new IncarnationCluster(3);
   cluster.stop(2);
   cluster.stop(3);
-  const { running } = cluster.host(1);
+  const { running } = cluster.node(1);
   if (running === undefined) throw new Error("node 1 must be running");
   cluster.run(5_000);
   expect(running.incarnations.isCheckedByMajority([1])).toBe(true);
@@ -183,7 +155,7 @@ describe("a data directory rollback", () => {
     cluster.restoreDisk(1, copy);
     cluster.start(1);
     cluster.run(5_000);
-    expect(cluster.host(1).rollbacks).toBe(1);
+    expect(cluster.node(1).rollbacks).toBe(1);
     expect(cluster.notices).toContainEqual(expect.objectContaining({ kind: "forgotten" }));
   });
 
@@ -195,7 +167,7 @@ describe("a data directory rollback", () => {
     cluster.restoreDisk(1, snapshot);
     cluster.start(1);
     cluster.run(5_000);
-    expect(cluster.host(1).rollbacks).toBe(1);
+    expect(cluster.node(1).rollbacks).toBe(1);
   });
 
   test("is detected when the only peer that saw the lost incarnation returns", () => {
@@ -216,10 +188,10 @@ describe("a data directory rollback", () => {
     cluster.start(2);
     cluster.start(1);
     cluster.run(3_600_000);
-    expect(cluster.host(1).rollbacks).toBe(0);
+    expect(cluster.node(1).rollbacks).toBe(0);
     cluster.start(3);
     cluster.run(10_000);
-    expect(cluster.host(1).rollbacks).toBe(1);
+    expect(cluster.node(1).rollbacks).toBe(1);
   });
 
   test("is detected at every start until the rebuild completes", () => {
@@ -233,12 +205,12 @@ describe("a data directory rollback", () => {
     for (let start = 1; start <= 3; start++) {
       cluster.start(1);
       cluster.run(5_000);
-      expect(cluster.host(1).rollbacks).toBe(start);
+      expect(cluster.node(1).rollbacks).toBe(start);
       cluster.stop(1);
     }
     cluster.start(1);
     cluster.run(5_000);
-    const { running } = cluster.host(1);
+    const { running } = cluster.node(1);
     if (running === undefined) throw new Error("node 1 must be running");
     running.isRebuilt = true;
     cluster.run(5_000);
@@ -248,7 +220,7 @@ describe("a data directory rollback", () => {
       cluster.run(5_000);
       cluster.stop(1);
     }
-    expect(cluster.host(1).rollbacks).toBe(4);
+    expect(cluster.node(1).rollbacks).toBe(4);
   });
 
   test("is detected from the saved records of restarted peers", () => {
@@ -259,18 +231,18 @@ describe("a data directory rollback", () => {
     cluster.restoreDisk(1, copy);
     for (const id of [1, 2, 3]) cluster.start(id);
     cluster.run(5_000);
-    expect(cluster.host(1).rollbacks).toBe(1);
-    expect([2, 3].map((id) => cluster.host(id).rollbacks)).toEqual([0, 0]);
+    expect(cluster.node(1).rollbacks).toBe(1);
+    expect([2, 3].map((id) => cluster.node(id).rollbacks)).toEqual([0, 0]);
   });
 
   test("is assumed if the node's incarnation record is corrupt", () => {
     const cluster = new IncarnationCluster(2);
     cluster.run(5_000);
     cluster.stop(1);
-    cluster.host(1).disk.set("lives", Uint8Array.of(1, 200));
+    cluster.node(1).store.meta.set("lives", Uint8Array.of(1, 200));
     cluster.start(1);
     cluster.run(5_000);
-    expect(cluster.host(1).rollbacks).toBe(1);
+    expect(cluster.node(1).rollbacks).toBe(1);
   });
 });
 
@@ -281,11 +253,11 @@ test("restarts, crashes and message loss are never reported as a rollback", () =
     cluster.loss = 20;
     for (let step = 0; step < 60; step++) {
       const id = 1 + random.below(4);
-      if (cluster.host(id).running === undefined) cluster.start(id);
+      if (cluster.node(id).running === undefined) cluster.start(id);
       else if (random.below(2) === 0) cluster.stop(id);
       cluster.run(100 * (1 + random.below(random.below(4) === 0 ? 2_000 : 30)));
     }
-    const rollbacks = cluster.hosts.map((host) => host.rollbacks);
+    const rollbacks = [...cluster.nodes.values()].map((host) => host.rollbacks);
     expect(rollbacks, `seed ${seed}, round ${round}`).toEqual([0, 0, 0, 0]);
   }
 });
@@ -313,8 +285,8 @@ describe("incarnation records", () => {
       cluster.start(1);
       cluster.run(3_000);
     }
-    expect(cluster.host(1).rollbacks).toBe(0);
-    expect(cluster.host(1).disk.get("lives")?.length).toBeLessThan(1_000);
-    expect(cluster.host(2).disk.get("lives-seen")?.length).toBeLessThan(250);
+    expect(cluster.node(1).rollbacks).toBe(0);
+    expect(cluster.node(1).store.meta.get("lives")?.length).toBeLessThan(1_000);
+    expect(cluster.node(2).store.meta.get("lives-seen")?.length).toBeLessThan(250);
   });
 });

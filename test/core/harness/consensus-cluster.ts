@@ -5,48 +5,25 @@
  */
 
 import type { Failed } from "../../../src/core/base/failure.ts";
-import { type Random, seededRandom } from "../../../src/core/base/random.ts";
+import { seededRandom } from "../../../src/core/base/random.ts";
 import { Epochs } from "../../../src/core/consensus/epochs.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
 import { compareBallots, decodeVote } from "../../../src/core/consensus/vote.ts";
-import type { EffectSink, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
-import type { EpochMessage, Message } from "../../../src/core/messages.ts";
+import type { EffectSink, StoreWork } from "../../../src/core/events.ts";
+import type { EpochMessage } from "../../../src/core/messages.ts";
 import type { RingChange } from "../../../src/core/node-context.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { checkRing } from "../../../src/core/ring/check-ring.ts";
-import { planOwners } from "../../../src/core/ring/planner.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
+import type { RingState } from "../../../src/core/ring/ring-state.ts";
+import { MemoryStore } from "./memory-store.ts";
+import { Network, type NetworkOptions } from "./network.ts";
 import { stubContext } from "./node-context.ts";
-
-export const clusterId = "5eed".repeat(8);
-const tickMs = 10;
-
-export function memberOf(id: number, more: Partial<Member> = {}): Member {
-  const address = `n${id}:7400`;
-  return { id, address, dc: "dc1", rack: "r1", weight: 1, state: "member", ...more };
-}
-
-/** Builds a ring at epoch 1 with all partitions assigned. */
-export function ringOf(members: readonly Member[], partitions = 8, n = 3): RingState {
-  const empty = Array.from({ length: partitions }, () => []);
-  const owners = planOwners(members, n, empty);
-  return {
-    clusterId,
-    generation: 1,
-    epoch: 1,
-    n,
-    members,
-    owners,
-    moves: [],
-    buckets: [],
-    staged: [],
-  };
-}
+import { membersOf, ringOf, setWeight } from "./rings.ts";
 
 interface ConsensusNode {
   readonly id: number;
-  readonly meta: Map<string, Uint8Array>;
+  readonly store: MemoryStore;
   state: RingState;
   epochs: Epochs | undefined;
   incarnation: number;
@@ -54,43 +31,30 @@ interface ConsensusNode {
   diskBusyUntil: number;
 }
 
-export interface ConsensusClusterOptions {
-  readonly seed: number;
+export interface ConsensusClusterOptions extends NetworkOptions {
   readonly members: number;
-  readonly loss?: number;
-  readonly repeat?: number;
-  readonly delayMsMax?: number;
   readonly saveMsMax?: number;
   /** Whether to start a node automatically when a ring change adds a member. Default: true. */
   readonly startsNewMembers?: boolean;
 }
 
-export class ConsensusCluster {
-  now = 1_000;
-  readonly random: Random;
-  readonly nodes = new Map<number, ConsensusNode>();
+export class ConsensusCluster extends Network<ConsensusNode> {
   /** Every decided ring, keyed by "generation/epoch". */
   readonly history = new Map<string, RingState>();
   readonly notices: string[] = [];
   readonly violations: string[] = [];
-  messages = 0;
-  loss: number;
-  shouldFailSave: (node: number, name: string) => boolean = () => false;
-  isCut: (from: number, to: number) => boolean = () => false;
-  readonly #options: Required<ConsensusClusterOptions>;
-  readonly #events: { at: number; run: () => void }[] = [];
+  readonly #options: ConsensusClusterOptions;
   readonly #ballots = new Map<string, number>();
   readonly #accepted = new Map<string, Map<string, Set<number>>>();
 
+  /** Starts the members and waits until they have loaded their votes. */
   constructor(options: ConsensusClusterOptions) {
-    const defaults = { loss: 0, repeat: 0, delayMsMax: 5, saveMsMax: 5, startsNewMembers: true };
-    this.#options = { ...defaults, ...options };
-    this.loss = this.#options.loss;
-    this.random = seededRandom(options.seed);
-    const ids = Array.from({ length: options.members }, (_, i) => i + 1);
-    const state = ringOf(ids.map((id) => memberOf(id)));
+    super(options);
+    this.#options = options;
+    const state = ringOf(membersOf(options.members));
     this.history.set(epochKey(state), state);
-    for (const id of ids) this.addNode(id, state);
+    for (const { id } of state.members) this.#addNode(id, state);
+    this.run(20);
   }
 
   get live(): readonly ConsensusNode[] {
@@ -102,18 +66,16 @@ export class ConsensusCluster {
     return [...this.history.values()].reduce((a, b) => (epochOf(b) > epochOf(a) ? b : a));
   }
 
-  addNode(id: number, state: RingState): void {
-    const meta = new Map([["ring", encodeRing(state)]]);
-    this.nodes.set(id, { id, meta, state, epochs: undefined, incarnation: 0, diskBusyUntil: 0 });
+  #addNode(id: number, state: RingState): void {
+    const store = new MemoryStore();
+    store.meta.set("ring", encodeRing(state));
+    this.nodes.set(id, { id, store, state, epochs: undefined, incarnation: 0, diskBusyUntil: 0 });
     this.start(id);
   }
 
   start(id: number): void {
-    const node = this.#node(id);
-    const saved = node.meta.get("ring");
-    const state = saved === undefined ? undefined : decodeRing(saved);
-    if (state === undefined) throw new Error(`node ${id} has no stored ring`);
-    node.state = state;
+    const node = this.node(id);
+    node.state = storedRingOf(node);
     node.incarnation += 1;
     node.diskBusyUntil = this.now;
     node.epochs = new Epochs({
@@ -121,7 +83,7 @@ export class ConsensusCluster {
       isRollbackChecked: () => true,
       self: id,
       effects: this.#effectSinkFor(node),
-      random: seededRandom(this.#options.seed * 1_000 + id * 10 + node.incarnation),
+      random: seededRandom(this.seed * 1_000 + id * 10 + node.incarnation),
       ring: () => new Ring(node.state, id),
       onDecided: (next) => this.#onDecided(node, next),
     });
@@ -129,7 +91,7 @@ export class ConsensusCluster {
   }
 
   crash(id: number): void {
-    const node = this.#node(id);
+    const node = this.node(id);
     node.epochs = undefined;
     node.incarnation += 1;
   }
@@ -144,33 +106,24 @@ export class ConsensusCluster {
       if (box.outcome !== undefined) this.violations.push("proposal callback was called twice");
       box.outcome = outcome;
     };
-    this.#node(id).epochs?.propose(this.now, change, done, timeoutMs);
+    this.node(id).epochs?.propose(this.now, change, done, timeoutMs);
     return box;
   }
 
   receive(id: number, from: number, message: EpochMessage): void {
-    this.#node(id).epochs?.receive(this.now, from, message);
+    this.node(id).epochs?.receive(this.now, from, message);
   }
 
-  run(ms: number): void {
-    const end = this.now + ms;
-    while (this.now < end) {
-      this.now += tickMs;
-      const due = this.#events.filter(({ at }) => at <= this.now).sort((a, b) => a.at - b.at);
-      for (const event of due) {
-        this.#events.splice(this.#events.indexOf(event), 1);
-        event.run();
-      }
-      for (const { epochs } of this.live) epochs?.tick(this.now);
-      if (this.now % 1_000 === 0) this.#gossip();
-    }
+  tick(): void {
+    for (const { epochs } of this.live) epochs?.tick(this.now);
+    if (this.now % 1_000 === 0) this.#gossip();
   }
 
   /** Simulates heartbeats, which announce each node's epoch to its peers. */
   #gossip(): void {
     for (const { id: from, state } of this.live) {
       for (const { id: to, epochs } of this.live) {
-        if (from === to || this.isCut(from, to) || this.#chance(this.loss)) continue;
+        if (from === to || this.isCut(from, to) || this.chance(this.loss)) continue;
         epochs?.onPeerEpoch(this.now, from, state.epoch);
       }
     }
@@ -182,7 +135,9 @@ export class ConsensusCluster {
       send: (to, message) => {
         if (node.incarnation !== incarnation) return;
         this.#checkOutgoing(node, message as EpochMessage);
-        this.#send(node.id, to, message);
+        this.transmit(node.id, to, () => {
+          this.nodes.get(to)?.epochs?.receive(this.now, node.id, message as EpochMessage);
+        });
       },
       store: (work, then) => this.#store(node, work, then),
       notice: (notice) => {
@@ -204,7 +159,7 @@ export class ConsensusCluster {
         this.violations.push(`ballot ${name} was reused after a crash`);
       this.#ballots.set(name, incarnation);
     } else if (message.kind === "promise" || message.kind === "accepted") {
-      const bytes = node.meta.get("vote");
+      const bytes = node.store.meta.get("vote");
       const vote = bytes === undefined ? undefined : decodeVote(bytes);
       const ballot = message.kind === "promise" ? vote?.promised : vote?.accepted?.ballot;
       const isLater = vote !== undefined && vote.epoch > message.epoch;
@@ -214,55 +169,29 @@ export class ConsensusCluster {
     }
   }
 
-  #send(from: number, to: number, message: Message): void {
-    this.messages += 1;
-    const copies = this.#chance(this.#options.repeat) ? 2 : 1;
-    for (let i = 0; i < copies; i++) {
-      if (this.#chance(this.loss)) continue;
-      this.#schedule(this.random.below(this.#options.delayMsMax + 1), () => {
-        const target = this.nodes.get(to)?.epochs;
-        if (!this.isCut(from, to)) target?.receive(this.now, from, message as EpochMessage);
-      });
-    }
-  }
-
-  #store(
-    node: ConsensusNode,
-    work: StoreWork,
-    then: (outcome: StoreOutcome, now: number) => void,
-  ): void {
+  /** Queues a disk operation. It takes effect when it completes, unless the node crashes first. */
+  #store(node: ConsensusNode, work: StoreWork, then: Parameters<EffectSink["store"]>[1]): void {
     const { incarnation } = node;
-    const answer = (outcome: StoreOutcome): void => {
-      if (node.incarnation === incarnation) then(outcome, this.now);
-    };
-    if (work.kind === "load-meta") {
-      const bytes = node.meta.get(work.name);
-      this.#schedule(1, () => answer({ kind: "meta", bytes }));
-    } else if (work.kind === "save-meta") {
-      const durationMs = this.random.below(this.#options.saveMsMax + 1);
-      node.diskBusyUntil = Math.max(node.diskBusyUntil, this.now) + durationMs;
-      this.#schedule(node.diskBusyUntil - this.now, () => {
-        if (node.incarnation !== incarnation) return;
-        if (this.shouldFailSave(node.id, work.name)) {
-          answer({ kind: "failed", code: "IO", message: "no disk", applied: "no" });
-          return;
-        }
-        node.meta.set(work.name, work.bytes);
-        if (work.name === "vote") this.#onVoteSaved(node, work.bytes);
-        answer({ kind: "durable" });
-      });
-    }
+    const isSave = work.kind === "save-meta";
+    const durationMs = isSave ? this.random.below((this.#options.saveMsMax ?? 5) + 1) : 1;
+    node.diskBusyUntil = Math.max(node.diskBusyUntil, this.now) + durationMs;
+    this.schedule(node.diskBusyUntil - this.now, () => {
+      if (node.incarnation !== incarnation) return;
+      const outcome = node.store.run(work);
+      if (isSave && work.name === "vote" && outcome.kind === "durable")
+        this.#onVoteSaved(node, work.bytes);
+      then(outcome, this.now);
+    });
   }
 
   #onDecided(node: ConsensusNode, state: RingState): void {
     node.state = state;
     this.#checkAgreement(state, `node ${node.id}`);
     for (const fault of checkRing(state)) this.violations.push(`epoch ${state.epoch}: ${fault}`);
-    const saved = node.meta.get("ring");
-    const savedEpoch = saved === undefined ? 0 : (decodeRing(saved)?.epoch ?? 0);
-    if (savedEpoch < state.epoch) this.violations.push(`epoch ${state.epoch} is not durable`);
-    if (!this.#options.startsNewMembers) return;
-    for (const { id } of state.members) if (!this.nodes.has(id)) this.addNode(id, state);
+    if (storedRingOf(node).epoch < state.epoch)
+      this.violations.push(`epoch ${state.epoch} is not durable`);
+    if (this.#options.startsNewMembers === false) return;
+    for (const { id } of state.members) if (!this.nodes.has(id)) this.#addNode(id, state);
   }
 
   /**
@@ -294,20 +223,20 @@ export class ConsensusCluster {
       this.violations.push(`${source}: conflicting ring for epoch ${epochKey(state)}`);
     }
   }
+}
 
-  #schedule(ms: number, run: () => void): void {
-    this.#events.push({ at: this.now + ms, run });
-  }
+export function weightChange(node: number, weight: number): RingChange {
+  return (state) => setWeight(state, node, weight);
+}
 
-  #chance(chance: number): boolean {
-    return chance > 0 && this.random.below(10_000) < chance * 10_000;
-  }
+export function isDecided(outcome: RingState | Failed | undefined): outcome is RingState {
+  return outcome !== undefined && !("kind" in outcome);
+}
 
-  #node(id: number): ConsensusNode {
-    const node = this.nodes.get(id);
-    if (node === undefined) throw new Error(`unknown node ${id}`);
-    return node;
-  }
+export function storedRingOf({ id, store }: ConsensusNode): RingState {
+  const state = decodeRing(store.meta.get("ring") ?? new Uint8Array(0));
+  if (state === undefined) throw new Error(`node ${id} has no stored ring`);
+  return state;
 }
 
 function epochKey({ generation, epoch }: RingState): string {

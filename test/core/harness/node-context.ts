@@ -1,17 +1,43 @@
 /** Stub values for a `NodeContext`, so that a test sets only the fields that it needs. */
 
+import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
-import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
-import type { NodeContext } from "../../../src/core/node-context.ts";
+import type { EffectSink, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import type { LivenessView, NodeContext } from "../../../src/core/node-context.ts";
 
-export function stubContext(): Omit<NodeContext, "effects" | "ring"> {
+export function stubContext(): Omit<NodeContext, "ring"> {
   return {
     self: 1,
     started: 1,
     random: seededRandom(1),
-    liveness: new Liveness(1),
+    effects: stubEffects([]),
+    liveness: stubLiveness(),
     wallTime: (now) => now,
     startedOf: () => undefined,
     share: () => 1,
+  };
+}
+
+export function stubLiveness(isLive: (node: NodeId) => boolean = () => true): LivenessView {
+  return {
+    isLive,
+    latencyMs: () => 1,
+    recordSlowRequest: () => false,
+    recordReply: () => {},
+    recordTimeout: () => {},
+  };
+}
+
+/** Appends messages to `sent`. Store operations complete at once with `answer`, if it is given. */
+export function stubEffects(
+  sent: Message[],
+  answer?: (work: StoreWork) => StoreOutcome,
+  now = () => 0,
+): EffectSink {
+  return {
+    send: (_to, message) => void sent.push(message),
+    store: (work, then) => answer && then(answer(work), now()),
+    notice: () => {},
   };
 }

@@ -5,12 +5,12 @@
 
 import { Exchanges } from "../../../src/core/anti-entropy/exchange.ts";
 import type { NodeId, Partition } from "../../../src/core/base/ids.ts";
-import { type Key, keyOf } from "../../../src/core/base/key.ts";
-import { type Random, seededRandom } from "../../../src/core/base/random.ts";
-import type { EffectSink, Notice, StoreOutcome } from "../../../src/core/events.ts";
+import { type Key, keyOf, partitionOf } from "../../../src/core/base/key.ts";
+import { seededRandom } from "../../../src/core/base/random.ts";
+import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import { HintedHandoff } from "../../../src/core/hinted-handoff/handoff.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import type { LivenessView } from "../../../src/core/node-context.ts";
+import type { CompletenessView } from "../../../src/core/node-context.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
 import {
   FormerOwnerCleanup,
@@ -24,26 +24,24 @@ import {
   transferDefaults,
 } from "../../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
+import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import {
   applyWrite,
   type Change,
   contextOf,
   type Entry,
   emptyContext,
+  isEqual,
 } from "../../../src/core/versions/versions.ts";
 import { MemoryStore } from "./memory-store.ts";
-import { stubContext } from "./node-context.ts";
+import { Network, type NetworkOptions } from "./network.ts";
+import { stubContext, stubLiveness } from "./node-context.ts";
+import { membersOf, ringWith } from "./rings.ts";
 
-export interface ReplicaClusterOptions {
-  readonly seed: number;
+export interface ReplicaClusterOptions extends NetworkOptions {
   readonly nodes: number;
   readonly n?: number;
   readonly partitions?: number;
-  /** Percentage of messages dropped. `repeat` is the percentage duplicated. */
-  readonly loss?: number;
-  readonly repeat?: number;
-  readonly delayMsMax?: number;
   readonly transfers?: Partial<TransferTuning>;
 }
 
@@ -64,27 +62,14 @@ interface ClusterNode {
   services: NodeServices | undefined;
 }
 
-interface ScheduledEvent {
-  readonly at: number;
-  readonly to: NodeId;
-  readonly fire: () => void;
-}
-
-export class ReplicaCluster {
-  now = 1_000_000;
-  readonly random: Random;
+export class ReplicaCluster extends Network<ClusterNode> {
   readonly notices: { readonly node: NodeId; readonly notice: Notice }[] = [];
   /** Every sent message and its encoded size. */
   readonly sent: { from: NodeId; to: NodeId; message: Message; bytes: number }[] = [];
   share = 1;
-  loss: number;
-  /** Links that drop all messages, as "from>to". */
-  readonly cuts = new Set<string>();
   /** Overrides the epoch that a node reports to its peers. */
   readonly epochs = new Map<NodeId, number>();
-  readonly #options: Required<ReplicaClusterOptions>;
-  readonly #nodes = new Map<NodeId, ClusterNode>();
-  #events: ScheduledEvent[] = [];
+  readonly #transfers: TransferTuning;
   #counter = 0;
   /**
    * Number of wiped stores so far. Actor IDs include this count, so that a node that lost its data
@@ -93,53 +78,47 @@ export class ReplicaCluster {
   #wipes = 0;
 
   constructor(options: ReplicaClusterOptions) {
-    const full = {
-      n: 3,
-      partitions: 4,
-      loss: 0,
-      repeat: 0,
-      delayMsMax: 5,
-      transfers: {},
-      ...options,
-    };
-    this.#options = full;
-    this.loss = full.loss;
-    this.random = seededRandom(full.seed);
-    const ids = Array.from({ length: full.nodes }, (_, i) => i + 1);
-    const state = initialRing(ids, full.n, full.partitions);
-    for (const id of ids) this.#addNode(id, state);
+    super(options);
+    const { nodes, n = 3, partitions = 4 } = options;
+    this.#transfers = { ...transferDefaults, ...options.transfers };
+    const members = membersOf(nodes);
+    const owners = Array.from({ length: partitions }, (_, partition) =>
+      members.slice(0, n).map((_member, i) => 1 + ((partition + i) % nodes)),
+    );
+    const state = ringWith(members, owners, { n });
+    for (const { id } of members) this.#addNode(id, state);
   }
 
   #addNode(id: NodeId, state: RingState): void {
-    const store = new MemoryStore(this.#options.partitions);
-    this.#nodes.set(id, { id, ring: new Ring(state, id), store, started: 0, services: undefined });
+    const store = new MemoryStore(state.owners.length);
+    this.nodes.set(id, { id, ring: new Ring(state, id), store, started: 0, services: undefined });
   }
 
   get ids(): readonly NodeId[] {
-    return [...this.#nodes.keys()];
+    return [...this.nodes.keys()];
   }
 
   store(id: NodeId): MemoryStore {
-    return this.#node(id).store;
+    return this.node(id).store;
   }
 
   services(id: NodeId): NodeServices {
-    const { services } = this.#node(id);
+    const { services } = this.node(id);
     if (services === undefined) throw new Error(`node ${id} is down`);
     return services;
   }
 
   isUp(id: NodeId): boolean {
-    return this.#node(id).services !== undefined;
+    return this.node(id).services !== undefined;
   }
 
   get state(): RingState {
-    return this.#node(1).ring.state;
+    return this.node(1).ring.state;
   }
 
   start(...ids: readonly NodeId[]): void {
     for (const id of ids.length === 0 ? this.ids : ids) {
-      const host = this.#node(id);
+      const host = this.node(id);
       host.started = this.now;
       host.services = this.#createServices(host);
       host.services.replicaState.start(this.now);
@@ -147,19 +126,19 @@ export class ReplicaCluster {
   }
 
   stop(id: NodeId): void {
-    this.#node(id).services = undefined;
+    this.node(id).services = undefined;
   }
 
   wipe(id: NodeId): void {
     this.#wipes += 1;
-    this.#node(id).store = new MemoryStore(this.#options.partitions);
+    this.node(id).store = new MemoryStore(this.state.owners.length);
   }
 
   /** Installs a new ring on every node and creates nodes for new members. */
   change(change: (state: RingState) => Partial<RingState>): void {
     const state = { ...this.state, epoch: this.state.epoch + 1, ...change(this.state) };
-    for (const { id } of state.members) if (!this.#nodes.has(id)) this.#addNode(id, state);
-    for (const host of this.#nodes.values()) {
+    for (const { id } of state.members) if (!this.nodes.has(id)) this.#addNode(id, state);
+    for (const host of this.nodes.values()) {
       host.ring = new Ring(state, host.id);
       host.services?.replicaState.ringChanged(this.now);
     }
@@ -183,57 +162,51 @@ export class ReplicaCluster {
     return entry;
   }
 
-  run(ms: number, isDone: () => boolean = () => false): void {
-    for (const end = this.now + ms; this.now < end && !isDone(); ) {
-      this.now += 10;
-      for (const { services } of this.#nodes.values()) {
-        services?.replicaState.tick(this.now);
-        services?.handoff.tick(this.now);
-        services?.transfers.tick(this.now);
-        services?.exchanges.tick(this.now);
-        services?.formerOwnerCleanup.tick(this.now);
-      }
-      // Events can schedule immediate store callbacks. Run those before the next tick.
-      for (let due = this.#takeDueEvents(); due.length > 0; due = this.#takeDueEvents()) {
-        for (const { fire } of due) fire();
-      }
-    }
+  /** Returns true if the node stores exactly these versions of each entry. */
+  hasEntries(id: NodeId, entries: readonly Entry[]): boolean {
+    return entries.every(({ key, versions }) => isEqual(this.store(id).versionsOf(key), versions));
   }
 
-  #takeDueEvents(): readonly ScheduledEvent[] {
-    const due = this.#events.filter(({ at }) => at <= this.now);
-    this.#events = this.#events.filter(({ at }) => at > this.now);
-    return due.sort((a, b) => a.at - b.at);
+  tick(): void {
+    for (const { services } of this.nodes.values()) {
+      services?.replicaState.tick(this.now);
+      services?.handoff.tick(this.now);
+      services?.transfers.tick(this.now);
+      services?.exchanges.tick(this.now);
+      services?.formerOwnerCleanup.tick(this.now);
+    }
   }
 
   #createServices(host: ClusterNode): NodeServices {
     const { id } = host;
     const effects: EffectSink = {
       send: (to, message) => this.#send(host, to, message),
-      store: (work, then) => this.#store(host, () => host.store.run(work), then),
+      store: (work, then) => {
+        const { services } = host;
+        const outcome = host.store.run(work);
+        this.schedule(this.random.below(3) * 5, () => {
+          if (host.services === services) then(outcome, this.now);
+        });
+      },
       notice: (notice) => this.notices.push({ node: id, notice }),
     };
-    const liveness: LivenessView = {
-      isLive: (node) => node === id || this.#isReachable(id, node),
-      latencyMs: () => 1,
-      recordSlowRequest: () => false,
-      recordReply: () => {},
-      recordTimeout: () => {},
-    };
-    const random = seededRandom(this.#options.seed * 100 + id + this.now);
+    const liveness = stubLiveness((node) => node === id || this.#isReachable(id, node));
+    const random = seededRandom(this.seed * 100 + id + this.now);
     const common = { ...stubContext(), self: id, effects, random, liveness, ring: () => host.ring };
     const share = (): number => this.share;
+    const peers: CompletenessView = {
+      isComplete: (now, node, partition) => completeness.isComplete(now, node, partition),
+      queryCompleteness: (node, partitions) => completeness.query(node, partitions),
+    };
     const replicaState = new ReplicaState({
       ...common,
       started: host.started,
       members: {
-        epochOf: (node) => this.epochs.get(node) ?? this.#nodes.get(node)?.ring.state.epoch,
-        isComplete: (now, node, partition) => completeness.isComplete(now, node, partition),
-        queryCompleteness: (node, partitions) => completeness.query(node, partitions),
+        epochOf: (node) => this.epochs.get(node) ?? this.nodes.get(node)?.ring.state.epoch,
+        ...peers,
       },
     });
-    const tuning = { ...transferDefaults, ...this.#options.transfers };
-    const transfers = new Transfers({ ...common, replicaState, share, tuning });
+    const transfers = new Transfers({ ...common, replicaState, share, tuning: this.#transfers });
     const exchangeState = {
       of: (partition: Partition) => replicaState.of(partition),
       pendingRebuilds: () => transfers.streamedRebuilds(),
@@ -254,36 +227,21 @@ export class ReplicaCluster {
     const formerOwnerCleanup: FormerOwnerCleanup = new FormerOwnerCleanup({
       ...common,
       tuning: formerOwnerDefaults,
-      isComplete: (now, node, partition) => completeness.isComplete(now, node, partition),
-      queryCompleteness: (node, partitions) => completeness.query(node, partitions),
+      ...peers,
       handOver: (pair, done) => exchanges.handOver(pair, done),
     });
     const handoff = new HintedHandoff({
       ...common,
       share,
-      startedOf: (node) => this.#nodes.get(node)?.started,
+      startedOf: (node) => this.nodes.get(node)?.started,
       onNoHints: (now, from, since) => replicaState.onHintsDelivered(now, from, since),
     });
     return { exchanges, handoff, replicaState, transfers, completeness, formerOwnerCleanup };
   }
 
   #isReachable(from: NodeId, to: NodeId): boolean {
-    const isCut = this.cuts.has(`${from}>${to}`) || this.cuts.has(`${to}>${from}`);
-    return !isCut && this.#nodes.get(to)?.services !== undefined;
-  }
-
-  #store(
-    host: ClusterNode,
-    run: () => StoreOutcome,
-    then: (outcome: StoreOutcome, now: number) => void,
-  ): void {
-    const { services } = host;
-    const outcome = run();
-    const at = this.now + this.random.below(3) * 5;
-    const fire = (): void => {
-      if (host.services === services) then(outcome, this.now);
-    };
-    this.#events.push({ at, to: host.id, fire });
+    const isCut = this.isCut(from, to) || this.isCut(to, from);
+    return !isCut && this.nodes.get(to)?.services !== undefined;
   }
 
   #send(host: ClusterNode, to: NodeId, message: Message): void {
@@ -291,18 +249,13 @@ export class ReplicaCluster {
     if (!writer.add(message)) throw new Error("message does not fit in a frame");
     for (const bytes of writer.take()) {
       this.sent.push({ from: host.id, to, message, bytes: bytes.length });
-      const copies = this.random.below(100) < this.#options.repeat ? 2 : 1;
-      for (let copy = 0; copy < copies; copy++) {
-        if (this.random.below(100) < this.loss) continue;
-        const at = this.now + 1 + this.random.below(this.#options.delayMsMax);
-        this.#events.push({ at, to, fire: () => this.#deliver(host.id, to, bytes) });
-      }
+      this.transmit(host.id, to, () => this.#deliver(host.id, to, bytes));
     }
   }
 
   #deliver(from: NodeId, to: NodeId, bytes: Uint8Array): void {
-    const services = this.#nodes.get(to)?.services;
-    if (services === undefined || this.cuts.has(`${from}>${to}`)) return;
+    const services = this.nodes.get(to)?.services;
+    if (services === undefined) return;
     const frame = decodeFrame(bytes);
     if (frame.kind === "invalid") throw new Error(`a frame of ours is invalid: ${frame.why}`);
     for (const message of frame.messages) {
@@ -315,12 +268,6 @@ export class ReplicaCluster {
       else services.handoff.receive(this.now, from, message as never);
     }
   }
-
-  #node(id: NodeId): ClusterNode {
-    const host = this.#nodes.get(id);
-    if (host === undefined) throw new Error(`unknown node ${id}`);
-    return host;
-  }
 }
 
 export function numberedKey(number: number): Key {
@@ -332,29 +279,7 @@ export function keysIn(partition: Partition, partitions: number, count: number):
   const keys: Key[] = [];
   for (let number = 0; keys.length < count; number++) {
     const key = numberedKey(number);
-    if (Math.floor(key.high / (2 ** 32 / partitions)) === partition) keys.push(key);
+    if (partitionOf(key, partitions) === partition) keys.push(key);
   }
   return keys;
-}
-
-export function memberOf(id: NodeId): Member {
-  return { id, address: `n${id}:7400`, dc: "dc1", rack: "r1", weight: 1, state: "member" };
-}
-
-function initialRing(ids: readonly NodeId[], n: number, partitions: number): RingState {
-  const owners = Array.from({ length: partitions }, (_, partition) =>
-    ids.slice(0, n).map((_id, i) => ids[(partition + i) % ids.length]!),
-  );
-  const members = ids.map(memberOf);
-  return {
-    clusterId: "5eed".repeat(8),
-    generation: 1,
-    epoch: 1,
-    n,
-    members,
-    owners,
-    moves: [],
-    buckets: [],
-    staged: [],
-  };
 }

@@ -5,16 +5,15 @@
 
 import { describe, expect, test } from "vitest";
 import { toMapKey } from "../../../src/core/base/key.ts";
-import { seededRandom } from "../../../src/core/base/random.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import { HintedHandoff } from "../../../src/core/hinted-handoff/handoff.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
-import { stubContext } from "../harness/node-context.ts";
-import { keysIn, memberOf, ReplicaCluster } from "../harness/replica-cluster.ts";
-
-const seed = Number(process.env["SEED"] ?? 1);
+import type { Entry } from "../../../src/core/versions/versions.ts";
+import { seed } from "../harness/network.ts";
+import { stubContext, stubEffects, stubLiveness } from "../harness/node-context.ts";
+import { keysIn, ReplicaCluster } from "../harness/replica-cluster.ts";
+import { memberOf } from "../harness/rings.ts";
 
 /** Writes keys on node 3 and stores hints for node 2 on fallback node 4. */
 function storeHints(cluster: ReplicaCluster, count: number, value = "kept"): readonly Entry[] {
@@ -29,13 +28,7 @@ function storeHints(cluster: ReplicaCluster, count: number, value = "kept"): rea
 function createCluster(
   more: { readonly loss?: number; readonly repeat?: number } = {},
 ): ReplicaCluster {
-  return new ReplicaCluster({ seed, nodes: 4, n: 2, partitions: 4, ...more });
-}
-
-function hasEntries(cluster: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
-  return entries.every(({ key, versions }) =>
-    isEqual(cluster.store(node).versionsOf(key), versions),
-  );
+  return new ReplicaCluster({ nodes: 4, n: 2, partitions: 4, ...more });
 }
 
 function hintCount(cluster: ReplicaCluster, holder: number, target: number): number {
@@ -59,8 +52,8 @@ describe("hints", () => {
     expect(batches(cluster, 4, 2)).toEqual([]);
     expect(cluster.services(4).handoff.pendingHintCount()).toBe(300);
     cluster.start(2);
-    cluster.run(2_600, () => hasEntries(cluster, 2, entries));
-    expect(hasEntries(cluster, 2, entries)).toBe(true);
+    cluster.run(2_600, () => cluster.hasEntries(2, entries));
+    expect(cluster.hasEntries(2, entries)).toBe(true);
     cluster.run(1_000);
     expect(hintCount(cluster, 4, 2)).toBe(0);
     expect(cluster.services(4).handoff.pendingHintCount()).toBe(0);
@@ -71,7 +64,7 @@ describe("hints", () => {
     const entries = storeHints(cluster, 20);
     cluster.start();
     cluster.run(3_000);
-    expect(hasEntries(cluster, 2, entries)).toBe(true);
+    expect(cluster.hasEntries(2, entries)).toBe(true);
     expect(hintCount(cluster, 4, 2)).toBe(0);
   });
 
@@ -80,7 +73,7 @@ describe("hints", () => {
     const entries = storeHints(cluster, 300, "x".repeat(3_000));
     cluster.start();
     cluster.run(6_000);
-    expect(hasEntries(cluster, 2, entries)).toBe(true);
+    expect(cluster.hasEntries(2, entries)).toBe(true);
     const sent = batches(cluster, 4, 2);
     expect(sent.length).toBeGreaterThan(10);
     expect(Math.max(...sent.map(({ bytes }) => bytes))).toBeLessThan(75_000);
@@ -92,7 +85,7 @@ describe("hints", () => {
     cluster.start();
     cluster.run(600_000, () => hintCount(cluster, 4, 2) === 0);
     expect(hintCount(cluster, 4, 2), `seed ${seed}`).toBe(0);
-    expect(hasEntries(cluster, 2, entries), `seed ${seed}`).toBe(true);
+    expect(cluster.hasEntries(2, entries), `seed ${seed}`).toBe(true);
   });
 
   test("stay while the target cannot make them durable", () => {
@@ -107,7 +100,7 @@ describe("hints", () => {
     cluster.store(2).failing.clear();
     cluster.run(40_000);
     expect(hintCount(cluster, 4, 2)).toBe(0);
-    expect(hasEntries(cluster, 2, entries)).toBe(true);
+    expect(cluster.hasEntries(2, entries)).toBe(true);
   });
 
   test("are delivered again if they change during delivery", () => {
@@ -119,7 +112,7 @@ describe("hints", () => {
     cluster.store(4).storeHint(2, newer);
     cluster.run(5_000);
     expect(batches(cluster, 4, 2)).toHaveLength(2);
-    expect(hasEntries(cluster, 2, [newer])).toBe(true);
+    expect(cluster.hasEntries(2, [newer])).toBe(true);
     expect(hintCount(cluster, 4, 2)).toBe(0);
   });
 
@@ -132,8 +125,8 @@ describe("hints", () => {
       members: state.members.map((one) => (one.id === 2 ? { ...one, state: "left" } : one)),
       owners: state.owners.map((owners) => owners.map((id) => (id === 2 ? 1 : id))),
     }));
-    cluster.run(6_000, () => hasEntries(cluster, 1, entries));
-    expect(hasEntries(cluster, 1, entries)).toBe(true);
+    cluster.run(6_000, () => cluster.hasEntries(1, entries));
+    expect(cluster.hasEntries(1, entries)).toBe(true);
     cluster.run(6_000);
     for (const target of [1, 2, 3]) expect(hintCount(cluster, 4, target)).toBe(0);
   });
@@ -156,7 +149,7 @@ describe("hints", () => {
     expect(hintCount(cluster, 4, 2) + hintCount(cluster, 4, 5)).toBeGreaterThanOrEqual(50);
     cluster.start(5);
     cluster.run(8_000);
-    expect(hasEntries(cluster, 5, entries)).toBe(true);
+    expect(cluster.hasEntries(5, entries)).toBe(true);
     for (const target of [2, 5]) expect(hintCount(cluster, 4, target)).toBe(0);
   });
 
@@ -168,8 +161,8 @@ describe("hints", () => {
     cluster.change((state) => ({ owners: state.owners.map(() => [4, 1]) }));
     cluster.start(2);
     cluster.run(8_000);
-    expect(hasEntries(cluster, 4, entries)).toBe(true);
-    expect(hasEntries(cluster, 1, entries)).toBe(true);
+    expect(cluster.hasEntries(4, entries)).toBe(true);
+    expect(cluster.hasEntries(1, entries)).toBe(true);
     expect(cluster.store(2).data.size).toBe(0);
     expect(hintCount(cluster, 4, 2)).toBe(0);
   });
@@ -211,7 +204,7 @@ describe("hints", () => {
 
   test("on a leaving node skip a fallback node that is full", () => {
     for (const full of [1, 5]) {
-      const cluster = new ReplicaCluster({ seed, nodes: 5, n: 2, partitions: 4 });
+      const cluster = new ReplicaCluster({ nodes: 5, n: 2, partitions: 4 });
       cluster.start(1, 3, 4, 5);
       storeHints(cluster, 50);
       cluster.run(2_000);
@@ -244,14 +237,14 @@ describe("hints", () => {
   });
 
   test("from nine nodes all reach one target", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 12, n: 2, partitions: 4 });
+    const cluster = new ReplicaCluster({ nodes: 12, n: 2, partitions: 4 });
     const entries = keysIn(1, 4, 100).map((key) => cluster.put(3, key, "kept", [3]));
     for (let id = 4; id <= 12; id++)
       for (const entry of entries) cluster.store(id).storeHint(2, entry);
     cluster.start();
     cluster.run(30_000, () => nodesWithHints(cluster).length === 0);
     expect(nodesWithHints(cluster)).toEqual([]);
-    expect(hasEntries(cluster, 2, entries)).toBe(true);
+    expect(cluster.hasEntries(2, entries)).toBe(true);
   });
 });
 
@@ -287,22 +280,10 @@ test("a hint count that began before the target came up does not trigger no-hint
   const handoff = new HintedHandoff({
     ...stubContext(),
     self: 4,
-    effects: {
-      send: (_to, message) => sent.push(message),
-      store: (_work, then) => counts.push(then),
-      notice: () => {},
-    },
-    random: seededRandom(seed),
-    liveness: {
-      isLive: () => isUp,
-      latencyMs: () => 1,
-      recordSlowRequest: () => false,
-      recordReply: () => {},
-      recordTimeout: () => {},
-    },
+    effects: { ...stubEffects(sent), store: (_work, then) => counts.push(then) },
+    liveness: stubLiveness(() => isUp),
     ring: () => new Ring(cluster.state, 4),
     startedOf: () => 77,
-    share: () => 1,
     onNoHints: () => {},
   });
   handoff.tick(1_000);

@@ -11,9 +11,8 @@ import { MoveCoordinator } from "../../../src/core/rebalance/moves.ts";
 import { admitNode, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { memberOf, ringOf } from "../harness/consensus-cluster.ts";
-import { stubContext } from "../harness/node-context.ts";
-import { leave, remove } from "../harness/ring-changes.ts";
+import { stubContext, stubEffects, stubLiveness } from "../harness/node-context.ts";
+import { candidateOf, leave, membersOf, remove, ringOf, unwrap } from "../harness/rings.ts";
 
 const graceMs = 60_000;
 
@@ -48,18 +47,14 @@ class MoveHarness {
       isComplete: (_now: number, node: number, partition: number) =>
         this.complete.has(node) && !this.incomplete.has(`${node}/${partition}`),
       queryCompleteness: () => {},
-      liveness: {
-        isLive: (node: number) => !this.down.has(node),
-        latencyMs: () => 1,
-        recordSlowRequest: () => false,
-        recordReply: () => {},
-        recordTimeout: () => {},
-      },
+      liveness: stubLiveness((node: number) => !this.down.has(node)),
       effects: {
-        send: () => {},
+        ...stubEffects(
+          [],
+          (work) => this.#answer(work),
+          () => this.now,
+        ),
         notice: (notice: Notice) => this.notices.push(notice),
-        store: (work: StoreWork, then: (outcome: StoreOutcome, now: number) => void) =>
-          then(this.#answer(work), this.now),
       },
     };
     this.moves = new MoveCoordinator({
@@ -115,13 +110,7 @@ class MoveHarness {
 }
 
 function ringWithJoin(partitions?: number): RingState {
-  const base = ringOf(
-    [1, 2, 3].map((id) => memberOf(id)),
-    partitions,
-  );
-  const state = admitNode(base, { address: "n4:7400", dc: "dc1", rack: "r1", weight: 1 });
-  if ("kind" in state) throw new Error(state.message);
-  return state;
+  return unwrap(admitNode(ringOf(membersOf(3), partitions), candidateOf(4)));
 }
 
 describe("moves", () => {
@@ -205,7 +194,7 @@ describe("moves", () => {
   });
 
   test("from a leaving node are redirected if the target stays down", () => {
-    const state = leave(ringOf([1, 2, 3, 4, 5].map((id) => memberOf(id))), 4);
+    const state = leave(ringOf(membersOf(5)), 4);
     if ("kind" in state) throw new Error(state.message);
     const harness = new MoveHarness(state, 1);
     const waiting = () => harness.state.moves.filter(({ to }) => to.includes(5)).length;
@@ -237,7 +226,7 @@ describe("moves", () => {
   });
 
   test("are redirected when several targets go down in sequence", () => {
-    const state = leave(ringOf([1, 2, 3, 4, 5, 6].map((id) => memberOf(id))), 6);
+    const state = leave(ringOf(membersOf(6)), 6);
     if ("kind" in state) throw new Error(state.message);
     const harness = new MoveHarness(state, 1);
     harness.complete = new Set([1, 4, 5, 6]);
@@ -377,11 +366,7 @@ describe("data on a former owner", () => {
   });
 
   test("is found and dropped after a restart", () => {
-    const state = ringOf(
-      [1, 2, 3, 4].map((id) => memberOf(id)),
-      8,
-      1,
-    );
+    const state = ringOf(membersOf(4), 8, 1);
     const harness = new MoveHarness(state, 1);
     harness.complete = allNodes;
     harness.run(graceMs * 2);

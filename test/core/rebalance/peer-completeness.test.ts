@@ -7,26 +7,16 @@ import { expect, test } from "vitest";
 import type { Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { PeerCompleteness } from "../../../src/core/rebalance/peer-completeness.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { stubContext } from "../harness/node-context.ts";
-import { memberOf } from "../harness/replica-cluster.ts";
+import { stubContext, stubEffects } from "../harness/node-context.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 /**
  * Returns a ring in which node 1 owns partition 0, is a pending owner of partition 1, and has no
  * replica of partition 2.
  */
 function ringIn(epoch: number): Ring {
-  const state = {
-    clusterId: "5eed".repeat(8),
-    generation: 1,
-    epoch,
-    n: 1,
-    members: [memberOf(1), memberOf(2)],
-    owners: [[1], [2], [2], [2]],
-    moves: [{ partition: 1, to: [1] }],
-    buckets: [],
-    staged: [],
-  };
-  return new Ring(state, 1);
+  const moves = [{ partition: 1, to: [1] }];
+  return new Ring(ringWith(membersOf(2), [[1], [2], [2], [2]], { epoch, n: 1, moves }), 1);
 }
 
 function createTracker(status: ReplicaStatus) {
@@ -34,8 +24,7 @@ function createTracker(status: ReplicaStatus) {
   const env = { ring: ringIn(5), isHandedOver: false };
   const tracker = new PeerCompleteness({
     ...stubContext(),
-    self: 1,
-    effects: { send: (_to, message) => sent.push(message), store: () => {}, notice: () => {} },
+    effects: stubEffects(sent),
     replicaState: { of: () => status },
     ring: () => env.ring,
     isHandedOver: () => env.isHandedOver,

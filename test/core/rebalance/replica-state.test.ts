@@ -2,9 +2,8 @@
 import { describe, expect, test } from "vitest";
 import type { ReplicaStatus } from "../../../src/core/messages.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { keysIn, memberOf, numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
-
-const seed = Number(process.env["SEED"] ?? 1);
+import { keysIn, numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
+import { memberOf } from "../harness/rings.ts";
 
 function statusesOf(cluster: ReplicaCluster, node: number): ReadonlySet<ReplicaStatus> {
   const { replicaState } = cluster.services(node);
@@ -48,7 +47,7 @@ function restart(
 
 describe("at the first start", () => {
   test("a single node is current immediately, also after a restart", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 1 });
+    const cluster = new ReplicaCluster({ nodes: 1 });
     cluster.start();
     cluster.run(50);
     expect([...statusesOf(cluster, 1)]).toEqual(["current"]);
@@ -59,13 +58,13 @@ describe("at the first start", () => {
   });
 
   test("an empty cluster becomes current within 2.5 seconds", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     expect(runUntilCurrent(cluster, 1, 2, 3)).toBeLessThan(2_500);
   });
 
   test("replicas are rebuilding until the saved state is loaded", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     expect([...statusesOf(cluster, 1)]).toEqual(["rebuilding"]);
     expect(cluster.services(1).replicaState.rebuildingCount()).toBeGreaterThan(0);
@@ -74,7 +73,7 @@ describe("at the first start", () => {
 
 describe("a restarted node", () => {
   test("is catching up until every live member has delivered its hints", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     cluster.stop(1);
@@ -92,7 +91,7 @@ describe("a restarted node", () => {
   });
 
   test("waits 5 seconds for a member that is down", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     cluster.stop(3);
@@ -103,7 +102,7 @@ describe("a restarted node", () => {
   });
 
   test("stops catching up after a minute if no peer replies", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     for (const id of [1, 2, 3]) cluster.stop(id);
@@ -114,7 +113,7 @@ describe("a restarted node", () => {
   });
 
   test("ignores no-hints messages for its previous incarnation", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 2, n: 2 });
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2);
     const since = cluster.now - 5_000;
@@ -130,7 +129,7 @@ describe("a restarted node", () => {
 
 describe("a node that lost its disk", () => {
   test("is rebuilding until it has synced with the other owners", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     const value = "x".repeat(3_000);
     for (let i = 0; i < 300; i++) cluster.put(2, numberedKey(i), value, [1, 2, 3]);
     cluster.start();
@@ -145,7 +144,7 @@ describe("a node that lost its disk", () => {
 
   test("receives each key about once across all owners", () => {
     for (const wiped of [1, 2, 3]) {
-      const cluster = new ReplicaCluster({ seed, nodes: 3, partitions: 16 });
+      const cluster = new ReplicaCluster({ nodes: 3, partitions: 16 });
       for (let i = 0; i < 2_000; i++) cluster.put(2, numberedKey(i), "x".repeat(500), [1, 2, 3]);
       cluster.start();
       runUntilCurrent(cluster, 1, 2, 3);
@@ -162,7 +161,7 @@ describe("a node that lost its disk", () => {
   });
 
   test("keeps rebuilding while an owner that may hold acknowledged writes is down", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     cluster.stop(2);
@@ -180,7 +179,7 @@ describe("a node that lost its disk", () => {
   });
 
   test("does not count rebuilding peers towards the required majority", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 5, n: 5 });
+    const cluster = new ReplicaCluster({ nodes: 5, n: 5 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3, 4, 5);
     for (const id of cluster.ids) cluster.stop(id);
@@ -195,12 +194,12 @@ describe("a node that lost its disk", () => {
   });
 
   test("counts a peer towards the majority once that peer has rebuilt", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 5, n: 5 });
+    const cluster = new ReplicaCluster({ nodes: 5, n: 5 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3, 4, 5);
     restart(cluster, 2, { isWiped: true });
     restart(cluster, 1, { isWiped: true });
-    cluster.cuts.add("1>5");
+    cluster.isCut = (from, to) => from === 1 && to === 5;
     runUntilCurrent(cluster, 2);
     expect(areCurrent(cluster, 2)).toBe(true);
     cluster.stop(5);
@@ -209,7 +208,7 @@ describe("a node that lost its disk", () => {
   });
 
   test("continues rebuilding after another restart", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     for (let i = 0; i < 300; i++) cluster.put(2, numberedKey(i), `value ${i}`, [1, 2, 3]);
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
@@ -225,7 +224,7 @@ describe("a node that lost its disk", () => {
   });
 
   test("rebuilds one partition when one was lost", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     cluster.services(1).replicaState.markLost(cluster.now, 2);
@@ -236,7 +235,7 @@ describe("a node that lost its disk", () => {
   });
 
   test("does not rebuild a partition that it does not own", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 4 });
+    const cluster = new ReplicaCluster({ nodes: 4 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3, 4);
     const unowned = cluster.state.owners.findIndex((owners) => !owners.includes(1));
@@ -245,7 +244,7 @@ describe("a node that lost its disk", () => {
   });
 
   test("rebuilds a partition marked lost before the saved state was loaded", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     cluster.stop(1);
@@ -260,7 +259,7 @@ describe("a node that lost its disk", () => {
 
   test("rebuilds if the saved state is corrupt or has an unknown format", () => {
     for (const record of [new Uint8Array(0), new Uint8Array(9), new Uint8Array(9).fill(255)]) {
-      const cluster = new ReplicaCluster({ seed, nodes: 3 });
+      const cluster = new ReplicaCluster({ nodes: 3 });
       cluster.start();
       runUntilCurrent(cluster, 1, 2, 3);
       cluster.stop(1);
@@ -287,7 +286,7 @@ describe("a new owner", () => {
   }
 
   test("is rebuilding until it has the current owners' data", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     for (let i = 0; i < 300; i++) cluster.put(2, numberedKey(i), `value ${i}`, [1, 2, 3]);
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
@@ -304,7 +303,7 @@ describe("a new owner", () => {
   });
 
   test("finishes rebuilding from a majority while one owner is down", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     for (let i = 0; i < 300; i++) cluster.put(2, numberedKey(i), `value ${i}`, [1, 2]);
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
@@ -317,7 +316,7 @@ describe("a new owner", () => {
   });
 
   test("does not count exchanges from the first second of the epoch", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     const state = cluster.state;
     cluster.change(({ members }) => ({ members: [...members, memberOf(4)] }));
     cluster.start();
@@ -333,7 +332,7 @@ describe("a new owner", () => {
   });
 
   test("waits for an owner on an older epoch, which could omit it from writes", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     for (let i = 0; i < 100; i++) cluster.put(2, numberedKey(i), `value ${i}`, [1, 2, 3]);
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
@@ -348,7 +347,7 @@ describe("a new owner", () => {
   });
 
   test("rebuilds a partition that it loses and regains", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     const { owners } = cluster.state;
@@ -359,7 +358,7 @@ describe("a new owner", () => {
   });
 
   test("stays current after missing one epoch, but rebuilds after missing two", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     const { epoch } = cluster.state;
@@ -372,7 +371,7 @@ describe("a new owner", () => {
   });
 
   test("rebuilds a partition that was moving away before a missed epoch", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     const { epoch } = cluster.state;
@@ -395,7 +394,7 @@ describe("a new owner", () => {
   });
 
   test("rebuilds partitions that it gained while it was down", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     const { owners } = cluster.state;

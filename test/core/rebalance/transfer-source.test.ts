@@ -6,8 +6,8 @@ import type { Message, ReplicaStatus, TransferMessage } from "../../../src/core/
 import { OutboundTransfers } from "../../../src/core/rebalance/outbound.ts";
 import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { stubContext } from "../harness/node-context.ts";
-import { memberOf } from "../harness/replica-cluster.ts";
+import { stubContext, stubEffects } from "../harness/node-context.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 const request: TransferMessage & { readonly kind: "transfer-ask" } = {
   kind: "transfer-ask",
@@ -25,29 +25,14 @@ const request: TransferMessage & { readonly kind: "transfer-ask" } = {
  */
 function requestTransfer(status: ReplicaStatus, partition = 0): readonly Message[] {
   const sent: Message[] = [];
-  const state = {
-    clusterId: "5eed".repeat(8),
-    generation: 1,
-    epoch: 1,
-    n: 1,
-    members: [memberOf(1), memberOf(2)],
-    owners: [[1], [2]],
-    moves: [{ partition: 0, to: [2] }],
-    buckets: [],
-    staged: [],
-  };
-  const ring = new Ring(state, 1);
+  const moves = [{ partition: 0, to: [2] }];
+  const ring = new Ring(ringWith(membersOf(2), [[1], [2]], { n: 1, moves }), 1);
   const outbound = new OutboundTransfers({
     ...stubContext(),
-    effects: {
-      send: (_to, message) => sent.push(message),
-      store: (work, then) => then(answerTo(work), 0),
-      notice: () => {},
-    },
+    effects: stubEffects(sent, answerTo),
     ring: () => ring,
     replicaState: { of: () => status },
     tuning: transferDefaults,
-    share: () => 1,
   });
   outbound.receive(0, 2, { ...request, partition });
   return sent;

@@ -5,19 +5,19 @@ import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { isEqual } from "../../../src/core/versions/versions.ts";
+import { seed } from "../harness/network.ts";
 import {
-  memberOf,
   numberedKey,
   ReplicaCluster,
   type ReplicaClusterOptions,
 } from "../harness/replica-cluster.ts";
+import { memberOf } from "../harness/rings.ts";
 
-const seed = Number(process.env["SEED"] ?? 1);
 const keys = 2_000;
 
 /** Creates three nodes with data, then starts moving all of node 1's replicas to node 4. */
 function startJoin(options: Partial<ReplicaClusterOptions> = {}, count = keys): ReplicaCluster {
-  const cluster = new ReplicaCluster({ seed, nodes: 3, partitions: 8, ...options });
+  const cluster = new ReplicaCluster({ nodes: 3, partitions: 8, ...options });
   for (let i = 0; i < count; i++) cluster.put(2, numberedKey(i), "x".repeat(200), [1, 2, 3]);
   cluster.start();
   cluster.run(4_000);
@@ -221,7 +221,7 @@ describe("an interrupted transfer", () => {
   });
 
   test("waits for its only source to return", () => {
-    const cluster = new ReplicaCluster({ seed, nodes: 1, n: 1, partitions: 4 });
+    const cluster = new ReplicaCluster({ nodes: 1, n: 1, partitions: 4 });
     for (let i = 0; i < 500; i++) cluster.put(1, numberedKey(i), "x".repeat(200));
     cluster.start();
     cluster.run(4_000);
@@ -259,7 +259,7 @@ describe("invalid messages", () => {
     ["too many chunks", { partition: 0, chunks: 100 }],
     ["a leaf bitmap of the wrong size", { partition: 0, chunks: 1, skip: new Uint8Array(5) }],
   ])("a request with %s is refused", (_what, asked) => {
-    const cluster = new ReplicaCluster({ seed, nodes: 4, partitions: 4 });
+    const cluster = new ReplicaCluster({ nodes: 4, partitions: 4 });
     cluster.start();
     cluster.run(4_000);
     cluster.sent.length = 0;

@@ -3,15 +3,14 @@
  * replica.
  */
 import { describe, expect, test } from "vitest";
-import { keyOf } from "../../../src/core/base/key.ts";
-import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
+import type { Key } from "../../../src/core/base/key.ts";
+import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
 const cart = keyNamed("cart");
-const threeNodes: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 describe("a trace", () => {
   test("of a read lists requests, replies and stale replicas", () => {
-    const cluster = new QuorumCluster(threeNodes);
+    const cluster = new QuorumCluster();
     cluster.link(1, 2, "lost");
     cluster.request(1, cluster.put(cart, "milk", { w: 1 }));
     cluster.link(1, 2, "open");
@@ -32,7 +31,7 @@ describe("a trace", () => {
   });
 
   test("of a forwarded write includes the events of both nodes", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, nodes: 4 });
+    const cluster = new QuorumCluster({ nodes: 4 });
     cluster.request(4, cluster.put(cart, "milk", { trace: true }));
     const result = cluster.results.at(-1);
     const lines = JSON.parse((result?.kind === "stored" && result.trace) || "[]");
@@ -48,40 +47,31 @@ describe("a scan", () => {
 
   function scanAll(cluster: QuorumCluster, limit: number): string[] {
     const found: string[] = [];
-    let after: Parameters<typeof keyOf>[1] | undefined;
+    let after: Key | undefined;
     for (;;) {
-      cluster.request(1, {
-        kind: "scan",
-        partition: 0,
-        limit,
-        bucket: "",
-        prefix: new Uint8Array(0),
-        after: after === undefined ? undefined : keyOf("", after),
-        deadlineMs: 1_000,
-      });
-      cluster.wait(600);
+      cluster.request(1, cluster.scan({ limit, after, deadlineMs: 1_000 }));
+      cluster.run(600);
       const page = cluster.results.at(-1);
       if (page?.kind !== "page") throw new Error(JSON.stringify(page));
       found.push(...page.entries.map(({ key }) => new TextDecoder().decode(key.bytes)));
-      after = page.next?.bytes;
+      after = page.next;
       if (after === undefined) return found.sort();
     }
   }
 
   test("queries a replica again if the request was lost and no other owner is live", () => {
-    const cluster = new QuorumCluster(threeNodes);
+    const cluster = new QuorumCluster();
     cluster.request(1, cluster.put(cart, "milk"));
     cluster.down(3);
     cluster.link(1, 2, "lost");
-    const everything = { partition: 0, limit: 10, bucket: "", prefix: new Uint8Array(0) };
-    cluster.request(1, { kind: "scan", ...everything, after: undefined, deadlineMs: 5_000 });
+    cluster.request(1, cluster.scan());
     cluster.link(1, 2, "open");
-    cluster.wait(5_000);
+    cluster.run(5_000);
     expect(cluster.results.at(-1)).toMatchObject({ kind: "page", entries: [{ key: cart }] });
   });
 
   test("returns every key once, including keys that one replica lacks", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, w: 1 });
+    const cluster = new QuorumCluster({ w: 1 });
     for (const [i, name] of all.entries()) {
       cluster.link(1, 2, i % 3 === 0 ? "lost" : "open");
       cluster.request(1, cluster.put(keyNamed(name), "v"));
@@ -91,7 +81,7 @@ describe("a scan", () => {
   });
 
   test("skips unresponsive and rebuilding owners", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, w: 3 });
+    const cluster = new QuorumCluster({ w: 3 });
     for (const name of all) cluster.request(1, cluster.put(keyNamed(name), "v"));
     cluster.link(1, 2, "lost");
     expect(scanAll(cluster, 50)).toHaveLength(60);
@@ -105,7 +95,7 @@ describe("a scan", () => {
 
 describe("a read at a node that is rebuilding", () => {
   function createRebuildingCluster(): QuorumCluster {
-    const cluster = new QuorumCluster({ ...threeNodes, w: 3 });
+    const cluster = new QuorumCluster({ w: 3 });
     cluster.request(2, cluster.put(cart, "milk"));
     cluster.node(1).replicaState = "rebuilding";
     cluster.log.length = 0;

@@ -14,11 +14,10 @@ import type { Result } from "../../../src/core/commands.ts";
 import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
 import { noVersions } from "../../../src/core/versions/versions.ts";
+import { seed } from "../harness/network.ts";
 import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
 
-const seed = Number(process.env["SEED"] ?? 1);
 const cart = keyNamed("cart");
-const threeNodes: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 function textsOf(result: Result | undefined): readonly string[] {
   if (result?.kind !== "found")
@@ -27,7 +26,7 @@ function textsOf(result: Result | undefined): readonly string[] {
 }
 
 describe("request validation", () => {
-  const cluster = new QuorumCluster(threeNodes);
+  const cluster = new QuorumCluster();
   const big = { value: new Uint8Array((1 << 20) + 1) };
   const key = (length: number) => keyOf("", new Uint8Array(length));
   const refused: [string, DataCommand, string][] = [
@@ -79,7 +78,7 @@ describe("common quorum settings with n=3", () => {
   for (const { name, r, w, readsAfter, writesAfter } of settings) {
     test(`${name}: reads tolerate ${readsAfter} failures, writes ${writesAfter}`, () => {
       for (let dead = 0; dead <= 2; dead++) {
-        const cluster = new QuorumCluster({ ...threeNodes, r, w });
+        const cluster = new QuorumCluster({ r, w });
         cluster.request(1, cluster.put(cart, "before"));
         for (let node = 3; node > 3 - dead; node--) cluster.down(node);
         cluster.request(1, cluster.get(cart));
@@ -100,17 +99,17 @@ describe("common quorum settings with n=3", () => {
           [1, 3],
           [3, 1],
         ][random.below(3)] ?? [];
-      const cluster = new QuorumCluster({ ...threeNodes, r, w });
+      const cluster = new QuorumCluster({ r, w });
       const cut = [1, 2, 3].flatMap((from) => [1, 2, 3].map((to) => [from, to] as const));
       for (const [from, to] of cut) if (random.below(4) === 0) cluster.link(from, to, "lost");
       const writer = 1 + random.below(3);
       cluster.request(writer, cluster.put(cart, "milk", { strict: true, deadlineMs: 100 }));
-      cluster.wait(150);
+      cluster.run(150);
       if (cluster.results.at(-1)?.kind !== "stored") continue;
       acknowledged += 1;
       for (const [from, to] of cut) cluster.link(from, to, "open");
       cluster.request(1 + random.below(3), cluster.get(cart, { strict: true }));
-      cluster.wait(50);
+      cluster.run(50);
       expect(textsOf(cluster.results.at(-1)), `seed ${seed}, round ${round}`).toEqual(["milk"]);
     }
     expect(acknowledged).toBeGreaterThan(50);
@@ -119,7 +118,7 @@ describe("common quorum settings with n=3", () => {
 
 describe("one operation", () => {
   test("retried through every node makes one sibling", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, nodes: 5 });
+    const cluster = new QuorumCluster({ nodes: 5 });
     const command = cluster.put(cart, "milk");
     for (const at of [1, 4, 2, 5, 3, 1]) {
       const operation = { ...command.operation, retried: at !== 1 };
@@ -131,7 +130,7 @@ describe("one operation", () => {
   });
 
   test("sent to two owners at once still ends as one sibling", () => {
-    const cluster = new QuorumCluster(threeNodes);
+    const cluster = new QuorumCluster();
     const command = cluster.put(cart, "milk");
     for (const [from, to] of [
       [1, 2],
@@ -155,7 +154,7 @@ describe("one operation", () => {
   });
 
   test("forwarded to a non-owner is coordinated there and not forwarded again", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, nodes: 5 });
+    const cluster = new QuorumCluster({ nodes: 5 });
     const command = cluster.put(cart, "milk");
     cluster.receiveForwarded(4, command);
     cluster.drain();
@@ -169,7 +168,7 @@ describe("one operation", () => {
 });
 
 describe("a forwarded write", () => {
-  const fiveNodes: QuorumClusterOptions = { ...threeNodes, nodes: 5 };
+  const fiveNodes: QuorumClusterOptions = { nodes: 5 };
 
   test("goes to the fastest node of the client's last read, if that node is an owner", () => {
     for (const [fastest, target] of [
@@ -199,7 +198,7 @@ describe("a forwarded write", () => {
     cluster.link(1, 5, "lost");
     for (const owner of [2, 3]) cluster.node(owner).store.failure = "DISK_FULL";
     cluster.request(5, cluster.put(cart, "milk"));
-    cluster.wait(1_600);
+    cluster.run(1_600);
     expect(cluster.results).toMatchObject([{ code: "DISK_FULL", applied: "maybe" }]);
   });
 
@@ -208,7 +207,7 @@ describe("a forwarded write", () => {
     for (const owner of [1, 2, 3]) cluster.link(owner, 5, "lost");
     cluster.request(5, cluster.put(cart, "milk"));
     for (const owner of [1, 2, 3]) cluster.node(5).dead.add(owner);
-    cluster.wait(200);
+    cluster.run(200);
     expect(cluster.results).toMatchObject([{ kind: "stored", fastest: 5 }]);
   });
 
@@ -222,30 +221,30 @@ describe("a forwarded write", () => {
 
 describe("limits", () => {
   test("requests beyond requestsMax fail with OVERLOADED and a retry delay", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, tuning: { requestsMax: 4 } });
+    const cluster = new QuorumCluster({ tuning: { requestsMax: 4 } });
     cluster.link(1, 2, "lost");
     cluster.link(1, 3, "lost");
     for (let i = 0; i < 6; i++) cluster.request(1, cluster.get(cart));
     expect(cluster.results).toMatchObject([{ code: "OVERLOADED" }, { code: "OVERLOADED" }]);
     const [first] = cluster.results;
     expect(first?.kind === "failed" && first.retryAfterMs).toBeGreaterThanOrEqual(20);
-    cluster.wait(6_000);
+    cluster.run(6_000);
     expect(cluster.results).toHaveLength(6);
     expect(cluster.node(1).coordinator.unansweredCount).toBe(0);
   });
 
   test("the oldest background write becomes a hint beyond backgroundRequestsMax", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, tuning: { backgroundRequestsMax: 10 } });
+    const cluster = new QuorumCluster({ tuning: { backgroundRequestsMax: 10 } });
     cluster.link(1, 3, "lost");
     for (let i = 0; i < 25; i++) cluster.request(1, cluster.put(keyNamed(`key${i}`), "v"));
     expect(cluster.results.every(({ kind }) => kind === "stored")).toBe(true);
     expect(cluster.node(1).store.hints.get(3)?.size).toBe(15);
-    cluster.wait(2_100);
+    cluster.run(2_100);
     expect(cluster.node(1).store.hints.get(3)?.size).toBe(25);
   });
 
   test("the oldest background write is found without scanning all past request IDs", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, tuning: { backgroundRequestsMax: 10 } });
+    const cluster = new QuorumCluster({ tuning: { backgroundRequestsMax: 10 } });
     for (let i = 0; i < 5000; i++) cluster.request(1, cluster.get(cart));
     cluster.link(1, 3, "lost");
     cluster.request(1, cluster.put(cart, "v", { w: 3 }));
@@ -257,7 +256,7 @@ describe("limits", () => {
   });
 
   test("a write that would exceed the sibling limit is rejected", () => {
-    const cluster = new QuorumCluster(threeNodes);
+    const cluster = new QuorumCluster();
     for (let i = 0; i < siblingsMax; i++) cluster.request(1, cluster.put(cart, `v${i}`));
     expect(cluster.results.at(-1)?.kind).toBe("stored");
     cluster.request(1, cluster.put(cart, "one more"));
@@ -265,14 +264,14 @@ describe("limits", () => {
   });
 
   test("at most 1 in 20 reads is hedged", () => {
-    const cluster = new QuorumCluster(threeNodes);
+    const cluster = new QuorumCluster();
     cluster.link(1, 2, "lost");
     for (let i = 0; i < 200; i++) {
       cluster.request(1, cluster.get(cart));
-      cluster.wait(10);
+      cluster.run(10);
     }
     expect(cluster.log.filter((line) => line.includes("a hedge")).length).toBeLessThanOrEqual(11);
-    cluster.wait(2_000);
+    cluster.run(2_000);
     expect(cluster.results).toHaveLength(200);
     expect(cluster.results.every(({ kind }) => kind === "found")).toBe(true);
   });
@@ -280,13 +279,13 @@ describe("limits", () => {
 
 describe("replies", () => {
   test("late, duplicate and unknown replies are ignored, but late ones update latency", () => {
-    const cluster = new QuorumCluster(threeNodes);
+    const cluster = new QuorumCluster();
     const { coordinator, replies } = cluster.node(1);
     cluster.link(2, 1, "lost");
     cluster.request(1, cluster.get(cart));
-    cluster.wait(10);
+    cluster.run(10);
     expect(cluster.results).toHaveLength(1);
-    cluster.wait(3_000);
+    cluster.run(3_000);
     const { lastRequest: request } = cluster;
     const reply = {
       kind: "read-reply" as const,
@@ -311,14 +310,14 @@ describe("replies", () => {
   });
 
   test("a write that is stored locally after its deadline is still replicated", () => {
-    const cluster = new QuorumCluster(threeNodes);
+    const cluster = new QuorumCluster();
     const { store } = cluster.node(1);
     store.isFrozen = true;
     cluster.request(1, cluster.put(cart, "late", { deadlineMs: 500 }));
-    cluster.wait(3_000);
+    cluster.run(3_000);
     expect(cluster.results).toMatchObject([{ code: "WRITE_TIMEOUT", applied: "maybe" }]);
     store.resume();
-    cluster.wait(3_000);
+    cluster.run(3_000);
     for (const id of [1, 2, 3]) {
       expect(cluster.node(id).store.versionsOf(cart).siblings, `node ${id}`).toHaveLength(1);
     }
@@ -327,20 +326,20 @@ describe("replies", () => {
   });
 
   test("a write that fails locally after its deadline gets no second reply", () => {
-    const cluster = new QuorumCluster(threeNodes);
+    const cluster = new QuorumCluster();
     const { store } = cluster.node(1);
     store.isFrozen = true;
     cluster.request(1, cluster.put(cart, "late", { deadlineMs: 500 }));
-    cluster.wait(3_000);
+    cluster.run(3_000);
     store.failure = "DISK_FULL";
     store.resume();
-    cluster.wait(3_000);
+    cluster.run(3_000);
     expect(cluster.results).toHaveLength(1);
     expect(cluster.node(1).coordinator.inFlight).toBe(0);
   });
 
   test("a duplicate acknowledgement counts once", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, w: 3 });
+    const cluster = new QuorumCluster({ w: 3 });
     cluster.link(1, 3, "lost");
     cluster.request(1, cluster.put(cart, "milk"));
     const { lastRequest: request } = cluster;
@@ -356,7 +355,7 @@ describe("replies", () => {
   });
 
   test("a refusal does not cancel an earlier acknowledgement", () => {
-    const cluster = new QuorumCluster({ ...threeNodes, w: 3 });
+    const cluster = new QuorumCluster({ w: 3 });
     cluster.link(1, 3, "held");
     cluster.request(1, cluster.put(cart, "milk"));
     const { lastRequest: request } = cluster;
@@ -372,21 +371,21 @@ describe("replies", () => {
   });
 
   test("a request is removed after its last reply, and a peer timeout is recorded once", () => {
-    const cluster = new QuorumCluster(threeNodes);
+    const cluster = new QuorumCluster();
     cluster.request(1, cluster.put(cart, "milk"));
     cluster.request(1, cluster.get(cart));
     expect(cluster.node(1).coordinator.inFlight).toBe(0);
     cluster.link(1, 3, "lost");
     cluster.request(1, cluster.put(cart, "bread"));
     expect(cluster.node(1).coordinator.inFlight).toBe(1);
-    cluster.wait(2_100);
+    cluster.run(2_100);
     expect(cluster.node(1).coordinator.inFlight).toBe(0);
     expect(cluster.node(1).timeouts).toEqual([3]);
   });
 
   test("every request gets exactly one reply and none is leaked", () => {
     const random = seededRandom(seed);
-    const cluster = new QuorumCluster({ ...threeNodes, nodes: 5 });
+    const cluster = new QuorumCluster({ nodes: 5 });
     let asked = 0;
     for (let step = 0; step < 1_500; step++) {
       const [a, b]: NodeId[] = [1 + random.below(5), 1 + random.below(5)];
@@ -395,7 +394,7 @@ describe("replies", () => {
         cluster.link(a ?? 1, b ?? 1, roll === 0 ? "lost" : roll === 1 ? "held" : "open");
       else if (roll === 3) cluster.down(a ?? 1);
       else if (roll === 4) cluster.up(a ?? 1);
-      else if (roll === 5) cluster.wait(random.below(100));
+      else if (roll === 5) cluster.run(random.below(100));
       else {
         asked += 1;
         const key = keyNamed(`key${random.below(10)}`);
@@ -406,7 +405,7 @@ describe("replies", () => {
         cluster.request(a ?? 1, isPut ? cluster.put(key, "v", more) : cluster.get(key, more));
       }
     }
-    cluster.wait(3_000);
+    cluster.run(3_000);
     expect(cluster.results, `seed ${seed}`).toHaveLength(asked);
     for (const id of [1, 2, 3, 4, 5]) {
       expect(cluster.node(id).coordinator.unansweredCount).toBe(0);

@@ -2,24 +2,13 @@
 import { expect, test } from "vitest";
 import { requestDefaultsOf } from "../../../src/core/requests/pending-request.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { memberOf } from "../harness/replica-cluster.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 const bucket = { name: "carts", resolver: "siblings", r: 0, w: 0, ttlMs: 0 } as const;
 const { resolver } = bucket;
 
 function withBucket(more: { readonly r?: number; readonly w?: number; readonly ttlMs?: number }) {
-  const state: RingState = {
-    clusterId: "5eed".repeat(8),
-    generation: 1,
-    epoch: 1,
-    n: 3,
-    members: [memberOf(1)],
-    owners: [[1], [1]],
-    moves: [],
-    staged: [],
-    buckets: [{ ...bucket, ...more }],
-  };
+  const state = ringWith(membersOf(1), [[1], [1]], { buckets: [{ ...bucket, ...more }] });
   return { r: 2, w: 2, ring: () => new Ring(state, 1) };
 }
 

@@ -71,7 +71,7 @@ describe("load shedding", () => {
 
 test("a slow coordinator sheds requests only if its ticks are late", () => {
   for (const isLate of [true, false]) {
-    const cluster = new QuorumCluster({ nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+    const cluster = new QuorumCluster();
     cluster.link(1, 2, "lost");
     cluster.link(1, 3, "lost");
     for (let i = 0; i < 80; i++) cluster.request(1, cluster.get(cart));
@@ -82,7 +82,7 @@ test("a slow coordinator sheds requests only if its ticks are late", () => {
       if (isLate) {
         cluster.now += 200;
         cluster.node(1).coordinator.tick(cluster.now);
-      } else cluster.wait(200);
+      } else cluster.run(200);
     }
     const before = cluster.results.length;
     expect(before).toBe(4);

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
 test("a write forwarded by the sender's previous incarnation is ignored", () => {
-  const cluster = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  const cluster = new QuorumCluster({ nodes: 5 });
   const command = cluster.put(keyNamed("cart"), "milk");
   cluster.receiveForwarded(1, command, { started: cluster.started - 1 });
   cluster.drain();
@@ -17,7 +17,7 @@ test("a write forwarded by the sender's previous incarnation is ignored", () => 
 });
 
 test("a duplicate of a rejected forwarded write is also rejected", () => {
-  const cluster = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  const cluster = new QuorumCluster({ nodes: 5 });
   const command = cluster.put(keyNamed("cart"), "milk");
   cluster.node(1).store.failure = "DISK_FULL";
   cluster.receiveForwarded(1, command);
@@ -31,7 +31,7 @@ test("a duplicate of a rejected forwarded write is also rejected", () => {
 });
 
 test("a write forwarded to the receiver's previous incarnation is rejected", () => {
-  const cluster = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  const cluster = new QuorumCluster({ nodes: 5 });
   cluster.receiveForwarded(1, cluster.put(keyNamed("cart"), "milk"), {
     receiver: cluster.started - 1,
   });
@@ -40,7 +40,7 @@ test("a write forwarded to the receiver's previous incarnation is rejected", () 
 });
 
 test("a new node coordinates a write itself if it knows no owner's incarnation", () => {
-  const cluster = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  const cluster = new QuorumCluster({ nodes: 5 });
   for (const owner of [1, 2, 3]) cluster.node(5).unknownIncarnations.add(owner);
   cluster.request(5, cluster.put(keyNamed("cart"), "milk"));
   expect(cluster.results).toMatchObject([{ kind: "stored" }]);
@@ -48,7 +48,7 @@ test("a new node coordinates a write itself if it knows no owner's incarnation",
 });
 
 test("a new node coordinates a write itself if no owner knows its incarnation", () => {
-  const cluster = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  const cluster = new QuorumCluster({ nodes: 5 });
   for (const owner of [1, 2, 3]) cluster.node(owner).unknownIncarnations.add(5);
   cluster.request(5, cluster.put(keyNamed("cart"), "milk"));
   expect(cluster.results).toMatchObject([{ kind: "stored" }]);

@@ -17,14 +17,18 @@ import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { Ring, type RingView } from "../../../src/core/ring/ring.ts";
 import type { CausalContext, Versions } from "../../../src/core/versions/versions.ts";
 import { MemoryStore } from "../harness/memory-store.ts";
+import { Network } from "../harness/network.ts";
+import { stubContext } from "../harness/node-context.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
+/** The defaults are three nodes, n = 3, r = w = 2 and the owners 1, 2 and 3. */
 export interface QuorumClusterOptions {
-  readonly nodes: number;
-  readonly n: number;
-  readonly r: number;
-  readonly w: number;
-  readonly owners: readonly NodeId[];
-  readonly future?: readonly NodeId[];
+  readonly nodes?: number;
+  readonly n?: number;
+  readonly r?: number;
+  readonly w?: number;
+  readonly owners?: readonly NodeId[];
+  readonly future?: readonly NodeId[] | undefined;
   /** Nodes in the second data centre. */
   readonly away?: readonly NodeId[];
   readonly tuning?: Partial<QuorumTuning>;
@@ -60,9 +64,10 @@ export class QuorumNode {
   readonly coordinator: Coordinator;
   readonly replica: ReplicaHandler;
 
-  constructor(cluster: QuorumCluster, id: NodeId, { r, w, tuning }: QuorumClusterOptions) {
+  constructor(cluster: QuorumCluster, id: NodeId, options: QuorumClusterOptions) {
+    const { r = 2, w = 2, tuning } = options;
     this.store = new MemoryStore(1, id);
-    const ring = cluster.ringOf(id);
+    const ring = quorumRingOf(options, id);
     const { dead } = this;
     const liveness: VersionedLiveness = {
       get version() {
@@ -75,6 +80,7 @@ export class QuorumNode {
       recordTimeout: (node) => this.timeouts.push(node),
     };
     const deps = {
+      ...stubContext(),
       self: id,
       effects: cluster.effectSinkFor(id, this),
       ring: () => ring,
@@ -87,8 +93,6 @@ export class QuorumNode {
       started: cluster.started,
       startedOf: (node: NodeId) =>
         this.unknownIncarnations.has(node) ? undefined : cluster.started,
-      wallTime: (now: number) => now,
-      share: () => 1,
       tuning: { ...quorumDefaults, ...tuning },
     };
     this.coordinator = new Coordinator(deps);
@@ -103,50 +107,49 @@ class SinglePartitionRing extends Ring {
   }
 }
 
-export class QuorumCluster {
-  now = 1_000_000;
+/** Builds a ring of 16 partitions, of which only partition 0 is used. */
+export function quorumRingOf(options: QuorumClusterOptions, self: NodeId): RingView {
+  const { nodes = 3, n = 3, owners = [1, 2, 3], future: to = [], away = [] } = options;
+  const members = membersOf(nodes).map((one) =>
+    away.includes(one.id) ? { ...one, dc: "dc2" } : one,
+  );
+  const all = Array.from({ length: 16 }, () => owners);
+  const moves = to.length === 0 ? [] : all.map((_, partition) => ({ partition, to }));
+  return new SinglePartitionRing(ringWith(members, all, { n, moves }), self);
+}
+
+export class QuorumCluster extends Network<QuorumNode> {
   /** Start time of every node. */
   readonly started = 1_000;
   readonly log: string[] = [];
   readonly results: Result[] = [];
-  readonly #options: QuorumClusterOptions;
-  readonly #nodes: QuorumNode[];
-  readonly #queue: (() => void)[] = [];
   readonly #links = new Map<string, Link>();
   /** Request ID of the most recently sent message. */
   lastRequest = 0;
   readonly #held: Envelope[] = [];
   #operations = 0;
 
-  constructor(options: QuorumClusterOptions) {
-    this.#options = options;
-    this.#nodes = Array.from(
-      { length: options.nodes },
-      (_, i) => new QuorumNode(this, i + 1, options),
-    );
-  }
-
-  node(id: NodeId): QuorumNode {
-    const node = this.#nodes[id - 1];
-    if (node === undefined) throw new Error(`unknown node ${id}`);
-    return node;
+  constructor(options: QuorumClusterOptions = {}) {
+    super();
+    for (let id = 1; id <= (options.nodes ?? 3); id++)
+      this.nodes.set(id, new QuorumNode(this, id, options));
   }
 
   /** Takes a node down. All peers consider it dead, and all messages to or from it are dropped. */
   down(id: NodeId): void {
-    this.#nodes.forEach((node, i) => {
-      if (i + 1 !== id) node.dead.add(id);
-      this.link(i + 1, id, "lost");
-      this.link(id, i + 1, "lost");
-    });
+    for (const [peer, node] of this.nodes) {
+      if (peer !== id) node.dead.add(id);
+      this.link(peer, id, "lost");
+      this.link(id, peer, "lost");
+    }
   }
 
   up(id: NodeId): void {
-    this.#nodes.forEach((node, i) => {
+    for (const [peer, node] of this.nodes) {
       node.dead.delete(id);
-      this.link(i + 1, id, "open");
-      this.link(id, i + 1, "open");
-    });
+      this.link(peer, id, "open");
+      this.link(id, peer, "open");
+    }
   }
 
   link(from: NodeId, to: NodeId, state: Link): void {
@@ -155,7 +158,7 @@ export class QuorumCluster {
     const freed = this.#held.filter((envelope) => envelope.from === from && envelope.to === to);
     for (const envelope of freed) {
       this.#held.splice(this.#held.indexOf(envelope), 1);
-      this.#queue.push(() => this.#deliver(envelope));
+      this.schedule(0, () => this.#deliver(envelope));
     }
   }
 
@@ -178,23 +181,18 @@ export class QuorumCluster {
     this.node(to).coordinator.receive(this.now, 5, message);
   }
 
-  /** Delivers messages until the queue is empty. */
-  drain(): void {
-    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) next();
-  }
-
-  wait(ms: number): void {
-    const end = this.now + ms;
-    while (this.now < end) {
-      this.now = Math.min(this.now + 10, end);
-      for (const node of this.#nodes) node.coordinator.tick(this.now);
-      this.drain();
-    }
+  tick(): void {
+    for (const { coordinator } of this.nodes.values()) coordinator.tick(this.now);
   }
 
   get(key: Key, overrides: Partial<DataCommand & { kind: "get" }> = {}): DataCommand {
     const defaults = { r: undefined, strict: false, deadlineMs: 5_000, trace: false };
     return { kind: "get", key, ...defaults, ...overrides };
+  }
+
+  scan(overrides: Partial<DataCommand & { kind: "scan" }> = {}): DataCommand {
+    const all = { partition: 0, bucket: "", prefix: new Uint8Array(0), after: undefined };
+    return { kind: "scan", ...all, limit: 10, deadlineMs: 5_000, ...overrides };
   }
 
   put(key: Key, value: string | undefined, overrides: Partial<DataCommand & { kind: "put" }> = {}) {
@@ -215,41 +213,12 @@ export class QuorumCluster {
     return command;
   }
 
-  /** Builds a ring of 16 partitions, of which only partition 0 is used. */
-  ringOf(self: NodeId): RingView {
-    const { nodes, n, owners, future, away = [] } = this.#options;
-    const members = Array.from({ length: nodes }, (_, i) => ({
-      id: i + 1,
-      address: `n${i + 1}:7400`,
-      rack: "r1",
-      weight: 1,
-      state: "member" as const,
-      dc: away.includes(i + 1) ? "dc2" : "dc1",
-    }));
-    const all = Array.from({ length: 16 }, (_, partition) => partition);
-    const to = future ?? [];
-    return new SinglePartitionRing(
-      {
-        clusterId: "5eed".repeat(8),
-        generation: 1,
-        epoch: 1,
-        n,
-        members,
-        owners: all.map(() => owners),
-        moves: to.length === 0 ? [] : all.map((partition) => ({ partition, to })),
-        buckets: [],
-        staged: [],
-      },
-      self,
-    );
-  }
-
   effectSinkFor(self: NodeId, node: QuorumNode): EffectSink {
     return {
       send: (to, message) => this.#send({ from: self, to, message }),
       store: (work, then) => {
         node.store.submit(work, (outcome) => {
-          this.#queue.push(() => {
+          this.schedule(0, () => {
             const isLogged = ["durable", "replicated", "failed"].includes(outcome.kind);
             const what = outcome.kind === "failed" ? outcome.code : outcome.kind;
             if (isLogged) this.log.push(`n${self} ${work.kind}: ${what}`);
@@ -288,7 +257,7 @@ export class QuorumCluster {
     const state = this.#links.get(`${envelope.from}>${envelope.to}`) ?? "open";
     const suffix = state === "open" ? "" : ` (${state})`;
     this.log.push(`n${envelope.from} > n${envelope.to} ${messageText(envelope.message)}${suffix}`);
-    if (state === "open") this.#queue.push(() => this.#deliver(envelope));
+    if (state === "open") this.schedule(0, () => this.#deliver(envelope));
     else if (state === "held") this.#held.push(envelope);
   }
 

@@ -7,7 +7,6 @@ import { HedgeBudget } from "../../../src/core/base/hedge-budget.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
-import type { LivenessView } from "../../../src/core/node-context.ts";
 import {
   currentOwnersBit,
   liveFallbacksOf,
@@ -27,20 +26,11 @@ import {
   type Versions,
 } from "../../../src/core/versions/versions.ts";
 import { sized } from "../../support/test-size.ts";
-import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
+import { seed } from "../harness/network.ts";
+import { stubLiveness } from "../harness/node-context.ts";
+import { keyNamed, quorumRingOf } from "./quorum-cluster.ts";
 
 const resolver = "siblings" as const;
-const seed = Number(process.env["SEED"] ?? 1);
-
-function livenessOf(dead: ReadonlySet<NodeId>, latency: (node: NodeId) => number): LivenessView {
-  return {
-    isLive: (node) => !dead.has(node),
-    latencyMs: latency,
-    recordSlowRequest: () => false,
-    recordReply: () => {},
-    recordTimeout: () => {},
-  };
-}
 
 function placementInput(spec: {
   self: NodeId;
@@ -50,11 +40,9 @@ function placementInput(spec: {
   dead: readonly NodeId[];
   strict?: boolean;
 }) {
-  const { self, nodes, owners, future, strict = false } = spec;
-  const options = { nodes, n: 3, r: 2, w: 2, owners };
-  const cluster = new QuorumCluster(future === undefined ? options : { ...options, future });
-  const liveness = livenessOf(new Set(spec.dead), () => 1);
-  return { ring: cluster.ringOf(self), partition: 0, liveness, strict };
+  const { self, dead, strict = false } = spec;
+  const liveness = stubLiveness((node) => !dead.includes(node));
+  return { ring: quorumRingOf(spec, self), partition: 0, liveness, strict };
 }
 
 describe("placement", () => {
@@ -124,7 +112,7 @@ describe("placement", () => {
   test("reads query the local node, then owners by latency, then fallback nodes clockwise", () => {
     const { ring } = placementInput({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const latencyOf = (node: NodeId): number => [0, 9, 5, 7, 1, 1, 1][node] ?? 1;
-    const liveness = livenessOf(new Set([1, 4]), latencyOf);
+    const liveness = { ...stubLiveness((node) => node !== 1 && node !== 4), latencyMs: latencyOf };
     const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
     expect(readers).toEqual({ nodes: [3, 2, 5, 6], owners: 2, remoteOwners: 0, reachable: 3 });
     const strictly = readCandidatesOf({ ring, partition: 0, liveness, strict: true });
@@ -133,7 +121,7 @@ describe("placement", () => {
 
   test("reads compute fallback nodes lazily while all owners are live", () => {
     const { ring } = placementInput({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
-    const liveness = livenessOf(new Set([4]), () => 1);
+    const liveness = stubLiveness((node) => node !== 4);
     const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
     expect(readers).toEqual({ nodes: [3, 1, 2], owners: 3, remoteOwners: 0, reachable: 3 });
     expect(liveFallbacksOf({ ring, partition: 0, liveness })).toEqual([5, 6]);
@@ -142,7 +130,7 @@ describe("placement", () => {
   test("reads rotate among owners of similar latency, and query slower owners last", () => {
     const { ring } = placementInput({ self: 3, nodes: 5, owners: [1, 2, 3, 4], dead: [] });
     const readOrders = (latencies: readonly number[]): readonly (readonly NodeId[])[] => {
-      const liveness = livenessOf(new Set(), (node) => latencies[node] ?? 1);
+      const liveness = { ...stubLiveness(), latencyMs: (node) => latencies[node] ?? 1 };
       const of = { ring, partition: 0, liveness, strict: true };
       return [6, 7, 8].map((rotation) => readCandidatesOf({ ...of, rotation }).nodes);
     };

@@ -60,7 +60,7 @@ const actions: Readonly<Record<string, (cluster: QuorumCluster, words: Words) =>
   lose: (cluster, [from, , to]) => cluster.link(nodeId(from), nodeId(to), "lost"),
   hold: (cluster, [from, , to]) => cluster.link(nodeId(from), nodeId(to), "held"),
   open: (cluster, [from, , to]) => cluster.link(nodeId(from), nodeId(to), "open"),
-  wait: (cluster, [ms]) => cluster.wait(Number(ms)),
+  wait: (cluster, [ms]) => cluster.run(Number(ms)),
   /**
    * `disk n1 stops|resumes|fails CODE|works|is-full-of-hints` controls the store of node 1: it
    * pauses or resumes syncs, starts or stops failing with CODE, or rejects new hints.
@@ -109,7 +109,7 @@ function parseHeader(line: string): QuorumClusterOptions {
   const owners = parseNodeList(line, "owners") ?? [];
   const future = parseNodeList(line, "future");
   const away = parseNodeList(line, "away") ?? [];
-  return { nodes, n, r, w, owners, away, ...(future === undefined ? {} : { future }) };
+  return { nodes, n, r, w, owners, away, future };
 }
 
 function parseNumbers(words: Words): Record<string, number> {

@@ -16,19 +16,15 @@ function readOf(request: number, overrides: Partial<MessageOf<"read">> = {}): Me
   };
 }
 
-function createCluster(): QuorumCluster {
-  return new QuorumCluster({ nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
-}
-
 test("simultaneous reads query one peer, and the peers share the load over time", () => {
-  const cluster = createCluster();
+  const cluster = new QuorumCluster();
   let roundsOnNode2 = 0;
   for (let round = 0; round < 100; round++) {
     for (let i = 0; i < 5; i++) cluster.request(1, cluster.get(keyNamed(`${round} ${i}`)));
     const asked = new Set(cluster.log.splice(0).filter((line) => line.endsWith("read digest")));
     expect(asked.size).toBe(1);
     if (asked.has("n1 > n2 read digest")) roundsOnNode2 += 1;
-    cluster.wait(10);
+    cluster.run(10);
   }
   expect(Math.abs(roundsOnNode2 - 50)).toBeLessThan(15);
 });
@@ -49,7 +45,7 @@ test("a turn's reads are sent in batches of up to 256 per node", () => {
 });
 
 test("a replica sends digests together and versions separately", () => {
-  const cluster = createCluster();
+  const cluster = new QuorumCluster();
   cluster.link(2, 1, "held");
   const reads = [readOf(1), readOf(2, { full: true }), readOf(3)];
   cluster.node(2).replica.receive(cluster.now, 1, { kind: "read-batch", reads });
@@ -58,7 +54,7 @@ test("a replica sends digests together and versions separately", () => {
 });
 
 test("each read of a batch keeps its own deadline", () => {
-  const cluster = createCluster();
+  const cluster = new QuorumCluster();
   const reads = [readOf(1), readOf(2, { deadlineMs: 10 })];
   cluster.node(2).replica.receive(cluster.now, 1, { kind: "read-batch", reads });
   cluster.now += 20;

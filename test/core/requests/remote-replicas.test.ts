@@ -8,10 +8,11 @@ import {
 } from "../../../src/core/hinted-handoff/hint-routing.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
-import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
-import { keysIn, memberOf, numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
+import type { Entry } from "../../../src/core/versions/versions.ts";
+import { seed } from "../harness/network.ts";
+import { keysIn, numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
+import { memberOf, ringWith } from "../harness/rings.ts";
 
-const seed = Number(process.env["SEED"] ?? 1);
 const partitions = 4;
 const allOwners = [1, 2, 3, 4, 5, 6];
 
@@ -22,17 +23,7 @@ function memberIn(id: number): Member {
 
 function stateOf(owners: readonly (readonly number[])[], count = 6): RingState {
   const members = Array.from({ length: count }, (_, i) => memberIn(i + 1));
-  return {
-    clusterId: "5eed".repeat(8),
-    generation: 1,
-    epoch: 1,
-    n: 3,
-    members,
-    owners,
-    moves: [],
-    buckets: [],
-    staged: [],
-  };
+  return ringWith(members, owners);
 }
 
 /**
@@ -40,7 +31,7 @@ function stateOf(owners: readonly (readonly number[])[], count = 6): RingState {
  * "east" and own nothing.
  */
 function createCluster(nodes = 6): ReplicaCluster {
-  const cluster = new ReplicaCluster({ seed, nodes, n: 3, partitions });
+  const cluster = new ReplicaCluster({ nodes, n: 3, partitions });
   cluster.change(() => {
     const { members, owners } = stateOf(Array(partitions).fill(allOwners), nodes);
     return { members, owners };
@@ -56,12 +47,6 @@ function countCrossDcEntries(cluster: ReplicaCluster): number {
   return cluster.sent
     .filter(({ from, to }) => isCrossDc(from, to))
     .reduce((sum, { message }) => sum + ("entries" in message ? message.entries.length : 0), 0);
-}
-
-function hasEntries(cluster: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
-  return entries.every(({ key, versions }) =>
-    isEqual(cluster.store(node).versionsOf(key), versions),
-  );
 }
 
 function areCurrent(cluster: ReplicaCluster, node: number): boolean {
@@ -105,7 +90,7 @@ describe("a hint for another data centre", () => {
       const entries = storeHints(cluster, 200);
       const living = [4, 5, 6].filter((id) => !dead.includes(id as never));
       const isDelivered = (nodes: readonly number[]): boolean =>
-        nodes.every((id) => hasEntries(cluster, id, entries));
+        nodes.every((id) => cluster.hasEntries(id, entries));
       cluster.run(8_000, () => isDelivered(living));
       expect(isDelivered(living), `seed ${seed}`).toBe(true);
       cluster.run(2_000);
@@ -129,13 +114,12 @@ describe("a hint for another data centre", () => {
     expect(deliverable.length).toBeGreaterThan(10);
     cluster.run(
       8_000,
-      () => hasEntries(cluster, 8, deliverable) && hasEntries(cluster, 9, deliverable),
+      () => cluster.hasEntries(8, deliverable) && cluster.hasEntries(9, deliverable),
     );
-    expect(hasEntries(cluster, 8, deliverable) && hasEntries(cluster, 9, deliverable)).toBe(true);
+    expect(cluster.hasEntries(8, deliverable) && cluster.hasEntries(9, deliverable)).toBe(true);
     cluster.start(4, 5, 6);
     cluster.run(40_000, () =>
-      hasEntries(
-        cluster,
+      cluster.hasEntries(
         5,
         entries.filter((entry) => !deliverable.includes(entry)),
       ),
@@ -152,8 +136,8 @@ describe("a hint for another data centre", () => {
     cluster.run(6_000);
     expect(cluster.store(1).hints.get(4)?.size).toBe(50);
     for (const id of [4, 5, 6]) cluster.store(id).failing.clear();
-    cluster.run(40_000, () => [4, 5, 6].every((id) => hasEntries(cluster, id, entries)));
-    expect([4, 5, 6].every((id) => hasEntries(cluster, id, entries))).toBe(true);
+    cluster.run(40_000, () => [4, 5, 6].every((id) => cluster.hasEntries(id, entries)));
+    expect([4, 5, 6].every((id) => cluster.hasEntries(id, entries))).toBe(true);
   });
 });
 
@@ -280,7 +264,7 @@ describe("a node with an empty disk", () => {
     for (const id of [4, 5, 6]) cluster.stop(id);
     wipeNode3(cluster);
     runUntilCurrent(cluster, 3);
-    expect(hasEntries(cluster, 3, entries)).toBe(true);
+    expect(cluster.hasEntries(3, entries)).toBe(true);
   });
 
   test("does not become current from remote replicas alone", () => {
@@ -327,6 +311,6 @@ describe("a node with an empty disk", () => {
     expect(cluster.services(7).replicaState.of(0)).toBe("rebuilding");
     cluster.start(2, 3);
     runUntilCurrent(cluster, 7);
-    expect(hasEntries(cluster, 7, entries)).toBe(true);
+    expect(cluster.hasEntries(7, entries)).toBe(true);
   });
 });

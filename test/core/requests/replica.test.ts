@@ -2,28 +2,12 @@
 import { describe, expect, test } from "vitest";
 import type { ReplicaMessage } from "../../../src/core/messages.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
-import { applyWrite, noVersions } from "../../../src/core/versions/versions.ts";
+import { replicaWrite } from "../harness/replica-write.ts";
 import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
-const cart = keyNamed("cart");
-const operation = { at: 1, nonce: 1, retried: false };
-const change = { operation, time: 1, expiresAt: 0, value: new TextEncoder().encode("milk") };
-const dot = { actor: "0".repeat(15).concat("1"), counter: 1 };
-const { versions } = applyWrite(noVersions, noVersions, dot, change);
+const write = replicaWrite();
+const { key: cart, versions } = write;
 const common = { request: 5, key: cart, deadlineMs: 1_000 };
-const write: ReplicaMessage & { kind: "write" } = {
-  kind: "write",
-  ...common,
-  versions,
-  round: 0,
-  hintFor: [],
-  relay: [],
-  repair: false,
-};
-
-function createCluster(): QuorumCluster {
-  return new QuorumCluster({ nodes: 4, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
-}
 
 function deliver(cluster: QuorumCluster, to: number, message: ReplicaMessage): string[] {
   const before = cluster.log.length;
@@ -34,7 +18,7 @@ function deliver(cluster: QuorumCluster, to: number, message: ReplicaMessage): s
 
 describe("a write", () => {
   test("is acknowledged after it is durable, not before", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     cluster.node(2).store.isSyncPaused = true;
     expect(deliver(cluster, 2, write)).toEqual([]);
     cluster.node(2).store.resume();
@@ -43,20 +27,20 @@ describe("a write", () => {
   });
 
   test("is refused by a non-owner unless it is a hint", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     expect(deliver(cluster, 4, write)).toEqual(["n4 > n1 not-owner"]);
     expect(cluster.node(4).store.data.size).toBe(0);
   });
 
   test("sent as a hint is stored per target, separately from the node's own data", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     expect(deliver(cluster, 4, { ...write, hintFor: [2, 3] }).at(-1)).toBe("n4 > n1 stored");
     expect([...cluster.node(4).store.hints.keys()]).toEqual([2, 3]);
     expect(cluster.node(4).store.data.size).toBe(0);
   });
 
   test("that is both a copy and a hint is acknowledged when both are durable", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     const { store } = cluster.node(2);
     store.isSyncPaused = true;
     expect(deliver(cluster, 2, { ...write, hintFor: [3] })).toEqual([]);
@@ -68,13 +52,13 @@ describe("a write", () => {
   });
 
   test("that fails in the store is refused with the error code", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     cluster.node(2).store.failure = "DISK_FULL";
     expect(deliver(cluster, 2, write).at(-1)).toBe("n2 > n1 refused DISK_FULL");
   });
 
   test("for read repair gets no reply, and is dropped when 512 writes are pending", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     expect(deliver(cluster, 2, { ...write, repair: true })).toEqual(["n2 replicate: replicated"]);
     const { store } = cluster.node(3);
     store.isSyncPaused = true;
@@ -88,7 +72,7 @@ describe("a write", () => {
   });
 
   test("is dropped after its deadline", () => {
-    expect(deliver(createCluster(), 2, { ...write, deadlineMs: 0 })).toEqual([]);
+    expect(deliver(new QuorumCluster({ nodes: 4 }), 2, { ...write, deadlineMs: 0 })).toEqual([]);
   });
 });
 
@@ -96,7 +80,7 @@ describe("a read", () => {
   const read: ReplicaMessage & { kind: "read" } = { kind: "read", ...common, full: true };
 
   test("returns the replica state and digest, plus the versions on request", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     cluster.node(2).store.mergeEntry({ key: cart, versions });
     cluster.node(2).replicaState = "catching-up";
     expect(deliver(cluster, 2, read)).toEqual(["n2 > n1 has milk {n1:1}, catching-up"]);
@@ -107,14 +91,14 @@ describe("a read", () => {
   });
 
   test("on a fallback node returns hinted values and reports the state as rebuilding", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     expect(deliver(cluster, 4, read)).toEqual(["n4 > n1 has nothing, rebuilding"]);
     cluster.node(4).store.storeHint(2, { key: cart, versions });
     expect(deliver(cluster, 4, read)).toEqual(["n4 > n1 has milk {n1:1}, rebuilding"]);
   });
 
   test("of corrupt data fails with CORRUPTION", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     cluster.node(2).store.failure = "CORRUPTION";
     expect(deliver(cluster, 2, read).at(-1)).toBe("n2 > n1 fails CORRUPTION");
   });
@@ -122,7 +106,7 @@ describe("a read", () => {
 
 describe("a list", () => {
   test("returns no keys for an unowned or nonexistent partition", () => {
-    const cluster = createCluster();
+    const cluster = new QuorumCluster({ nodes: 4 });
     cluster.node(2).store.mergeEntry({ key: cart, versions });
     const list: ReplicaMessage = {
       kind: "list",

@@ -7,9 +7,8 @@ import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
 import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
 
 const cart = keyNamed("cart");
-const threeNodes: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
-function clusterWithFrozenNode(options: QuorumClusterOptions = threeNodes): QuorumCluster {
+function clusterWithFrozenNode(options: QuorumClusterOptions = {}): QuorumCluster {
   const cluster = new QuorumCluster(options);
   cluster.link(1, 2, "lost");
   cluster.node(1).silentPeers.add(2);
@@ -24,10 +23,10 @@ describe("reads sent to an unresponsive replica", () => {
   test("are hedged after two checks, regardless of the hedge budget", () => {
     const cluster = clusterWithFrozenNode();
     for (let i = 0; i < 100; i++) cluster.request(1, cluster.get(cart));
-    cluster.wait(30);
+    cluster.run(30);
     expect(cluster.results.length).toBeGreaterThan(0);
     expect(cluster.results.length).toBeLessThan(10);
-    cluster.wait(50);
+    cluster.run(50);
     expect(cluster.results.map(({ kind }) => kind)).toEqual(Array(100).fill("found"));
     expect(countHedges(cluster)).toBe(100);
   });
@@ -35,30 +34,30 @@ describe("reads sent to an unresponsive replica", () => {
   test("stay within the hedge budget if the replica responds before the second check", () => {
     const cluster = clusterWithFrozenNode();
     for (let i = 0; i < 100; i++) cluster.request(1, cluster.get(cart));
-    cluster.wait(30);
+    cluster.run(30);
     const first = countHedges(cluster);
     cluster.node(1).silentPeers.delete(2);
-    cluster.wait(200);
+    cluster.run(200);
     expect(countHedges(cluster)).toBe(first);
   });
 
   test("are not hedged if all owners were already queried", () => {
     const cluster = clusterWithFrozenNode();
     cluster.request(1, cluster.get(cart, { r: 3 }));
-    cluster.wait(900);
+    cluster.run(900);
     expect(cluster.results).toEqual([]);
     expect(countHedges(cluster)).toBe(0);
   });
 });
 
 test("fallback nodes answer a read if its owners fail while it is pending", () => {
-  const cluster = new QuorumCluster({ ...threeNodes, nodes: 5 });
+  const cluster = new QuorumCluster({ nodes: 5 });
   cluster.request(1, cluster.put(cart, "milk"));
   for (const owner of [2, 3]) cluster.link(1, owner, "lost");
   cluster.request(1, cluster.get(cart));
   expect(cluster.results.length).toBe(1);
   for (const owner of [2, 3]) cluster.down(owner);
-  cluster.wait(100);
+  cluster.run(100);
   expect(cluster.results.map(({ kind }) => kind)).toEqual(["stored", "found"]);
 });
 

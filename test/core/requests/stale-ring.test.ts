@@ -1,15 +1,11 @@
 /** Tests that a delayed ring message never moves a node back to an older epoch. */
 import { expect, test } from "vitest";
-import { decodeRing } from "../../../src/core/protocol/ring.ts";
-import { ConsensusCluster } from "../harness/consensus-cluster.ts";
-import { setWeight } from "../harness/ring-changes.ts";
-
-const seed = Number(process.env["SEED"] ?? 1);
+import { ConsensusCluster, storedRingOf } from "../harness/consensus-cluster.ts";
+import { setWeight } from "../harness/rings.ts";
 
 test("a ring of an earlier epoch is neither installed nor saved", () => {
-  const cluster = new ConsensusCluster({ seed, members: 3 });
-  cluster.run(20);
-  const member = cluster.nodes.get(2)!;
+  const cluster = new ConsensusCluster({ members: 3 });
+  const member = cluster.node(2);
   const earlier = member.state;
   cluster.propose(1, (state) => setWeight(state, 1, 2));
   cluster.run(1_000);
@@ -19,5 +15,5 @@ test("a ring of an earlier epoch is neither installed nor saved", () => {
   cluster.receive(2, 1, { kind: "ring", state: earlier });
   cluster.run(1_000);
   expect(member.state.epoch).toBe(2);
-  expect(decodeRing(member.meta.get("ring")!)?.epoch).toBe(2);
+  expect(storedRingOf(member).epoch).toBe(2);
 });

@@ -6,7 +6,8 @@ import type { Effect, StoreOutcome } from "../../../src/core/events.ts";
 import type { Message, MessageOf } from "../../../src/core/messages.ts";
 import { Node } from "../../../src/core/node.ts";
 import { remoteWrite } from "../../store/store-fixture.ts";
-import { memberOf } from "../harness/replica-cluster.ts";
+import { replicaWrite } from "../harness/replica-write.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 type Write = MessageOf<"write">;
 
@@ -17,37 +18,18 @@ const diskFull = { kind: "failed", code: "DISK_FULL", message: "no space", appli
 
 /** Starts node 1, which owns partition 0 but not partition 1. */
 function startNode(protocol = 2): Node {
-  const members = [1, 2, 3].map((id) => memberOf(id));
-  const ring = {
-    clusterId: "5eed".repeat(8),
-    generation: 1,
-    epoch: 5,
-    n: 2,
-    members,
-    owners: [
-      [1, 2],
-      [2, 3],
-    ],
-    moves: [],
-    buckets: [],
-    staged: [],
-    protocol,
-  };
+  const owners = [
+    [1, 2],
+    [2, 3],
+  ];
+  const ring = ringWith(membersOf(3), owners, { epoch: 5, n: 2, protocol });
   const node = new Node({ self: 1, started: 1, ring, random: seededRandom(1), r: 2, w: 2 });
   node.start(1);
   return node;
 }
 
 function writeOf(request: number, overrides: Partial<Write> = {}): Write {
-  const fields = { round: 0, hintFor: [], relay: [], repair: false, deadlineMs: 1_000 };
-  return {
-    kind: "write",
-    request,
-    key: ownedKey,
-    versions: remoteWrite("milk"),
-    ...fields,
-    ...overrides,
-  };
+  return replicaWrite({ request, key: ownedKey, ...overrides });
 }
 
 function messagesIn(effects: readonly Effect[]): Message[] {

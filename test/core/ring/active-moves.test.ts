@@ -1,28 +1,16 @@
 /** Tests which of the planned partition moves are selected to run at the same time. */
 import { describe, expect, test } from "vitest";
-import type { Failed } from "../../../src/core/base/failure.ts";
 import { selectActiveMoves } from "../../../src/core/ring/active-moves.ts";
 import { admitNode, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import type { Move, RingState } from "../../../src/core/ring/ring-state.ts";
-import { memberOf, ringOf } from "../harness/consensus-cluster.ts";
-import { leave } from "../harness/ring-changes.ts";
+import type { Move } from "../../../src/core/ring/ring-state.ts";
+import { candidateOf, leave, memberOf, membersOf, ringOf, unwrap } from "../harness/rings.ts";
 
-const four = ringOf(
-  [1, 2, 3, 4].map((id) => memberOf(id)),
-  256,
-);
-
-function unwrap(state: RingState | Failed): RingState {
-  if ("kind" in state) throw new Error(state.message);
-  return state;
-}
+const four = ringOf(membersOf(4), 256);
 
 describe("non-urgent moves", () => {
   test("run in order, at most eight per member", () => {
-    const joining = unwrap(
-      admitNode(four, { address: "n5:7400", dc: "dc1", rack: "r1", weight: 1 }),
-    );
+    const joining = unwrap(admitNode(four, candidateOf(5)));
     expect(joining.moves.length).toBeGreaterThan(100);
     const first = selectActiveMoves(joining);
     expect(first).toEqual(joining.moves.slice(0, 40));
@@ -44,10 +32,7 @@ describe("non-urgent moves", () => {
 
 test("a joining node that is down does not block moves to another joining node", () => {
   const newcomer = (id: number) => ({ ...memberOf(id), address: `n${id}:7400` });
-  const five = ringOf(
-    [1, 2, 3, 4, 5].map((id) => memberOf(id)),
-    256,
-  );
+  const five = ringOf(membersOf(5), 256);
   let state = unwrap(admitNode(unwrap(admitNode(five, newcomer(6))), newcomer(7)));
   const needsDead = ({ partition, to }: Move): boolean =>
     to.includes(6) && !state.owners[partition]?.includes(6);

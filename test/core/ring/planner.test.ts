@@ -8,13 +8,7 @@ import { findRackConflicts, type Owners, planOwners } from "../../../src/core/ri
 import type { Member } from "../../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
-
-const emptyOwners = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
-
-function memberOf(id: number, more: Partial<Member> = {}): Member {
-  const address = `n${id}:7400`;
-  return { id, address, dc: "dc1", rack: "r1", weight: 1, state: "member", ...more };
-}
+import { emptyOwners, memberOf } from "../harness/rings.ts";
 
 function membersOf(count: number, racks = 1): Member[] {
   return Array.from({ length: count }, (_, i) => memberOf(i + 1, { rack: `r${i % racks}` }));

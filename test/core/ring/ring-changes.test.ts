@@ -1,6 +1,5 @@
 /** Tests pure ring transitions: immediate effects, planned moves and validation. */
 import { describe, expect, test } from "vitest";
-import type { Failed } from "../../../src/core/base/failure.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor, isSameSet } from "../../../src/core/ring/check-ring.ts";
 import {
@@ -14,19 +13,19 @@ import { planOwners } from "../../../src/core/ring/planner.ts";
 import { idleLeavingNodes } from "../../../src/core/ring/reassign.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
-import { clusterId, memberOf, ringOf } from "../harness/consensus-cluster.ts";
-import { leave, remove, setWeight } from "../harness/ring-changes.ts";
+import {
+  candidateOf,
+  clusterId,
+  leave,
+  memberOf,
+  membersOf,
+  remove,
+  ringOf,
+  setWeight,
+  unwrap,
+} from "../harness/rings.ts";
 
-const threeNodeRing = (): RingState => ringOf([1, 2, 3].map((id) => memberOf(id)));
-
-function candidateOf(id: number) {
-  return { address: `n${id}:7400`, dc: "dc1", rack: "r1", weight: 1 };
-}
-
-function unwrap(outcome: RingState | Failed): RingState {
-  if ("kind" in outcome) throw new Error(outcome.message);
-  return outcome;
-}
+const threeNodeRing = (): RingState => ringOf(membersOf(3));
 
 function finishAllMoves(state: RingState): RingState {
   return finishMoves(state, state.moves);
@@ -160,7 +159,7 @@ describe("a node that leaves", () => {
     expect(leave(lone, 1)).toMatchObject({ code: "INVALID_ARGUMENT" });
     expect(remove(lone, 1)).toMatchObject({ code: "INVALID_ARGUMENT" });
     expect(leave(lone, 2)).toMatchObject({ code: "NODE_UNKNOWN" });
-    const leaving = unwrap(leave(ringOf([1, 2].map((id) => memberOf(id))), 1));
+    const leaving = unwrap(leave(ringOf(membersOf(2)), 1));
     expect(leave(leaving, 2)).toMatchObject({ code: "INVALID_ARGUMENT" });
   });
 });
@@ -189,11 +188,7 @@ describe("a removed node", () => {
     expect(state.generation).toBe(2);
     expect(state.owners).toEqual(Array.from({ length: 8 }, () => [1]));
     expect(forceGeneration(threeNodeRing(), [1, 2, 3])).toMatchObject({ code: "INVALID_ARGUMENT" });
-    const two = ringOf(
-      [1, 2, 3, 4].map((id) => memberOf(id)),
-      8,
-      1,
-    );
+    const two = ringOf(membersOf(4), 8, 1);
     const after = unwrap(forceGeneration(two, [1, 2]));
     expect(checkRing(after)).toEqual([]);
     expect(ownedBy(after, 3)).toBe(4);

@@ -24,7 +24,7 @@ import {
 } from "../../../src/core/ring/staging.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
-import { clusterId, memberOf } from "../harness/consensus-cluster.ts";
+import { clusterId, memberOf } from "../harness/rings.ts";
 
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 3 }));
 const partitions = 32;

@@ -9,21 +9,16 @@ import {
   finishLeaves,
   finishMoves,
 } from "../../../src/core/ring/membership-changes.ts";
-import type { JoinCandidate, Move, RingState } from "../../../src/core/ring/ring-state.ts";
+import type { Move, RingState } from "../../../src/core/ring/ring-state.ts";
 import {
   abortChanges,
   commitStaged,
   stageChange,
   stageJoin,
 } from "../../../src/core/ring/staging.ts";
-import { memberOf, ringOf } from "../harness/consensus-cluster.ts";
-import { remove } from "../harness/ring-changes.ts";
+import { candidateOf, memberOf, membersOf, remove, ringOf } from "../harness/rings.ts";
 
-const fourNodeRing = (): RingState => ringOf([1, 2, 3, 4].map((id) => memberOf(id)));
-
-function candidateOf(id: number, more: Partial<JoinCandidate> = {}): JoinCandidate {
-  return { address: `n${id}:7400`, dc: "dc1", rack: "r1", weight: 1, ...more };
-}
+const fourNodeRing = (): RingState => ringOf(membersOf(4));
 
 function unwrap(outcome: RingState | Failed): RingState {
   if ("kind" in outcome) throw new Error(outcome.message);
@@ -114,7 +109,7 @@ describe("a staged change", () => {
   });
 
   test("is refused at once when it could not be committed", () => {
-    const lone = ringOf([1, 2].map((id) => memberOf(id)));
+    const lone = ringOf(membersOf(2));
     const one = unwrap(stageChange(lone, { kind: "leave", node: 1 }));
     expect(stageChange(one, { kind: "leave", node: 2 })).toMatchObject({
       code: "INVALID_ARGUMENT",
@@ -226,7 +221,7 @@ test("a staged replacement inherits the old node's weight at commit time", () =>
 });
 
 test("a weight is final once its own moves complete, even if other moves are pending", () => {
-  const five = ringOf([1, 2, 3, 4, 5].map((id) => memberOf(id)));
+  const five = ringOf(membersOf(5));
   const heavier = unwrap(applyChanges(five, [{ kind: "weight", node: 3, weight: 2 }]));
   // Node 6 joins during the last move and then fails, so moves to it never complete.
   let state = unwrap(
@@ -248,7 +243,7 @@ test("a staged replacement inherits the weight even if the old node is removed f
 });
 
 test("abort keeps the moves of under-replicated partitions", () => {
-  const short = unwrap(remove(ringOf([1, 2, 3].map((id) => memberOf(id))), 3));
+  const short = unwrap(remove(ringOf(membersOf(3)), 3));
   const joining = unwrap(admitNode(short, candidateOf(9)));
   const begun = unwrap(finishMoves(joining, joining.moves.slice(0, 1)));
   // The abort keeps the joining node in the ring, because that node already owns a partition.
@@ -264,7 +259,7 @@ describe("a plan", () => {
   const input = { replicaBytes: () => 1_000, isLive: () => true, rebuildingReplicas: 0 };
 
   test("reports moves, copies, bytes and the resulting balance", () => {
-    const state = unwrap(stageJoin(ringOf([1, 2, 3].map((id) => memberOf(id))), candidateOf(9)));
+    const state = unwrap(stageJoin(ringOf(membersOf(3)), candidateOf(9)));
     const plan = buildPlan({ ...input, state, changes: state.staged });
     if ("kind" in plan) throw new Error(plan.message);
     expect(plan).toMatchObject({ copies: 6, copiesMin: 6, bytes: 6_000, epoch: state.epoch });
@@ -301,11 +296,7 @@ describe("a plan", () => {
   });
 
   test("warns of data loss, removal of a live node and rebuilding replicas", () => {
-    const state = ringOf(
-      [1, 2].map((id) => memberOf(id)),
-      8,
-      1,
-    );
+    const state = ringOf(membersOf(2), 8, 1);
     const plan = buildPlan({
       ...input,
       rebuildingReplicas: 3,

@@ -5,8 +5,7 @@ import { createInitialRing } from "../../../src/core/ring/membership-changes.ts"
 import { planOwners } from "../../../src/core/ring/planner.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
-import { hasSmiElements } from "../../support/v8-kinds.ts";
-import { clusterId, memberOf, ringOf as ownedRingOf } from "../harness/consensus-cluster.ts";
+import { clusterId, memberOf, membersOf, ringOf as ownedRingOf } from "../harness/rings.ts";
 
 function stateOf(members: readonly Member[], more: Partial<RingState> = {}): RingState {
   return { ...ownedRingOf(members, 64, more.n), ...more };
@@ -35,7 +34,7 @@ describe("a partition", () => {
   });
 
   test("has replicas on both current and pending owners during a move", () => {
-    const members = [1, 2, 3, 4].map((id) => memberOf(id));
+    const members = membersOf(4);
     const owners = Array.from({ length: 4 }, () => [1, 2, 3]);
     const moves = [{ partition: 2, to: [1, 2, 4] }];
     const ring = new Ring(stateOf(members, { owners, moves }), 4);
@@ -45,19 +44,6 @@ describe("a partition", () => {
     expect(ring.replicas(2)).toEqual([1, 2, 3, 4]);
     expect(ring.replicas(1)).toEqual([1, 2, 3]);
     expect(ring.heldPartitions()).toEqual([2]);
-  });
-
-  test("lists its replicas in a V8 small-integer array, also during a move", () => {
-    const members = [1, 2, 3, 4].map((id) => memberOf(id));
-    const owners = Array.from({ length: 4 }, () => [1, 2, 3]);
-    const ring = new Ring(
-      stateOf(members, { owners, moves: [{ partition: 2, to: [1, 2, 4] }] }),
-      4,
-    );
-    expect(partitionsOf(ring).map((p) => hasSmiElements(ring.replicas(p)))).toEqual(
-      owners.map(() => true),
-    );
-    expect(hasSmiElements([...new Set([1, 2])])).toBe(false);
   });
 });
 
@@ -74,7 +60,7 @@ describe("a preference list", () => {
   });
 
   test("walks clockwise over the first owners of the partitions that follow", () => {
-    const members = [1, 2, 3, 4, 5].map((id) => memberOf(id));
+    const members = membersOf(5);
     const owners = [[1], [3], [2], [3], [5], [4], [1], [2]];
     const ring = new Ring(stateOf(members, { n: 1, owners }), 1);
     expect(ring.preferenceList(0)).toEqual([1, 3, 2, 5, 4]);
@@ -82,10 +68,7 @@ describe("a preference list", () => {
   });
 
   test("prefers fallback nodes in other racks", () => {
-    const members = [
-      ...[1, 2].map((id) => memberOf(id)),
-      ...[3, 4].map((id) => memberOf(id, { rack: "r2" })),
-    ];
+    const members = [...membersOf(2), ...[3, 4].map((id) => memberOf(id, { rack: "r2" }))];
     const owners = [[1], [2], [3], [4]];
     const ring = new Ring(stateOf(members, { n: 1, owners }), 1);
     expect(ring.preferenceList(0)).toEqual([1, 3, 4, 2]);

@@ -5,7 +5,6 @@
  */
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import type { Random } from "../../../src/core/base/random.ts";
 import type { GcMessage } from "../../../src/core/messages.ts";
 import type { Ring } from "../../../src/core/ring/ring.ts";
 import {
@@ -14,14 +13,14 @@ import {
   TombstoneGc,
 } from "../../../src/core/tombstone-gc/collector.ts";
 import type { Versions } from "../../../src/core/versions/versions.ts";
-import { stubContext } from "../harness/node-context.ts";
+import { Network } from "../harness/network.ts";
+import { stubContext, stubLiveness } from "../harness/node-context.ts";
 import type { ClientWrite } from "./gc-history.ts";
 import { type Hint, ModelNode, type NodeBehaviour } from "./gc-node.ts";
 
 export const keys = ["x", "y"] as const;
 
 export interface WriteEnvelope {
-  readonly kind: "write";
   readonly to: NodeId;
   readonly key: string;
   readonly versions: Versions;
@@ -29,20 +28,9 @@ export interface WriteEnvelope {
   readonly operation: ClientWrite | undefined;
 }
 
-type Envelope =
-  | WriteEnvelope
-  | {
-      readonly kind: "cleanup";
-      readonly from: NodeId;
-      readonly to: NodeId;
-      readonly message: GcMessage;
-    };
-
 export interface GcClusterDeps {
-  readonly random: Random;
   behaviour(): NodeBehaviour;
   ringOf(id: NodeId): Ring;
-  isPartitioned(from: NodeId, to: NodeId): boolean;
   acknowledge(operation: ClientWrite, from: NodeId): void;
 }
 
@@ -59,9 +47,8 @@ const tuning: GcTuning = {
   skewMs: 20,
 };
 
-export class GcCluster {
+export class GcCluster extends Network<ModelNode> {
   readonly #deps: GcClusterDeps;
-  readonly nodes = new Map<NodeId, ModelNode>();
   readonly collectors = new Map<NodeId, TombstoneGc>();
   /**
    * Maps each owner that is rebuilding its replica to the peers from which it has already copied
@@ -70,15 +57,17 @@ export class GcCluster {
   readonly rebuilding = new Map<NodeId, Set<NodeId>>();
   /** Former owners that have handed over their data. */
   readonly handedOver = new Set<NodeId>();
-  now = 1_000;
+  override now = 1_000;
   rounds = 0;
-  #inFlight: Envelope[] = [];
+  /** The events that deliver writes, which are duplicated more often than GC messages. */
+  readonly #writes = new WeakSet<() => void>();
   /** Duplicate write messages that are delivered much later than the originals. */
-  readonly #delayed: Envelope[] = [];
+  readonly #delayed: (() => void)[] = [];
   /** Queued store callbacks and anti-entropy steps. */
   #pending: (() => void)[] = [];
 
-  constructor(deps: GcClusterDeps) {
+  constructor(seed: number, deps: GcClusterDeps) {
+    super({ seed });
     this.#deps = deps;
   }
 
@@ -91,22 +80,14 @@ export class GcCluster {
     const node = this.node(id);
     const { incarnation } = node;
     const isAlive = (): boolean => this.nodes.get(id) === node && node.incarnation === incarnation;
-    const { random, ringOf } = this.#deps;
-    const noop = (): void => {};
-    const isLive = (other: NodeId): boolean => this.canReach(id, other);
+    const { ringOf } = this.#deps;
     const collector = new TombstoneGc({
       ...stubContext(),
       self: id,
-      random,
+      random: this.random,
       tuning,
       ring: () => ringOf(id),
-      liveness: {
-        isLive,
-        latencyMs: () => 1,
-        recordSlowRequest: () => false,
-        recordReply: noop,
-        recordTimeout: noop,
-      },
+      liveness: stubLiveness((other) => this.canReach(id, other)),
       replicaState: {
         of: () => (this.rebuilding.has(id) ? "rebuilding" : "current"),
         markLost: () => void this.rebuilding.set(id, new Set()),
@@ -119,8 +100,7 @@ export class GcCluster {
           }),
       },
       effects: {
-        send: (to, message) =>
-          this.#inFlight.push({ kind: "cleanup", from: id, to, message: message as GcMessage }),
+        send: (to, message) => this.schedule(0, () => this.#receive(id, to, message as GcMessage)),
         notice: ({ kind }) => {
           this.rounds += Number(kind === "cleaned");
         },
@@ -141,59 +121,51 @@ export class GcCluster {
     this.collectors.delete(id);
   }
 
-  node(id: NodeId): ModelNode {
-    const node = this.nodes.get(id);
-    if (node === undefined) throw new Error(`unknown node ${id}`);
-    return node;
-  }
-
   isUp(id: NodeId): boolean {
     return this.nodes.get(id)?.isUp === true;
   }
 
   canReach(from: NodeId, to: NodeId): boolean {
-    return this.isUp(from) && this.isUp(to) && !this.#deps.isPartitioned(from, to);
+    return this.isUp(from) && this.isUp(to) && !this.isCut(from, to);
   }
 
   send(envelope: WriteEnvelope, when: "soon" | "late"): void {
-    (when === "soon" ? this.#inFlight : this.#delayed).push(envelope);
+    const deliver = (): void => this.#receiveWrite(envelope);
+    this.#writes.add(deliver);
+    if (when === "soon") this.schedule(0, deliver);
+    else this.#delayed.push(deliver);
   }
 
-  tickAll(): void {
+  tick(): void {
     for (const [id, collector] of this.collectors) if (this.isUp(id)) collector.tick(this.now);
   }
 
   /** Delivers a random message, and sometimes leaves a duplicate in the queue. */
   deliver(): void {
-    const at = this.#deps.random.below(Math.max(1, this.#inFlight.length));
-    const envelope = this.#inFlight[at];
-    if (envelope === undefined) return;
-    if (!this.#chance(envelope.kind === "write" ? 15 : 3)) this.#inFlight.splice(at, 1);
-    this.#dispatch(envelope);
+    const event = this.pick(this.events);
+    if (event === undefined) return;
+    const isRepeated = this.chance(this.#writes.has(event.run) ? 15 : 3);
+    if (!isRepeated) this.events.splice(this.events.indexOf(event), 1);
+    event.run();
   }
 
   deliverOneDelayed(): void {
-    const at = this.#deps.random.below(Math.max(1, this.#delayed.length));
-    const envelope = this.#delayed.splice(at, 1)[0];
-    if (envelope !== undefined) this.#dispatch(envelope);
+    this.#runRandom(this.#delayed);
   }
 
   /** Runs up to three random queued callbacks. */
   runPending(): void {
-    for (let i = 0; i < 3; i++) {
-      const at = this.#deps.random.below(Math.max(1, this.#pending.length));
-      this.#pending.splice(at, 1)[0]?.();
-    }
+    for (let i = 0; i < 3; i++) this.#runRandom(this.#pending);
   }
 
   deliverAll(): void {
     for (const next of this.#pending.splice(0)) next();
-    for (const envelope of this.#inFlight.splice(0)) this.#dispatch(envelope);
+    for (const { run } of this.events.splice(0)) run();
     for (const node of this.nodes.values()) this.deliverHints(node);
   }
 
   deliverAllDelayed(): void {
-    for (const envelope of this.#delayed.splice(0)) this.#dispatch(envelope);
+    for (const deliver of this.#delayed.splice(0)) deliver();
   }
 
   /** Delivers hints to their target, or to all replicas if the target is no longer a replica. */
@@ -201,7 +173,7 @@ export class GcCluster {
     const { ringOf } = this.#deps;
     const holders = ringOf(node.id).replicas(0);
     for (const hint of [...node.hints]) {
-      if (!this.#chance(percent)) continue;
+      if (!this.chance(percent)) continue;
       const targets = holders.includes(hint.target) ? [hint.target] : holders;
       const isAccepted = targets.every(
         (id) => this.canReach(node.id, id) && ringOf(id).replicas(0).includes(id),
@@ -215,7 +187,7 @@ export class GcCluster {
       this.node(id).mergeRemote(hint.key, hint.versions, 0);
       this.node(id).syncKey(hint.key);
     }
-    if (!this.#chance(15)) node.dropHint(hint);
+    if (!this.chance(15)) node.dropHint(hint);
   }
 
   /**
@@ -270,24 +242,24 @@ export class GcCluster {
     }
   }
 
-  #dispatch(envelope: Envelope): void {
+  #receive(from: NodeId, to: NodeId, message: GcMessage): void {
+    if (!this.canReach(from, to) || this.chance(2)) return;
+    this.collectors.get(to)?.receive(this.now, from, message);
+  }
+
+  #receiveWrite(envelope: WriteEnvelope): void {
     const node = this.nodes.get(envelope.to);
     if (node === undefined || !node.isUp) return;
-    if (envelope.kind === "cleanup") {
-      if (!this.canReach(envelope.from, envelope.to) || this.#chance(2)) return;
-      this.collectors.get(envelope.to)?.receive(this.now, envelope.from, envelope.message);
-      return;
-    }
     if (!this.#deps.ringOf(envelope.to).replicas(0).includes(envelope.to)) return;
     const isAccepted = node.mergeRemote(envelope.key, envelope.versions, envelope.round);
     const { operation } = envelope;
     if (isAccepted && operation !== undefined) this.#deps.acknowledge(operation, envelope.to);
     // Always sync an accepted write. Sync a rejected write only half of the time, so that a power
     // failure can lose any part that was merged.
-    if (isAccepted || this.#chance(50)) node.syncKey(envelope.key);
+    if (isAccepted || this.chance(50)) node.syncKey(envelope.key);
   }
 
-  #chance(percent: number): boolean {
-    return this.#deps.random.below(100) < percent;
+  #runRandom(callbacks: (() => void)[]): void {
+    callbacks.splice(this.random.below(Math.max(1, callbacks.length)), 1)[0]?.();
   }
 }

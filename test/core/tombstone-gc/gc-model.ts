@@ -8,7 +8,6 @@
  */
 
 import type { Millis, NodeId } from "../../../src/core/base/ids.ts";
-import { type Random, seededRandom } from "../../../src/core/base/random.ts";
 import { collectableAt } from "../../../src/core/versions/last-write-wins.ts";
 import type { VectorPruner } from "../../../src/core/versions/vector-pruner.ts";
 import {
@@ -79,7 +78,6 @@ const shortTtlMsMax = 1_000;
 const longTtlMs = 1_000_000;
 
 export class GcModel {
-  readonly #random: Random;
   readonly #mutant: Mutant;
   readonly #scenario: GcScenario;
   readonly #cluster: GcCluster;
@@ -99,19 +97,17 @@ export class GcModel {
   readonly #steps: readonly Step[];
 
   constructor(seed: number, mutant: Mutant, scenario: GcScenario) {
-    this.#random = seededRandom(seed);
     this.#mutant = mutant;
     this.#scenario = scenario;
-    this.#cluster = new GcCluster({
-      random: this.#random,
+    this.#cluster = new GcCluster(seed, {
       behaviour: () => this.#nodeBehaviour(),
       ringOf: (id) => this.#ring.viewOf(id),
-      isPartitioned: (from, to) =>
-        this.#isPartitioned && this.#ring.dcOf(from) !== this.#ring.dcOf(to),
       acknowledge: (operation, from) =>
         this.#history.acknowledge(operation, from, this.#ring.pendingOwners),
     });
-    this.#ring = new ModelRing(this.#random, this.#cluster, scenario.hasTwoDcs);
+    this.#cluster.isCut = (from, to) =>
+      this.#isPartitioned && this.#ring.dcOf(from) !== this.#ring.dcOf(to);
+    this.#ring = new ModelRing(this.#cluster, scenario.hasTwoDcs);
     this.#ring.addAllNodes();
     this.#steps = this.#weightedSteps();
   }
@@ -120,7 +116,7 @@ export class GcModel {
     for (let i = 0; i < steps; i++) {
       this.#cluster.now += stepMs;
       this.#isQuiet = i % (burstSteps + quietSteps) >= burstSteps;
-      this.#steps[this.#random.below(this.#steps.length)]?.();
+      this.#steps[this.#cluster.random.below(this.#steps.length)]?.();
     }
     this.#converge();
     this.#cluster.deliverAllDelayed();
@@ -150,7 +146,7 @@ export class GcModel {
   }
 
   #tick(): void {
-    this.#cluster.tickAll();
+    this.#cluster.tick();
     this.#ring.tick();
   }
 
@@ -161,20 +157,20 @@ export class GcModel {
 
   #write(): void {
     const cluster = this.#cluster;
-    if (this.#isQuiet && !this.#chance(this.#scenario.newPruner ? 25 : 1)) return;
+    if (this.#isQuiet && !cluster.chance(this.#scenario.newPruner ? 25 : 1)) return;
     const key = this.#pick(keys);
-    const name = `${this.#random.below(3)} ${key}`;
-    const context = this.#chance(15) ? emptyContext : (this.#contexts.get(name) ?? emptyContext);
+    const name = `${cluster.random.below(3)} ${key}`;
+    const context = cluster.chance(15) ? emptyContext : (this.#contexts.get(name) ?? emptyContext);
     // Sometimes a fallback node coordinates the write and cannot reach any owner.
-    const isIsolated = this.#chance(15);
+    const isIsolated = cluster.chance(15);
     const others = this.#ring.fallbacks.filter((other) => cluster.isUp(other));
     const id =
-      (isIsolated ? this.#pickMaybe(others) : undefined) ?? this.#pickMaybe(this.#completeOwners());
+      (isIsolated ? cluster.pick(others) : undefined) ?? cluster.pick(this.#completeOwners());
     if (id === undefined) return;
     const node = cluster.node(id);
     const holders = this.#ring.viewOf(id).replicas(0);
     const isReplica = holders.includes(id);
-    const isDelete = this.#chance(45);
+    const isDelete = cluster.chance(45);
     const change = this.#change(isDelete);
     const {
       versions,
@@ -184,26 +180,29 @@ export class GcModel {
     } = isReplica
       ? node.coordinate(key, context, change)
       : node.coordinateAsFallback(key, context, change, holders);
-    const quorum = this.#scenario.diskFault === "none" ? 1 + this.#random.below(2) : 2;
+    const quorum = this.#scenario.diskFault === "none" ? 1 + cluster.random.below(2) : 2;
     const { expiresAt } = change;
     const isPermanent = !isDelete && (expiresAt === 0 || expiresAt > cluster.now + shortTtlMsMax);
     const operation = this.#history.begin({ key, dot, isPermanent, context, quorum });
     for (const to of holders) {
       if (to === id) continue;
-      const envelope = { kind: "write", to, key, versions, round, operation } as const;
-      if (this.#chance(25)) cluster.send(envelope, "late");
+      const envelope = { to, key, versions, round, operation } as const;
+      if (cluster.chance(25)) cluster.send(envelope, "late");
       if (isIsolated && !isReplica) continue;
       if (!cluster.canReach(id, to)) this.#storeHint(envelope);
-      else if (!this.#chance(20)) cluster.send(envelope, "soon");
+      else if (!cluster.chance(20)) cluster.send(envelope, "soon");
     }
     this.#history.acknowledge(operation, id, this.#ring.pendingOwners);
-    if (this.#chance(60)) this.#contexts.set(name, this.#chance(50) ? contextOf(versions) : after);
+    if (cluster.chance(60))
+      this.#contexts.set(name, cluster.chance(50) ? contextOf(versions) : after);
   }
 
   /** Stores the write as a hint on a fallback node, with 80% probability. */
   #storeHint({ key, to, versions, operation }: WriteEnvelope): void {
-    const fallback = this.#pickMaybe(this.#ring.fallbacks.filter((id) => this.#cluster.isUp(id)));
-    if (fallback === undefined || this.#chance(20)) return;
+    const fallback = this.#cluster.pick(
+      this.#ring.fallbacks.filter((id) => this.#cluster.isUp(id)),
+    );
+    if (fallback === undefined || this.#cluster.chance(20)) return;
     this.#cluster.node(fallback).storeHint(key, to, versions);
     if (operation !== undefined) {
       this.#history.acknowledge(operation, fallback, this.#ring.pendingOwners);
@@ -213,20 +212,20 @@ export class GcModel {
   #read(): void {
     const key = this.#pick(keys);
     const owners = this.#completeOwners();
-    const one = this.#pickMaybe(owners);
-    const other = this.#pickMaybe(owners.filter((id) => id !== one));
+    const one = this.#cluster.pick(owners);
+    const other = this.#cluster.pick(owners.filter((id) => id !== one));
     if (one === undefined || other === undefined) return;
     const versions = merge(this.#cluster.node(one).get(key), this.#cluster.node(other).get(key));
-    this.#contexts.set(`${this.#random.below(3)} ${key}`, contextOf(versions));
-    if (this.#chance(50)) return;
-    const repair = { kind: "write", key, versions, round: 0, operation: undefined } as const;
+    this.#contexts.set(`${this.#cluster.random.below(3)} ${key}`, contextOf(versions));
+    if (this.#cluster.chance(50)) return;
+    const repair = { key, versions, round: 0, operation: undefined } as const;
     for (const to of [one, other]) this.#cluster.send({ ...repair, to }, "soon");
   }
 
   #exchangeRandomKey(): void {
     const up = this.#ring.replicas.filter((id) => this.#cluster.isUp(id));
-    const one = this.#pickMaybe(up);
-    const other = this.#pickMaybe(up.filter((id) => id !== one));
+    const one = this.#cluster.pick(up);
+    const other = this.#cluster.pick(up.filter((id) => id !== one));
     if (one === undefined || other === undefined || !this.#cluster.tryBeginExchange(one, other))
       return;
     this.#cluster.exchangeKey(one, other, this.#pick(keys));
@@ -234,20 +233,20 @@ export class GcModel {
 
   #deliverHints(): void {
     const nodes = [...this.#cluster.nodes.values()];
-    const node = this.#pickMaybe(nodes.filter(({ isUp, hints }) => isUp && hints.length > 0));
-    const percent = this.#chance(50) ? 50 : 100;
+    const node = this.#cluster.pick(nodes.filter(({ isUp, hints }) => isUp && hints.length > 0));
+    const percent = this.#cluster.chance(50) ? 50 : 100;
     if (node !== undefined) this.#cluster.deliverHints(node, percent);
   }
 
   #toggleNode(): void {
     const nodes = [...this.#cluster.nodes.values()];
-    const downNode = this.#pickMaybe(nodes.filter(({ isUp }) => !isUp));
-    if (downNode !== undefined && this.#chance(80)) downNode.isUp = true;
-    else if (this.#chance(50)) this.#pick(nodes).isUp = false;
+    const downNode = this.#cluster.pick(nodes.filter(({ isUp }) => !isUp));
+    if (downNode !== undefined && this.#cluster.chance(80)) downNode.isUp = true;
+    else if (this.#cluster.chance(50)) this.#pick(nodes).isUp = false;
   }
 
   #togglePartition(): void {
-    this.#isPartitioned = !this.#isPartitioned && this.#chance(40);
+    this.#isPartitioned = !this.#isPartitioned && this.#cluster.chance(40);
   }
 
   #injectDiskFault(): void {
@@ -260,7 +259,7 @@ export class GcModel {
       return;
     }
     const id = this.#image?.id ?? this.#pick(this.#ring.owners);
-    if (!this.#chance(20) || !this.#ring.owners.includes(id)) return;
+    if (!this.#cluster.chance(20) || !this.#ring.owners.includes(id)) return;
     this.#isDiskFaultInjected = true;
     if (diskFault === "wipe") this.#ring.replace(id);
     else {
@@ -387,17 +386,9 @@ export class GcModel {
     return this.#cluster.now + (isShort ? 1 + ((nonce * 137) % shortTtlMsMax) : longTtlMs);
   }
 
-  #chance(percent: number): boolean {
-    return this.#random.below(100) < percent;
-  }
-
   #pick<T>(from: readonly T[]): T {
-    const picked = this.#pickMaybe(from);
+    const picked = this.#cluster.pick(from);
     if (picked === undefined) throw new Error("cannot pick from an empty list");
     return picked;
-  }
-
-  #pickMaybe<T>(from: readonly T[]): T | undefined {
-    return from[this.#random.below(Math.max(1, from.length))];
   }
 }

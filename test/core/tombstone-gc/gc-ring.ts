@@ -4,14 +4,13 @@
  */
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import type { Random } from "../../../src/core/base/random.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
+import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { emptyWatermark } from "../../../src/core/versions/gc-watermark.ts";
+import { memberOf, ringWith } from "../harness/rings.ts";
 import { type GcCluster, keys } from "./gc-cluster.ts";
 
 export class ModelRing {
-  readonly #random: Random;
   readonly #cluster: GcCluster;
   #state: RingState;
   /** Each node's view of the ring, which may be outdated. */
@@ -21,24 +20,13 @@ export class ModelRing {
    * Creates a ring with three owners and two fallback nodes. With `hasTwoDcs`, each data centre
    * instead has two owners and one fallback node.
    */
-  constructor(random: Random, cluster: GcCluster, hasTwoDcs: boolean) {
-    this.#random = random;
+  constructor(cluster: GcCluster, hasTwoDcs: boolean) {
     this.#cluster = cluster;
     const owners = hasTwoDcs ? [1, 2, 3, 4] : [1, 2, 3];
     const ids = [...owners, owners.length + 1, owners.length + 2];
     const eastern = hasTwoDcs ? [3, 4, 6] : [];
-    const members = ids.map((id) => memberOf(id, eastern.includes(id) ? "east" : "west"));
-    this.#state = {
-      clusterId: "5eed".repeat(8),
-      generation: 1,
-      epoch: 1,
-      n: hasTwoDcs ? 2 : 3,
-      members,
-      owners: [owners, owners],
-      moves: [],
-      buckets: [],
-      staged: [],
-    };
+    const members = ids.map((id) => memberOf(id, { dc: eastern.includes(id) ? "east" : "west" }));
+    this.#state = ringWith(members, [owners, owners], { n: hasTwoDcs ? 2 : 3 });
     for (const id of ids) this.#rings.set(id, new Ring(this.#state, id));
   }
 
@@ -78,9 +66,9 @@ export class ModelRing {
     const [first] = outdated;
     if (first !== undefined) this.#propagateTo(first[0]);
     else if (this.pendingOwners !== undefined) this.finishMove();
-    else if (this.#chance(30) && this.#cluster.rebuilding.size === 0) {
-      const next = this.#pick(this.fallbacks);
-      const leaving = this.#pick(this.owners);
+    else if (this.#cluster.chance(30) && this.#cluster.rebuilding.size === 0) {
+      const next = this.#cluster.pick(this.fallbacks);
+      const leaving = this.#cluster.pick(this.owners);
       if (next === undefined || leaving === undefined) return;
       const to = this.owners.map((id) => (id === leaving ? next : id));
       this.#commitEpoch(this.owners, [{ partition: 0, to }]);
@@ -100,7 +88,7 @@ export class ModelRing {
     const members = this.#state.members.map((member) =>
       member.id === id ? ({ ...member, state: "left" } as const) : member,
     );
-    const replacement = memberOf(newId, this.dcOf(id) ?? "west");
+    const replacement = memberOf(newId, { dc: this.dcOf(id) ?? "west" });
     this.#rings.delete(id);
     this.#cluster.removeNode(id);
     this.#state = { ...this.#state, members: [...members, replacement] };
@@ -135,7 +123,7 @@ export class ModelRing {
   #commitEpoch(owners: readonly NodeId[], moves: RingState["moves"]): void {
     const epoch = this.#state.epoch + 1;
     this.#state = { ...this.#state, epoch, owners: [owners, owners], moves };
-    const first = this.#pick([...this.#rings.keys()]);
+    const first = this.#cluster.pick([...this.#rings.keys()]);
     if (first !== undefined) this.#propagateTo(first);
   }
 
@@ -154,7 +142,9 @@ export class ModelRing {
   }
 
   #rebuild(id: NodeId, syncedPeers: Set<NodeId>): void {
-    const peer = this.#pick(this.owners.filter((owner) => owner !== id && !syncedPeers.has(owner)));
+    const peer = this.#cluster.pick(
+      this.owners.filter((owner) => owner !== id && !syncedPeers.has(owner)),
+    );
     if (peer === undefined) this.#cluster.rebuilding.delete(id);
     else if (this.#cluster.rebuilding.has(peer) || this.#cluster.exchangeAllKeys(id, peer))
       syncedPeers.add(peer);
@@ -167,9 +157,9 @@ export class ModelRing {
   #cleanUpFormerOwner(id: NodeId): void {
     const { handedOver } = this.#cluster;
     const node = this.#cluster.node(id);
-    const owner = this.#pick(this.owners);
+    const owner = this.#cluster.pick(this.owners);
     if (handedOver.has(id)) {
-      if (!this.#chance(20)) return;
+      if (!this.#cluster.chance(20)) return;
       node.data.clear();
       node.watermark = emptyWatermark;
       node.guard = emptyWatermark;
@@ -182,16 +172,4 @@ export class ModelRing {
       handedOver.add(id);
     }
   }
-
-  #chance(percent: number): boolean {
-    return this.#random.below(100) < percent;
-  }
-
-  #pick<T>(from: readonly T[]): T | undefined {
-    return from[this.#random.below(Math.max(1, from.length))];
-  }
-}
-
-function memberOf(id: NodeId, dc: string): Member {
-  return { id, address: `n${id}:1`, dc, rack: "r", weight: 1, state: "member" };
 }

@@ -1,13 +1,12 @@
 /** Tests how a partition owner replies to the node that leads a tombstone GC round. */
 
 import { describe, expect, test } from "vitest";
-import { seededRandom } from "../../../src/core/base/random.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { GcMessage, Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { gcDefaults, TombstoneGc } from "../../../src/core/tombstone-gc/collector.ts";
-import { stubContext } from "../harness/node-context.ts";
-import { memberOf } from "../harness/replica-cluster.ts";
+import { stubContext, stubEffects } from "../harness/node-context.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 interface Scenario {
   readonly moves?: readonly { readonly partition: number; readonly to: readonly number[] }[];
@@ -40,7 +39,7 @@ const cutAsk: GcMessage & { readonly kind: "cut-ask" } = {
 function replyTo(message: GcMessage, scenario: Scenario = {}): Message | undefined {
   const { moves = [], replicaState = "current", isRefused = false, cutAttempt } = scenario;
   const sent: Message[] = [];
-  const env = { ring: ringWith([]), replicaState: "current" as ReplicaStatus };
+  const env = { ring: ringWithMoves([]), replicaState: "current" as ReplicaStatus };
   const answer = ({ kind }: StoreWork): StoreOutcome => {
     if (kind === "actor-counters") return { kind, ready: true, round: 2, promised: 2, events: [] };
     if (kind === "stray-data") return { kind, hasNoStrays: true };
@@ -49,20 +48,7 @@ function replyTo(message: GcMessage, scenario: Scenario = {}): Message | undefin
   };
   const gc = new TombstoneGc({
     ...stubContext(),
-    self: 1,
-    effects: {
-      send: (_to, reply) => sent.push(reply),
-      store: (work, then) => then(answer(work), 1_000),
-      notice: () => {},
-    },
-    random: seededRandom(1),
-    liveness: {
-      isLive: () => true,
-      latencyMs: () => 1,
-      recordSlowRequest: () => false,
-      recordReply: () => {},
-      recordTimeout: () => {},
-    },
+    effects: stubEffects(sent, answer, () => 1_000),
     replicaState: { of: () => env.replicaState, markLost: () => {} },
     exchanges: { exchangeNow: () => {} },
     formerOwnerCleanup: { isHandedOver: () => false },
@@ -71,25 +57,14 @@ function replyTo(message: GcMessage, scenario: Scenario = {}): Message | undefin
   });
   if (cutAttempt !== undefined) gc.receive(900, 2, { ...cutAsk, attempt: cutAttempt });
   sent.length = 0;
-  env.ring = ringWith(moves);
+  env.ring = ringWithMoves(moves);
   env.replicaState = replicaState;
   gc.receive(1_000, 2, message);
   return sent[0];
 }
 
-function ringWith(moves: NonNullable<Scenario["moves"]>): Ring {
-  const state = {
-    clusterId: "5eed".repeat(8),
-    generation: 1,
-    epoch: 5,
-    n: 2,
-    moves,
-    members: [1, 2, 3].map((id) => memberOf(id)),
-    owners: [[1, 2]],
-    buckets: [],
-    staged: [],
-  };
-  return new Ring(state, 1);
+function ringWithMoves(moves: NonNullable<Scenario["moves"]>): Ring {
+  return new Ring(ringWith(membersOf(3), [[1, 2]], { epoch: 5, n: 2, moves }), 1);
 }
 
 const moving: Scenario = { moves: [{ partition: 0, to: [2, 3] }] };

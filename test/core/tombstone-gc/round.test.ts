@@ -6,8 +6,8 @@ import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { GcMessage } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { GcRound, type GcRoundResult } from "../../../src/core/tombstone-gc/round.ts";
-import { stubContext } from "../harness/node-context.ts";
-import { memberOf } from "../harness/replica-cluster.ts";
+import { stubContext, stubLiveness } from "../harness/node-context.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 const leaderActor = "a".repeat(16);
 const peerActor = "b".repeat(16);
@@ -36,32 +36,14 @@ class RoundHarness {
   readonly attempt: GcRound;
 
   constructor() {
-    const state = {
-      clusterId: "5eed".repeat(8),
-      generation: 1,
-      epoch: 1,
-      n: 3,
-      members: [1, 2, 3, 4].map(memberOf),
-      owners: [[1, 2, 3]],
-      moves: [],
-      buckets: [],
-      staged: [],
-    };
-    const ring = new Ring(state, 1);
+    const ring = new Ring(ringWith(membersOf(4), [[1, 2, 3]]), 1);
     this.attempt = new GcRound({
       ...stubContext(),
-      self: 1,
       partition: 0,
       attempt: 9,
       tuning,
       expiredBefore: 0,
-      liveness: {
-        isLive: (node) => !this.dead.has(node),
-        latencyMs: () => 1,
-        recordSlowRequest: () => false,
-        recordReply: () => {},
-        recordTimeout: () => {},
-      },
+      liveness: stubLiveness((node) => !this.dead.has(node)),
       effects: {
         send: (to, { kind }) => this.sent.push({ to, kind }),
         store: (work, then) => {

@@ -11,28 +11,14 @@ import type { Move } from "../../../src/core/ring/ring-state.ts";
 import { WatermarkSync } from "../../../src/core/tombstone-gc/watermark-sync.ts";
 import type { WatermarkUpdate } from "../../../src/core/versions/gc-watermark.ts";
 import { stubContext } from "../harness/node-context.ts";
-import { memberOf } from "../harness/replica-cluster.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 const partition = 0;
 const watermark: WatermarkUpdate = { round: 9, events: [], expiredBefore: 0 };
 const noWatermark: WatermarkUpdate = { round: 0, events: [], expiredBefore: 0 };
 
 function ringOf(epoch: number, owners: readonly number[], moves: readonly Move[] = []): Ring {
-  const members = [1, 2, 3].map((id) => memberOf(id));
-  return new Ring(
-    {
-      clusterId: "5eed".repeat(8),
-      generation: 1,
-      epoch,
-      n: 3,
-      members,
-      moves,
-      owners: [owners, [1, 2, 3]],
-      buckets: [],
-      staged: [],
-    },
-    3,
-  );
+  return new Ring(ringWith(membersOf(3), [owners, [1, 2, 3]], { epoch, moves }), 3);
 }
 
 /** Node 3's WatermarkSync on a fake store that holds only the watermark of partition 0. */
@@ -57,13 +43,6 @@ class SyncHarness {
         else act();
       },
       notice: () => {},
-    },
-    liveness: {
-      isLive: () => true,
-      latencyMs: () => 1,
-      recordSlowRequest: () => false,
-      recordReply: () => {},
-      recordTimeout: () => {},
     },
     replicaState: {
       of: () => this.status,

@@ -14,9 +14,9 @@ import { abortChanges, stageChange, stageJoin } from "../../../src/core/ring/sta
 import { ClusterLog } from "../../../src/server/logging/cluster-log.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
 import { describeRingChanges } from "../../../src/server/logging/ring-changes.ts";
-import { memberOf, ringOf } from "../../core/harness/consensus-cluster.ts";
+import { memberOf, membersOf, ringOf } from "../../core/harness/rings.ts";
 
-const threeNodes = ringOf([1, 2, 3].map((id) => memberOf(id)));
+const threeNodes = ringOf(membersOf(3));
 const newcomer = { address: "n4:7400", dc: "dc1", rack: "r1", weight: 1 };
 
 function accepted(outcome: RingState | Failed): RingState {
@@ -88,7 +88,7 @@ test("an aborted join is not logged as finished", () => {
 });
 
 test("a leave logs its start and its end", () => {
-  const fourNodes = ringOf([1, 2, 3, 4].map((id) => memberOf(id)));
+  const fourNodes = ringOf(membersOf(4));
   const { lines, change, finishEachMove } = openClusterLog(fourNodes);
   change((ring) => applyChanges(ring, [{ kind: "leave", node: 4 }]));
   finishEachMove();
