@@ -205,7 +205,7 @@ export class Clients {
     answer: (signed: SignedResult) => void,
   ): void {
     // Without the caller's clock, only a pause of this process shows that a write is late.
-    const sentAt = this.#wallTime() - this.#pauses.backlogAgeMs(performance.now());
+    const sentAt = this.#wallTime() - this.#pauses.httpBacklogAgeMs(performance.now());
     const sent =
       command.kind === "put" ? (command.sent ?? sendTimeAt(command, sentAt, true)) : undefined;
     const verified = this.#isClosed
@@ -219,7 +219,10 @@ export class Clients {
 
   /** Returns `sent` for an HTTP write on a closed connection, if its caller may have given up. */
   abandonedSendTime(): SendTime | undefined {
-    return this.#pauses.abandonedSendTime(performance.now(), this.#wallTime());
+    const ageMs = this.#pauses.httpBacklogAgeMs(performance.now());
+    const at = this.#wallTime() - ageMs;
+    // Without a pause, a close proves nothing: some callers half-close and still read the response.
+    return ageMs > 0 ? { at, deadlineAt: at, isAwaited: false } : undefined;
   }
 
   /** Submits a request that comes from this process rather than from a client connection. */

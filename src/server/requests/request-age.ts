@@ -17,10 +17,10 @@ import type { PutCommand, SendTime } from "../../core/commands.ts";
 import type { Operation } from "../../core/versions/operations.ts";
 
 const pauseCheckIntervalMs = 250;
-/** After a pause, requests that arrive within this time may have been queued during the pause. */
+/** After a pause, WebSocket requests that arrive within this time may have been queued during it. */
 const backlogMs = 250;
-/** The same for a request on a closed connection, which is much more likely to have been queued. */
-const closedBacklogMs = 2_000;
+/** The same for HTTP requests, whose connections may still be waiting to be accepted. */
+const httpBacklogMs = 2_000;
 
 /** Detects that this process did not run, for example after SIGSTOP or a VM migration. */
 export class PauseDetector {
@@ -28,26 +28,20 @@ export class PauseDetector {
   #checkedAt = performance.now();
   #resumedAt = Number.NEGATIVE_INFINITY;
   #pauseMs = 0;
-  /** The start of the latest series of pauses that were at most `closedBacklogMs` apart. */
-  #pausedAt = 0;
+  /** The pauses whose HTTP backlog may be unread, oldest first. */
+  readonly #recentPauses: { readonly startedAt: Millis; backlogEndsAt: Millis }[] = [];
 
-  /** Returns how long a request that is read now may have waited because of a pause. */
+  /** Returns how long a WebSocket request that is read now may have waited because of a pause. */
   backlogAgeMs(now: Millis): Millis {
     this.#check(now);
     const sinceResumeMs = now - this.#resumedAt;
     return sinceResumeMs <= backlogMs ? this.#pauseMs + sinceResumeMs : 0;
   }
 
-  /**
-   * Returns the send time of a write whose caller has closed its side of the connection. If the
-   * write may have waited because of a pause, the caller counts as having given up. Otherwise the
-   * result is undefined: some callers half-close after each request and still read the response.
-   */
-  abandonedSendTime(now: Millis, wallTime: Millis): SendTime | undefined {
+  /** The same for an HTTP request. */
+  httpBacklogAgeMs(now: Millis): Millis {
     this.#check(now);
-    if (now - this.#resumedAt > closedBacklogMs) return undefined;
-    const at = wallTime - (now - this.#pausedAt);
-    return { at, deadlineAt: at, isAwaited: false };
+    return now - (this.#recentPauses[0]?.startedAt ?? now);
   }
 
   stop(): void {
@@ -60,9 +54,12 @@ export class PauseDetector {
       // The backlog of the previous pause may still be unread.
       const hasBacklog = this.#checkedAt - this.#resumedAt <= backlogMs;
       this.#pauseMs = hasBacklog ? Math.max(this.#pauseMs, gapMs) : gapMs;
-      if (this.#checkedAt - this.#resumedAt > closedBacklogMs) this.#pausedAt = this.#checkedAt;
       this.#resumedAt = now;
+      // No backlog is read during a pause.
+      for (const pause of this.#recentPauses) pause.backlogEndsAt += gapMs;
+      this.#recentPauses.push({ startedAt: this.#checkedAt, backlogEndsAt: now + httpBacklogMs });
     }
+    while (now > (this.#recentPauses[0]?.backlogEndsAt ?? now)) this.#recentPauses.shift();
     this.#checkedAt = now;
   }
 }
