@@ -16,13 +16,10 @@ const isolated = [
   "test/{bench,crash,fuzz,mutants}/**/*.test.ts",
   "test/nemesis/nemesis.test.ts",
   "test/**/{bootstrap-option,commit,data-directory,disk-faults,hash,mixed-versions}.test.ts",
-  // The determinism guard would also trap the timers of engines that other files left open.
+  "test/server/storage/checkpoint-files.test.ts",
+  // These replace the clock. A timer that outlives its client or engine would call the replacement.
   "test/simulator/{corpus,determinism,determinism-guard,sim}.test.ts",
-  // Those timers would also call the mocks of these files, which count calls, return a value only
-  // once, or inject file system errors.
   "test/client/{calls,hedging}.test.ts",
-  "test/engine/compaction/reclaimer.test.ts",
-  "test/server/{server,metrics/probes,storage/checkpoint-files}.test.ts",
   // Changes the date and redirects every outgoing connection.
   "test/compat/fixtures.test.ts",
   "test/**/{adversary-f*,fairness,level-process,lock,threads}.test.ts",
@@ -70,9 +67,21 @@ const plainExports: Plugin = {
   },
 };
 
+/** Makes the engine class report its instances to the leak check, without a hook in the product. */
+const trackEngines: Plugin = {
+  name: "track-engines",
+  transform(code, id) {
+    if (!id.endsWith("/native-free-engine/engine.ts")) return undefined;
+    const footer = `
+      import { trackEngines } from "../test/support/leaks.ts";
+      LsmEngine = trackEngines(LsmEngine);`;
+    return { code: code + footer, map: null };
+  },
+};
+
 export default defineConfig({
   root: fileURLToPath(new URL("..", import.meta.url)),
-  plugins: [plainExports],
+  plugins: [trackEngines, plainExports],
   test: {
     globalSetup: ["test/support/build-first.ts"],
     setupFiles: ["test/support/setup.ts"],

@@ -1,5 +1,6 @@
 /** Tests that recovery survives repeated power cuts. */
 import { expect, test } from "vitest";
+import { abandon } from "../support/leaks.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { randomFrom } from "../support/random.ts";
 import { afterPowerCut, checkRecovery } from "./crash-checker.ts";
@@ -17,6 +18,7 @@ async function createUnclosedDatabase(seed: number): Promise<ScriptDriver> {
     await driver.awaitWrites();
   }
   expect([...driver.errors, ...driver.violations]).toEqual([]);
+  abandon(driver.engine);
   return driver;
 }
 

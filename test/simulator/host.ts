@@ -19,6 +19,7 @@ import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
 import { NodeClock } from "../../src/server/clock.ts";
 import { Healer } from "../../src/store/healing/healer.ts";
 import { Store } from "../../src/store/store.ts";
+import { abandon } from "../support/leaks.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import type { Schedule } from "../support/memory-disk/file.ts";
 import { EngineClock, MachineClock } from "./clocks.ts";
@@ -138,7 +139,8 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const engineClock = new EngineClock(timeline, host.clock);
   if (deps.selfHealing) engineClock.enableBackgroundTimers();
   const healer = deps.selfHealing ? new Healer({ warn() {}, error() {} }) : undefined;
-  const engine = await openDatabase(disk, engineClock, memtableBytes, healer);
+  // A simulated node never shuts down: it crashes, or the simulation ends.
+  const engine = abandon(await openDatabase(disk, engineClock, memtableBytes, healer));
   if (healer !== undefined) await healer.recover(engine);
   let actorCount = 0;
   const newActor = (): string => actorOf(engineClock.now(), deps.incarnation, ++actorCount);

@@ -197,7 +197,7 @@ describe("a merge", () => {
     const left = opened.disk.crash({ survival: 0 });
     const second = await openStore(left);
     expect(valuesIn(await readVersions(second.store, cart))).toEqual(["theirs"]);
-    await closeStore(second);
+    await Promise.all([opened, second].map(closeStore));
   });
 });
 
@@ -237,7 +237,7 @@ describe("metadata", () => {
       kind: "meta",
       bytes: undefined,
     });
-    await closeStore(second);
+    await Promise.all([opened, second].map(closeStore));
   });
 });
 

@@ -211,7 +211,7 @@ describe("GC watermark", () => {
     });
     expect((await readVersions(again.store, cart)).vector).toEqual([]);
     expect(await readGcState(again.store)).toMatchObject({ reapable: 0 });
-    await closeStore(again);
+    await Promise.all([opened, again].map(closeStore));
   });
 
   test("is applied completely or not at all after a power cut at any point", async () => {

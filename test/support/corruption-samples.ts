@@ -14,6 +14,7 @@ import {
   recordTypeSeal,
 } from "../../native-free-engine/wal/record.ts";
 import { BlockableWorkers, directory, openFrozen } from "./frozen-env.ts";
+import { abandon } from "./leaks.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
 
 /** The keys and values of a database, as ASCII strings. */
@@ -66,7 +67,7 @@ export async function buildSample(shape: SampleShape): Promise<Sample> {
     for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate);
     workers.rejectPending();
     await closing;
-  }
+  } else abandon(engine);
   const image = disk.clone();
   trimLogs(image);
   return { name: shape.name, disk: image, states, keys, isClosed: shape.closes };

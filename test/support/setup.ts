@@ -1,8 +1,14 @@
 /** Runs before each test file. */
-import { expect } from "vitest";
+import { aroundAll, expect } from "vitest";
 // The equality tester is in a separate module, so that it is registered only once when test files
 // share a worker.
 import "./byte-equality.ts";
+import { checkLeaks } from "./leaks.ts";
+
+aroundAll(async (runFile) => {
+  await runFile();
+  await checkLeaks();
+});
 
 // Node 20 parses the certificates in NODE_EXTRA_CA_CERTS whenever a process starts, which is slow.
 // Clear the variable, except for tests that run npm.

@@ -4,6 +4,7 @@
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
+import { abandon } from "../../support/leaks.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
@@ -29,7 +30,7 @@ const isLog = (path: string): boolean => path.endsWith(".log");
  */
 async function diskAfterKill(keys: number, overrides: Partial<Workers> = {}): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
-  const engine = await open(disk, 64 << 10, overrides);
+  const engine = abandon(await open(disk, 64 << 10, overrides));
   for (let i = 0; i < keys; i++) await engine.put(`key-${i}`, value);
   for (let i = 0; i < keys; i += 10) await engine.put(`key-${i}`, `new ${i}`);
   return disk.clone();
@@ -84,7 +85,7 @@ test("all WAL files except the newest are flushed during open", async () => {
 test("corruption in a WAL rewritten by recovery is detected", async () => {
   for (const keys of [50, 300]) {
     const disk = await diskAfterKill(keys);
-    await open(disk, 64 << 10, { run: hangForever });
+    abandon(await open(disk, 64 << 10, { run: hangForever }));
     const crashedDisk = disk.crash({ survival: 0 });
     // Corrupt the newest WAL that holds data. Older, deleted WAL files may have reappeared after
     // the crash.

@@ -50,6 +50,7 @@ export async function checkCorruption(
     return violations;
   }
   const results = await readAll(engine, sample.keys, violations);
+  await engine.close();
   const mismatches = allowed.map((contents) => differences(contents, results));
   if (!mismatches.some((list) => list.length === 0)) violations.push(...(mismatches[0] ?? []));
   if (results.failed && verifyPassed)

@@ -20,6 +20,7 @@ test("contents survive the loss of every manifest, as long as no order was infer
     const engine = await openFrozen(disk);
     const contents = await writeTree(engine, random);
     const copy = disk.clone();
+    await engine.close();
     for (const { file, kind } of filesOf(copy)) {
       if (kind === "manifest" || kind === "current") copy.removeSync(`${directory}/${file}`);
     }
