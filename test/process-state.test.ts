@@ -2,8 +2,7 @@
  * Tests how the package interacts with process-wide state: the working directory, buffers, file
  * descriptors, preloaded modules and standard streams.
  */
-import { execFile, execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
+import { execFile, execFileSync } from "node:child_process";
 import {
   closeSync,
   constants,
@@ -20,9 +19,9 @@ import { promisify } from "node:util";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { connect } from "../src/index.ts";
 import { LogSink } from "../src/server/logging/log-sink.ts";
+import { spawnKvctl } from "./support/kvctl-process.mjs";
 
 const script = join(import.meta.dirname, "support/process-state.mjs");
-const kvctl = join(import.meta.dirname, "../dist/bin/kvctl.js");
 let cwd: string;
 
 beforeEach(() => {
@@ -84,16 +83,15 @@ describe.runIf(process.platform === "linux")("process state", () => {
     ),
   )("a node serves and exits on SIGTERM when %s is %s", async (name, kind) => {
     const broken = brokenDestination(kind);
-    const args = [kvctl, "serve", "--json", "--data", "n1", "--listen", "127.0.0.1:0"];
-    const child = spawn(process.execPath, args, {
+    const args = ["serve", "--json", "--data", "n1", "--listen", "127.0.0.1:0"];
+    const node = spawnKvctl(args, {
       cwd,
       stdio: name === "stdout" ? ["ignore", broken, "pipe"] : ["ignore", "pipe", broken],
     });
     closeSync(broken);
-    onTestFinished(() => void child.kill("SIGKILL"));
-    const exited = once(child, "exit");
+    onTestFinished(() => node.end("SIGKILL"));
     let address = "";
-    for await (const line of createInterface((child.stdout ?? child.stderr)!)) {
+    for await (const line of createInterface(node.child.stdout ?? node.child.stderr)) {
       const fields = JSON.parse(line);
       address = fields.address;
       if (fields.ready || fields.event === "node.serving") break;
@@ -101,8 +99,7 @@ describe.runIf(process.platform === "linux")("process state", () => {
     const client = await connect(address);
     expect(await client.put("k", "v", { w: 1 })).toMatchObject({ acks: 1 });
     await client.close();
-    child.kill("SIGTERM");
-    expect(await exited).toEqual([0, null]);
+    expect(await node.end("SIGTERM")).toBe(0);
   });
 });
 

@@ -5,7 +5,7 @@
  * each attack. Exits 1 if a request fails under attack or the median p99.9 of the rounds reaches
  * 300 ms.
  */
-import { execFileSync, fork, spawn } from "node:child_process";
+import { execFileSync, fork } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,6 +13,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { connect } from "../../dist/src/index.js";
+import { serve } from "../support/kvctl-process.mjs";
 
 const { values } = parseArgs({
   options: {
@@ -136,26 +137,18 @@ function putOptions(i) {
   return known === undefined ? {} : { context: known };
 }
 
-function startNode() {
+async function startNode() {
   const sha256 = createHash("sha256").update(token).digest("hex");
   const tokens = { tokens: [{ name: "bench", role: "write", sha256 }] };
   writeFileSync(join(base, "tokens.json"), JSON.stringify(tokens), { mode: 0o600 });
-  const child = spawn(
-    process.execPath,
-    [
-      kvctl,
-      ...["serve", "--json", "--data", join(base, "n1"), "--listen", "127.0.0.1:0", "--n", "1"],
-      ...["--durability", "os", "--log-level", "silent"],
-      ...["--tls-cert", join(base, "node.crt"), "--tls-key", join(base, "node.key")],
-      ...["--tls-ca", join(base, "ca.crt"), "--token-file", join(base, "tokens.json")],
-    ],
-    { stdio: ["ignore", "pipe", "inherit"] },
-  );
-  children.push(child);
-  return new Promise((resolve, reject) => {
-    child.stdout.once("data", (text) => resolve(JSON.parse(text).address));
-    child.once("exit", () => reject(new Error("the node did not start")));
-  });
+  const node = await serve([
+    ...["--data", join(base, "n1"), "--listen", "127.0.0.1:0", "--n", "1"],
+    ...["--durability", "os", "--log-level", "silent"],
+    ...["--tls-cert", join(base, "node.crt"), "--tls-key", join(base, "node.key")],
+    ...["--tls-ca", join(base, "ca.crt"), "--token-file", join(base, "tokens.json")],
+  ]);
+  children.push(node.child);
+  return node.address;
 }
 
 /** Starts the attacker process. Resolves when the attacker has opened its connections. */

@@ -5,13 +5,13 @@
  * [compose|statefulset|systemd]
  */
 import assert from "node:assert/strict";
-import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { TestProcess } from "../support/kvctl-process.mjs";
 import { deployments } from "./deploy-files.mjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -45,7 +45,6 @@ function prepareHost() {
 
 class Machine {
   static #count = 0;
-  output = "";
 
   constructor(spec, directory) {
     this.spec = spec;
@@ -100,29 +99,16 @@ class Machine {
   }
 
   start() {
-    this.output = "";
-    this.child = spawn(...this.#spawnArguments(this.spec.command));
-    for (const stream of [this.child.stdout, this.child.stderr]) {
-      stream.on("data", (bytes) => {
-        this.output += bytes;
-      });
-    }
-  }
-
-  async prints(text) {
-    const deadline = Date.now() + waitMsMax;
-    while (!this.output.includes(text)) {
-      const canWait = this.child.exitCode === null && Date.now() < deadline;
-      assert(canWait, `${this.spec.host} did not print "${text}":\n${this.output}`);
-      await sleep(50);
-    }
+    const [program, args, options] = this.#spawnArguments(this.spec.command);
+    this.node = new TestProcess([program, ...args], options);
   }
 
   async stop() {
+    const { child } = this.node;
     // unshare does not forward signals, so signal its only child.
-    process.kill(Number.parseInt(run("ps", "-o", "pid=", "--ppid", String(this.child.pid)), 10));
-    const [code] = await once(this.child, "exit", { signal: AbortSignal.timeout(waitMsMax) });
-    assert.equal(code, 0, this.output);
+    process.kill(Number.parseInt(run("ps", "-o", "pid=", "--ppid", String(child.pid)), 10));
+    const [code] = await once(child, "exit", { signal: AbortSignal.timeout(waitMsMax) });
+    assert.equal(code, 0, this.node.output);
   }
 }
 
@@ -153,15 +139,15 @@ async function check(name, directory) {
 
   publishNames([second, third]);
   for (const machine of machines) machine.start();
-  for (const machine of machines) await machine.prints("bootstrap.waiting");
+  for (const machine of machines) await machine.node.prints("bootstrap.waiting");
   for (const probe of third.spec.liveness) assert.equal(third.exec(probe).status, 0);
   assert.notEqual(third.exec(third.spec.readiness).status, 0);
   console.log(`${name}: not ready while a name does not resolve`);
 
   publishNames(machines);
-  for (const machine of machines) await machine.prints("is ready");
+  for (const machine of machines) await machine.node.prints("is ready");
   assert.equal(third.exec(third.spec.readiness).status, 0);
-  assert.equal(machines.filter(({ output }) => output.includes("cluster.founded")).length, 1);
+  assert.equal(machines.filter(({ node }) => node.output.includes("cluster.founded")).length, 1);
   third.kvctl("put", "greeting", "hello");
   console.log(`${name}: formed one cluster`);
 
@@ -170,8 +156,8 @@ async function check(name, directory) {
   for (const machine of [first, second]) machine.replaceNetwork();
   publishNames(machines);
   for (const machine of [first, second]) machine.start();
-  await second.prints("node 2 is ready");
-  await first.prints("node 4 is ready");
+  await second.node.prints("node 2 is ready");
+  await first.node.prints("node 4 is ready");
   third.kvctl("status", "--wait", "2m");
   assert.equal(first.kvctl("get", "greeting"), "hello");
   await Promise.all(machines.map((machine) => machine.stop()));

@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Build } from "../compat/build.mjs";
 import { freePorts } from "../compat/ports.mjs";
-import { DrillLoad } from "./drill-load.mjs";
+import { DrillLoad } from "./checked-load.mjs";
 
 if (process.argv.length > 2) {
   console.error("usage: npm run campaign -- drill (it takes no arguments)");
@@ -119,7 +119,7 @@ async function damageTable() {
   log(`  verify exited ${code}`);
   await waitForCluster(source);
   await kvctl(source, "verify");
-  assert.match(node.process.output.stderr, /table\.quarantined/);
+  assert.match(node.process.stderr, /table\.quarantined/);
 }
 
 async function replaceNode() {
@@ -159,9 +159,9 @@ async function start(node, cluster) {
 }
 
 async function stop(node, signal = "SIGTERM") {
-  const { code, stderr } = await node.process.stop(signal);
+  const code = await node.process.end(signal);
+  fs.appendFileSync(`${node.data}.log`, node.process.stderr);
   node.process = undefined;
-  fs.appendFileSync(`${node.data}.log`, stderr);
   if (signal === "SIGTERM") assert.equal(code, 0, `the node in ${node.data} exited ${code}`);
 }
 

@@ -5,15 +5,14 @@
  * minute.
  */
 import assert from "node:assert/strict";
-import { spawn, spawnSync } from "node:child_process";
-import { once } from "node:events";
+import { spawnSync } from "node:child_process";
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
-import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../dist/src/index.js";
+import { freePorts } from "../compat/ports.mjs";
+import { serve, TestProcess } from "../support/kvctl-process.mjs";
+import { waitFor } from "../support/wait-for.mjs";
 
 if (spawnSync("prometheus", ["--version"]).status !== 0) {
   console.error("prometheus is not on the PATH; on Debian, run `apt-get install prometheus`");
@@ -21,15 +20,11 @@ if (spawnSync("prometheus", ["--version"]).status !== 0) {
 }
 
 const examples = join(import.meta.dirname, "../../examples/monitoring");
-const kvctl = join(import.meta.dirname, "../../dist/bin/kvctl.js");
 const directory = mkdtempSync(join(tmpdir(), "everwrite-prometheus-"));
-const children = [];
+const spawnOptions = { cwd: directory, stdio: ["ignore", "pipe", "inherit"] };
 // The latency and error rate alerts use 5-minute windows, so they can stay pending after an outage.
 const noAlerts = 'absent(ALERTS{alertname!~"EverwriteHighLatency|EverwriteHighErrorRate"})';
-process.on("exit", () => {
-  for (const child of children) child.kill("SIGKILL");
-  rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
-});
+process.on("exit", () => rmSync(directory, { recursive: true, force: true, maxRetries: 5 }));
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
 
 const seed = await startNode("n1");
@@ -37,45 +32,35 @@ const nodes = [seed, await startNode("n2", seed), await startNode("n3", seed)];
 const prometheusUrl = await startPrometheus();
 const client = await connect(seed.address);
 
-await waitFor("sum(everwrite_ready) == 3 and max(everwrite_transfers) == 0");
-await waitFor(noAlerts);
+await waitForData("sum(everwrite_ready) == 3 and max(everwrite_transfers) == 0");
+await waitForData(noAlerts);
 const { panels } = JSON.parse(readFileSync(join(examples, "grafana-dashboard.json"), "utf8"));
 const dashboardQueries = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
 const variables = { $job: "everwrite", $instance: ".*", $__rate_interval: "1m" };
 for (const expr of dashboardQueries)
-  await waitFor(expr.replace(/\$\w+/g, (name) => variables[name]));
+  await waitForData(expr.replace(/\$\w+/g, (name) => variables[name]));
 
 console.log("killing node 3");
-nodes[2].child.kill("SIGKILL");
-await waitFor(
+await nodes[2].end("SIGKILL");
+await waitForData(
   `ALERTS{alertname="EverwriteNodeDown", alertstate="firing", instance="${nodes[2].address}"}`,
 );
-await waitFor('ALERTS{alertname="EverwriteMemberUnreachable", alertstate="firing"}');
-await waitFor("sum(everwrite_hints_pending) > 0");
+await waitForData('ALERTS{alertname="EverwriteMemberUnreachable", alertstate="firing"}');
+await waitForData("sum(everwrite_hints_pending) > 0");
 
 console.log("restarting node 3");
 await startNode("n3", seed);
-await waitFor("sum(everwrite_hints_delivered_total) > 0 and sum(everwrite_hints_pending) == 0");
-await waitFor(noAlerts);
+await waitForData("sum(everwrite_hints_delivered_total) > 0 and sum(everwrite_hints_pending) == 0");
+await waitForData(noAlerts);
 await client.close();
 console.log(`passed: ${dashboardQueries.length} dashboard queries, alerts fired and resolved`);
 process.exit(0);
 
-function launch(program, args) {
-  const child = spawn(program, args, { cwd: directory, stdio: ["ignore", "pipe", "inherit"] });
-  children.push(child);
-  return child;
-}
-
 /** Starts a node on a free port. A restarted node reuses its previous port. */
-async function startNode(name, seedNode) {
-  const flags = ["--data", name, "--listen", "127.0.0.1:0", "--log-level", "error", "--json"];
+function startNode(name, seedNode) {
+  const flags = ["--data", name, "--listen", "127.0.0.1:0", "--log-level", "error"];
   if (seedNode !== undefined) flags.push("--join", seedNode.address);
-  const child = launch(process.execPath, [kvctl, "serve", ...flags]);
-  for await (const line of createInterface(child.stdout)) {
-    return { child, address: JSON.parse(line).address };
-  }
-  throw new Error(`node ${name} exited during startup`);
+  return serve(flags, spawnOptions);
 }
 
 /** Runs the example configuration, with only its targets replaced. Returns the base URL. */
@@ -86,27 +71,18 @@ async function startPrometheus() {
   assert.notEqual(config, example, "the example has no list of targets");
   writeFileSync(join(directory, "prometheus.yml"), config);
   copyFileSync(join(examples, "alerts.yml"), join(directory, "alerts.yml"));
-  const reservation = createServer().listen(0, "127.0.0.1");
-  await once(reservation, "listening");
-  const address = `127.0.0.1:${reservation.address().port}`;
-  await once(reservation.close(), "close");
-  launch("prometheus", [
-    "--config.file=prometheus.yml",
-    "--storage.tsdb.path=tsdb",
-    `--web.listen-address=${address}`,
-    "--log.level=error",
-  ]);
+  const address = `127.0.0.1:${(await freePorts(1))[0]}`;
+  const flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--log.level=error"];
+  new TestProcess(["prometheus", ...flags, `--web.listen-address=${address}`], spawnOptions);
   return `http://${address}`;
 }
 
 /** Sends requests to the cluster until the PromQL query returns a number. */
-async function waitFor(query) {
+async function waitForData(query) {
   const startedAt = performance.now();
-  for (let i = 0; !(await returnsData(query)); i++) {
-    assert(performance.now() - startedAt < 120_000, `no data after 2 minutes: ${query}`);
-    await client.set(`key-${i}`, "value");
-    await sleep(200);
-  }
+  let i = 0;
+  const hasData = () => client.set(`key-${i++}`, "value").then(() => returnsData(query));
+  await waitFor(`data from ${query}`, hasData, { intervalMs: 200 });
   console.log(`ok after ${((performance.now() - startedAt) / 1000).toFixed(0)} s: ${query}`);
 }
 

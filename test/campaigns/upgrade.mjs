@@ -8,10 +8,11 @@ import { randomUUID } from "node:crypto";
 import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Build, waitFor, waitForConvergence } from "../compat/build.mjs";
+import { Build, waitForConvergence } from "../compat/build.mjs";
 import { freePorts } from "../compat/ports.mjs";
 import { buildReleased, releasedVersions, releases } from "../compat/released.mjs";
-import { expiryTimes, Load } from "./upgrade-load.mjs";
+import { waitFor } from "../support/wait-for.mjs";
+import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
 
 const versions = process.argv.length > 2 ? process.argv.slice(2) : releasedVersions;
 if (!versions.every((version) => releasedVersions.includes(version))) {
@@ -53,9 +54,9 @@ async function run() {
   for (const [name, build] of Object.entries(builds)) {
     clients[name] = await (await build.import()).connect(addresses, { timeoutMs: 20_000 });
   }
-  await Load.prepare(clients.old);
-  const load = new Load(clients);
-  await waitFor("load on the release", load.progress(20));
+  const load = new UpgradeLoad(clients);
+  await load.start();
+  await load.progress(20);
 
   // SIGKILL skips the clean shutdown, so an upgraded or rolled-back node must replay the WAL
   // written by the other release.
@@ -69,12 +70,12 @@ async function run() {
   ]) {
     log(`${action} node ${id} (${signal})`);
     await stop(id, signal);
-    await waitFor(`load without node ${id}`, load.progress(10));
+    await load.progress(10);
     await start(id, version);
     log(`  node ${id} runs ${builds[version].manifest.version}`);
     await waitUntilHealthy();
     log(`  node ${id} has caught up`);
-    await waitFor(`load with node ${id}`, load.progress(20));
+    await load.progress(20);
     await checkVersions();
     await checkUpdateKeepsTtl();
   }
@@ -84,7 +85,7 @@ async function run() {
   await waitForConvergence(clients.new);
   log(`verified ${await load.verify()} keys with both clients`);
   log("completed operations:", load.completed);
-  log("failed operations:", load.failed);
+  log(`${load.failures.length} failed operations:`, new Set(load.failures));
   await checkOldKvctl();
   for (const client of Object.values(clients)) await client.close();
   for (const id of nodes.keys()) await stop(id, "SIGTERM");
@@ -104,13 +105,13 @@ async function start(id, version) {
   // Small memtables make both versions flush and compact during the run.
   const env = { EVERWRITE_PARTITIONS: "16", EVERWRITE_MEMTABLE_BYTES: "65536" };
   const node = await builds[version].serve([...flags, "--peer-secret-file", secretFile()], { env });
-  nodes.set(id, { ...node, version });
+  nodes.set(id, Object.assign(node, { version }));
 }
 
 async function stop(id, signal) {
-  const { code, stderr } = await nodes.get(id).stop(signal);
+  const code = await nodes.get(id).end(signal);
+  appendFileSync(join(directory, `node-${id}.log`), nodes.get(id).stderr);
   nodes.delete(id);
-  appendFileSync(join(directory, `node-${id}.log`), stderr);
   if (signal === "SIGTERM") assert.equal(code, 0, `node ${id} exited ${code}`);
 }
 

@@ -1,8 +1,9 @@
 /** Tests `kvctl serve` processes that restart at new addresses. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { freePorts } from "../compat/ports.mjs";
+import { serve } from "../support/kvctl-process.mjs";
 import { kvctlInProcess } from "./run-kvctl.ts";
-import { serve, startCluster } from "./serve-process.ts";
+import { startCluster } from "./serve-process.ts";
 
 test("killed nodes all restart at new addresses, and warn about a changed rack", async () => {
   const cluster = await startCluster(3, "--dc", "east");
@@ -26,6 +27,6 @@ test("killed nodes all restart at new addresses, and warn about a changed rack",
     60_000,
   );
   expect(await run("get", "key")).toContain("value");
-  const warnings = nodes[0].stderr().match(/.*node\.setting-ignored.*/g);
+  const warnings = nodes[0].stderr.match(/.*node\.setting-ignored.*/g);
   expect(warnings).toEqual([expect.stringContaining('"setting":"rack"')]);
 });

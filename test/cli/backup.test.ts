@@ -10,8 +10,9 @@ import { ClusterBucket } from "../../src/client/bucket.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { connect, type Status } from "../../src/index.ts";
 import { AuthFixture } from "../server/auth-fixture.ts";
+import { serve } from "../support/kvctl-process.mjs";
 import { type KvctlResult, kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
-import { type ServeProcess, serve, startCluster, type TestCluster } from "./serve-process.ts";
+import { type ServeProcess, startCluster, type TestCluster } from "./serve-process.ts";
 
 let source: TestCluster;
 let client: Client;

@@ -2,8 +2,9 @@
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { serve } from "../support/kvctl-process.mjs";
 import { kvctlInProcess, scratch } from "./run-kvctl.ts";
-import { serve, startCluster, type TestCluster } from "./serve-process.ts";
+import { startCluster, type TestCluster } from "./serve-process.ts";
 
 const waitOptions = { timeout: 120_000, interval: 200 };
 
@@ -81,8 +82,8 @@ test("a rolled-back data directory is detected through peers and rebuilt", async
   cpSync(copy, data, { recursive: true });
   const old = await serve(["--data", data, "--log-level", "warn"]);
   try {
-    await vi.waitUntil(() => old.stderr().includes("node.forgotten"), waitOptions);
-    expect(old.stderr()).toContain('"message":"the data directory was rolled back');
+    await vi.waitUntil(() => old.stderr.includes("node.forgotten"), waitOptions);
+    expect(old.stderr).toContain('"message":"the data directory was rolled back');
     await vi.waitUntil(async () => {
       const got = await kvctlInProcess(["-e", old.address, "get", "since", "--r", "2"]);
       return got.code === 0 && got.stdout === "1";

@@ -4,15 +4,16 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { ClusterBucket } from "../../src/client/bucket.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
+import { serve } from "../support/kvctl-process.mjs";
 import { kvctlInProcess } from "./run-kvctl.ts";
-import { type ServeProcess, serve } from "./serve-process.ts";
+import type { ServeProcess } from "./serve-process.ts";
 
 const fixture = new NodeFixture();
 let node: ServeProcess;
 
 beforeAll(async () => {
   const args = ["--data", fixture.path("n1"), "--listen", "127.0.0.1:0", "--durability", "os"];
-  node = await serve(args, { EVERWRITE_PARTITIONS: "16" });
+  node = await serve(args, { env: { EVERWRITE_PARTITIONS: "16" } });
 });
 
 afterAll(async () => {
@@ -25,8 +26,7 @@ const run = (...args: string[]) => kvctlInProcess(["-e", node.address, ...args])
 /** Polls the log lines whose event matches `pattern`. */
 function pollLog(pattern: RegExp) {
   const read = () =>
-    node
-      .stderr()
+    node.stderr
       .split("\n")
       .slice(0, -1)
       .map((line) => JSON.parse(line) as { event: string })

@@ -3,7 +3,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type ServeProcess, serve, startCluster, type TestCluster } from "./serve-process.ts";
+import { serve } from "../support/kvctl-process.mjs";
+import { type ServeProcess, startCluster, type TestCluster } from "./serve-process.ts";
 
 let cluster: TestCluster;
 let base = "";
@@ -37,8 +38,8 @@ test("a staged join appears in plan and is committed by plan ID", async () => {
   expect(await run("plan")).toMatchObject({ code: 0, stdout: "nothing is staged\n" });
   const node = await startStagedNode("n3");
   expect(node.id).toBe(3);
-  await expect.poll(() => node.stderr()).toContain("the join is staged");
-  expect(node.stderr()).toContain('plan", then run "kvctl commit"');
+  await expect.poll(() => node.stderr).toContain("the join is staged");
+  expect(node.stderr).toContain('plan", then run "kvctl commit"');
   const shown = await run("plan");
   expect(shown.code).toBe(0);
   expect(shown.stdout).toContain(`node 3 (${node.address}) joins`);
@@ -69,7 +70,7 @@ test("abort cancels staged changes, and the joining node exits 2", async () => {
   expect((await run("status")).stdout).toContain("2 changes staged");
   expect((await run("abort")).code).toBe(0);
   expect(await ended).toBe(2);
-  expect(node.stderr()).toContain("JOIN_ABORTED");
+  expect(node.stderr).toContain("JOIN_ABORTED");
   const { nodes } = await status();
   expect(nodes.map(({ state }: { state: string }) => state)).toEqual(Array(3).fill("member"));
   expect(nodes.map((one: { weight: number }) => one.weight)).toEqual([1, 1, 1]);
@@ -83,7 +84,7 @@ test("a node exits 0 after leaving the cluster", async () => {
   expect(left).toMatchObject({ code: 0 });
   expect(left.stderr).toContain(`node 3 (${node.address}) leaves`);
   expect(await ended).toBe(0);
-  expect(node.stderr()).toContain("node 3 has left the cluster");
+  expect(node.stderr).toContain("node 3 has left the cluster");
 }, 300_000);
 
 test("ring force previews removals, requires --yes and fails if a majority is live", async () => {

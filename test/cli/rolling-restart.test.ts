@@ -1,10 +1,11 @@
 /** Restarts `kvctl serve` processes one at a time under load, as an orchestrator would. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../src/index.ts";
-import { DrillLoad } from "../campaigns/drill-load.mjs";
+import { DrillLoad } from "../campaigns/checked-load.mjs";
 import { probe } from "../server/metrics/scrape.ts";
+import { serve } from "../support/kvctl-process.mjs";
 import { sized } from "../support/test-size.ts";
-import { serve, startCluster } from "./serve-process.ts";
+import { startCluster } from "./serve-process.ts";
 
 test("a rolling restart that waits only for /readyz fails no request", async () => {
   const cluster = await startCluster(3);

@@ -2,7 +2,8 @@
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { type Client, connect } from "../../src/index.ts";
-import { type ServeProcess, serve, startCluster, type TestCluster } from "./serve-process.ts";
+import { serve } from "../support/kvctl-process.mjs";
+import { type ServeProcess, startCluster, type TestCluster } from "./serve-process.ts";
 
 let cluster: TestCluster;
 let client: Client;

@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { connect } from "../../src/index.ts";
-import { serve, startCluster } from "./serve-process.ts";
+import { serve } from "../support/kvctl-process.mjs";
+import { startCluster } from "./serve-process.ts";
 
 const tablesIn = (directory: string) =>
   readdirSync(directory).filter((name) => name.endsWith(".sst"));
@@ -14,7 +15,7 @@ test("nodes repair a flipped bit and missing tables", { timeout: 180_000 }, asyn
   onTestFinished(close);
   const restart = async (i: number): Promise<void> => {
     const node = await serve(["--data", directories[i]!], {
-      EVERWRITE_SCRUB_BYTES_PER_SECOND: "0",
+      env: { EVERWRITE_SCRUB_BYTES_PER_SECOND: "0" },
     });
     onTestFinished(async () => void (await node.end("SIGKILL")));
   };

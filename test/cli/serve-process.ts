@@ -1,49 +1,12 @@
-/** Starts `kvctl serve` processes for tests, on free ports and in temporary directories. */
-import { type ChildProcess, spawn } from "node:child_process";
+/** Starts clusters of `kvctl serve` processes, on free ports and in temporary directories. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { feedKvctl, type KvctlResult, kvctlInProcess, kvctlPath } from "./run-kvctl.ts";
+import { serve } from "../support/kvctl-process.mjs";
+import { waitFor } from "../support/wait-for.mjs";
+import { feedKvctl, type KvctlResult, kvctlInProcess } from "./run-kvctl.ts";
 
-export interface ServeProcess {
-  readonly address: string;
-  readonly id: number;
-  readonly child: ChildProcess;
-  stderr(): string;
-  /** Sends the signal and resolves with the exit code. */
-  end(signal: NodeJS.Signals): Promise<number | null>;
-}
-
-/**
- * Spawns `kvctl serve` and resolves when the node prints its first line to stdout. Rejects with the
- * node's stderr if the process exits first.
- */
-export function serve(args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<ServeProcess> {
-  const child = spawn(process.execPath, [kvctlPath, "serve", "--json", ...args], {
-    env: { ...process.env, ...env },
-    stdio: ["ignore", "pipe", "pipe"],
-  });
-  let stderr = "";
-  child.stderr.setEncoding("utf8").on("data", (text: string) => {
-    stderr += text;
-  });
-  const ended = new Promise<number | null>((resolve) => child.on("close", resolve));
-  return new Promise((resolve, reject) => {
-    let line = "";
-    child.stdout.setEncoding("utf8").on("data", (text: string) => {
-      line += text;
-      if (!line.includes("\n")) return;
-      const [first = ""] = line.split("\n");
-      const { address, id } = JSON.parse(first) as { address: string; id: number };
-      const end = (signal: NodeJS.Signals): Promise<number | null> => {
-        child.kill(signal);
-        return ended;
-      };
-      resolve({ address, id, child, stderr: () => stderr, end });
-    });
-    void ended.then((code) => reject(new Error(`serve exited with code ${code}: ${stderr}`)));
-  });
-}
+export type ServeProcess = Awaited<ReturnType<typeof serve>>;
 
 export interface TestCluster {
   readonly nodes: readonly ServeProcess[];
@@ -79,9 +42,8 @@ export async function startCluster(size: number, ...args: string[]): Promise<Tes
   try {
     for (const directory of directories) {
       const join = nodes.length === 0 ? [] : ["--join", endpoints()];
-      nodes.push(
-        await serve(["--data", directory, ...commonArgs, ...join], { EVERWRITE_PARTITIONS: "16" }),
-      );
+      const env = { EVERWRITE_PARTITIONS: "16" };
+      nodes.push(await serve(["--data", directory, ...commonArgs, ...join], { env }));
     }
     await waitForCluster(run, size);
   } catch (error) {
@@ -98,17 +60,13 @@ export async function startCluster(size: number, ...args: string[]): Promise<Tes
 }
 
 async function waitForCluster(run: TestCluster["run"], size: number): Promise<void> {
-  const deadline = Date.now() + 60_000;
   let lastOutput = "";
-  while (Date.now() < deadline) {
-    const result = await run("status", "--json");
-    lastOutput = result.stdout + result.stderr;
-    if (result.stdout !== "") {
-      const { nodes, transfers, underReplicated } = JSON.parse(result.stdout);
-      const isBalanced = transfers === 0 && (size < 3 || underReplicated === 0);
-      if (nodes.length === size && isBalanced) return;
-    }
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
-  throw new Error(`the cluster did not form within 60 s: ${lastOutput}`);
+  const hasFormed = async (): Promise<boolean> => {
+    const { stdout, stderr } = await run("status", "--json");
+    lastOutput = stdout + stderr;
+    if (stdout === "") return false;
+    const { nodes, transfers, underReplicated } = JSON.parse(stdout);
+    return nodes.length === size && transfers === 0 && (size < 3 || underReplicated === 0);
+  };
+  await waitFor(() => `the cluster to form: ${lastOutput}`, hasFormed, { intervalMs: 50 });
 }

@@ -1,12 +1,12 @@
 /** Tests `kvctl serve`: startup, startup errors and shutdown. */
-import { spawn } from "node:child_process";
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
 import { closedAddress } from "../support/closed-address.ts";
+import { serve } from "../support/kvctl-process.mjs";
 import { sized } from "../support/test-size.ts";
-import { kvctl, kvctlInProcess, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
-import { type ServeProcess, serve } from "./serve-process.ts";
+import { kvctl, kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
+import type { ServeProcess } from "./serve-process.ts";
 
 const unreachable = await closedAddress();
 const alsoUnreachable = await closedAddress();
@@ -31,8 +31,7 @@ describe("serve", () => {
     expect(node.id).toBe(1);
     expect((await kvctlInProcess(["-e", node.address, "put", "k", "kept"])).code).toBe(0);
     expect(await node.end("SIGTERM")).toBe(0);
-    const events = node
-      .stderr()
+    const events = node.stderr
       .trim()
       .split("\n")
       .map((line) => JSON.parse(line));
@@ -66,14 +65,11 @@ describe("serve", () => {
     const file = join(directory, "node.json");
     const settings = { data: join(directory, "from-file"), dc: "file", rack: "file", n: 1 };
     writeFileSync(file, JSON.stringify(settings));
-    process.env["EVERWRITE_RACK"] = "environment";
-    process.env["EVERWRITE_DC"] = "environment";
+    const env = { EVERWRITE_RACK: "environment", EVERWRITE_DC: "environment" };
     const args = ["--config", file, "--dc", "flag", "--log-level", "silent"];
-    const node = await start(...args).finally(() => {
-      delete process.env["EVERWRITE_RACK"];
-      delete process.env["EVERWRITE_DC"];
-    });
-    expect(node.stderr()).toBe("");
+    const node = await serve(["--listen", "127.0.0.1:0", ...args], { env });
+    running.push(node);
+    expect(node.stderr).toBe("");
     const { nodes } = JSON.parse(
       (await kvctlInProcess(["-e", node.address, "status", "--json"])).stdout,
     );
@@ -197,14 +193,8 @@ describe("serve startup errors", () => {
 
   test("rejects a low open file limit", async () => {
     const data = join(scratch(), "n1");
-    const script = `ulimit -n 256; exec "$0" "$1" serve --json --data "$2" --listen 127.0.0.1:0`;
-    const child = spawn("sh", ["-c", script, process.execPath, kvctlPath, data]);
-    let stderr = "";
-    child.stderr.on("data", (chunk) => {
-      stderr += chunk;
-    });
-    const code = await new Promise((resolve) => child.on("close", resolve));
-    expect(code).toBe(2);
-    expect(stderr).toContain("RESOURCE_EXHAUSTED");
+    const prefix = ["sh", "-c", 'ulimit -n 256; exec "$0" "$@"'];
+    const started = serve(["--data", data, "--listen", "127.0.0.1:0"], { prefix });
+    await expect(started).rejects.toThrow(/code 2: .*RESOURCE_EXHAUSTED/s);
   });
 });

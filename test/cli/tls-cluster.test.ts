@@ -3,8 +3,10 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { serve } from "../support/kvctl-process.mjs";
+import { waitFor } from "../support/wait-for.mjs";
 import { type KvctlResult, kvctl, kvctlInProcess } from "./run-kvctl.ts";
-import { type ServeProcess, serve } from "./serve-process.ts";
+import type { ServeProcess } from "./serve-process.ts";
 
 const base = mkdtempSync(join(tmpdir(), "everwrite-closed-cli-"));
 const certs = join(base, "certs");
@@ -48,12 +50,10 @@ beforeAll(async () => {
       ]),
     );
   }
-  const until = Date.now() + 60_000;
-  for (;;) {
+  await waitFor("three nodes", async () => {
     const result = await run(...asClient("ada"), "status", "--json");
-    if (result.code === 0 && JSON.parse(result.stdout).nodes.length === 3) return;
-    if (Date.now() > until) throw new Error(`${result.stdout}${result.stderr}`);
-  }
+    return result.code === 0 && JSON.parse(result.stdout).nodes.length === 3;
+  });
 });
 
 afterAll(async () => {
@@ -145,9 +145,9 @@ describe("a TLS cluster with certificates from kvctl cert", () => {
   test("does not log private keys or values", () => {
     const key = readFileSync(file("node.key"), "utf8").split("\n")[1] ?? "";
     for (const node of nodes) {
-      expect(node.stderr()).not.toContain("PRIVATE");
-      expect(node.stderr()).not.toContain(key);
-      expect(node.stderr()).not.toContain("hello");
+      expect(node.stderr).not.toContain("PRIVATE");
+      expect(node.stderr).not.toContain(key);
+      expect(node.stderr).not.toContain("hello");
     }
   });
 });

@@ -2,8 +2,9 @@
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { serve } from "../support/kvctl-process.mjs";
 import { kvctlInProcess, scratch } from "./run-kvctl.ts";
-import { type ServeProcess, serve, startCluster } from "./serve-process.ts";
+import { type ServeProcess, startCluster } from "./serve-process.ts";
 
 test("a plaintext cluster turns on TLS, renews a certificate and revokes another", async () => {
   const cluster = await startCluster(3);

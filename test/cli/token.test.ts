@@ -4,8 +4,8 @@ import { chmodSync, existsSync, readdirSync, readFileSync, statSync, writeFileSy
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parseTokens } from "../../src/server/auth/tokens.ts";
+import { serve } from "../support/kvctl-process.mjs";
 import { kvctlInProcess, scratch } from "./run-kvctl.ts";
-import { serve } from "./serve-process.ts";
 
 interface TokenFile {
   readonly tokens: readonly { readonly name: string; readonly sha256: string }[];
@@ -146,7 +146,7 @@ test("a node accepts a token until it is revoked, and never logs secrets", async
     await run(tokens, "revoke", "ada");
     node.child.kill("SIGHUP");
     await expect.poll(async () => (await as(tokenPath, "get", "k3y-c4n4ry")).code).toBe(8);
-    const log = node.stderr();
+    const log = node.stderr;
     const audited = log.split("\n").filter((line) => line.includes('"audit":true'));
     const lines = audited.map((line) => JSON.parse(line) as Record<string, unknown>);
     expect(lines).toContainEqual(

@@ -5,7 +5,7 @@
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { waitFor } from "./build.mjs";
+import { waitFor } from "../support/wait-for.mjs";
 import { freePorts } from "./ports.mjs";
 
 export async function collectHelp(build, record) {
@@ -89,7 +89,7 @@ class Scenario {
   }
 
   async close() {
-    await Promise.all(this.#nodes.map((node) => node.stop("SIGKILL")));
+    await Promise.all(this.#nodes.map((node) => node.end("SIGKILL")));
     rmSync(this.directory, { recursive: true, force: true });
   }
 }
@@ -191,7 +191,7 @@ export const collectCluster = collector("cluster", async (scenario) => {
     "leave 3 --stage",
     "abort",
   ]);
-  await third.stop();
+  await third.end();
   await scenario.waitForStatus("node 3 to be down", ({ nodes }) => !nodes[2].live);
   await scenario.kvctl("put hinted v");
   await scenario.waitForStatus("a hint", ({ hintsPending }) => hintsPending > 0);
@@ -203,18 +203,18 @@ export const collectCluster = collector("cluster", async (scenario) => {
   // Stage a fourth node and stop it. Partition moves to a stopped node stay pending, so the output
   // of the next commands does not depend on timing.
   const fourth = await scenario.serve(`${joinFlags(4)} --stage`);
-  await fourth.stop();
+  await fourth.end();
   for (const command of ["commit", "transfers", "ring"]) {
     await scenario.observe(command, `${command} (node 4 joining)`);
   }
-  await Promise.all([second.stop(), restarted.stop()]);
+  await Promise.all([second.end(), restarted.end()]);
   await scenario.waitForStatus("nodes 2 to 4 to be down", ({ nodes }) =>
     nodes.slice(1).every(({ live }) => !live),
   );
   await scenario.observe("ring force --lost 2,3,4 --yes");
   // Start a restored node with no live peers, so that `kvctl transfers` has waiting transfers to
   // list.
-  await seed.stop();
+  await seed.end();
   await scenario.serve(`--data restored --listen ${first}`);
   await scenario.observe("transfers", "transfers (restored node)");
 });

@@ -8,7 +8,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Bucket, Client, DescribedVersions, NodeConfig, Status } from "../../src/index.ts";
-import { Build, clockVariables, waitFor, waitForConvergence } from "./build.mjs";
+import { waitFor } from "../support/wait-for.mjs";
+import { Build, clockVariables, waitForConvergence } from "./build.mjs";
 import { freePorts } from "./ports.mjs";
 import { releasedVersions } from "./released.mjs";
 

@@ -7,7 +7,8 @@ import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { Build, clockVariables, waitFor, waitForConvergence } from "./build.mjs";
+import { waitFor } from "../support/wait-for.mjs";
+import { Build, clockVariables, waitForConvergence } from "./build.mjs";
 import { buildReleased, releasedVersions } from "./released.mjs";
 
 const [version, mode] = process.argv.slice(2);

@@ -1,15 +1,12 @@
 /** Drives the web console in Chromium against three `kvctl serve` processes that require tokens. */
-import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
-import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { type Client, connect } from "../../src/index.ts";
-import { root } from "../support/root.ts";
+import { spawnKvctl } from "../support/kvctl-process.mjs";
 import { launchBrowser, shouldSkipBrowserTests } from "./browser.ts";
 
 const grants = {
@@ -29,23 +26,15 @@ const pageErrors: string[] = [];
 /** Starts or restarts a node, and reads the console's URL from its output. */
 async function serve(index: number): Promise<void> {
   const args = [
-    ...[join(root, "dist/bin/kvctl.js"), "serve", "--data", `n${index}`, "--durability", "os"],
+    ...["serve", "--data", `n${index}`, "--durability", "os"],
     ...["--listen", nodes[index]?.url.host ?? "127.0.0.1:0", "--token-file", "tokens.json"],
     ...(index === 0 ? ["--config", "first.json"] : ["--join", nodes[0]!.url.host]),
     ...["--log-level", "silent"],
   ];
-  const child = spawn(process.execPath, args, { cwd: directory, stdio: ["ignore", "pipe", 2] });
-  const exited = once(child, "exit");
-  const kill = () => {
-    child.kill("SIGKILL");
-    return exited;
-  };
-  for await (const line of createInterface(child.stdout!)) {
-    if (!line.startsWith("console: ")) continue;
-    nodes[index] = { url: new URL(line.slice("console: ".length)), kill };
-    return;
-  }
-  throw new Error(`node ${index} exited before it was ready`);
+  const node = spawnKvctl(args, { cwd: directory });
+  await node.prints("console: ");
+  const url = new URL(/^console: (.*)/m.exec(node.stdout)![1]!);
+  nodes[index] = { url, kill: () => node.end("SIGKILL") };
 }
 
 const click = (name: string) => page.getByRole("button", { name, exact: true }).first().click();

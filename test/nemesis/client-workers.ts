@@ -77,15 +77,3 @@ export class ClientWorkers {
 export function wait(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, Math.max(0, ms)));
 }
-
-export async function pollUntil(
-  condition: () => boolean,
-  { timeoutMs, description }: { readonly timeoutMs: number; readonly description: string },
-): Promise<void> {
-  const deadline = performance.now() + timeoutMs;
-  while (!condition()) {
-    if (performance.now() > deadline)
-      throw new Error(`timed out after ${timeoutMs} ms waiting for ${description}`);
-    await wait(50);
-  }
-}

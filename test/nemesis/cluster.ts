@@ -7,6 +7,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import type { Random } from "../../src/core/base/random.ts";
 import type { Client, Status } from "../../src/index.ts";
+import { waitFor } from "../support/wait-for.mjs";
 import { type ClusterCertificates, createClusterCertificates } from "./certificates.ts";
 import { procSourceResolver } from "./connection-source.ts";
 import { type HostId, LinkTable } from "./links.ts";
@@ -117,13 +118,13 @@ export class NemesisCluster {
     const directory = join(volume, `n${hostId}`);
     const kvctl = join(this.#options.package, "bin", "kvctl.js");
     const syncs = new SlowSyncs(join(scratch, `n${hostId}.sync-ms`));
-    const serveCommand = [process.execPath, ...syncs.flags, kvctl, "serve", "--json"];
     const node = new NodeProcess({
       hostId,
       directory,
       syncs,
       logFile: join(scratch, `n${hostId}.log`),
-      program: [...(network?.commandPrefix(hostId) ?? []), ...serveCommand],
+      kvctl,
+      prefix: network?.commandPrefix(hostId) ?? [],
       flags: [
         ...["--data", directory, "--listen", `${host}:${target.port}`],
         ...["--advertise", proxy.address, "--config", join(scratch, "node.json")],
@@ -176,20 +177,18 @@ export class NemesisCluster {
     client: Client,
     { timeoutMs, condition }: { readonly timeoutMs: number; condition(status: Status): boolean },
   ): Promise<void> {
-    const deadline = performance.now() + timeoutMs;
-    let lastResult: unknown;
-    while (performance.now() < deadline) {
+    let last = "";
+    const holds = async (): Promise<boolean> => {
       try {
         const status = (await client.admin("status", {}, { timeoutMs: 10_000 })) as Status;
-        lastResult = status;
-        if (condition(status)) return;
+        last = JSON.stringify(status);
+        return condition(status);
       } catch (error) {
-        lastResult = error;
+        last = String(error);
+        return false;
       }
-      await new Promise((resolve) => setTimeout(resolve, 200));
-    }
-    const detail = lastResult instanceof Error ? lastResult.message : JSON.stringify(lastResult);
-    throw new Error(`timed out after ${timeoutMs} ms; last status: ${detail}`);
+    };
+    await waitFor(() => `the cluster; last status: ${last}`, holds, { timeoutMs, intervalMs: 200 });
   }
 }
 

@@ -1,8 +1,9 @@
 /** The end of a run: heals all faults, waits for convergence and collects the final state. */
 import { join } from "node:path";
 import type { RingState } from "../../src/index.ts";
+import { waitFor } from "../support/wait-for.mjs";
 import { type CheckerInput, exportDirectory, type NodeExport, writeIdsIn } from "./checker.ts";
-import { type ClientWorkers, pollUntil } from "./client-workers.ts";
+import type { ClientWorkers } from "./client-workers.ts";
 import { isConverged, type PackageApi, replicaCount } from "./cluster.ts";
 import type { FaultContext } from "./fault.ts";
 import type { ClientHistory } from "./history.ts";
@@ -42,10 +43,10 @@ export async function healAndConverge({
   }, restartIntervalMs);
   const healedAtMs = history.nowMs;
   try {
-    const description = "every workload to succeed again";
-    await pollUntil(() => workers.haveAllSucceededSince(healedAtMs), {
+    const haveResumed = () => workers.haveAllSucceededSince(healedAtMs);
+    await waitFor("every workload to succeed again", haveResumed, {
       timeoutMs: resumeMsMax,
-      description,
+      intervalMs: 50,
     }).catch((error: Error) => violations.push(error.message));
     await workers.stop();
     const stoppedAtMs = history.nowMs;

@@ -8,10 +8,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Random } from "../../src/core/base/random.ts";
+import { waitFor } from "../support/wait-for.mjs";
 import { allFaults } from "./all-faults.ts";
 import { type Capability, type ProbeResult, probeCapabilities } from "./capabilities.ts";
 import { checkFinalState } from "./checker.ts";
-import { ClientWorkers, callTimeoutMs, pollUntil, wait } from "./client-workers.ts";
+import { ClientWorkers, callTimeoutMs, wait } from "./client-workers.ts";
 import { isConverged, NemesisCluster, type PackageApi, replicaCount } from "./cluster.ts";
 import type { FaultContext, NemesisFault } from "./fault.ts";
 import { collectFinalState, healAndConverge } from "./final-phase.ts";
@@ -190,7 +191,7 @@ class NemesisRun {
     for (const nodes of [founder === undefined ? [] : [founder], others]) {
       for (const node of nodes) cluster.start(node);
       const areReady = (): boolean => nodes.every(({ isReady }) => isReady);
-      await pollUntil(areReady, { timeoutMs: startMsMax, description: "nodes to become ready" });
+      await waitFor("nodes to become ready", areReady, { timeoutMs: startMsMax });
     }
     const client = await cluster.connect({ routing: "any", timeoutMs: callTimeoutMs });
     teardown.add("closing a client", () => void client.close().catch(() => undefined));

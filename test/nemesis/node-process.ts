@@ -2,8 +2,9 @@
  * A restartable `kvctl serve` process. Its output goes to a log file. Unexpected exits, logged
  * internal errors and stack traces are recorded as violations.
  */
-import { type ChildProcess, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { createWriteStream, type WriteStream } from "node:fs";
+import { spawnKvctl } from "../support/kvctl-process.mjs";
 import type { HostId } from "./links.ts";
 import type { SlowSyncs } from "./slow-syncs.ts";
 
@@ -12,8 +13,9 @@ export interface NodeProcessOptions {
   readonly directory: string;
   readonly syncs: SlowSyncs;
   readonly logFile: string;
-  /** The command and its leading arguments, including any namespace prefix. */
-  readonly program: readonly string[];
+  readonly kvctl: string;
+  /** The command that enters the node's network namespace, if it has one. */
+  readonly prefix: readonly string[];
   /** Arguments of `serve`, except --join. */
   readonly flags: readonly string[];
 }
@@ -94,29 +96,28 @@ export class NodeProcess {
 
   start(join: readonly string[]): void {
     if (this.#child !== undefined || this.#isRestartBlocked || this.state === "gone") return;
-    const [program = "", ...first] = this.#options.program;
+    const { kvctl, prefix, flags } = this.#options;
     const joinFlags = join.length === 0 ? [] : ["--join", join.join(",")];
     // A separate process group keeps Ctrl-C from reaching the node directly.
-    const child = spawn(program, [...first, ...this.#options.flags, ...joinFlags], {
-      stdio: ["ignore", "pipe", "pipe"],
+    const options = {
+      kvctl,
+      prefix,
+      nodeFlags: this.syncs.flags,
       detached: true,
-      env: { ...process.env, KVCTL_DB: "", KVCTL_ENDPOINTS: "", NODE_OPTIONS: "" },
-    });
+      env: { NODE_OPTIONS: "" },
+    };
+    const { child, exited } = spawnKvctl(["serve", "--json", ...flags, ...joinFlags], options);
     this.#child = child;
     this.#hasRun = true;
     this.state = "up";
     this.#isReady = false;
     this.#requestedExit = undefined;
     this.#failure = { code: "", logLine: "" };
-    this.#exited = new Promise((resolve) => {
-      child.once("error", () => undefined);
-      child.once("close", (code, signal) => {
-        this.#onExit({ code, signal });
-        resolve();
-      });
-    });
-    child.stdout?.setEncoding("utf8").on("data", (text: string) => this.#onStdout(text));
-    child.stderr?.setEncoding("utf8").on("data", (text: string) => this.#onStderr(text));
+    this.#exited = exited.then((code: number | null) =>
+      this.#onExit({ code, signal: child.signalCode }),
+    );
+    child.stdout.on("data", (text: string) => this.#onStdout(text));
+    child.stderr.on("data", (text: string) => this.#onStderr(text));
   }
 
   async kill(): Promise<void> {

@@ -57,7 +57,7 @@ function transpile(path) {
   return ts
     .preProcessFile(text)
     .importedFiles.map((imported) => imported.fileName)
-    .filter((imported) => /^\..*\.ts$/.test(imported))
+    .filter((imported) => /^\..*\.(ts|mjs)$/.test(imported))
     .map((imported) => join(dirname(path), imported));
 }
 
