@@ -3,7 +3,7 @@
  * reads and writes, so a node cannot tell when one starts or ends.
  */
 import { randomUUID } from "node:crypto";
-import { type JobName, type JobReport, jobReportCommand } from "../core/admin/job-report.ts";
+import type { JobName, JobReport } from "../core/admin/job-report.ts";
 import { isError } from "../errors.ts";
 import type { Client } from "./api.ts";
 
@@ -27,7 +27,7 @@ export async function runAuditedJob<T>(
   const job = randomUUID();
   // A failed report does not fail the job. Nodes before 0.3.0 refuse the command.
   const send = (report: JobReport): Promise<unknown> =>
-    client.admin(jobReportCommand(name), report, { timeoutMs: reportTimeoutMs }).catch(() => {});
+    client.admin(`audit-${name}`, report, { timeoutMs: reportTimeoutMs }).catch(() => {});
   await send({ job, detail: subject });
   try {
     const result = await run();

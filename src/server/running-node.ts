@@ -170,7 +170,7 @@ export class NodeServer implements RunningNode {
       onRing: (from, state) => this.#driver.onMessage(from, { kind: "ring", state }),
     });
     const counters = new NodeCounters();
-    const localNode = { id: this.id, engine, counters, contextKeys: this.#contextKeys, log };
+    const contextKeys = this.#contextKeys;
     const jobAudit = new JobAudit(log);
     const joinHandler = new JoinHandler({
       ringReport: () => ({
@@ -179,20 +179,18 @@ export class NodeServer implements RunningNode {
         peers: this.#peers.connectedAddresses(),
       }),
       initialMembers: deps.initialMembers,
-      contextKeys: () => this.#contextKeys.keys,
+      contextKeys: () => contextKeys.keys,
       now,
       request: (command, answer) => this.#clients.request(command, "a node", answer),
     });
+    const localNode = { id: this.id, engine, counters, contextKeys, jobAudit, joinHandler, log };
     this.#clients = new Clients({
       ...shared,
       contexts: this.#contextKeys,
       limits: clientLimits,
       stats: deps.monitor.requests.native,
       submit: (id, command, by) => this.#driver.onRequest(id, command, by),
-      handleLocally: (command, by, answer) =>
-        runLocalCommand(localNode, command.name, by, answer) ||
-        jobAudit.handle(command, by, answer) ||
-        joinHandler.handle(command, answer),
+      handleLocally: (command, by, answer) => runLocalCommand(localNode, command, by, answer),
     });
     this.httpBackend = {
       clients: this.#clients,

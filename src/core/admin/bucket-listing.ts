@@ -7,6 +7,7 @@ import type { NodeContext } from "../node-context.ts";
 import { bucketDefaults } from "../ring/bucket-changes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { type BucketRecord, currentMemberIds, type RingState } from "../ring/ring-state.ts";
+import { selectListed } from "./report.ts";
 
 export interface BucketsQuestion {
   readonly ask: "buckets";
@@ -38,7 +39,7 @@ export function reportBuckets(
   const partitions = ring().heldPartitions();
   effects.store({ kind: "list-buckets", partitions, now: wallTime(now) }, (outcome) => {
     if (outcome.kind !== "buckets") reply({ names: [], complete: false });
-    else reply(truncate(selectNames(outcome.names, only), outcome.complete));
+    else reply(truncate(selectListed(outcome.names, only), outcome.complete));
   });
 }
 
@@ -59,12 +60,6 @@ export function buildBucketListing(
     return searched.has(name) ? { ...bucket, hasData: withData.has(name) } : bucket;
   });
   return { buckets, complete };
-}
-
-function selectNames(names: readonly string[], only: BucketsQuestion["only"]): readonly string[] {
-  if (only === undefined) return names;
-  const wanted = new Set(only);
-  return names.filter((name) => wanted.has(name));
 }
 
 function truncate(names: readonly string[], complete: boolean): BucketsReport {

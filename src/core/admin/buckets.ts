@@ -5,63 +5,44 @@
  */
 
 import { type Failed, failed } from "../base/failure.ts";
-import type { Result } from "../commands.ts";
-import type { Propose } from "../node-context.ts";
-import {
-  type BucketUpdate,
-  createBucket,
-  removeBucket,
-  setBucket,
-} from "../ring/bucket-changes.ts";
+import type { NodeContext, Propose } from "../node-context.ts";
+import { type BucketUpdate, removeBucket } from "../ring/bucket-changes.ts";
 import { resolverNames, validateBucketName } from "../ring/buckets.ts";
-import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import { type AdminArguments, type AdminHandler, json, requireProtocol2 } from "./handler.ts";
+import type { AdminArguments, AdminRequest } from "./handler.ts";
 
-export interface BucketDeps {
-  ring(): RingView;
+export interface BucketDeps extends NodeContext {
   readonly propose: Propose;
-  /** Lists the buckets with data as well as the created ones. */
-  readonly listWithData: AdminHandler;
   /** Calls `done` when every live node has installed the epoch, or on timeout. */
   waitForEpoch(epoch: number, done: () => void): void;
 }
 
-export function bucketCommands(deps: BucketDeps): Readonly<Record<string, AdminHandler>> {
-  const changeHandler =
-    (apply: (state: RingState, update: BucketUpdate) => RingState | Failed): AdminHandler =>
-    ({ now, deadlineMs, args, answer }) => {
-      const update = parseBucketUpdate(args);
-      if ("kind" in update) answer(update);
-      else {
-        const change = (state: RingState): RingState | Failed => apply(state, update);
-        const done = (outcome: RingState | Failed): void => {
-          if ("kind" in outcome) answer(outcome);
-          else deps.waitForEpoch(outcome.epoch, () => answer(bucketListResult(outcome)));
-        };
-        deps.propose(now, change, done, deadlineMs);
-      }
-    };
-  return {
-    "bucket-create": changeHandler(createBucket),
-    "bucket-set": changeHandler(setBucket),
-    // Removes only the settings. The client deletes the keys (client/drop-bucket.ts).
-    "bucket-drop": (request) => {
-      const { state } = deps.ring();
-      const refusal = requireProtocol2(state);
-      if (refusal || request.args["dryRun"] === true)
-        request.answer(refusal ?? bucketListResult(state));
-      else changeHandler(removeBucket)(request);
-    },
-    "bucket-list": (request) => {
-      if (request.args["withData"] === true) deps.listWithData(request);
-      else request.answer(bucketListResult(deps.ring().state));
-    },
+export type BucketSettings = Pick<RingState, "epoch" | "buckets">;
+
+export function changeBucket(
+  apply: (state: RingState, update: BucketUpdate) => RingState | Failed,
+) {
+  return (deps: BucketDeps, { now, deadlineMs, args, answer }: AdminRequest<BucketSettings>) => {
+    const update = parseBucketUpdate(args);
+    if ("kind" in update) answer(update);
+    else {
+      const done = (outcome: RingState | Failed): void => {
+        if ("kind" in outcome) answer(outcome);
+        else deps.waitForEpoch(outcome.epoch, () => answer(bucketSettingsOf(outcome)));
+      };
+      deps.propose(now, (state) => apply(state, update), done, deadlineMs);
+    }
   };
 }
 
-function bucketListResult({ epoch, buckets }: RingState): Result {
-  return json({ epoch, buckets });
+/** Removes only the settings. The client deletes the keys (client/drop-bucket.ts). */
+export function dropBucket(deps: BucketDeps, request: AdminRequest<BucketSettings>): void {
+  if (request.args["dryRun"] === true) request.answer(bucketSettingsOf(deps.ring().state));
+  else changeBucket(removeBucket)(deps, request);
+}
+
+export function bucketSettingsOf({ epoch, buckets }: RingState): BucketSettings {
+  return { epoch, buckets };
 }
 
 /** Parses bucket arguments and checks their types. ring/bucket-changes.ts checks the ranges. */

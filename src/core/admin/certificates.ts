@@ -3,23 +3,22 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { clusterProtocolOf, type MemberCertificate, type RingState } from "../ring/ring-state.ts";
-import { type AdminHandler, json } from "./handler.ts";
+import type { AdminRequest } from "./handler.ts";
 import type { MembershipDeps } from "./membership.ts";
 
 /** The command takes `name` and `keyHash`. Without them, it clears the node's record. */
-export function bindCertificateCommand(
-  deps: Pick<MembershipDeps, "ring" | "propose">,
-): AdminHandler {
-  return ({ now, deadlineMs, args: { name, keyHash }, answer }) => {
-    const certificate =
-      typeof name === "string" && typeof keyHash === "string" ? { name, keyHash } : undefined;
-    deps.propose(
-      now,
-      (state) => bindCertificate(state, deps.ring().self, certificate),
-      (outcome) => answer("kind" in outcome ? outcome : json({ epoch: outcome.epoch })),
-      deadlineMs,
-    );
-  };
+export function handleBindCertificate(
+  deps: MembershipDeps,
+  { now, deadlineMs, args: { name, keyHash }, answer }: AdminRequest<{ epoch: number }>,
+): void {
+  const certificate =
+    typeof name === "string" && typeof keyHash === "string" ? { name, keyHash } : undefined;
+  deps.propose(
+    now,
+    (state) => bindCertificate(state, deps.ring().self, certificate),
+    (outcome) => answer("kind" in outcome ? outcome : { epoch: outcome.epoch }),
+    deadlineMs,
+  );
 }
 
 /** Sets or clears a member's certificate. Returns `state` itself if nothing changes. */

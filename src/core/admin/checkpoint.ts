@@ -6,10 +6,9 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
-import type { Result } from "../commands.ts";
 import type { EffectSink, StoreOutcome } from "../events.ts";
 import type { RingView } from "../ring/ring.ts";
-import { type AdminArguments, json } from "./handler.ts";
+import type { AdminArguments } from "./handler.ts";
 
 export interface CheckpointQuestion {
   readonly ask: "checkpoint";
@@ -63,13 +62,13 @@ function toReport(outcome: StoreOutcome): CheckpointReport {
   return { kind: "refused", code, message };
 }
 
-export function checkpointResult(
+export function checkpointReply(
   { name, node }: CheckpointQuestion,
   { state }: RingView,
   answers: ReadonlyMap<NodeId, CheckpointReport>,
-): Result {
-  const nodes: object[] = [];
-  const missing: object[] = [];
+) {
+  const nodes: { node: NodeId; path: string; bytes: number; keys: number }[] = [];
+  const missing: { node: NodeId; code: string; message: string }[] = [];
   for (const { id, state: role } of state.members) {
     if (role === "left" || (node !== 0 && node !== id)) continue;
     const report = answers.get(id);
@@ -81,5 +80,5 @@ export function checkpointResult(
     } else
       missing.push({ node: id, code: "NOT_READY", message: "the node did not answer in time" });
   }
-  return json({ name, nodes, missing });
+  return { name, nodes, missing };
 }

@@ -61,7 +61,7 @@ interface ClusterView {
 export function forceRing(
   deps: ForceDeps,
   lost: readonly NodeId[],
-  { now, deadlineMs }: Pick<AdminRequest, "now" | "deadlineMs">,
+  { now, deadlineMs }: Pick<AdminRequest<never>, "now" | "deadlineMs">,
   done: RingCallback,
 ): void {
   deps.collectReports(deadlineMs / 2, done, (reports) => {

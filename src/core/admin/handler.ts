@@ -1,23 +1,21 @@
 /** The signature of admin command handlers, and their JSON input and output. */
-import { type Failed, failed } from "../base/failure.ts";
+import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import type { Result, ResultCallback } from "../commands.ts";
-import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
+import type { Command, Result } from "../commands.ts";
 
+export type AdminCommand = Command & { readonly kind: "admin" };
 export type AdminArguments = Readonly<Record<string, unknown>>;
 
-export interface AdminRequest {
+export interface AdminRequest<Reply> {
   readonly now: Millis;
   readonly deadlineMs: Millis;
   readonly args: AdminArguments;
-  /** Sends the command's result to the client. */
-  readonly answer: ResultCallback;
+  readonly answer: (reply: Reply | Failed) => void;
 }
 
-export type AdminHandler = (request: AdminRequest) => void;
-
-export function json(value: unknown): Result {
-  return { kind: "answer", json: JSON.stringify(value) };
+/** Encodes a reply as JSON, unless it is already a `Result`. No JSON reply has a `kind` field. */
+export function toResult(reply: object): Result {
+  return "kind" in reply ? (reply as Result) : { kind: "answer", json: JSON.stringify(reply) };
 }
 
 export function tryParseJson(text: string): unknown {
@@ -28,8 +26,6 @@ export function tryParseJson(text: string): unknown {
   }
 }
 
-/** Returns a failure while the cluster may still have members that run release 0.1.0. */
-export function requireProtocol2(state: RingState): Failed | undefined {
-  if (clusterProtocolOf(state) >= 2) return undefined;
-  return failed("PROTOCOL_UNSUPPORTED", "this command needs protocol 2; upgrade every node first");
+export function isObject(value: unknown): value is AdminArguments {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
 }

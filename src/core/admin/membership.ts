@@ -6,7 +6,6 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
-import type { Result } from "../commands.ts";
 import type { Propose, RingChange } from "../node-context.ts";
 import { admitNode, applyChanges } from "../ring/membership-changes.ts";
 import {
@@ -18,8 +17,8 @@ import {
 } from "../ring/ring-state.ts";
 import { abortChanges, commitStaged, stageChange, stageJoin } from "../ring/staging.ts";
 import { type ForceDeps, forceRing } from "./force.ts";
-import { type AdminArguments, type AdminHandler, type AdminRequest, json } from "./handler.ts";
-import { buildPlan, estimateSizes, planIdOf } from "./plan.ts";
+import type { AdminArguments, AdminRequest } from "./handler.ts";
+import { buildPlan, estimateSizes, type Plan, planIdOf } from "./plan.ts";
 
 type MemberChange = Exclude<StagedChange, { readonly kind: "join" }>;
 
@@ -27,48 +26,53 @@ export interface MembershipDeps extends ForceDeps {
   readonly propose: Propose;
 }
 
-export function membershipCommands(deps: MembershipDeps): Readonly<Record<string, AdminHandler>> {
-  const changeHandler =
-    (kind: MemberChange["kind"]): AdminHandler =>
-    ({ now, deadlineMs, args, answer }) => {
-      const change = parseChange({ ...args, kind }, deps.ring().state);
-      if (change.kind === "failed") answer(change);
-      else {
-        const isStaged = args["stage"] === true;
-        const apply: RingChange = (state) =>
-          isStaged ? stageChange(state, change) : applyChanges(state, [change]);
-        deps.propose(now, apply, (outcome) => answer(toResult(outcome)), deadlineMs);
-      }
-    };
-  return {
-    join: (request) => handleJoin(deps, request),
-    plan: (request) => plan(deps, request),
-    leave: changeHandler("leave"),
-    remove: changeHandler("remove"),
-    weight: changeHandler("weight"),
-    commit: ({ now, deadlineMs, args, answer }) => {
-      const change: RingChange = (state) => commitReviewedPlan(state, args["plan"]);
-      deps.propose(now, change, (outcome) => answer(toResult(outcome)), deadlineMs);
-    },
-    abort: ({ now, deadlineMs, answer }) => {
-      let hasChanged = false;
-      const change: RingChange = (state) => {
-        const next = abortChanges(state);
-        hasChanged ||= next !== state;
-        return next;
-      };
-      const done = (outcome: RingState | Failed): void =>
-        answer(hasChanged || "kind" in outcome ? toResult(outcome) : nothingToAbort);
-      deps.propose(now, change, done, deadlineMs);
-    },
-    "ring-force": (request) => handleRingForce(deps, request),
+export interface MembershipChangeReply extends Pick<RingState, "epoch" | "generation"> {
+  /** Number of pending partition moves. */
+  readonly moves: number;
+  /** Number of staged membership changes. */
+  readonly staged: number;
+}
+
+type ChangeRequest = AdminRequest<MembershipChangeReply>;
+
+export function changeMember(kind: MemberChange["kind"]) {
+  return (deps: MembershipDeps, { now, deadlineMs, args, answer }: ChangeRequest): void => {
+    const change = parseChange({ ...args, kind }, deps.ring().state);
+    if (change.kind === "failed") answer(change);
+    else {
+      const isStaged = args["stage"] === true;
+      const apply: RingChange = (state) =>
+        isStaged ? stageChange(state, change) : applyChanges(state, [change]);
+      deps.propose(now, apply, (outcome) => answer(toReply(outcome)), deadlineMs);
+    }
   };
+}
+
+export function handleCommit(deps: MembershipDeps, request: ChangeRequest): void {
+  const { now, deadlineMs, args, answer } = request;
+  const change: RingChange = (state) => commitReviewedPlan(state, args["plan"]);
+  deps.propose(now, change, (outcome) => answer(toReply(outcome)), deadlineMs);
+}
+
+export function handleAbort(deps: MembershipDeps, { now, deadlineMs, answer }: ChangeRequest) {
+  let hasChanged = false;
+  const change: RingChange = (state) => {
+    const next = abortChanges(state);
+    hasChanged ||= next !== state;
+    return next;
+  };
+  const done = (outcome: RingState | Failed): void =>
+    answer(hasChanged || "kind" in outcome ? toReply(outcome) : nothingToAbort);
+  deps.propose(now, change, done, deadlineMs);
 }
 
 const nothingToAbort = failed("NOTHING_STAGED", "there are no staged changes or moves to abort");
 
 /** Adds a node to the ring and plans the moves that give it its share of partitions. */
-function handleJoin(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequest): void {
+export function handleJoin(
+  deps: MembershipDeps,
+  { now, deadlineMs, args, answer }: AdminRequest<{ id: NodeId | undefined; ring: RingState }>,
+): void {
   const candidate = parseCandidate(args);
   if (candidate === undefined) {
     answer(failed("INVALID_ARGUMENT", "join requires address, dc, rack and a weight in (0, 100]"));
@@ -105,14 +109,14 @@ function handleJoin(deps: MembershipDeps, { now, deadlineMs, args, answer }: Adm
     else {
       const isJoiner = ({ address: at, state }: Member): boolean =>
         at === address && (state === "member" || state === "joining");
-      answer(json({ id: outcome.members.findLast(isJoiner)?.id, ring: outcome }));
+      answer({ id: outcome.members.findLast(isJoiner)?.id, ring: outcome });
     }
   };
   deps.propose(now, change, done, deadlineMs);
 }
 
 /** Previews the changes in the arguments or, if none are given, the staged changes. */
-function plan(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest): void {
+export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest<Plan>) {
   const requested = args["changes"];
   const { state } = deps.ring();
   const changes = Array.isArray(requested)
@@ -129,8 +133,7 @@ function plan(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest):
     const sizes = estimateSizes(deps.ring(), reports);
     const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
     const valid = changes.filter((change) => change.kind !== "failed");
-    const found = buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive });
-    answer("kind" in found ? found : json(found));
+    answer(buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive }));
   });
 }
 
@@ -145,7 +148,7 @@ function commitReviewedPlan(state: RingState, id: unknown): RingState | Failed {
   return failed("PLAN_CHANGED", `the plan changed from ${id} to ${current}; review it again`);
 }
 
-function handleRingForce(deps: MembershipDeps, request: AdminRequest): void {
+export function handleRingForce(deps: MembershipDeps, request: ChangeRequest): void {
   const { args, answer } = request;
   const { state } = deps.ring();
   const list = args["lost"];
@@ -155,13 +158,13 @@ function handleRingForce(deps: MembershipDeps, request: AdminRequest): void {
     answer(failed("NODE_UNKNOWN", "lost nodes must be listed by member ID or address"));
     return;
   }
-  forceRing(deps, nodes, request, (outcome) => answer(toResult(outcome)));
+  forceRing(deps, nodes, request, (outcome) => answer(toReply(outcome)));
 }
 
-function toResult(outcome: RingState | Failed): Result {
+function toReply(outcome: RingState | Failed): MembershipChangeReply | Failed {
   if ("kind" in outcome) return outcome;
   const { epoch, generation, moves, staged } = outcome;
-  return json({ epoch, generation, moves: moves.length, staged: staged.length });
+  return { epoch, generation, moves: moves.length, staged: staged.length };
 }
 
 function parseChange(

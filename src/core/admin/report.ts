@@ -15,11 +15,16 @@ import { selectActiveMoves } from "../ring/active-moves.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
 
-export type ReportQuestion =
-  /** Reports Merkle roots only for `partitions`, or for all local partitions by default. */
-  | { readonly ask: "state"; readonly partitions?: readonly Partition[] | undefined }
-  | { readonly ask: "transfers" }
-  | { readonly ask: "versions"; readonly bucket: string; readonly key: string };
+export interface VersionsQuestion {
+  readonly ask: "versions";
+  readonly bucket: string;
+  /** In hex. */
+  readonly key: string;
+}
+
+export interface PartitionSelection {
+  readonly partitions?: readonly Partition[] | undefined;
+}
 
 /** Expiry times of a node's certificate chain, in milliseconds since the Unix epoch. */
 export interface CertificateExpiry {
@@ -56,11 +61,10 @@ export interface StateReport extends CertificateExpiry {
   readonly roots: Readonly<Record<string, string | null>>;
 }
 
-export interface VersionsReport {
-  /** Whether the node's replica of the key is current, catching up on hints, or rebuilding. */
-  readonly standing: ReplicaStatus;
-  readonly versions: DescribedVersions;
-}
+/** `standing` says whether the node's replica is current, catching up on hints, or rebuilding. */
+export type VersionsReport =
+  | { readonly standing: ReplicaStatus; readonly versions: DescribedVersions }
+  | { readonly failure: string };
 
 export interface TransfersReport {
   readonly transfers: readonly TransferReport[];
@@ -76,15 +80,15 @@ export interface ReportDeps extends NodeContext {
   transfers(): readonly TransferReport[];
 }
 
+/** Reports Merkle roots only for `partitions`, or for all local partitions by default. */
 export function reportState(
   deps: ReportDeps,
-  partitions: readonly Partition[] | undefined,
+  { partitions }: PartitionSelection,
   answer: (report: StateReport) => void,
 ): void {
   const ring = deps.ring();
   const held = ring.heldPartitions();
-  const wanted = new Set(partitions ?? held);
-  const reported = held.filter((partition) => wanted.has(partition));
+  const reported = selectListed(held, partitions);
   const states = held.map((partition) => deps.replicaState.of(partition));
   const roots: Record<string, string | null> = {};
   let hints: StateReport["hints"] = [];
@@ -131,8 +135,20 @@ export function reportState(
   }
 }
 
+/** Returns the items that `only` lists, or all items by default. */
+export function selectListed<T>(items: readonly T[], only = items): readonly T[] {
+  const wanted = new Set(only);
+  return items.filter((item) => wanted.has(item));
+}
+
+export function transfersReply(state: RingState, reports: readonly TransfersReport[]) {
+  const byNode = reports.map(({ transfers }) => transfers);
+  const timeLeftMs = estimateRebalanceTime(state, byNode.map(estimateTransferTime));
+  return { moves: state.moves.length, timeLeftMs, transfers: byNode.flat() };
+}
+
 /** Estimates the time left, assuming that queued transfers take as long as running transfers. */
-export function estimateTransferTime(transfers: readonly TransferReport[]): Millis | null {
+function estimateTransferTime(transfers: readonly TransferReport[]): Millis | null {
   if (transfers.length === 0) return 0;
   const running = transfers.filter(({ phase }) => phase === "streaming");
   const estimates = running.flatMap(({ etaMs, keysDone, keysTotal }) =>
@@ -162,9 +178,10 @@ export function estimateRebalanceTime(
 
 export function reportVersions(
   deps: ReportDeps,
-  key: Key,
-  answer: (report: VersionsReport | { readonly failure: string }) => void,
+  question: VersionsQuestion,
+  answer: (report: VersionsReport) => void,
 ): void {
+  const key = keyFromHex(question.bucket, question.key);
   const ring = deps.ring();
   const partition = ring.partitionOf(key);
   const isReplica = ring.replicas(partition).includes(ring.self);

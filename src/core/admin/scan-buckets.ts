@@ -6,17 +6,21 @@
 
 import { failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import type { ResultCallback } from "../commands.ts";
+import type { Result, ResultCallback } from "../commands.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
-import type { AdminRequest } from "./handler.ts";
+import { type AdminRequest, isObject } from "./handler.ts";
 import { keyFromHex } from "./report.ts";
-import { isBucket, isHexKey, isObject } from "./survey-schema.ts";
+import { isBucket, isHexKey } from "./survey-schema.ts";
+
+export interface ScanDeps {
+  scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
+}
 
 /** Runs the scan. With `namesOnly` the page has one entry per bucket and no values. */
 export function scanBuckets(
-  { now, deadlineMs, args, answer }: AdminRequest,
-  scan: (now: Millis, command: ScanCommand, answer: ResultCallback) => void,
+  deps: ScanDeps,
+  { now, deadlineMs, args, answer }: AdminRequest<Result>,
 ): void {
   const { partition, limit, after, prefix = "", namesOnly } = args;
   if (
@@ -40,7 +44,7 @@ export function scanBuckets(
     limit,
     deadlineMs,
   };
-  scan(now, command, (result) => {
+  deps.scan(now, command, (result) => {
     if (result.kind !== "page" || namesOnly !== true) answer(result);
     else answer({ ...result, entries: onePerBucket(result.entries) });
   });

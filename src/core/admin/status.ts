@@ -5,6 +5,7 @@
 import type { DamagedTable } from "../base/damage.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
+import type { NodeContext } from "../node-context.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
 import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
@@ -82,19 +83,21 @@ export interface PreviousStatus {
   readonly differing: readonly Partition[];
 }
 
-export interface StatusInput {
-  readonly state: RingState;
+type Reports = ReadonlyMap<NodeId, StateReport>;
+
+export interface StatusDeps extends NodeContext {
+  /** The node's default read quorum `r` and write quorum `w`. */
   readonly r: number;
   readonly w: number;
-  readonly reports: ReadonlyMap<NodeId, StateReport>;
-  /** The previous status result, if the caller is polling until the replicas agree. */
-  readonly earlier?: PreviousStatus | undefined;
-  readonly clockSkews?: ReadonlyMap<NodeId, Millis>;
-  isLive(node: NodeId): boolean;
+  /** Returns how far each live member's clock is ahead of the median clock. */
+  clockSkews(): ReadonlyMap<NodeId, Millis>;
 }
 
-export function buildStatus(input: StatusInput): Status {
-  const { state, r, w, reports, isLive } = input;
+/** `earlier` is the previous status result, if the caller is polling until the replicas agree. */
+export function buildStatus(deps: StatusDeps, reports: Reports, earlier?: PreviousStatus): Status {
+  const { state } = deps.ring();
+  const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
+  const clockSkews = deps.clockSkews();
   const present = state.members.filter((member) => member.state !== "left");
   const owning = present.filter((member) => member.state !== "joining");
   const owned = countPartitionsByNode(state.owners);
@@ -103,7 +106,7 @@ export function buildStatus(input: StatusInput): Status {
     for (const { target, keys } of hints) hintsFor.set(target, (hintsFor.get(target) ?? 0) + keys);
   }
   const estimates = [...reports.values()].map((report) => report.timeLeftMs);
-  const differing = findDifferingPartitions(input);
+  const differing = findDifferingPartitions(state, reports, earlier);
   return {
     clusterId: state.clusterId,
     epoch: state.epoch,
@@ -120,13 +123,13 @@ export function buildStatus(input: StatusInput): Status {
       hasForgottenVotes: reports.get(id)?.hasForgottenVotes === true,
       diskFull: reports.get(id)?.diskFull === true,
       ...certificateExpiryOf(reports.get(id)),
-      ...(input.clockSkews?.has(id) && { clockSkewMs: input.clockSkews.get(id)! }),
+      ...(clockSkews.has(id) && { clockSkewMs: clockSkews.get(id)! }),
       partitions: owned.get(id) ?? 0,
       hints: hintsFor.get(id) ?? 0,
     })),
     n: state.n,
-    r,
-    w,
+    r: deps.r,
+    w: deps.w,
     hintsPending: [...hintsFor.values()].reduce((sum, keys) => sum + keys, 0),
     transfers: state.moves.length,
     timeLeftMs: estimateRebalanceTime(state, estimates),
@@ -195,7 +198,7 @@ function underReplicated(state: RingState, isLive: (node: NodeId) => boolean): n
  * Returns the partitions on which the replicas' Merkle roots disagree. Within one epoch, only the
  * partitions that differed in the `earlier` status are compared again.
  */
-function findDifferingPartitions({ state, reports, earlier }: StatusInput): readonly Partition[] {
+function findDifferingPartitions(state: RingState, reports: Reports, earlier?: PreviousStatus) {
   const moving = new Map(selectActiveMoves(state).map(({ partition, to }) => [partition, to]));
   const isSameRing = earlier?.epoch === state.epoch;
   const compared = isSameRing ? earlier.differing : state.owners.map((_, partition) => partition);

@@ -1,11 +1,9 @@
 /** The `storage` and `compact` commands: engine statistics and manual compaction of running nodes. */
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
-import type { Result } from "../commands.ts";
 import type { StorageReport } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
-import { json } from "./handler.ts";
 
 export interface StorageQuestion {
   readonly ask: "storage";
@@ -14,7 +12,7 @@ export interface StorageQuestion {
 }
 
 /** Returns the member with this ID or address, or all members if `node` is undefined. */
-export function selectMembers({ members }: RingState, node: unknown): readonly Member[] | Failed {
+export function selectMembers({ members }: RingState, node?: unknown): readonly Member[] | Failed {
   const current = members.filter(({ state }) => state !== "left");
   if (node === undefined) return current;
   const named = current.filter(
@@ -37,16 +35,16 @@ export function reportStorage(
   );
 }
 
-export function storageResult(
+export function storageReply(
   members: readonly Member[],
   reports: ReadonlyMap<NodeId, StorageReport>,
-): Result {
-  const nodes: object[] = [];
-  const missing: object[] = [];
+) {
+  const nodes: ({ node: NodeId; address: string } & StorageReport)[] = [];
+  const missing: { node: NodeId; message: string }[] = [];
   for (const { id: node, address } of members) {
     const report = reports.get(node);
     if (report === undefined) missing.push({ node, message: "the node is down or did not answer" });
     else nodes.push({ node, address, ...report });
   }
-  return json({ nodes, missing });
+  return { nodes, missing };
 }

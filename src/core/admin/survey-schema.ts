@@ -1,123 +1,176 @@
 /**
- * Validates survey questions and answers. They are JSON from another process, which may run another
- * release. An invalid question is rejected, and an invalid answer counts as no answer.
+ * One entry for each type of survey question: how to validate it, answer it and validate an answer.
+ * Questions and answers are JSON from another process, which may run another release. An invalid
+ * question is rejected, and an invalid answer counts as no answer.
  */
 
+import type { RepairTotals } from "../anti-entropy/exchange.ts";
 import { isScrubAction, type ScrubAction, type ScrubReport } from "../base/damage.ts";
-import type { Partition } from "../base/ids.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { expiresAtMax, keyBytesMax } from "../base/limits.ts";
 import type { StorageReport } from "../events.ts";
 import { validateBucketName } from "../ring/buckets.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
-import type { BucketsQuestion, BucketsReport } from "./bucket-listing.ts";
+import { type BucketsQuestion, type BucketsReport, reportBuckets } from "./bucket-listing.ts";
 import {
+  answerCheckpoint,
   type CheckpointQuestion,
   type CheckpointReport,
   validateCheckpointName,
 } from "./checkpoint.ts";
-import type { ReportQuestion, StateReport, TransfersReport, VersionsReport } from "./report.ts";
+import { isObject } from "./handler.ts";
+import {
+  type PartitionSelection,
+  type ReportDeps,
+  reportState,
+  reportVersions,
+  type StateReport,
+  selectListed,
+  type TransfersReport,
+  type VersionsQuestion,
+  type VersionsReport,
+} from "./report.ts";
 import type { PreviousStatus } from "./status.ts";
-import type { StorageQuestion } from "./storage.ts";
+import { reportStorage, type StorageQuestion } from "./storage.ts";
+
+export interface AnswerDeps extends ReportDeps {
+  /**
+   * Records the ring generation that `ring force` is about to create. This node may vote in that
+   * generation even if it lost its earlier Paxos votes.
+   */
+  expectForcedGeneration(generation: number): void;
+  gcReport(): GcReport;
+  /** Runs anti-entropy on the partitions with all live replicas. */
+  repair(done: (outcome: RepairTotals) => void, partitions: readonly Partition[]): void;
+  /** Replies once this node has the epoch. */
+  replyAtEpoch(epoch: number, reply: (answer: { readonly epoch: number }) => void): void;
+  now(): Millis;
+}
+
+/** The fields of each question, and its answer. */
+interface QuestionTypes {
+  state: [PartitionSelection, StateReport];
+  transfers: [object, TransfersReport];
+  versions: [VersionsQuestion, VersionsReport];
+  checkpoint: [CheckpointQuestion, CheckpointReport];
+  repair: [PartitionSelection, RepairTotals];
+  scrub: [{ readonly action: ScrubAction }, ScrubReport];
+  buckets: [BucketsQuestion, BucketsReport];
+  storage: [StorageQuestion, StorageReport];
+  cleanup: [object, GcReport];
+  epoch: [{ readonly epoch: number }, { readonly epoch: number }];
+  /** Announces a `ring force`. Each forced ring has a higher `generation` than the one before. */
+  force: [{ readonly generation: number }, { readonly generation: number }];
+}
+
+type Ask = keyof QuestionTypes;
+type QuestionOf<Type extends Ask> = { readonly ask: Type } & QuestionTypes[Type][0];
+type Fields = Readonly<Record<string, unknown>>;
+type Reply = (answer: unknown) => void;
 
 /** An admin query that is sent to every live node. `ask` is the query type. */
-export type SurveyQuestion =
-  | ReportQuestion
-  | CheckpointQuestion
-  | BucketsQuestion
-  | StorageQuestion
-  | { readonly ask: "repair"; readonly partitions?: readonly Partition[] | undefined }
-  | { readonly ask: "cleanup" }
-  | { readonly ask: "scrub"; readonly action: ScrubAction }
-  | { readonly ask: "epoch"; readonly epoch: number }
-  /** Announces a `ring force`. Each forced ring has a higher `generation` than the one before. */
-  | { readonly ask: "force"; readonly generation: number };
+export type SurveyQuestion = { [Type in Ask]: QuestionOf<Type> }[Ask];
 
-/** Totals of the anti-entropy exchanges that a node ran for the `repair` command. */
-export interface RepairReport {
-  /** Number of partitions synced successfully, counted once for each peer. */
-  readonly partitions: number;
-  /** Number of keys sent to peers. */
-  readonly sent: number;
-  /** Number of received keys that changed local data. */
-  readonly received: number;
-}
+/** The answer of each node that answered. */
+export type SurveyAnswers<Question extends SurveyQuestion> = ReadonlyMap<
+  NodeId,
+  QuestionTypes[Question["ask"]][1]
+>;
 
-/** The answer type of each question. */
-export interface SurveyAnswers {
-  readonly state: StateReport;
-  readonly transfers: TransfersReport;
-  readonly versions: VersionsReport | { readonly failure: string };
-  readonly checkpoint: CheckpointReport;
-  readonly repair: RepairReport;
-  readonly scrub: ScrubReport;
-  readonly buckets: BucketsReport;
-  readonly storage: StorageReport;
-  /** Tombstone GC statistics. */
-  readonly cleanup: GcReport;
-  readonly epoch: { readonly epoch: number };
-  readonly force: { readonly generation: number };
-}
-
-type Fields = Readonly<Record<string, unknown>>;
-
-/** For each query type, a type guard that validates a node's reply. */
-export const isAnswerTo: {
-  readonly [Ask in keyof SurveyAnswers]: (value: unknown) => value is SurveyAnswers[Ask];
+export const questions: {
+  readonly [Type in Ask]: {
+    isValid?(question: Fields): boolean;
+    answer(deps: AnswerDeps, question: QuestionOf<Type>, reply: Reply): void;
+    isAnswer(value: unknown): boolean;
+  };
 } = {
-  state: isStateReport,
-  scrub: isScrubReport,
-  transfers: isTransfersReport,
-  versions: isVersionsReport,
-  checkpoint: isCheckpointReport,
-  buckets: (value): value is BucketsReport =>
-    isObject(value) && isBucketList(value["names"]) && typeof value["complete"] === "boolean",
-  storage: (value): value is StorageReport =>
-    isObject(value) && isObject(value["engine"]) && typeof value["compaction"] === "string",
-  repair: (value): value is RepairReport =>
-    hasNonNegativeFields(value, ["partitions", "sent", "received"]),
-  cleanup: (value): value is GcReport =>
-    hasNonNegativeFields(value, ["reapable", "tombstones", "rounds", "running"]),
-  epoch: (value): value is SurveyAnswers["epoch"] => hasNonNegativeFields(value, ["epoch"]),
-  force: (value): value is SurveyAnswers["force"] => hasNonNegativeFields(value, ["generation"]),
+  state: { isValid: isPartitionSelection, answer: reportState, isAnswer: isStateReport },
+  transfers: {
+    answer: (deps, _, reply) => reply({ transfers: deps.transfers() }),
+    isAnswer: isTransfersReport,
+  },
+  versions: {
+    isValid: ({ bucket, key }) => isBucket(bucket) && isHexKey(key),
+    answer: reportVersions,
+    isAnswer: isVersionsReport,
+  },
+  checkpoint: {
+    isValid: ({ name, node }) =>
+      typeof name === "string" && !validateCheckpointName(name) && isNonNegativeNumber(node),
+    answer: answerCheckpoint,
+    isAnswer: isCheckpointReport,
+  },
+  repair: {
+    isValid: isPartitionSelection,
+    answer: (deps, { partitions }, reply) =>
+      deps.repair(reply, selectListed(deps.ring().heldPartitions(), partitions)),
+    isAnswer: (value) => hasNonNegativeFields(value, ["partitions", "sent", "received"]),
+  },
+  scrub: {
+    isValid: ({ action }) => isScrubAction(action),
+    answer: ({ effects }, { action }, reply) =>
+      effects.store({ kind: "scrub", action }, (outcome) =>
+        reply(outcome.kind === "scrubbed" ? outcome.report : outcome),
+      ),
+    isAnswer: isScrubReport,
+  },
+  buckets: {
+    isValid: ({ only }) => only === undefined || isListOf(only, isBucket),
+    answer: (deps, question, reply) => reportBuckets(deps, deps.now(), question, reply),
+    isAnswer: (value) =>
+      isObject(value) &&
+      isListOf(value["names"], isBucket) &&
+      typeof value["complete"] === "boolean",
+  },
+  storage: {
+    isValid: ({ compact }) => typeof compact === "boolean",
+    answer: reportStorage,
+    isAnswer: (value) =>
+      isObject(value) && isObject(value["engine"]) && typeof value["compaction"] === "string",
+  },
+  cleanup: {
+    answer: (deps, _, reply) => reply(deps.gcReport()),
+    isAnswer: (value) =>
+      hasNonNegativeFields(value, ["reapable", "tombstones", "rounds", "running"]),
+  },
+  epoch: {
+    isValid: ({ epoch }) => isNonNegativeNumber(epoch),
+    answer: (deps, { epoch }, reply) => deps.replyAtEpoch(epoch, reply),
+    isAnswer: (value) => hasNonNegativeFields(value, ["epoch"]),
+  },
+  force: {
+    isValid: ({ generation }) => isNonNegativeNumber(generation),
+    answer: (deps, { generation }, reply) => {
+      deps.expectForcedGeneration(generation);
+      reply({ generation });
+    },
+    isAnswer: (value) => hasNonNegativeFields(value, ["generation"]),
+  },
 };
 
-export function parseQuestion(value: unknown): SurveyQuestion | undefined {
-  if (!isObject(value)) return undefined;
-  const { ask, bucket, key, epoch, generation, name, node, partitions } = value;
-  switch (ask) {
-    case "buckets": {
-      const { only } = value;
-      return only === undefined || isBucketList(only) ? { ask, only } : undefined;
-    }
-    case "storage":
-      return { ask, compact: value["compact"] === true };
-    case "repair":
-    case "state":
-      return partitions === undefined || isPartitionList(partitions)
-        ? { ask, partitions }
-        : undefined;
-    case "transfers":
-    case "cleanup":
-      return { ask };
-    case "scrub":
-      return isScrubAction(value["action"]) ? { ask, action: value["action"] } : undefined;
-    case "versions":
-      return isBucket(bucket) && isHexKey(key) ? { ask, bucket, key } : undefined;
-    case "epoch":
-      return isNonNegativeNumber(epoch) ? { ask, epoch } : undefined;
-    case "force":
-      return isNonNegativeNumber(generation) ? { ask, generation } : undefined;
-    case "checkpoint": {
-      const isValidName = typeof name === "string" && validateCheckpointName(name) === undefined;
-      return isValidName && isNonNegativeNumber(node) ? { ask, name, node } : undefined;
-    }
-    default:
-      return undefined;
-  }
+export function parseQuestion<Type extends Ask>(ask: Type, fields: Fields) {
+  const isValid = questions[ask].isValid?.(fields) ?? true;
+  return isValid ? ({ ask, ...fields } as QuestionOf<Type>) : undefined;
 }
 
-export function isPreviousStatus(value: Fields): value is Fields & PreviousStatus {
-  return isNonNegativeNumber(value["epoch"]) && isPartitionList(value["differing"]);
+/** Builds this node's answer to another node's question. */
+export function answerQuestion(deps: AnswerDeps, value: unknown, reply: Reply): void {
+  const question = hasKnownType(value) ? parseQuestion(value.ask, value) : undefined;
+  if (question === undefined) reply({ failure: "unknown question" });
+  // The entry is selected by `ask`, so it accepts this question.
+  else questions[question.ask].answer(deps, question as never, reply);
+}
+
+function hasKnownType(value: unknown): value is Fields & { readonly ask: Ask } {
+  return (
+    isObject(value) && typeof value["ask"] === "string" && Object.hasOwn(questions, value["ask"])
+  );
+}
+
+export function previousStatusOf({ epoch, differing }: Fields): PreviousStatus | undefined {
+  return isNonNegativeNumber(epoch) && isPartitionList(differing)
+    ? { epoch, differing }
+    : undefined;
 }
 
 export function isBucket(value: unknown): value is string {
@@ -171,7 +224,7 @@ function isTableProblem(value: unknown): boolean {
   );
 }
 
-function isVersionsReport(value: unknown): value is SurveyAnswers["versions"] {
+function isVersionsReport(value: unknown): value is VersionsReport {
   if (!isObject(value)) return false;
   if (typeof value["failure"] === "string") return true;
   return typeof value["standing"] === "string" && isObject(value["versions"]);
@@ -196,8 +249,8 @@ function hasNonNegativeFields(value: unknown, names: readonly string[]): boolean
   return isObject(value) && names.every((name) => isNonNegativeNumber(value[name]));
 }
 
-function isBucketList(value: unknown): value is readonly string[] {
-  return isListOf(value, isBucket);
+function isPartitionSelection({ partitions }: Fields): boolean {
+  return partitions === undefined || isPartitionList(partitions);
 }
 
 function isPartitionList(value: unknown): value is readonly Partition[] {
@@ -206,10 +259,6 @@ function isPartitionList(value: unknown): value is readonly Partition[] {
 
 function isListOf(value: unknown, isItem: (item: unknown) => boolean): boolean {
   return Array.isArray(value) && value.every(isItem);
-}
-
-export function isObject(value: unknown): value is Fields {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function isNonNegativeNumber(value: unknown): value is number {

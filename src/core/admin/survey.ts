@@ -9,7 +9,7 @@ import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 import { tryParseJson } from "./handler.ts";
-import { isAnswerTo, type SurveyAnswers, type SurveyQuestion } from "./survey-schema.ts";
+import { questions, type SurveyAnswers, type SurveyQuestion } from "./survey-schema.ts";
 
 /** Limit on concurrent surveys. Each one sends a message to every node. */
 const surveysMax = 64;
@@ -36,26 +36,25 @@ export class Surveys {
   }
 
   /** Starts a survey. Returns false if too many surveys are already running. */
-  ask<Ask extends keyof SurveyAnswers>(
+  ask<Question extends SurveyQuestion>(
     now: Millis,
-    question: SurveyQuestion & { readonly ask: Ask },
+    question: Question,
     timeoutMs: Millis,
-    done: (answers: ReadonlyMap<NodeId, SurveyAnswers[Ask]>) => void,
+    done: (answers: SurveyAnswers<Question>) => void,
     recipients: readonly NodeId[] = currentMemberIds(this.#deps.ring().state),
   ): boolean {
     if (this.#pendingSurveys.size >= surveysMax) return false;
     const { effects, liveness } = this.#deps;
-    const ask: Ask = question.ask;
     const awaitedNodes = new Set(recipients.filter((id) => liveness.isLive(id)));
     const request = ++this.#lastRequestId;
-    const answers = new Map<NodeId, SurveyAnswers[Ask]>();
+    const answers = new Map<NodeId, unknown>();
     this.#pendingSurveys.set(request, {
       awaitedNodes,
       deadline: now + timeoutMs,
       onAnswer: (from, answer) => {
-        if (isAnswerTo[ask](answer)) answers.set(from, answer);
+        if (questions[question.ask].isAnswer(answer)) answers.set(from, answer);
       },
-      done: () => done(answers),
+      done: () => done(answers as SurveyAnswers<Question>),
     });
     const text = JSON.stringify(question);
     for (const node of awaitedNodes)

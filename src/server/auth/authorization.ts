@@ -4,14 +4,14 @@
  */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import { tryParseJson } from "../../core/admin/handler.ts";
-import { jobReportedBy } from "../../core/admin/job-report.ts";
-import { isObject } from "../../core/admin/survey-schema.ts";
+import { adminCommandEntry } from "../../core/admin/command-table.ts";
+import { isObject, tryParseJson } from "../../core/admin/handler.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Command } from "../../core/commands.ts";
 
 export type Role = "read" | "write" | "admin";
 
+/** Each role includes the roles before it. */
 export const roles: readonly Role[] = ["read", "write", "admin"];
 
 /** The keys of one bucket that start with `prefix`. */
@@ -42,10 +42,6 @@ export function auditName({ name }: Principal, remote: string): string {
   return `${name} at ${remote}`;
 }
 
-/** Commands that do not require the admin role. They only describe the cluster. */
-const unprivilegedCommands = new Set(["ring", "ring-record", "sizes", "status", "bucket-list"]);
-const joiningNodeCommands = new Set(["ring", "ring-record", "join"]);
-
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
 export function authorizeCommand(principal: Principal, command: Command): Failed | undefined {
   const { role, name } = principal;
@@ -59,35 +55,29 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
       if (role === "read") return forbidden(`${name} is read-only and may not ${verb}`);
       return authorizeDataAccess(principal, verb, command.key.bucket, command.key.bytes);
     }
-    case "admin": {
-      if (command.name === "bind-certificate")
-        return forbidden('"bind-certificate" is internal: each node records its own certificate');
-      if (role === "newcomer") {
-        // A removed node may still fetch the ring, from which it learns of its removal.
-        const revocation = command.name === "ring-record" ? undefined : principal.revocation?.();
-        if (revocation !== undefined) return failed("PEER_AUTH_FAILED", revocation);
-        if (joiningNodeCommands.has(command.name)) return undefined;
-        return forbidden(`a joining node may not run the "${command.name}" command`);
-      }
-      // Deny `join` even to admin clients, because its reply contains the context signing keys.
-      if (command.name === "join")
-        return forbidden('only an authenticated node may run the "join" command');
-      if (command.name === "scan-buckets") {
-        if (principal.scopes === undefined) return undefined;
-        return forbidden(`${name} is limited to key prefixes and may not scan all buckets`);
-      }
-      if (command.name === "bucket-drop" && principal.scopes !== undefined)
-        return forbidden(`${name} is limited to key prefixes and may not drop buckets`);
-      if (role === "admin" || unprivilegedCommands.has(command.name)) return undefined;
-      // A client may report the jobs that its role can run.
-      const job = jobReportedBy(command.name);
-      if (job === "backup-create" || (job === "backup-restore" && role === "write"))
-        return undefined;
-      return forbidden(`${name} has the role ${role}, but "${command.name}" requires admin`);
-    }
+    case "admin":
+      return authorizeAdminCommand(principal, command.name);
     default:
       return unreachable(command);
   }
+}
+
+function authorizeAdminCommand(principal: Principal, command: string): Failed | undefined {
+  const { role, name, scopes } = principal;
+  const { role: required, joiningNode, unscopedAction } = adminCommandEntry(command);
+  if (required === "internal") return forbidden(`"${command}" is internal: only the node runs it`);
+  if (role === "newcomer") {
+    const revocation = joiningNode === "even-if-revoked" ? undefined : principal.revocation?.();
+    if (revocation !== undefined) return failed("PEER_AUTH_FAILED", revocation);
+    if (joiningNode !== undefined) return undefined;
+    return forbidden(`a joining node may not run the "${command}" command`);
+  }
+  if (required === "node")
+    return forbidden(`only an authenticated node may run the "${command}" command`);
+  if (unscopedAction !== undefined && scopes !== undefined)
+    return forbidden(`${name} is limited to key prefixes and may not ${unscopedAction}`);
+  if (roles.indexOf(role) >= roles.indexOf(required)) return undefined;
+  return forbidden(`${name} has the role ${role}, but "${command}" requires ${required}`);
 }
 
 /** Restricts a listing of buckets with data to the caller's scopes. Other commands are unchanged. */

@@ -9,6 +9,7 @@
 
 import { isUtf8 } from "node:buffer";
 import { createHash, timingSafeEqual } from "node:crypto";
+import { isObject } from "../../core/admin/handler.ts";
 import { bucketBytesMax } from "../../core/base/limits.ts";
 import { invalidConfig, parseSettingsJson } from "../config/config.ts";
 import { type Role, roles, type Scope } from "./authorization.ts";
@@ -185,8 +186,4 @@ function percentDecode(text: string): Buffer | undefined {
   if (/%(?![0-9A-Fa-f]{2})/.test(text)) return undefined;
   const parts = text.split(/%([0-9A-Fa-f]{2})/);
   return Buffer.concat(parts.map((part, i) => Buffer.from(part, i % 2 === 1 ? "hex" : "utf8")));
-}
-
-function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }

@@ -1,6 +1,6 @@
 /** Handles the routes that describe the cluster. Each returns what kvctl prints with `--json`. */
 import { statusJson } from "../../client/status-json.ts";
-import type { Status } from "../../core/admin/status.ts";
+import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
 import { type Backend, execute } from "./backend.ts";
 import { jsonResponse } from "./responses.ts";
@@ -10,15 +10,15 @@ export async function getStatus(
   backend: Backend,
   request: AuthenticatedRequest,
 ): Promise<HttpResponse> {
-  return jsonResponse(statusJson(await runAdmin<Status>(backend, request, "status")));
+  return jsonResponse(statusJson(await runAdmin(backend, request, "status")));
 }
 
 export async function getRing(
   backend: Backend,
   request: AuthenticatedRequest,
 ): Promise<HttpResponse> {
-  const ring = await runAdmin<object>(backend, request, "ring");
-  const { nodes } = await runAdmin<{ nodes: unknown }>(backend, request, "sizes");
+  const ring = await runAdmin(backend, request, "ring");
+  const { nodes } = await runAdmin(backend, request, "sizes");
   return jsonResponse({ ...ring, sizes: nodes });
 }
 
@@ -26,15 +26,15 @@ export async function listBuckets(
   backend: Backend,
   request: AuthenticatedRequest,
 ): Promise<HttpResponse> {
-  return jsonResponse(await runAdmin<object>(backend, request, "bucket-list", { withData: true }));
+  return jsonResponse(await runAdmin(backend, request, "bucket-list", { withData: true }));
 }
 
-async function runAdmin<T>(
+async function runAdmin<Name extends AdminCommandName>(
   backend: Backend,
   { caller }: AuthenticatedRequest,
-  name: string,
+  name: Name,
   args: object = {},
-): Promise<T> {
+): Promise<AdminReply<Name>> {
   const command = {
     kind: "admin",
     name,

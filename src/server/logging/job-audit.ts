@@ -1,11 +1,10 @@
 /** Writes the jobs that clients report (core/admin/job-report.ts) to the audit log. */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
-import { json, tryParseJson } from "../../core/admin/handler.ts";
-import { type JobName, type JobReport, jobReportedBy } from "../../core/admin/job-report.ts";
-import { isObject } from "../../core/admin/survey-schema.ts";
+import { isObject, toResult, tryParseJson } from "../../core/admin/handler.ts";
+import type { JobName, JobReport } from "../../core/admin/job-report.ts";
 import { failed } from "../../core/base/failure.ts";
-import type { Command, Result } from "../../core/commands.ts";
+import type { Result } from "../../core/commands.ts";
 import type { Log } from "./log.ts";
 
 const wordPattern = /^[\w-]{1,64}$/;
@@ -22,18 +21,10 @@ export class JobAudit {
     this.#log = log;
   }
 
-  /** Logs a report from the caller `by`. Returns false if `command` is not a job report. */
-  handle(
-    command: Extract<Command, { kind: "admin" }>,
-    by: string,
-    answer: (result: Result) => void,
-  ): boolean {
-    const act = jobReportedBy(command.name);
-    if (act !== undefined) answer(this.#record(act, by, tryParseJson(command.arguments)));
-    return act !== undefined;
-  }
-
-  #record(act: JobName, by: string, report: unknown): Result {
+  /** Logs a report, given as JSON, from the caller `by`. */
+  record(command: `audit-${JobName}`, by: string, text: string): Result {
+    const act = command.slice("audit-".length) as JobName;
+    const report = tryParseJson(text);
     if (!isJobReport(report)) {
       const words = '"job" and "outcome" must be 1 to 64 letters, digits, "_" or "-"';
       return failed("INVALID_ARGUMENT", `${words}, and "detail" must be a flat object`);
@@ -47,7 +38,7 @@ export class JobAudit {
     const detail = JSON.stringify(report.detail).slice(0, detailCharactersMax);
     const event = outcome === undefined ? "job.started" : "job.done";
     this.#log.audit(event, { act, by, job, outcome, detail });
-    return json({});
+    return toResult({});
   }
 
   #admit(act: JobName): boolean {

@@ -2,19 +2,17 @@
  * Handles join requests on a seed node. It validates the joining node's address and clock,
  * deduplicates retries, and adds the context signing keys to the reply. The core changes the ring.
  */
+import type { AdminReply } from "../../core/admin/command-table.ts";
+import { type AdminCommand, isObject, toResult, tryParseJson } from "../../core/admin/handler.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
-import type { Command, Result } from "../../core/commands.ts";
+import type { Command, Result, ResultCallback } from "../../core/commands.ts";
 import { encodeRing } from "../../core/protocol/ring.ts";
-import type { RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
 import { skewMsMax } from "../../transport/handshake.ts";
 import type { MacKeys } from "../auth/context-keys.ts";
 import { bootstrapKey } from "./bootstrap-decision.ts";
 import { encodeMacKeys } from "./identity.ts";
 import { encodeRingReport, type RingReport } from "./ring-report.ts";
-
-type AdminCommand = Command & { readonly kind: "admin" };
-type ReplyCallback = (result: Result) => void;
 
 export interface JoinHandlerDeps {
   ringReport(): RingReport;
@@ -23,19 +21,16 @@ export interface JoinHandlerDeps {
   contextKeys(): MacKeys;
   now(): number;
   /** Submits a command to the node's state machine, which changes the ring. */
-  request(command: Command, reply: ReplyCallback): void;
+  request(command: Command, reply: ResultCallback): void;
 }
 
 /** Number of join attempts remembered for deduplication. */
 const attemptsMax = 64;
 
-interface AdmittedNode {
-  readonly id: number;
-  readonly ring: RingState;
-}
+type AdmittedNode = AdminReply<"join">;
 
 interface JoinAttempt {
-  waiters: ReplyCallback[];
+  waiters: ResultCallback[];
   result: Result | undefined;
 }
 
@@ -47,18 +42,15 @@ export class JoinHandler {
     this.#deps = deps;
   }
 
-  /** Handles the `join` and `ring-record` (fetch the ring) commands. Returns false for others. */
-  handle(command: AdminCommand, reply: ReplyCallback): boolean {
-    if (command.name === "ring-record") this.#replyWithRing(reply);
-    if (command.name !== "join") return command.name === "ring-record";
-    const args = parseArguments(command.arguments);
+  join(command: AdminCommand, reply: ResultCallback): void {
+    const parsed = tryParseJson(command.arguments);
+    const args = isObject(parsed) ? parsed : {};
     const result = this.#validate(args) ?? this.#admitInitialMember(args);
     if (result !== undefined) reply(result);
     else this.#submitJoinOnce(command, String(args["attempt"]), reply);
-    return true;
   }
 
-  #replyWithRing(reply: ReplyCallback): void {
+  replyWithRing(reply: ResultCallback): void {
     reply({ kind: "answer", json: encodeRingReport(this.#deps.ringReport()) });
   }
 
@@ -89,7 +81,7 @@ export class JoinHandler {
     return this.#buildJoinReply({ id, ring }, initialMembers);
   }
 
-  #submitJoinOnce(command: AdminCommand, attemptId: string, reply: ReplyCallback): void {
+  #submitJoinOnce(command: AdminCommand, attemptId: string, reply: ResultCallback): void {
     const known = this.#attempts.get(attemptId);
     if (known !== undefined) {
       if (known.result === undefined) known.waiters.push(reply);
@@ -116,18 +108,6 @@ export class JoinHandler {
   #buildJoinReply({ id, ring }: AdmittedNode, initialMembers?: readonly string[]): Result {
     const contextKeys = encodeMacKeys(this.#deps.contextKeys());
     const bytes = Buffer.from(encodeRing(ring)).toString("base64");
-    return {
-      kind: "answer",
-      json: JSON.stringify({ id, ring: bytes, contextKeys, initialMembers }),
-    };
-  }
-}
-
-function parseArguments(text: string): Record<string, unknown> {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === "object" && value !== null ? (value as Record<string, unknown>) : {};
-  } catch {
-    return {};
+    return toResult({ id, ring: bytes, contextKeys, initialMembers });
   }
 }

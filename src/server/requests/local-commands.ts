@@ -1,12 +1,16 @@
-/** The `stats` and `rotate-context-key` admin commands, which bypass the node's state machine. */
+/** Handlers of the admin commands that the server receives instead of the core. */
 import type { Engine } from "../../../native-free-engine/index.ts";
+import { adminCommandEntry, type ServerCommandName } from "../../core/admin/command-table.ts";
+import { type AdminCommand, toResult } from "../../core/admin/handler.ts";
 import { failed } from "../../core/base/failure.ts";
 import type { NodeId } from "../../core/base/ids.ts";
-import type { Result } from "../../core/commands.ts";
+import type { ResultCallback } from "../../core/commands.ts";
 import { messageOf } from "../../errors.ts";
 import type { ContextKeys } from "../auth/context-keys.ts";
+import type { JobAudit } from "../logging/job-audit.ts";
 import type { Log } from "../logging/log.ts";
 import { droppedLogLines } from "../logging/log-sink.ts";
+import type { JoinHandler } from "../membership/join-handler.ts";
 import type { NodeCounters } from "../metrics/counters.ts";
 
 interface LocalNode {
@@ -14,31 +18,38 @@ interface LocalNode {
   readonly engine: Engine;
   readonly counters: NodeCounters;
   readonly contextKeys: ContextKeys;
+  readonly jobAudit: JobAudit;
+  readonly joinHandler: JoinHandler;
   readonly log: Log;
 }
 
-/** Runs `stats` or `rotate-context-key` for the caller `by`. Returns false for any other `name`. */
+/** Runs a server command for the caller `by`. Returns false for any other command. */
 export function runLocalCommand(
   node: LocalNode,
-  name: string,
+  command: AdminCommand,
   by: string,
-  reply: (result: Result) => void,
+  answer: ResultCallback,
 ): boolean {
-  if (name === "stats") {
-    reply({ kind: "answer", json: JSON.stringify(collectStats(node)) });
-  } else if (name === "rotate-context-key") void rotateContextKey(node, by).then(reply);
-  else return false;
+  const { isServerCommand, audit, run } = adminCommandEntry(command.name);
+  if (!isServerCommand) return false;
+  const reply = (value: object): void => {
+    const result = toResult(value);
+    const outcome = result.kind === "failed" ? result.code : "ok";
+    // The core audits the commands that it runs.
+    if (audit && !run) node.log.audit("command.done", { act: command.name, by, outcome });
+    answer(result);
+  };
+  const name = command.name as ServerCommandName;
+  if (name === "stats") reply(collectStats(node));
+  else if (name === "join") node.joinHandler.join(command, reply);
+  else if (name === "ring-record") node.joinHandler.replyWithRing(reply);
+  else if (name === "rotate-context-key") {
+    node.contextKeys.rotate().then(
+      (number) => reply({ number }),
+      (error) => reply(failed("IO", `cannot save the new context key: ${messageOf(error)}`)),
+    );
+  } else reply(node.jobAudit.record(name, by, command.arguments));
   return true;
-}
-
-async function rotateContextKey({ contextKeys, log }: LocalNode, by: string): Promise<Result> {
-  const result = await contextKeys.rotate().then(
-    (number): Result => ({ kind: "answer", json: JSON.stringify({ number }) }),
-    (error) => failed("IO", `cannot save the new context key: ${messageOf(error)}`),
-  );
-  const outcome = result.kind === "failed" ? result.code : "ok";
-  log.audit("command.done", { act: "rotate-context-key", by, outcome });
-  return result;
 }
 
 function collectStats(node: LocalNode) {

@@ -1,11 +1,12 @@
 /** Tests validation, proposals and replies of the membership admin commands. */
 
 import { describe, expect, test } from "vitest";
+import type { CommandDeps } from "../../../src/core/admin/command-entry.ts";
+import { adminCommandEntry } from "../../../src/core/admin/command-table.ts";
 import type { AdminArguments } from "../../../src/core/admin/handler.ts";
-import { type MembershipDeps, membershipCommands } from "../../../src/core/admin/membership.ts";
+import type { MembershipDeps } from "../../../src/core/admin/membership.ts";
 import type { StateReport } from "../../../src/core/admin/report.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
-import type { Result } from "../../../src/core/commands.ts";
 import { forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
@@ -52,20 +53,14 @@ class AdminHarness {
   }
 
   execute(name: string, args: AdminArguments = {}): Record<string, unknown> & Partial<Failed> {
-    let reply: Result | undefined;
-    const run = membershipCommands(this.#deps)[name];
-    if (run === undefined) throw new Error(`unknown command ${name}`);
-    run({
-      now: 0,
-      deadlineMs: 1_000,
-      args,
-      answer: (result) => {
-        reply = result;
-      },
-    });
-    if (reply?.kind === "answer") return JSON.parse(reply.json);
-    if (reply?.kind === "failed") return { ...reply };
-    throw new Error(`${name} was not answered`);
+    let reply: object | undefined;
+    const answer = (value: object): void => {
+      reply = value;
+    };
+    const request = { now: 0, deadlineMs: 1_000, args, answer };
+    adminCommandEntry(name).run?.(this.#deps as CommandDeps, request);
+    if (reply === undefined) throw new Error(`${name} was not answered`);
+    return JSON.parse(JSON.stringify(reply));
   }
 
   roleOf(node: number): string | undefined {

@@ -1,7 +1,7 @@
 /** Tests the audit lines for jobs that a client reports. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { runAuditedJob } from "../../../src/client/audited-job.ts";
-import type { Result } from "../../../src/core/commands.ts";
+import type { JobName } from "../../../src/core/admin/job-report.ts";
 import { ClusterError } from "../../../src/errors.ts";
 import { JobAudit } from "../../../src/server/logging/job-audit.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
@@ -12,19 +12,8 @@ function openAudit() {
     ...silentLog,
     audit: (event, fields) => lines.push({ event, ...fields }),
   });
-  const send = (name: string, args: unknown): Result | undefined => {
-    let result: Result | undefined;
-    const command = {
-      kind: "admin",
-      name,
-      arguments: JSON.stringify(args),
-      deadlineMs: 1,
-    } as const;
-    audit.handle(command, "token ada", (answer) => {
-      result = answer;
-    });
-    return result;
-  };
+  const send = (name: string, args: unknown) =>
+    audit.record(name as `audit-${JobName}`, "token ada", JSON.stringify(args));
   return { lines, send };
 }
 

@@ -1,0 +1,219 @@
+/**
+ * One entry for each admin command: who may run it, whether it is audited, the protocol that it
+ * needs, and its handler. The handler determines the reply type, which kvctl and the HTTP API use.
+ */
+
+import { failed } from "../base/failure.ts";
+import type { NodeId } from "../base/ids.ts";
+import { createBucket, setBucket } from "../ring/bucket-changes.ts";
+import { clusterProtocolOf } from "../ring/ring-state.ts";
+import { type BucketListing, buildBucketListing } from "./bucket-listing.ts";
+import { type BucketSettings, bucketSettingsOf, changeBucket, dropBucket } from "./buckets.ts";
+import { handleBindCertificate } from "./certificates.ts";
+import { checkpointReply, parseCheckpointArguments } from "./checkpoint.ts";
+import { type AdminCommandEntry, local, serverCommand, survey } from "./command-entry.ts";
+import type { AdminRequest } from "./handler.ts";
+import { locateKey, parseKeyArguments, versionsReply } from "./key-queries.ts";
+import {
+  changeMember,
+  handleAbort,
+  handleCommit,
+  handleJoin,
+  handlePlan,
+  handleRingForce,
+} from "./membership.ts";
+import { transfersReply } from "./report.ts";
+import { scanBuckets } from "./scan-buckets.ts";
+import { buildStatus } from "./status.ts";
+import { selectMembers, storageReply } from "./storage.ts";
+import { parseQuestion, previousStatusOf } from "./survey-schema.ts";
+
+const scrubProtocol = {
+  protocol: 2,
+  protocolRefusal: failed(
+    "NOT_READY",
+    "verify needs protocol 2; retry when every member is upgraded",
+  ),
+};
+
+const adminCommands = {
+  // The cluster's state.
+  status: {
+    role: "read",
+    run: survey({
+      question: ({ args }) => ({ ask: "state", partitions: previousStatusOf(args)?.differing }),
+      reply: (reports, { deps, args }) => buildStatus(deps, reports, previousStatusOf(args)),
+    }),
+  },
+  ring: { role: "read", joiningNode: "allowed", run: local((deps) => deps.ring().state) },
+  sizes: {
+    role: "read",
+    run: survey({
+      question: () => ({ ask: "state" }),
+      reply: (reports) => ({ nodes: byNode(reports).map(({ node, bytes }) => ({ node, bytes })) }),
+    }),
+  },
+  hints: {
+    role: "admin",
+    run: survey({
+      question: () => ({ ask: "state" }),
+      reply: (reports) => ({
+        hints: [...reports].flatMap(([holder, { hints }]) =>
+          hints.map(({ target, keys }) => ({ holder, target, keys })),
+        ),
+      }),
+    }),
+  },
+  transfers: {
+    role: "admin",
+    run: survey({
+      question: () => ({ ask: "transfers" }),
+      reply: (reports, { deps }) => transfersReply(deps.ring().state, [...reports.values()]),
+    }),
+  },
+  cleanup: {
+    role: "admin",
+    run: survey({
+      question: () => ({ ask: "cleanup" }),
+      reply: (reports) => ({ nodes: byNode(reports) }),
+    }),
+  },
+  // The reply also has the counters of the process, the requests and the engine.
+  stats: serverCommand<{ readonly node: NodeId }>({ role: "admin" }),
+
+  // Keys.
+  locate: { role: "admin", run: local(locateKey) },
+  versions: {
+    role: "admin",
+    run: survey({
+      question: ({ args }) => parseKeyArguments("versions", args),
+      reply: (reports, { deps, question }) => versionsReply(deps.ring(), question, byNode(reports)),
+    }),
+  },
+  "scan-buckets": { role: "read", unscopedAction: "scan all buckets", run: scanBuckets },
+
+  // Maintenance.
+  repair: {
+    role: "admin",
+    audit: true,
+    run: survey({
+      // In protocol 1, all partitions are repaired, and the reply has no `partitions`.
+      question: ({ args, state }) =>
+        parseQuestion("repair", {
+          partitions: clusterProtocolOf(state) >= 2 ? args["partitions"] : undefined,
+        }) ?? failed("INVALID_ARGUMENT", '"partitions" must be a list of partition numbers'),
+      reply: (reports, { question }) => ({
+        nodes: byNode(reports),
+        partitions: question.partitions,
+      }),
+    }),
+  },
+  storage: { role: "admin", protocol: 2, run: storageSurvey({ compact: false }) },
+  compact: { role: "admin", audit: true, protocol: 2, run: storageSurvey({ compact: true }) },
+  scrub: { role: "admin", audit: true, ...scrubProtocol, run: scrubSurvey("start") },
+  "scrub-progress": { role: "admin", ...scrubProtocol, run: scrubSurvey("poll") },
+  checkpoint: {
+    role: "admin",
+    audit: true,
+    run: survey({
+      question: ({ deps, args }) => parseCheckpointArguments(args, deps.ring()),
+      reply: (reports, { deps, question }) => checkpointReply(question, deps.ring(), reports),
+    }),
+  },
+
+  // Membership. Clients may not run `join`, because its reply contains the context signing keys.
+  // The server validates a join, passes it to `run`, and adds the keys to the reply.
+  join: serverCommand({ role: "node", joiningNode: "allowed", audit: true, run: handleJoin }),
+  // A removed node learns of its removal from this reply (server/membership/ring-report.ts).
+  "ring-record": serverCommand<{ readonly ring: string }>({
+    role: "read",
+    joiningNode: "even-if-revoked",
+  }),
+  plan: { role: "admin", run: handlePlan },
+  leave: { role: "admin", audit: true, run: changeMember("leave") },
+  remove: { role: "admin", audit: true, run: changeMember("remove") },
+  weight: { role: "admin", audit: true, run: changeMember("weight") },
+  commit: { role: "admin", audit: true, run: handleCommit },
+  abort: { role: "admin", audit: true, run: handleAbort },
+  "ring-force": { role: "admin", audit: true, run: handleRingForce },
+
+  // Credentials.
+  "bind-certificate": { role: "internal", run: handleBindCertificate },
+  "rotate-context-key": serverCommand<{ readonly number: number }>({ role: "admin", audit: true }),
+
+  // Buckets.
+  "bucket-list": {
+    role: "read",
+    run: (deps, request: AdminRequest<BucketSettings | BucketListing>) => {
+      if (request.args["withData"] === true) listBucketsWithData(deps, request);
+      else request.answer(bucketSettingsOf(deps.ring().state));
+    },
+  },
+  "bucket-create": { role: "admin", audit: true, run: changeBucket(createBucket) },
+  "bucket-set": { role: "admin", audit: true, run: changeBucket(setBucket) },
+  "bucket-drop": {
+    role: "admin",
+    unscopedAction: "drop buckets",
+    audit: true,
+    protocol: 2,
+    run: dropBucket,
+  },
+
+  // Reports of the jobs that clients run (job-report.ts).
+  "audit-backup-create": serverCommand<object>({ role: "read" }),
+  "audit-backup-restore": serverCommand<object>({ role: "write" }),
+  "audit-bucket-drop": serverCommand<object>({ role: "admin" }),
+} satisfies Record<string, AdminCommandEntry>;
+
+type AdminCommands = typeof adminCommands;
+
+export type AdminCommandName = keyof AdminCommands;
+
+export type ServerCommandName = {
+  [Name in AdminCommandName]: AdminCommands[Name] extends { isServerCommand: true } ? Name : never;
+}[AdminCommandName];
+
+export type AdminReply<Name extends AdminCommandName> =
+  AdminCommands[Name] extends AdminCommandEntry<infer Reply> ? Reply : never;
+
+/** Returns the entry of a command. An unknown command needs the admin role and has no handler. */
+export function adminCommandEntry(name: string): AdminCommandEntry {
+  const entries: Readonly<Record<string, AdminCommandEntry>> = adminCommands;
+  return Object.hasOwn(entries, name) ? entries[name]! : { role: "admin" };
+}
+
+const listBucketsWithData = survey({
+  question: ({ args }) =>
+    parseQuestion("buckets", { only: args["only"] }) ??
+    failed("INVALID_ARGUMENT", '"only" must be a list of bucket names'),
+  // Protocol 1 peers do not know this question.
+  recipients: ({ deps, state }) =>
+    clusterProtocolOf(state) >= 2 ? undefined : state.members.filter(({ id }) => id === deps.self),
+  reply: (reports, { state, question }) => buildBucketListing(state, question, reports),
+});
+
+function storageSurvey({ compact }: { compact: boolean }) {
+  return survey({
+    question: () => ({ ask: "storage", compact }),
+    recipients: ({ state, args }) => selectMembers(state, args["node"]),
+    reply: (reports, { recipients }) => storageReply(recipients, reports),
+  });
+}
+
+function scrubSurvey(action: "start" | "poll") {
+  return survey({
+    question: ({ args }) => ({
+      ask: "scrub",
+      action: action === "start" && args["acceptLoss"] === true ? "accept-loss" : action,
+    }),
+    reply: (reports, { recipients }) => ({
+      nodes: byNode(reports),
+      unreachable: recipients.map(({ id }) => id).filter((node) => !reports.has(node)),
+    }),
+  });
+}
+
+/** Lists the answers in order of node ID, and adds the ID to each. */
+function byNode<Answer>(answers: ReadonlyMap<NodeId, Answer>): ({ node: NodeId } & Answer)[] {
+  return [...answers].sort(([a], [b]) => a - b).map(([node, answer]) => ({ node, ...answer }));
+}
