@@ -19,7 +19,7 @@ const defaultWaitMs = 60_000;
 export async function waitUntilReady(job: BackupJob, client: Client) {
   const deadline = performance.now() + (job.waitMs ?? defaultWaitMs);
   for (let isFirst = true; ; isFirst = false) {
-    const status = await sendAdminRequest<Status>(job.invocation, client, "status");
+    const status = await sendAdminRequest(job.invocation, client, "status");
     const problem = findProblem(status);
     // A node that is down from the start may stay down, so wait for it only with --wait.
     const down = membersOf(status).find(({ live }) => !live);

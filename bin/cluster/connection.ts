@@ -2,6 +2,7 @@
 
 import type { Bucket, Client, Stored } from "../../src/client/api.ts";
 import type { Context } from "../../src/client/context.ts";
+import type { AdminCommandName, AdminReply } from "../../src/core/admin/command-table.ts";
 import { deadlineMsDefault, deadlineMsMax } from "../../src/core/base/limits.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
 import { parseKeyArgument, parseKeyOption, parseLimit } from "../cli/arguments.ts";
@@ -10,6 +11,8 @@ import { CommandError, usageError } from "../cli/exit.ts";
 import { readSecret, readText } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { parseTimeout } from "../cli/units.ts";
+
+export type { AdminReply };
 
 /**
  * Connects a client, runs `use` and closes the client. With `routing: "any"`, one connection
@@ -67,25 +70,26 @@ async function runWithClient<T>(
   }
 }
 
-/** Sends an admin request and casts the reply to `T` without validation. */
-export async function sendAdminRequest<T>(
+/** Sends an admin request and casts the reply to its type, without validation. */
+export async function sendAdminRequest<Name extends AdminCommandName>(
   invocation: Invocation,
   client: Client,
-  name: string,
+  name: Name,
   args: object = {},
-): Promise<T> {
-  return (await client.admin(name, args, { timeoutMs: timeoutOption(invocation) })) as T;
+): Promise<AdminReply<Name>> {
+  const timeoutMs = timeoutOption(invocation);
+  return (await client.admin(name, args, { timeoutMs })) as AdminReply<Name>;
 }
 
 /** Connects, sends one admin request and prints the reply, as JSON or through `format`. */
-export async function printAdminReply<T>(
+export async function printAdminReply<Name extends AdminCommandName>(
   invocation: Invocation,
-  name: string,
-  format: (reply: T) => string,
+  name: Name,
+  format: (reply: AdminReply<Name>) => string,
   args?: object,
 ): Promise<void> {
   const reply = await withClient(invocation, (client) =>
-    sendAdminRequest<T>(invocation, client, name, args),
+    sendAdminRequest(invocation, client, name, args),
   );
   await invocation.output.result(reply, format(reply));
 }

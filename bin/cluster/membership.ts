@@ -7,21 +7,13 @@ import type { Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { formatTable } from "../cli/table.ts";
 import { plural, size } from "../cli/units.ts";
-import { sendAdminRequest, withClient } from "./connection.ts";
+import { type AdminReply, sendAdminRequest, withClient } from "./connection.ts";
 
-export interface MembershipChangeReply {
-  /** Version number of the cluster membership. */
-  readonly epoch: number;
-  /** Increases each time `kvctl ring force` overrides the membership vote. */
-  readonly generation: number;
-  /** Number of pending partition moves. */
-  readonly moves: number;
-  /** Number of staged membership changes. */
-  readonly staged: number;
-}
+type MembershipChangeReply = AdminReply<MembershipCommand["name"]>;
+type NodeChange = "leave" | "remove" | "weight";
 
-/** Changes the node given on the command line. `kind` is "leave", "remove" or "weight". */
-export function runNodeChange(invocation: Invocation, kind: string, extra = {}): Promise<number> {
+/** Changes the node given on the command line. */
+export function runNodeChange(invocation: Invocation, kind: NodeChange, extra = {}) {
   const { options, args } = invocation;
   const [node] = args;
   const stage = options["stage"] === true;
@@ -40,7 +32,7 @@ interface MembershipCommand {
   /** Arguments for the `plan` request that previews the change. Undefined skips the preview. */
   readonly planArgs: object | undefined;
   /** Name of the admin request that applies the change. `args` builds its arguments. */
-  readonly name: string;
+  readonly name: NodeChange | "commit" | "abort";
   args(preview: Plan | undefined): object;
   /** Formats the success message. `copies` is the number of replicas that the plan transfers. */
   formatResult(changed: MembershipChangeReply, copies: number): string;
@@ -50,8 +42,7 @@ export function runMembershipChange(invocation: Invocation, command: MembershipC
   const { output } = invocation;
   const { planArgs, name } = command;
   return withClient(invocation, async (client) => {
-    const preview =
-      planArgs && (await sendAdminRequest<Plan>(invocation, client, "plan", planArgs));
+    const preview = planArgs && (await sendAdminRequest(invocation, client, "plan", planArgs));
     // Skip the prompt if the plan has no changes. The request below then fails with NOTHING_STAGED.
     const isEmpty = preview?.changes.length === 0;
     if (preview !== undefined && !isEmpty && !output.json) output.note(planText(preview).trimEnd());
@@ -62,7 +53,7 @@ export function runMembershipChange(invocation: Invocation, command: MembershipC
       return exitCodes.ok;
     }
     const args = command.args(preview);
-    const changed = await sendAdminRequest<MembershipChangeReply>(invocation, client, name, args);
+    const changed = await sendAdminRequest(invocation, client, name, args);
     await output.result(changed, command.formatResult(changed, preview?.copies ?? 0));
     return exitCodes.ok;
   });

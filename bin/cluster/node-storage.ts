@@ -3,28 +3,19 @@ import type { EngineStats } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
 import type { Invocation } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
-import { sendAdminRequest } from "./connection.ts";
+import { type AdminReply, sendAdminRequest } from "./connection.ts";
 
 /** Engine statistics as JSON, in which the error is a message. */
 export type EngineStatsJson = Omit<EngineStats, "backgroundError"> & {
   readonly backgroundError?: string | undefined;
 };
 
-interface StorageReply {
-  readonly nodes: readonly {
-    readonly node: number;
-    readonly address: string;
-    readonly engine: EngineStatsJson;
-    readonly compaction: "none" | "running" | "done" | "failed";
-    readonly compactionError?: string;
-  }[];
-  readonly missing: readonly MissingNode[];
+/** The core passes the engine's statistics on without knowing their type. */
+interface StorageReply extends AdminReply<"storage"> {
+  nodes: (AdminReply<"storage">["nodes"][number] & { readonly engine: EngineStatsJson })[];
 }
 
-export interface MissingNode {
-  readonly node: number;
-  readonly message: string;
-}
+export type MissingNode = StorageReply["missing"][number];
 
 export const nodeFlag = ["--node <node>", "-e only: node ID or address (default: all)"] as const;
 
@@ -40,7 +31,7 @@ export function requestStorage(
   command: "storage" | "compact",
   node: unknown = invocation.options["node"],
 ): Promise<StorageReply> {
-  return sendAdminRequest(invocation, client, command, { node });
+  return sendAdminRequest(invocation, client, command, { node }) as Promise<StorageReply>;
 }
 
 export function missingNodesText(missing: readonly MissingNode[]): string {

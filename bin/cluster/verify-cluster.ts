@@ -1,19 +1,13 @@
 /** `verify` on a cluster: starts a scrub on every node and polls until all have finished. */
 import { setTimeout } from "node:timers/promises";
-import type { ScrubReport } from "../../src/core/base/damage.ts";
 import type { Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, plural, size } from "../cli/units.ts";
-import { sendAdminRequest, withClient } from "./connection.ts";
+import { type AdminReply, sendAdminRequest, withClient } from "./connection.ts";
 import { damageLines } from "./damage-text.ts";
 
-type NodeReport = ScrubReport & { readonly node: number };
-
-interface ScrubReply {
-  readonly nodes: readonly NodeReport[];
-  readonly unreachable: readonly number[];
-}
+type NodeReport = AdminReply<"scrub">["nodes"][number];
 
 const pollIntervalMs = 200;
 
@@ -43,14 +37,14 @@ export async function verifyCluster(invocation: Invocation): Promise<number> {
   return ok ? exitCodes.ok : exitCodes.partial;
 }
 
-function scrubAllNodes(invocation: Invocation): Promise<ScrubReply> {
+function scrubAllNodes(invocation: Invocation): Promise<AdminReply<"scrub">> {
   const acceptLoss = invocation.options["acceptLoss"] === true;
   return withClient(invocation, async (client) => {
-    const first = await sendAdminRequest<ScrubReply>(invocation, client, "scrub", { acceptLoss });
+    const first = await sendAdminRequest(invocation, client, "scrub", { acceptLoss });
     let reply = first;
     while (reply.nodes.some(({ isRunning }) => isRunning)) {
       await setTimeout(pollIntervalMs);
-      reply = await sendAdminRequest<ScrubReply>(invocation, client, "scrub-progress", {});
+      reply = await sendAdminRequest(invocation, client, "scrub-progress", {});
     }
     // A node that missed the first request would report an earlier scrub.
     const unreachable = [...new Set([...first.unreachable, ...reply.unreachable])];

@@ -72,14 +72,11 @@ async function listBuckets(invocation: Invocation): Promise<number> {
   if (invocation.args[1] !== undefined) throw usageError('"bucket list" takes no name');
   const { output } = invocation;
   // Release 0.1.0 lists only the created buckets, and omits `complete`.
-  const { buckets, complete = false } = await withClient(invocation, (client) =>
-    sendAdminRequest<{ buckets: BucketRecord[]; complete?: boolean }>(
-      invocation,
-      client,
-      "bucket-list",
-      { withData: true },
-    ),
+  const reply = await withClient(invocation, (client) =>
+    sendAdminRequest(invocation, client, "bucket-list", { withData: true }),
   );
+  const { buckets } = reply;
+  const complete = "complete" in reply && reply.complete;
   await output.result({ buckets, complete }, bucketTable(buckets));
   if (!complete && !output.json) {
     const cause = "a node is down, starting or not upgraded, or there are too many buckets";

@@ -6,7 +6,7 @@ import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, plural, size } from "../cli/units.ts";
-import { timeoutOption, withClient } from "../cluster/connection.ts";
+import { type AdminReply, sendAdminRequest, withClient } from "../cluster/connection.ts";
 import { confirm } from "../cluster/membership.ts";
 import { withDatabase } from "../data/database.ts";
 
@@ -30,14 +30,7 @@ export const checkpointCommand: CommandSpec = {
 };
 
 /** The timeout is long because a checkpoint must write out all unflushed data as WAL files. */
-const defaultTimeoutMs = 60_000;
-
-interface CheckpointReply {
-  readonly name: string;
-  readonly nodes: readonly { node: number; path: string; bytes: number; keys: number }[];
-  /** The nodes on which the checkpoint failed, with their errors. */
-  readonly missing: readonly { node: number; code: string; message: string }[];
-}
+const defaultTimeout = "60s";
 
 async function checkpoint(invocation: Invocation): Promise<number> {
   const answer = await confirmName(invocation);
@@ -79,11 +72,11 @@ async function confirmName(invocation: Invocation): ReturnType<typeof confirm> {
 async function checkpointCluster(invocation: Invocation): Promise<number> {
   const { args, options, output } = invocation;
   const name = args[0] ?? "";
-  const timeoutMs = timeoutOption(invocation) ?? defaultTimeoutMs;
+  const request = { ...invocation, options: { timeout: defaultTimeout, ...options } };
   const node = parseNodeId(options["node"]);
-  const reply = (await withClient(invocation, (client) =>
-    client.admin("checkpoint", { name, node }, { timeoutMs }),
-  )) as CheckpointReply;
+  const reply = await withClient(invocation, (client) =>
+    sendAdminRequest(request, client, "checkpoint", { name, node }),
+  );
   const [first] = reply.missing;
   // If the checkpoint failed on every node, report the first error instead of a partial result.
   if (reply.nodes.length === 0 && first !== undefined) {
@@ -101,7 +94,7 @@ function parseNodeId(text: unknown): number | undefined {
   throw new CommandError("NODE_UNKNOWN", message, { exit: exitCodes.usage });
 }
 
-function checkpointText({ nodes, missing }: CheckpointReply): string {
+function checkpointText({ nodes, missing }: AdminReply<"checkpoint">): string {
   const table = formatTable(nodes, {
     node: (row) => row.node,
     keys: (row) => count(row.keys),

@@ -3,7 +3,7 @@
 import { type CommandSpec, flags } from "../cli/command.ts";
 import { formatTable } from "../cli/table.ts";
 import { count } from "../cli/units.ts";
-import { printAdminReply } from "../cluster/connection.ts";
+import { type AdminReply, printAdminReply } from "../cluster/connection.ts";
 
 export const cleanupCommand: CommandSpec = {
   name: "cleanup",
@@ -13,21 +13,7 @@ export const cleanupCommand: CommandSpec = {
   run: (invocation) => printAdminReply(invocation, "cleanup", cleanupText),
 };
 
-interface CleanupReply {
-  readonly nodes: readonly {
-    readonly node: number;
-    /** Number of keys awaiting GC: tombstones, plus live keys with removable version metadata. */
-    readonly reapable: number;
-    readonly tombstones: number;
-    /** Number of GC rounds that the node has completed as coordinator since it started. */
-    readonly rounds: number;
-    /** Number of GC rounds that the node is coordinating now. */
-    readonly running: number;
-    readonly lastFailure: string;
-  }[];
-}
-
-function cleanupText(reply: CleanupReply): string {
+function cleanupText(reply: AdminReply<"cleanup">): string {
   const table = formatTable(reply.nodes, {
     node: (row) => row.node,
     "keys to clean": (row) => count(row.reapable),

@@ -5,7 +5,7 @@ import type { Client, ExportedSibling } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
-import type { BucketRecord, Resolver, Status } from "../../src/index.ts";
+import type { BucketRecord, Resolver } from "../../src/index.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
@@ -137,7 +137,7 @@ async function quorumHint(
   const restart = 'start the nodes that "kvctl status" shows as down';
   // If the status request fails, assume that the cluster's read quorum is 1. The advice then lists
   // every bucket with r > 1.
-  const status = sendAdminRequest<Status>(invocation, client, "status");
+  const status = sendAdminRequest(invocation, client, "status");
   const cluster = await status.catch(() => ({ r: 1 }));
   const stricter = exported.filter(({ r }) => r > cluster.r);
   if (stricter.length === 0) return restart;

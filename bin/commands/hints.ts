@@ -3,7 +3,7 @@
 import { type CommandSpec, flags } from "../cli/command.ts";
 import { formatTable } from "../cli/table.ts";
 import { count } from "../cli/units.ts";
-import { printAdminReply } from "../cluster/connection.ts";
+import { type AdminReply, printAdminReply } from "../cluster/connection.ts";
 
 export const hintsCommand: CommandSpec = {
   name: "hints",
@@ -13,11 +13,7 @@ export const hintsCommand: CommandSpec = {
   run: (invocation) => printAdminReply(invocation, "hints", hintsText),
 };
 
-interface HintsReply {
-  readonly hints: readonly { holder: number; target: number; keys: number }[];
-}
-
-function hintsText(reply: HintsReply): string {
+function hintsText(reply: AdminReply<"hints">): string {
   if (reply.hints.length === 0) return "no hints\n";
   return formatTable(reply.hints, {
     "held by": (row) => row.holder,

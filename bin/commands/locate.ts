@@ -1,7 +1,7 @@
 /** locate: the replicas and fallback nodes of a key. */
 
 import { type CommandSpec, flags } from "../cli/command.ts";
-import { adminKeyArguments, printAdminReply } from "../cluster/connection.ts";
+import { type AdminReply, adminKeyArguments, printAdminReply } from "../cluster/connection.ts";
 
 export const locateCommand: CommandSpec = {
   name: "locate",
@@ -13,28 +13,10 @@ export const locateCommand: CommandSpec = {
     printAdminReply(invocation, "locate", locateText, await adminKeyArguments(invocation)),
 };
 
-interface NodeInfo {
-  readonly id: number;
-  readonly address: string;
-  readonly live: boolean;
-}
-
-interface LocateReply {
-  /** The key's position on the ring. */
-  readonly token: string;
-  readonly partition: number;
-  readonly partitions: number;
-  readonly owners: readonly NodeInfo[];
-  /** Fallback nodes, which store hints while an owner is down. */
-  readonly standIns: readonly NodeInfo[];
-  /** The owners after a pending partition move, or null if no move is pending. */
-  readonly future: readonly NodeInfo[] | null;
-}
-
-function locateText(reply: LocateReply): string {
-  const nodeText = ({ id, address, live }: NodeInfo): string =>
+function locateText(reply: AdminReply<"locate">): string {
+  const nodeText = ({ id, address, live }: (typeof reply.owners)[number]): string =>
     `${id} (${address}${live ? "" : ", down"})`;
-  const line = (name: string, nodes: readonly NodeInfo[]): string =>
+  const line = (name: string, nodes: typeof reply.owners): string =>
     nodes.length === 0 ? "" : `${name} ${nodes.map(nodeText).join(", ")}\n`;
   return (
     `token ${reply.token}…  partition ${reply.partition} of ${reply.partitions}\n` +

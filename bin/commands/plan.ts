@@ -1,6 +1,5 @@
 /** plan: previews the staged membership changes. */
 
-import type { Plan } from "../../src/index.ts";
 import { type CommandSpec, flags } from "../cli/command.ts";
 import { printAdminReply } from "../cluster/connection.ts";
 import { planText } from "../cluster/membership.ts";
@@ -11,7 +10,7 @@ export const planCommand: CommandSpec = {
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 plan", "kvctl -e localhost:7400 plan --json"],
   run: (invocation) =>
-    printAdminReply<Plan>(invocation, "plan", (plan) =>
+    printAdminReply(invocation, "plan", (plan) =>
       plan.changes.length === 0 ? "nothing is staged\n" : planText(plan),
     ),
 };

@@ -1,7 +1,6 @@
 /** repair: runs anti-entropy on all partitions. */
 
 import type { Client } from "../../src/client/api.ts";
-import type { Status } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
@@ -29,15 +28,9 @@ const counters = ["partitions", "sent", "received", "failed"] as const;
 
 type NodeTotals = Record<"node" | (typeof counters)[number], number>;
 
-interface RepairReply {
-  readonly nodes: readonly NodeTotals[];
-  /** Absent if the cluster uses protocol 1, which repairs all partitions in one request. */
-  readonly partitions?: readonly number[];
-}
-
 async function repair(invocation: Invocation, client: Client): Promise<number> {
   const { output } = invocation;
-  const ring = await sendAdminRequest<{ owners: number[][] }>(invocation, client, "ring");
+  const ring = await sendAdminRequest(invocation, client, "ring");
   const all = [...ring.owners.keys()];
   const totals = new Map<number, NodeTotals>();
   const unfinished = new Set<number>();
@@ -45,9 +38,7 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
   try {
     for (let done = 0; done < all.length; ) {
       const partitions = all.slice(done, done + partitionsPerBatch);
-      const reply = await sendAdminRequest<RepairReply>(invocation, client, "repair", {
-        partitions,
-      });
+      const reply = await sendAdminRequest(invocation, client, "repair", { partitions });
       for (const report of reply.nodes) addReport(totals, report);
       for (const owner of partitions.flatMap((partition) => ring.owners[partition] ?? [])) {
         if (!reply.nodes.some(({ node }) => node === owner)) unfinished.add(owner);
@@ -61,9 +52,9 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
     progress.finish();
   }
   const nodes = [...totals.values()].sort((a, b) => a.node - b.node);
-  const { damagedTables = [] } = await sendAdminRequest<Status>(invocation, client, "status");
+  const { damagedTables = [] } = await sendAdminRequest(invocation, client, "status");
   const damage = damageLines(damagedTables).map((line) => `${line}\n`);
-  await output.result({ nodes, damagedTables }, repairText({ nodes }) + damage.join(""));
+  await output.result({ nodes, damagedTables }, repairText(nodes) + damage.join(""));
   for (const node of unfinished) {
     const message = `node ${node} is down or did not finish in time; run the repair again later`;
     warn(output, { code: "NOT_READY", message });
@@ -77,8 +68,8 @@ function addReport(totals: Map<number, NodeTotals>, report: NodeTotals): void {
   else for (const name of counters) total[name] += report[name];
 }
 
-function repairText(reply: RepairReply): string {
-  return formatTable(reply.nodes, {
+function repairText(nodes: readonly NodeTotals[]): string {
+  return formatTable(nodes, {
     node: (row) => row.node,
     "partitions compared": (row) => count(row.partitions),
     "keys sent": (row) => count(row.sent),

@@ -3,13 +3,13 @@
  * the nodes that vote on membership changes.
  */
 
-import type { Plan, RingState } from "../../src/index.ts";
+import type { RingState } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
 import { formatTable } from "../cli/table.ts";
 import { size } from "../cli/units.ts";
 import { sendAdminRequest, withClient } from "../cluster/connection.ts";
-import { type MembershipChangeReply, planText } from "../cluster/membership.ts";
+import { planText } from "../cluster/membership.ts";
 import { memberSymbol, renderRing } from "../cluster/ring-diagram.ts";
 
 export const ringCommand: CommandSpec = {
@@ -25,19 +25,14 @@ export const ringCommand: CommandSpec = {
   run: ring,
 };
 
-/** Reply to the admin request `sizes`: the amount of data on each node. */
-interface SizesReply {
-  readonly nodes: readonly { readonly node: number; readonly bytes: number }[];
-}
-
 async function ring(invocation: Invocation): Promise<void> {
   const [verb] = invocation.args;
   if (verb === "force") return forceRingChange(invocation);
   if (verb !== undefined)
     throw usageError(`unknown ring action "${verb}"; use "kvctl ring" or "kvctl ring force"`);
   return withClient(invocation, async (client) => {
-    const state = await sendAdminRequest<RingState>(invocation, client, "ring");
-    const { nodes } = await sendAdminRequest<SizesReply>(invocation, client, "sizes");
+    const state = await sendAdminRequest(invocation, client, "ring");
+    const { nodes } = await sendAdminRequest(invocation, client, "sizes");
     const sizes = new Map(nodes.map((one) => [one.node, size(one.bytes)]));
     await invocation.output.result({ ...state, sizes: nodes }, ringText(state, sizes));
   });
@@ -101,15 +96,13 @@ async function forceRingChange(invocation: Invocation): Promise<void> {
   const lost = text.split(",").flatMap((name) => (name.trim() === "" ? [] : [name.trim()]));
   return withClient(invocation, async (client) => {
     const changes = lost.map((node) => ({ kind: "remove", node }));
-    const plan = await sendAdminRequest<Plan>(invocation, client, "plan", { changes });
+    const plan = await sendAdminRequest(invocation, client, "plan", { changes });
     if (!output.json) output.note(planText(plan).trimEnd());
     if (options["yes"] !== true) {
       const [message, hint] = lost.length === 0 ? voteResetWarning : dataLossWarning;
       throw usageError(message, hint);
     }
-    const reply = await sendAdminRequest<MembershipChangeReply>(invocation, client, "ring-force", {
-      lost,
-    });
+    const reply = await sendAdminRequest(invocation, client, "ring-force", { lost });
     const { epoch, generation } = reply;
     await output.result(
       reply,

@@ -1,7 +1,7 @@
 /** rotate-context-key: replaces the key that signs causal contexts. */
 
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
-import { printAdminReply } from "../cluster/connection.ts";
+import { type AdminReply, printAdminReply } from "../cluster/connection.ts";
 
 export const rotateContextKeyCommand: CommandSpec = {
   name: "rotate-context-key",
@@ -12,7 +12,8 @@ export const rotateContextKeyCommand: CommandSpec = {
 };
 
 async function rotateContextKey(invocation: Invocation): Promise<void> {
-  const format = (key: { number: number }) => `contexts are now signed with key ${key.number}\n`;
+  const format = (key: AdminReply<"rotate-context-key">) =>
+    `contexts are now signed with key ${key.number}\n`;
   await printAdminReply(invocation, "rotate-context-key", format);
   const note = "contexts signed with the previous key stay valid until the next rotation";
   if (!invocation.output.json) invocation.output.note(note);

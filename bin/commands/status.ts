@@ -62,7 +62,7 @@ async function fetchStatus(
   for (;;) {
     try {
       return await withClient(invocation, (client) =>
-        sendAdminRequest<Status>(invocation, client, "status", args),
+        sendAdminRequest(invocation, client, "status", args),
       );
     } catch (error) {
       const isTransient =

@@ -6,7 +6,12 @@ import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { createProgress, progressBar } from "../cli/progress.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, duration, plural, size } from "../cli/units.ts";
-import { printAdminReply, sendAdminRequest, withClient } from "../cluster/connection.ts";
+import {
+  type AdminReply,
+  printAdminReply,
+  sendAdminRequest,
+  withClient,
+} from "../cluster/connection.ts";
 
 export const transfersCommand: CommandSpec = {
   name: "transfers",
@@ -19,24 +24,6 @@ export const transfersCommand: CommandSpec = {
       : printAdminReply(invocation, "transfers", transfersText),
 };
 
-interface Transfer {
-  readonly partition: number;
-  readonly source?: number;
-  readonly target: number;
-  readonly phase: "waiting" | "streaming" | "verifying";
-  readonly keysDone: number;
-  readonly keysTotal?: number;
-  readonly bytesDone: number;
-  readonly etaMs?: number;
-}
-
-interface TransfersReply {
-  /** Number of pending partition moves. */
-  readonly moves: number;
-  readonly timeLeftMs: number | null;
-  readonly transfers: readonly Transfer[];
-}
-
 const displayedTransfersMax = 20;
 const pollIntervalMs = 500;
 
@@ -47,7 +34,7 @@ async function watchTransfers(invocation: Invocation, client: Client): Promise<v
   let total = 0;
   try {
     while (!output.isClosed) {
-      const reply = await sendAdminRequest<TransfersReply>(invocation, client, "transfers");
+      const reply = await sendAdminRequest(invocation, client, "transfers");
       // Rebuilding a replica is a transfer but not a move.
       const left = Math.max(reply.moves, new Set(reply.transfers.map((one) => one.partition)).size);
       if (left === 0) progress.finish();
@@ -66,10 +53,11 @@ async function watchTransfers(invocation: Invocation, client: Client): Promise<v
   }
 }
 
-function transfersText({ moves, timeLeftMs, transfers: all }: TransfersReply): string {
+function transfersText({ moves, timeLeftMs, transfers: all }: AdminReply<"transfers">): string {
   if (all.length === 0 && moves === 0) return "no transfers in progress\n";
   if (all.length === 0) return `${plural(moves, "partition")} about to change owners\n`;
-  const inPhase = (wanted: Transfer["phase"]) => all.filter(({ phase }) => phase === wanted);
+  const inPhase = (wanted: (typeof all)[number]["phase"]) =>
+    all.filter(({ phase }) => phase === wanted);
   const active = [...inPhase("streaming"), ...inPhase("verifying")];
   const waiting = all.length - active.length;
   const rows = active.slice(0, displayedTransfersMax);

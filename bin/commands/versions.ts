@@ -1,10 +1,9 @@
 /** versions: the versions of a key on each replica. */
 
-import type { DescribedVersions } from "../../src/index.ts";
 import { escapeBytes } from "../cli/bytes.ts";
 import { type CommandSpec, flags } from "../cli/command.ts";
 import { count } from "../cli/units.ts";
-import { adminKeyArguments, printAdminReply } from "../cluster/connection.ts";
+import { type AdminReply, adminKeyArguments, printAdminReply } from "../cluster/connection.ts";
 
 export const versionsCommand: CommandSpec = {
   name: "versions",
@@ -16,21 +15,14 @@ export const versionsCommand: CommandSpec = {
     printAdminReply(invocation, "versions", versionsText, await adminKeyArguments(invocation)),
 };
 
-interface VersionsReply {
-  readonly partition: number;
-  readonly owners: readonly number[];
-  readonly replicas: readonly {
-    readonly node: number;
-    readonly isOwner: boolean;
-    /** The state of the node's replica of the partition. */
-    readonly standing: string;
-    readonly versions: DescribedVersions;
-  }[];
-}
-
-function versionsText(reply: VersionsReply): string {
+function versionsText(reply: AdminReply<"versions">): string {
   const lines = [`partition ${reply.partition}, owners ${reply.owners.join(", ")}`];
-  for (const { node, isOwner, standing, versions } of reply.replicas) {
+  for (const replica of reply.replicas) {
+    if ("failure" in replica) {
+      lines.push(`node ${replica.node}  read failed: ${replica.failure}`);
+      continue;
+    }
+    const { node, isOwner, standing, versions } = replica;
     if (!isOwner && versions.siblings.length === 0 && versions.vector.length === 0) continue;
     const role = isOwner ? standing : "fallback";
     const extraDots = versions.dots.length === 0 ? "" : `  and ${formatDots(versions.dots)}`;
