@@ -19,7 +19,7 @@ import type {
   Endpoint,
   ValueOf,
 } from "./client/api.ts";
-import { pathSettings } from "./path-settings.ts";
+import { pathSettings } from "./node-settings.ts";
 import type { NodeConfig } from "./server/config/config.ts";
 import type { RunningNode } from "./server/server.ts";
 import type { Restored, RestoreOptions } from "./server/storage/restore.ts";

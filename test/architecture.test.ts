@@ -26,6 +26,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   pino: ["src/server/logging/log.ts"],
   zod: [
     "bin/backup/file-reader.ts",
+    "src/node-settings.ts",
     "src/server/config/config.ts",
     "src/server/http/parameters.ts",
   ],
@@ -64,7 +65,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/client/|^src/(index|server/serve|errors|settings-text|terminal-text|volumes|core/base/(limits|damage)|server/auth/tokens)\\.ts",
+    "^bin/|^src/client/|^src/(index|server/serve|errors|node-settings|settings-text|terminal-text|volumes|core/base/limits|core/admin/command-table|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete)\\.ts",
     "^native-free-engine/(index|inspect|base/make-directory)\\.ts",
   ].join("|"),
@@ -167,19 +168,22 @@ describe("imports", () => {
     expect(loaded).toContain("bin/commands/serve.ts");
     expect(loaded.filter((path) => !path.startsWith("bin/")).sort()).toEqual([
       "native-free-engine/base/assert.ts",
+      "native-free-engine/base/limits.ts",
       "src/core/base/limits.ts",
       "src/errors.ts",
+      "src/node-settings.ts",
       "src/settings-text.ts",
       "src/terminal-text.ts",
+      "src/transport/address.ts",
       "src/volumes.ts",
     ]);
   });
 
   test("the main entry point loads the engine, client and server lazily", () => {
     const eager =
-      /^src\/((index|errors|path-settings)\.ts|client\/(context\.ts|crdt\/|resolvers\.ts))/;
+      /^src\/((index|errors|node-settings)\.ts|client\/(context\.ts|crdt\/|resolvers\.ts))/;
     const shared =
-      /^(native-free-engine\/(errors\.ts|base\/)|src\/core\/versions\/last-write-wins\.ts)/;
+      /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(versions\/last-write-wins|base\/limits)|transport\/address)\.ts)/;
     const loaded = transitiveImports("src/index.ts");
     expect(loaded.filter((path) => !eager.test(path) && !shared.test(path))).toEqual([]);
   });

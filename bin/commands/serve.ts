@@ -1,42 +1,17 @@
 /** serve: runs a cluster node until it receives a signal, leaves the cluster or fails. */
 
-import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { flagOf, settingEntries } from "../../src/node-settings.ts";
+import type { CommandSpec, Invocation, OptionSpec } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 
 export const serveCommand: CommandSpec = {
   name: "serve",
   summary: "run a cluster node",
   options: [
-    ["--data <dir>", "data directory; created if missing"],
-    ["--listen <address>", "HOST:PORT to listen on (default 127.0.0.1:7400)"],
-    ["--advertise <address>", "HOST:PORT that peers and clients use to reach this node"],
-    ["--join <addresses>", "seed nodes of the cluster to join; omit to create a cluster"],
-    ["--bootstrap-expect <count>", "create the cluster from the --join nodes if all are empty"],
-    ["--stage", 'stage the join and wait for "kvctl commit"'],
-    ["--dc <name>", "data centre of this node"],
-    ["--rack <name>", "rack of this node"],
-    ["--weight <w>", "share of the data relative to other nodes (default 1)"],
-    ["--n <n>", "replicas per data centre, fixed at cluster creation (default 3)"],
-    ["--r <n>", "read quorum (default: a majority of n)"],
-    ["--w <n>", "write quorum (default: a majority of n)"],
-    ["--durability <when>", "WAL sync mode: sync (default), interval or os"],
-    ["--tls-cert <file>", "node certificate; makes TLS mandatory for all connections"],
-    ["--tls-key <file>", "private key for --tls-cert"],
-    ["--tls-ca <file>", "CA certificate for verifying peers and clients"],
-    ["--peer-secret-file <file>", "shared secret that authenticates peers"],
-    ["--token-file <file>", 'accepted client tokens; see "kvctl token"'],
-    [
-      "--checkpoints <dir>",
-      "checkpoint directory (default DATA-checkpoints, or DATA/checkpoints on a mount point)",
-    ],
-    ["--backups <dir>", "alias of --checkpoints"],
-    ["--insecure", "allow listening on a non-loopback address without TLS and authentication"],
-    [
-      "--http-idle-timeout-ms <ms>",
-      "close HTTP connections that are idle this long (default 65000)",
-    ],
+    ...settingEntries.flatMap(([name, { argument = "", help }]): OptionSpec[] =>
+      help === undefined ? [] : [[`${flagOf(name)} ${argument}`.trimEnd(), help]],
+    ),
     ["--config <file>", "JSON settings file; flags take precedence"],
-    ["--log-level <level>", "silent, error, warn, info or debug"],
   ],
   examples: [
     "kvctl serve --data n1 --listen 127.0.0.1:7400",

@@ -2,7 +2,7 @@
 
 import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
 import type { ClusterError } from "../errors.ts";
-import { pathSettings } from "../path-settings.ts";
+import { pathSettings } from "../node-settings.ts";
 import { Healer } from "../store/healing/healer.ts";
 import { type Address, formatAddress, parseAddress } from "../transport/address.ts";
 import type { RunningNode } from "./api.ts";

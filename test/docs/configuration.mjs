@@ -1,72 +1,34 @@
-/** Builds the settings reference from `NodeConfig`, its validation errors and `serve --help`. */
+/** Builds the settings reference from the table of settings and the comments of `NodeConfig`. */
+import { fileURLToPath } from "node:url";
+import { build } from "rolldown";
 import { fieldsOf } from "./api.mjs";
-import { kvctl } from "./cli.mjs";
 import { code, page, table } from "./markdown.mjs";
 
-/**
- * The documented default of each setting. The list is written by hand because many defaults are
- * computed at startup. reference.test.ts checks the defaults that the schema defines.
- */
-export const defaults = {
-  data: "required",
-  listen: "the previous address, or `127.0.0.1:7400`",
-  advertise: "the listen address",
-  join: "`[]`",
-  bootstrapExpect: "none",
-  stage: "`false`",
-  dc: "`dc1`",
-  rack: "`rack1`",
-  weight: "`1`",
-  n: "`3`",
-  r: "a majority of n",
-  w: "a majority of n",
-  partitions: "`256`",
-  durability: "`sync`",
-  tlsCert: "none",
-  tlsKey: "none",
-  tlsCa: "none",
-  peerSecretFile: "none",
-  tokenFile: "none",
-  insecure: "`false`",
-  httpIdleTimeoutMs: "65,000",
-  memtableBytes: "16 MiB; less with under 1 GiB of memory",
-  cacheBytes: "1/8 of memory, at most 104 MiB",
-  vectorEntriesMax: "unlimited",
-  scrubBytesPerSecond: "`8388608`",
-  scrubIntervalMs: "`30000`",
-  joinMsMax: "`60000`; unlimited with `bootstrapExpect`",
-  checkpoints: "`DATA-checkpoints` or `DATA/checkpoints`",
-  backups: "as `checkpoints`",
-  logLevel: "`info`; `silent` with `startNode()`",
-  tuning: "`{}`",
-};
+/** Compiles the table, because dist/ does not export it and Node 20 cannot import TypeScript. */
+async function loadSettings() {
+  const input = fileURLToPath(new URL("../../src/node-settings.ts", import.meta.url));
+  const { output } = await build({ input, write: false });
+  return import(`data:text/javascript,${encodeURIComponent(output[0].code)}`);
+}
 
-export async function configurationPage({ startNode }) {
-  const settings = fieldsOf("NodeConfig");
-  const engineOptions = new Map(
-    fieldsOf("EngineOptions").map(({ name, comment }) => [name, comment]),
-  );
-  const options = kvctl("serve", "--help").matchAll(/^ {2}(--[\w-]+).*? {2,}(.+(?:\n {3,}.+)*)/gm);
-  const flags = new Map([...options].map(([, flag, help]) => [flag, help]));
-  // Pass null, which is always invalid, for every setting. The resulting validation error lists the
-  // values that each setting accepts.
-  const invalid = Object.fromEntries(settings.map(({ name }) => [name, null]));
-  const { message } = await startNode(invalid).catch((error) => error);
-  const rows = settings.map(({ name, type, comment }) => {
-    if (!(name in defaults)) throw new Error(`add ${name} to test/docs/configuration.mjs`);
-    const flag = `--${name.replace(/[A-Z]/g, "-$&").toLowerCase()}`;
-    const meaning = comment || flags.get(flag) || engineOptions.get(name);
-    if (!meaning) throw new Error(`add a doc comment to NodeConfig.${name}`);
-    const variable = `EVERWRITE_${name.replace(/[A-Z]/g, "_$&").toUpperCase()}`;
-    const accepted = message.match(new RegExp(`^ *${name} must be (.+), got`, "m"))?.[1];
+function defaultOf({ isRequired, defaultText, default: value }) {
+  if (value === undefined) return defaultText ?? (isRequired ? "required" : "none");
+  return defaultText ?? code(typeof value === "string" ? value : JSON.stringify(value));
+}
+
+export async function configurationPage() {
+  const { nodeSettings, flagOf, variableOf } = await loadSettings();
+  const rows = fieldsOf("NodeConfig").map(({ name, type, comment }) => {
+    if (!comment) throw new Error(`add a doc comment to NodeConfig.${name}`);
+    const setting = nodeSettings[name];
     return [
       code(name),
-      flags.has(flag) ? code(flag) : "none",
+      setting.help === undefined ? "none" : code(flagOf(name)),
       // Settings that take an object have no environment variable.
-      type.includes("Record<") ? "none" : code(variable),
-      defaults[name],
-      accepted ?? code(type),
-      meaning,
+      type.includes("Record<") ? "none" : code(variableOf(name)),
+      defaultOf(setting),
+      setting.values,
+      comment,
     ];
   });
   return page(

@@ -11,7 +11,7 @@ export async function generatePages() {
     ...apiPages(),
     "cli.md": cliPage(),
     "errors.md": errorsPage(everwrite),
-    "configuration.md": await configurationPage(everwrite),
+    "configuration.md": await configurationPage(),
   };
 }
 

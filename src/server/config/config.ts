@@ -3,9 +3,11 @@
  * Validation reports all problems together. zod is loaded only when a node starts.
  */
 
-import { cacheBytesMax, memtableBytesMax } from "../../../native-free-engine/base/limits.ts";
-import { deadlineMsMax, nMax } from "../../core/base/limits.ts";
+import type { ZodError } from "zod";
+import { isObject } from "../../core/admin/handler.ts";
+import { nMax } from "../../core/base/limits.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
+import { nodeSettings, settingEntries, variableOf } from "../../node-settings.ts";
 import { isWildcard, parseAddress } from "../../transport/address.ts";
 import type { LogLevel } from "../logging/log.ts";
 import { enforceBindPolicy } from "./bind-policy.ts";
@@ -175,69 +177,6 @@ export const listenDefault = "127.0.0.1:7400";
 type SettingName = keyof NodeConfig;
 type RawConfig = Partial<Record<SettingName, unknown>>;
 
-/** Parsers for non-string settings given as flags or environment variables. */
-const parsers: Partial<Record<SettingName, (text: string) => unknown>> = {
-  join: (text) => text.split(",").map((seed) => seed.trim()),
-  insecure: parseBoolean,
-  stage: parseBoolean,
-  ...Object.fromEntries(
-    [
-      "bootstrapExpect",
-      "weight",
-      "n",
-      "r",
-      "w",
-      "partitions",
-      "memtableBytes",
-      "cacheBytes",
-      "vectorEntriesMax",
-      "scrubBytesPerSecond",
-      "scrubIntervalMs",
-      "joinMsMax",
-      "httpIdleTimeoutMs",
-    ].map((field) => [field, (text: string) => (/^[\d.eE+-]+$/.test(text) ? Number(text) : text)]),
-  ),
-};
-
-/** The valid values of each setting, as worded in error messages. */
-const validValues: Readonly<Record<SettingName, string>> = {
-  data: "the path of a directory",
-  listen: "HOST:PORT with a port from 0 to 65535",
-  advertise: "a reachable HOST:PORT with a port from 1 to 65535",
-  join: "a list of HOST:PORT",
-  bootstrapExpect: "a whole number from 1 to 64",
-  dc: "a name of 1 to 64 letters, digits, '-', '_' or '.'",
-  rack: "a name of 1 to 64 letters, digits, '-', '_' or '.'",
-  weight: "a number above 0, at most 100",
-  n: `a whole number from 1 to ${nMax}`,
-  r: "a whole number from 1 to n",
-  w: "a whole number from 1 to n",
-  partitions: "a power of two from 2 to 4096",
-  durability: "sync, interval or os",
-  tlsCert: "the path of a certificate in PEM",
-  tlsKey: "the path of a private key in PEM",
-  tlsCa: "the path of a CA certificate in PEM",
-  peerSecretFile: "the path of a file",
-  tokenFile: "the path of a file",
-  insecure: "true or false",
-  stage: "true or false",
-  httpIdleTimeoutMs: "a whole number of milliseconds from 1000 to 86400000",
-  memtableBytes: `a whole number of bytes from 65536 to ${memtableBytesMax}`,
-  cacheBytes: `a whole number of bytes from 0 to ${cacheBytesMax}`,
-  vectorEntriesMax: "a whole number from 1 to 1000",
-  scrubBytesPerSecond: "a whole number of bytes, or 0 to disable the scrub",
-  scrubIntervalMs: "a whole number of milliseconds, 0 or more",
-  joinMsMax: "a whole number of milliseconds from 0 to 3600000",
-  checkpoints: "the path of a directory",
-  backups: "the path of a directory",
-  logLevel: "silent, error, warn, info or debug",
-  tuning: "an object of numbers",
-};
-
-function parseBoolean(text: string): unknown {
-  return { true: true, "1": true, false: false, "0": false }[text] ?? text;
-}
-
 /** Merges the sources and converts strings to each setting's type, without validating values. */
 export function mergeConfigSources(sources: {
   readonly file?: Readonly<Record<string, unknown>> | undefined;
@@ -246,19 +185,16 @@ export function mergeConfigSources(sources: {
 }): Readonly<Record<string, unknown>> {
   const environment: Record<string, unknown> = {};
   const flags: Record<string, unknown> = {};
-  for (const field of Object.keys(validValues) as SettingName[]) {
-    const name = `EVERWRITE_${field.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
+  for (const [field, { parse }] of settingEntries) {
+    const name = variableOf(field);
     const text = sources.environment?.[name];
+    const flag = sources.flags?.[field];
     // Node.js replaces invalid UTF-8 in environment variables with U+FFFD.
-    if (text?.includes("\ufffd") && sources.flags?.[field] === undefined) {
+    if (text?.includes("\ufffd") && flag === undefined) {
       throw invalidConfig([`${name} is not valid UTF-8, or contains U+FFFD; convert it to UTF-8`]);
     }
-    if (text !== undefined && text !== "") environment[field] = parsers[field]?.(text) ?? text;
-  }
-  for (const [flag, value] of Object.entries(sources.flags ?? {})) {
-    if (value === undefined) continue;
-    const read = parsers[flag as SettingName];
-    flags[flag] = typeof value === "string" && read !== undefined ? read(value) : value;
+    if (text !== undefined && text !== "") environment[field] = parse?.(text) ?? text;
+    if (flag !== undefined) flags[field] = typeof flag === "string" && parse ? parse(flag) : flag;
   }
   return override(override(sources.file ?? {}, environment), flags);
 }
@@ -272,54 +208,18 @@ function override(lower: RawConfig, higher: RawConfig): RawConfig {
 /** Validates settings and applies defaults. Throws CONFIG_INVALID or INSECURE_BIND. */
 export async function checkConfig(input: unknown): Promise<Settings> {
   const { z } = await import("zod");
-  const address = (portMin: number) =>
-    z.string().refine((text) => (parseAddress(text)?.port ?? -1) >= portMin);
-  const name = z.string().regex(/^[A-Za-z0-9._-]{1,64}$/);
-  const integer = (min: number, max: number) => z.int().min(min).max(max);
-  const isBootstrap = (input as RawConfig | null | undefined)?.bootstrapExpect !== undefined;
-  const schema = z.strictObject({
-    data: z.string().min(1),
-    listen: address(0).optional(),
-    advertise: address(1).optional(),
-    join: z.array(address(1)).default([]),
-    bootstrapExpect: integer(1, 64).optional(),
-    dc: name.default("dc1"),
-    rack: name.default("rack1"),
-    weight: z.number().gt(0).max(100).default(1),
-    n: integer(1, nMax).optional(),
-    r: integer(1, nMax).optional(),
-    w: integer(1, nMax).optional(),
-    partitions: integer(2, 4096)
-      .refine((count) => (count & (count - 1)) === 0)
-      .optional(),
-    durability: z.enum(["sync", "interval", "os"]).default("sync"),
-    tlsCert: z.string().min(1).optional(),
-    tlsKey: z.string().min(1).optional(),
-    tlsCa: z.string().min(1).optional(),
-    peerSecretFile: z.string().min(1).optional(),
-    tokenFile: z.string().min(1).optional(),
-    insecure: z.boolean().default(false),
-    stage: z.boolean().default(false),
-    httpIdleTimeoutMs: integer(1_000, 86_400_000).optional(),
-    memtableBytes: integer(65_536, memtableBytesMax).optional(),
-    cacheBytes: integer(0, cacheBytesMax).optional(),
-    vectorEntriesMax: integer(1, 1000).optional(),
-    scrubBytesPerSecond: integer(0, Number.MAX_SAFE_INTEGER).default(8 << 20),
-    scrubIntervalMs: integer(0, Number.MAX_SAFE_INTEGER).default(30_000),
-    joinMsMax: integer(0, 3_600_000).default(
-      isBootstrap ? Number.POSITIVE_INFINITY : deadlineMsMax,
-    ),
-    checkpoints: z.string().min(1).optional(),
-    backups: z.string().min(1).optional(),
-    logLevel: z.enum(["silent", "error", "warn", "info", "debug"]).default("silent"),
-    tuning: z.record(z.string(), z.number()).default({}),
+  const fields = settingEntries.map(([name, { schema, isRequired, default: value }]) => {
+    if (value !== undefined) return [name, schema(z).default(value)];
+    return [name, isRequired ? schema(z) : schema(z).optional()];
   });
-  const parsed = schema.safeParse(input);
-  const problems = parsed.success
-    ? findConflictingSettings(parsed.data as Settings)
-    : describeIssues(parsed.error.issues, input);
-  if (!parsed.success || problems.length > 0) throw invalidConfig(problems);
-  const settings = parsed.data as Settings;
+  const parsed = z.strictObject(Object.fromEntries(fields)).safeParse(input);
+  if (!parsed.success) throw invalidConfig(describeIssues(parsed.error.issues, input));
+  const { bootstrapExpect, joinMsMax } = input as NodeConfig;
+  if (bootstrapExpect !== undefined)
+    parsed.data["joinMsMax"] = joinMsMax ?? Number.POSITIVE_INFINITY;
+  const settings = parsed.data as unknown as Settings;
+  const problems = findConflictingSettings(settings);
+  if (problems.length > 0) throw invalidConfig(problems);
   enforceBindPolicy(settings.listen ?? listenDefault, settings);
   return settings;
 }
@@ -338,23 +238,19 @@ export function parseSettingsJson(text: string, path: string): unknown {
   }
 }
 
-interface SchemaIssue {
-  readonly code: string;
-  readonly path: readonly PropertyKey[];
-  readonly keys?: readonly string[];
-}
-
-function describeIssues(issues: readonly SchemaIssue[], input: unknown): readonly string[] {
-  if (typeof input !== "object" || input === null) return ["the settings must be an object"];
+function describeIssues(issues: ZodError["issues"], input: unknown): readonly string[] {
+  if (!isObject(input)) return ["the settings must be an object"];
   const problems = issues.flatMap((issue) => {
     if (issue.code === "unrecognized_keys") {
-      const known = Object.keys(validValues).join(", ");
-      return (issue.keys ?? []).map((key) => `${key} is unknown; valid settings: ${known}`);
+      const known = Object.keys(nodeSettings).join(", ");
+      return issue.keys.map((key) => `${key} is unknown; valid settings: ${known}`);
     }
     const [field] = issue.path as [SettingName];
-    const value = (input as RawConfig)[field];
-    if (value === undefined) return [`${field} is missing: it must be ${validValues[field]}`];
-    return [`${field} must be ${validValues[field]}, got ${previewValue(value)}`];
+    const value = input[field];
+    // This lookup does not compile if a field of `NodeConfig` has no entry.
+    const { values } = nodeSettings[field];
+    if (value === undefined) return [`${field} is missing: it must be ${values}`];
+    return [`${field} must be ${values}, got ${previewValue(value)}`];
   });
   return [...new Set(problems)];
 }
@@ -396,7 +292,7 @@ function findConflictingSettings(settings: Settings): readonly string[] {
     problems.push(`advertise is missing: it is required with the wildcard address ${listen}`);
   }
   if (isWildcard(parseAddress(advertise ?? "")?.host ?? "")) {
-    problems.push(`advertise must be ${validValues.advertise}, got ${advertise}`);
+    problems.push(`advertise must be ${nodeSettings.advertise.values}, got ${advertise}`);
   }
   return problems;
 }

@@ -91,6 +91,7 @@ describe("an invalid setting is reported with its name, value and valid range", 
 
   test("a non-object configuration", async () => {
     expect(await validationMessage(null)).toContain("must be an object");
+    expect(await validationMessage([])).toContain("must be an object");
   });
 });
 
