@@ -209,7 +209,9 @@ describe("admin commands", () => {
     expect(status.nodes.map(({ address }: { address: string }) => address).sort()).toEqual(
       nodes.map(({ address }) => address).sort(),
     );
-    for (const node of status.nodes) {
+    // A peer's clock skew is absent until the first probe returns.
+    for (const { clockSkewMs = 0, ...node } of status.nodes) {
+      expect(clockSkewMs).toEqual(expect.any(Number));
       expect(node).toEqual({
         id: expect.any(Number),
         address: expect.any(String),

@@ -1,6 +1,6 @@
 /** Tests session guarantees: read-your-writes and monotonic reads with any read quorum. */
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import type { Bucket, Found, GetOptions, PutOptions } from "../../src/client/api.ts";
 import { SessionBucket } from "../../src/client/bucket.ts";
@@ -187,9 +187,10 @@ describe("a session", () => {
     const session = openSession(replicas);
     await session.put("key", "mine");
     replicas.timeouts.length = 0;
+    // Each read takes 100 ms.
+    const now = vi.spyOn(performance, "now").mockImplementation(() => 100 * replicas.reads.length);
+    onTestFinished(() => now.mockRestore());
     await session.get("key", { r: 1, timeoutMs: 400 });
-    const [, ...repeated] = replicas.timeouts;
-    expect(repeated.length).toBe(3);
-    for (const timeoutMs of repeated) expect(timeoutMs).toBeLessThan(400);
+    expect(replicas.timeouts).toEqual([400, 300, 200, 100]);
   });
 });
