@@ -74,9 +74,7 @@ export interface EffectSink {
 
 /** An operation on the local store. A `write` reports two outcomes; other kinds report one. */
 export type StoreWork =
-  /** Reads a key's versions. With `targets`, reads the hints stored for those nodes instead. */
-  | { readonly kind: "read"; readonly key: Key; readonly targets: readonly NodeId[] }
-  /** Like `read`, for one or more keys. Outcome: `read-results`. */
+  /** Reads the versions of one or more keys. Outcome: `read-results`. */
   | { readonly kind: "read-batch"; readonly reads: readonly KeyRead[] }
   /**
    * Applies a client write as a new version. The store reports `written` when replication can
@@ -230,6 +228,7 @@ export interface PartitionGcState {
 
 export interface KeyRead {
   readonly key: Key;
+  /** If not empty, the read returns the hints stored for these nodes instead of local data. */
   readonly targets: readonly NodeId[];
 }
 

@@ -67,7 +67,7 @@ export interface StoreOptions {
 
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
-  | ("read" | "read-batch" | "write" | "merge" | "replicate" | "store-hints" | "drop-hints")
+  | ("read-batch" | "write" | "merge" | "replicate" | "store-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
 const defaultClock: StoreClock = { now: () => dateNow(), elapsed: () => performance.now() };
@@ -179,9 +179,6 @@ export class Store {
   #run(work: StoreWork, done: OutcomeCallback): void {
     const { trees, watermarks } = this.#context;
     switch (work.kind) {
-      case "read":
-        this.#read(work.key, work.targets, (outcome) => this.#outcomes.deliver(done, outcome));
-        return;
       case "read-batch":
         // Start in a microtask, so that a coordinator first writes its requests to the peers. Their
         // reads then overlap with this one.

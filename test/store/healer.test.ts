@@ -121,7 +121,7 @@ test("a reworded error from a read or a worker thread still starts a repair", as
   const store = await Store.open({ engine, partitions, newActor, healing });
   const error = new EngineError("CORRUPTION", "reworded", { place: { file: files[0]! } });
   vi.spyOn(engine, "get").mockRejectedValueOnce(error);
-  await runWork(store, { kind: "read", key: keys[0]!, targets: [] });
+  await runWork(store, { kind: "read-batch", reads: [{ key: keys[0]!, targets: [] }] });
   expect(repair.pending).toEqual([{ file: files[0], problem: "reworded" }]);
 
   // A compaction cannot tell which of its inputs has the wrong entry count.

@@ -186,11 +186,12 @@ export function reportVersions(
   const partition = ring.partitionOf(key);
   const isReplica = ring.replicas(partition).includes(ring.self);
   const targets = isReplica ? [] : ring.owners(partition);
-  deps.effects.store({ kind: "read", key, targets }, (outcome) => {
-    if (outcome.kind === "versions") {
+  deps.effects.store({ kind: "read-batch", reads: [{ key, targets }] }, (outcome) => {
+    const result = outcome.kind === "read-results" ? outcome.results[0]! : outcome;
+    if (result.kind === "versions") {
       const standing = deps.replicaState.of(partition);
-      answer({ standing, versions: describeVersions(outcome.versions) });
-    } else if (outcome.kind === "failed") answer({ failure: outcome.message });
+      answer({ standing, versions: describeVersions(result.versions) });
+    } else if (result.kind === "failed") answer({ failure: result.message });
   });
 }
 

@@ -72,8 +72,6 @@ export class MemoryStore {
     const code = this.#errorCodeOf(work);
     if (code) return { kind: "failed", code, message: "injected failure", applied: "no" };
     switch (work.kind) {
-      case "read":
-        return this.#read(work);
       case "read-batch":
         return { kind: "read-results", results: work.reads.map((read) => this.#read(read)) };
       case "write":
