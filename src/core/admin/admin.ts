@@ -16,7 +16,7 @@ import { type AdminCommand, isObject, toResult, tryParseJson } from "./handler.t
 import type { MembershipDeps } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { EpochWaiters, Surveys } from "./survey.ts";
-import { type AnswerDeps, answerQuestion } from "./survey-schema.ts";
+import type { AnswerDeps } from "./survey-schema.ts";
 
 const auditCharactersMax = 500;
 const broadcastTimeoutMs = 1_000;
@@ -40,10 +40,6 @@ export class Admin {
   constructor(deps: AdminDeps) {
     this.#deps = deps;
     this.#epochWaiters = new EpochWaiters(deps.ring);
-    this.#surveys = new Surveys(deps, (question, reply) =>
-      answerQuestion(this.#handlerDeps, question, reply),
-    );
-    this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
     this.#handlerDeps = {
       ...deps,
       now: () => this.#now,
@@ -57,6 +53,8 @@ export class Admin {
       },
       replyAtEpoch: (epoch, reply) => this.#epochWaiters.waitFor(epoch, reply),
     };
+    this.#surveys = new Surveys(this.#handlerDeps);
+    this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
   }
 
   request(now: Millis, command: AdminCommand, principal: string, reply: ResultCallback): void {

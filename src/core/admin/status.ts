@@ -78,10 +78,7 @@ export interface Status {
 }
 
 /** The result of an earlier status call. Only its differing partitions are compared again. */
-export interface PreviousStatus {
-  readonly epoch: number;
-  readonly differing: readonly Partition[];
-}
+export type PreviousStatus = Pick<Status, "epoch" | "differing">;
 
 type Reports = ReadonlyMap<NodeId, StateReport>;
 

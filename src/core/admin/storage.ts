@@ -2,14 +2,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { StorageReport } from "../events.ts";
-import type { NodeContext } from "../node-context.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
-
-export interface StorageQuestion {
-  readonly ask: "storage";
-  /** Starts a full compaction before reporting. */
-  readonly compact: boolean;
-}
 
 /** Returns the member with this ID or address, or all members if `node` is undefined. */
 export function selectMembers({ members }: RingState, node?: unknown): readonly Member[] | Failed {
@@ -22,16 +15,6 @@ export function selectMembers({ members }: RingState, node?: unknown): readonly 
   return failed(
     "NODE_UNKNOWN",
     `node ${JSON.stringify(node).slice(0, 100)} is not a member of the cluster`,
-  );
-}
-
-export function reportStorage(
-  { effects }: NodeContext,
-  { compact }: StorageQuestion,
-  reply: (report: StorageReport | null) => void,
-): void {
-  effects.store({ kind: "storage", compact }, (outcome) =>
-    reply(outcome.kind === "storage" ? outcome.report : null),
   );
 }
 

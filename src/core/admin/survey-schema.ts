@@ -31,7 +31,6 @@ import {
   type VersionsReport,
 } from "./report.ts";
 import type { PreviousStatus } from "./status.ts";
-import { reportStorage, type StorageQuestion } from "./storage.ts";
 
 export interface AnswerDeps extends ReportDeps {
   /**
@@ -56,7 +55,8 @@ interface QuestionTypes {
   repair: [PartitionSelection, RepairTotals];
   scrub: [{ readonly action: ScrubAction }, ScrubReport];
   buckets: [BucketsQuestion, BucketsReport];
-  storage: [StorageQuestion, StorageReport];
+  /** `compact` starts a full compaction before the report. */
+  storage: [{ readonly compact: boolean }, StorageReport];
   cleanup: [object, GcReport];
   epoch: [{ readonly epoch: number }, { readonly epoch: number }];
   /** Announces a `ring force`. Each forced ring has a higher `generation` than the one before. */
@@ -87,7 +87,7 @@ export const questions: {
   state: { isValid: isPartitionSelection, answer: reportState, isAnswer: isStateReport },
   transfers: {
     answer: (deps, _, reply) => reply({ transfers: deps.transfers() }),
-    isAnswer: isTransfersReport,
+    isAnswer: (value) => isObject(value) && isListOf(value["transfers"], isTransfer),
   },
   versions: {
     isValid: ({ bucket, key }) => isBucket(bucket) && isHexKey(key),
@@ -124,7 +124,10 @@ export const questions: {
   },
   storage: {
     isValid: ({ compact }) => typeof compact === "boolean",
-    answer: reportStorage,
+    answer: ({ effects }, { compact }, reply) =>
+      effects.store({ kind: "storage", compact }, (outcome) =>
+        reply(outcome.kind === "storage" ? outcome.report : null),
+      ),
     isAnswer: (value) =>
       isObject(value) && isObject(value["engine"]) && typeof value["compaction"] === "string",
   },
@@ -230,10 +233,8 @@ function isVersionsReport(value: unknown): value is VersionsReport {
   return typeof value["standing"] === "string" && isObject(value["versions"]);
 }
 
-function isTransfersReport(value: unknown): value is TransfersReport {
-  const isTransfer = (one: unknown) =>
-    hasNonNegativeFields(one, ["partition", "target", "keysDone"]);
-  return isObject(value) && isListOf(value["transfers"], isTransfer);
+function isTransfer(value: unknown): boolean {
+  return hasNonNegativeFields(value, ["partition", "target", "keysDone"]);
 }
 
 function isCheckpointReport(value: unknown): value is CheckpointReport {

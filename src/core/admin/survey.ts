@@ -5,11 +5,16 @@
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { MessageOf, SurveyMessage } from "../messages.ts";
-import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 import { tryParseJson } from "./handler.ts";
-import { questions, type SurveyAnswers, type SurveyQuestion } from "./survey-schema.ts";
+import {
+  type AnswerDeps,
+  answerQuestion,
+  questions,
+  type SurveyAnswers,
+  type SurveyQuestion,
+} from "./survey-schema.ts";
 
 /** Limit on concurrent surveys. Each one sends a message to every node. */
 const surveysMax = 64;
@@ -21,18 +26,13 @@ interface PendingSurvey {
   done(): void;
 }
 
-/** Computes this node's answer to a question. */
-type QuestionHandler = (question: unknown, reply: (answer: unknown) => void) => void;
-
 export class Surveys {
-  readonly #deps: NodeContext;
-  readonly #onQuestion: QuestionHandler;
+  readonly #deps: AnswerDeps;
   readonly #pendingSurveys = new Map<RequestId, PendingSurvey>();
   #lastRequestId = 0;
 
-  constructor(deps: NodeContext, onQuestion: QuestionHandler) {
+  constructor(deps: AnswerDeps) {
     this.#deps = deps;
-    this.#onQuestion = onQuestion;
   }
 
   /** Starts a survey. Returns false if too many surveys are already running. */
@@ -84,7 +84,7 @@ export class Surveys {
   #answerQuestion(from: NodeId, { request, question }: MessageOf<"survey">): void {
     const parsed = tryParseJson(question);
     if (parsed === undefined) return;
-    this.#onQuestion(parsed, (report) => {
+    answerQuestion(this.#deps, parsed, (report) => {
       const answer = JSON.stringify(report);
       this.#deps.effects.send(from, { kind: "survey-reply", request, answer });
     });
