@@ -51,8 +51,8 @@ bench cluster [PART…]  benchmark local clusters (default: every part except pr
   paced                latency of each store at --rate (open loop)
   costs                CPU time, messages and bytes per operation; version metadata size
   profile              costs, with CPU time broken down by component
-  faults               latency under: routing, frozen, killed, joining, exchange (anti-entropy),
-                       compaction
+  faults               latency under: routing, frozen, killed, joining, leaving,
+                       exchange (anti-entropy), compaction
 
 --stores a,b           any of ${storeNames.slice(0, 5).join(", ")},
                        ${storeNames.slice(5).join(", ")}

@@ -2,7 +2,12 @@
 import { withTempDirectory } from "../lib/cleanup.ts";
 import type { BenchMetric } from "../lib/scenario.ts";
 import { measureCosts } from "./costs.ts";
-import { measureAntiEntropy, measureCompaction, measureJoin } from "./faults/background-work.ts";
+import {
+  measureAntiEntropy,
+  measureCompaction,
+  measureJoin,
+  measureLeave,
+} from "./faults/background-work.ts";
 import { measureFrozenNode, measureKilledNode } from "./faults/node-failures.ts";
 import type { FaultOptions } from "./faults/recording.ts";
 import { measureRouting } from "./faults/routing.ts";
@@ -33,6 +38,7 @@ const faults: readonly Fault[] = [
   { name: "frozen", durationMultiplier: 3, execute: measureFrozenNode },
   { name: "killed", durationMultiplier: 2, execute: measureKilledNode },
   { name: "joining", durationMultiplier: 5, execute: measureJoin },
+  { name: "leaving", durationMultiplier: 5, execute: measureLeave },
   { name: "exchange", durationMultiplier: 5, execute: measureAntiEntropy },
   { name: "compaction", durationMultiplier: 2, execute: measureCompaction },
 ];

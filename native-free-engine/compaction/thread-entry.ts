@@ -27,7 +27,6 @@ export type WorkerReply =
  * Worker threads run at this nice value, so that requests have priority over background jobs. With
  * three nodes compacting on two cores, p99 latency fell from 56-164 ms to 30-42 ms. A slower
  * machine showed no clear difference.
- * Measured with `npm run changes -- --only compaction --rate 1000`.
  */
 const workerNiceness = 10;
 

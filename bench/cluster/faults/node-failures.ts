@@ -1,12 +1,13 @@
 /** Measures client latency and errors while a node is frozen or killed. */
 import type { BenchMetric } from "../../lib/scenario.ts";
-import { everwriteName } from "../../report/table.ts";
 import { stopAll } from "../servers.ts";
 import { spawnBenchCluster } from "../stores/everwrite.ts";
 import {
   connectForDataset,
   type FaultOptions,
   loadDataset,
+  metric,
+  p999MsMax,
   recordLoad,
   sleep,
 } from "./recording.ts";
@@ -18,7 +19,6 @@ import {
 const addedP99MsMax = 50;
 /** Acceptable request failure rate when a node is killed. Equals 99.999 % availability. */
 const failuresPerMillionMax = 10;
-const killedP999MsMax = 300;
 
 /** Freezes one of three nodes with SIGSTOP: its connections stay open, but it does not reply. */
 export async function measureFrozenNode(request: FaultOptions): Promise<BenchMetric[]> {
@@ -92,7 +92,7 @@ export async function measureKilledNode(request: FaultOptions): Promise<BenchMet
     return [
       latencyMetric("one of five killed: p99.9 before", baseline.p999Ms),
       latencyMetric("one of five killed: p99", after.latency.p99Ms),
-      latencyMetric("one of five killed: p99.9", after.latency.p999Ms, killedP999MsMax),
+      latencyMetric("one of five killed: p99.9", after.latency.p999Ms, p999MsMax),
       latencyMetric("one of five killed: slowest", after.latency.maxMs),
       metric("one of five killed: requests", "", all.requestCount),
       {
@@ -103,10 +103,6 @@ export async function measureKilledNode(request: FaultOptions): Promise<BenchMet
   } finally {
     await stopAll(nodes.map(({ server }) => server));
   }
-}
-
-function metric(name: string, unit: string, value: number): BenchMetric {
-  return { engine: everwriteName, name, unit, value };
 }
 
 function latencyMetric(name: string, value: number, most?: number): BenchMetric {

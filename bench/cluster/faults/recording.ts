@@ -5,6 +5,8 @@
 
 import { keyAt, Permutation, ValuePool } from "../../lib/keys.ts";
 import type { Percentiles } from "../../lib/latency.ts";
+import type { BenchMetric } from "../../lib/scenario.ts";
+import { everwriteName } from "../../report/table.ts";
 import { openLoop } from "../load-generator.ts";
 import { connectEverwrite, type EverwriteClient } from "../stores/everwrite.ts";
 
@@ -44,6 +46,8 @@ interface RequestSample {
   readonly succeeded: boolean;
 }
 
+/** Goal for p99.9 latency during a join, a leave or a node failure. */
+export const p999MsMax = 300;
 const preloadConcurrency = 64;
 const warmUpMs = 2_000;
 
@@ -112,6 +116,10 @@ export async function recordLoad(
     statsBetween: (fromMs, toMs) =>
       summarizeWindow(requests.filter(({ dueMs }) => dueMs >= fromMs && dueMs < toMs)),
   };
+}
+
+export function metric(name: string, unit: string, value: number): BenchMetric {
+  return { engine: everwriteName, name, unit, value };
 }
 
 export function sleep(ms: number): Promise<void> {

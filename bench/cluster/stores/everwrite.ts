@@ -134,12 +134,15 @@ interface StableCondition {
   readonly converged?: boolean;
 }
 
-/** Waits until the expected number of nodes is live and no transfer or rebuild is running. */
+/**
+ * Waits until the expected number of nodes is live and no transfer or rebuild is running. Returns
+ * the cluster's status.
+ */
 export async function waitUntilStable(
   endpoints: readonly string[],
   { nodes, converged = false }: StableCondition,
   timeoutMs = stableTimeoutMs,
-): Promise<void> {
+): Promise<ClusterStatus> {
   const client = await connect(endpoints);
   const deadline = performance.now() + timeoutMs;
   try {
@@ -149,7 +152,8 @@ export async function waitUntilStable(
       }))) as ClusterStatus;
       const isLive = status.nodes.length === nodes && status.nodes.every(({ live }) => live);
       const isStable = isLive && status.transfers === 0 && status.rebuilding === 0;
-      if (isStable && (!converged || (status.hintsPending === 0 && status.rootsAgree))) return;
+      if (isStable && (!converged || (status.hintsPending === 0 && status.rootsAgree)))
+        return status;
       if (performance.now() > deadline) {
         throw new Error(`cluster is not stable after ${timeoutMs} ms: ${JSON.stringify(status)}`);
       }
@@ -162,7 +166,7 @@ export async function waitUntilStable(
 
 /** The fields of `kvctl status --json` that are used here. */
 interface ClusterStatus {
-  readonly nodes: readonly { readonly live: boolean }[];
+  readonly nodes: readonly { readonly live: boolean; readonly partitions: number }[];
   readonly transfers?: number;
   readonly rebuilding?: number;
   readonly hintsPending?: number;

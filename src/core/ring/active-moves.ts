@@ -1,8 +1,7 @@
 /**
  * Limits how many planned moves run at a time. A moving partition adds load: writes go to both the
  * old and the new owners, and the whole partition is copied. Without the limit, p99 latency was two
- * to three times higher, as measured by `npm run changes`. The limit does not slow a join, and
- * slows a leave slightly.
+ * to three times higher. The limit does not slow a join, and slows a leave slightly.
  *
  * The selection depends only on the ring, so all members select the same moves. When those moves
  * complete, the next moves become active.
