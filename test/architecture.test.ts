@@ -96,6 +96,11 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
     files: /^src\/server\/storage\/(restore-staging|checkpoint-files)\.ts$/,
     mayImport: /^(src\/|native-free-engine\/((errors|env\/node-disk)\.ts|base\/))/,
   },
+  // Listeners reach the core through the request service, which alone reuses the client's code.
+  {
+    files: /^src\/server\/(connections|http|listener)\//,
+    mayImport: /^(src\/(?!client\/)|native-free-engine\/base\/)/,
+  },
   {
     files: /^src\//,
     mayImport: /^(src\/|native-free-engine\/((index|errors|online-repair)\.ts|base\/))/,

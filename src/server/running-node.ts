@@ -28,8 +28,6 @@ import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
 import { Driver } from "./driver.ts";
-import type { Backend } from "./http/backend.ts";
-import type { Router } from "./http/router.ts";
 import type { Admission, IncomingConnection, MainListener } from "./listener/listener.ts";
 import type { Listeners } from "./listener/listeners.ts";
 import { JobAudit } from "./logging/job-audit.ts";
@@ -52,6 +50,7 @@ import { NodeCounters } from "./metrics/counters.ts";
 import type { NodePhase } from "./metrics/health.ts";
 import type { NodeMonitor } from "./metrics/node-monitor.ts";
 import { runLocalCommand } from "./requests/local-commands.ts";
+import type { RequestService } from "./requests/request-service.ts";
 import { createCheckpointer } from "./storage/checkpoint.ts";
 import { defaultCheckpointsDirectory } from "./storage/checkpoint-files.ts";
 import { DiskMonitor } from "./storage/disk-monitor.ts";
@@ -63,7 +62,7 @@ export interface NodeServerDeps {
   readonly listener: MainListener;
   /** All listeners, including `listener`. */
   readonly listeners: Listeners;
-  readonly router: Router;
+  readonly requests: RequestService;
   readonly monitor: NodeMonitor;
   readonly auth: Authenticator;
   readonly membership: Membership;
@@ -89,7 +88,6 @@ export class NodeServer implements RunningNode {
   readonly clusterId: string;
   /** Resolves with the fatal error after the node has shut itself down. */
   readonly died: Promise<ClusterError>;
-  readonly httpBackend: Backend;
   readonly #deps: NodeServerDeps;
   readonly #keepAlive = new KeepAlive();
   readonly #diskMonitor: DiskMonitor;
@@ -141,7 +139,7 @@ export class NodeServer implements RunningNode {
   }
 
   private constructor(deps: NodeServerDeps) {
-    const { engine, membership, settings, log, clock, auth } = deps;
+    const { engine, membership, settings, log, clock, auth, requests } = deps;
     const { identity, ring } = membership;
     const majority = Math.floor(ring.n / 2) + 1;
     this.address = identity.address;
@@ -181,22 +179,18 @@ export class NodeServer implements RunningNode {
       initialMembers: deps.initialMembers,
       contextKeys: () => contextKeys.keys,
       now,
-      request: (command, answer) => this.#clients.request(command, "a node", answer),
+      request: (command, answer) => requests.submit(command, "a node", answer),
     });
     const localNode = { id: this.id, engine, counters, contextKeys, jobAudit, joinHandler, log };
-    this.#clients = new Clients({
-      ...shared,
-      contexts: this.#contextKeys,
-      limits: clientLimits,
-      stats: deps.monitor.requests.native,
+    const stats = deps.monitor.nativeStats;
+    this.#clients = new Clients({ ...shared, requests, limits: clientLimits, stats });
+    requests.attach({
+      contextKeys,
+      isReady: () => deps.barrier.isOpen,
+      ring: () => this.#ring,
       submit: (id, command, by) => this.#driver.onRequest(id, command, by),
       handleLocally: (command, by, answer) => runLocalCommand(localNode, command, by, answer),
     });
-    this.httpBackend = {
-      clients: this.#clients,
-      contextKeys: this.#contextKeys,
-      ring: () => this.#ring,
-    };
     this.#peers = new Peers({
       ...shared,
       self: identity.id,
@@ -241,7 +235,7 @@ export class NodeServer implements RunningNode {
       store: deps.healer,
       send: (to, message) => this.#peers.send(to, message),
       beforeFlush: (action) => shared.flusher.beforeFlush(action),
-      reply: (id, result) => this.#clients.reply(id, result),
+      reply: (id, result) => requests.reply(id, result),
       ringChanged: (state) => this.#onRingChanged(state),
       downChanged: (nodes) => this.#clients.setDown(nodes),
     });
@@ -317,7 +311,7 @@ export class NodeServer implements RunningNode {
     const certificateRecorder = new CertificateRecorder({
       self: this.id,
       log,
-      request: (command, reply) => this.#clients.request(command, "a node", reply),
+      request: (command, reply) => this.#deps.requests.submit(command, "a node", reply),
     });
     auth.onFilesChecked((changed) => {
       certificateRecorder.update(this.#ring, auth.nodeCertificate);
@@ -382,16 +376,18 @@ export class NodeServer implements RunningNode {
   }
 
   async #shutDown(): Promise<void> {
-    const { listeners, engine, log, auth } = this.#deps;
+    const { listeners, requests, engine, log, auth } = this.#deps;
     auth.close();
     this.#discovery.stop();
     this.#contextKeys.close();
     listeners.drain();
     const deadline = performance.now() + drainMsMax;
-    await Promise.all([this.#clients.drain(drainMsMax), this.#deps.router.drain(drainMsMax)]);
+    this.#clients.drain();
+    await requests.drain(drainMsMax);
     await this.#drainCore("coordinator", deadline);
     await this.#drainCore("replica", performance.now() + replicaDrainMsMax);
     this.#driver.stop();
+    requests.close();
     this.#clients.close();
     this.#peers.close();
     this.#keepAlive.stop();

@@ -24,6 +24,7 @@ import { readInitialMembers } from "./membership/initial-members.ts";
 import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
 import { bootstrapCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
+import { RequestService } from "./requests/request-service.ts";
 import { NodeServer } from "./running-node.ts";
 import { openNodeEngine, readIdentity } from "./storage/data-directory.ts";
 
@@ -39,7 +40,6 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const log = await openLog(settings.logLevel);
   const clock = new NodeClock();
   const openResources: { close(): Promise<void> }[] = [];
-  let node: NodeServer | undefined;
   try {
     const auth = new Authenticator(settings, { log, now: clock.wall });
     openResources.push({ close: async () => auth.close() });
@@ -49,9 +49,19 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const identity = await readIdentity(engine, settings.data);
     const bindAddress = addressToListenOn(settings, identity);
     const advertisedName = (parseAddress(settings.advertise ?? "") ?? bindAddress).host;
-    const router = new Router({ auth, insecure: settings.insecure, advertisedName });
-    router.add([...apiRoutes(() => node?.httpBackend), openApiRoute(router.routes)]);
-    router.add(consoleRoutes());
+    const requests = new RequestService(log);
+    openResources.push({ close: async () => requests.close() });
+    const monitor = new NodeMonitor({ engine, certificateExpiry: () => auth.certificateExpiry });
+    const stats = monitor.addProtocol("http", () => listener.httpConnectionCount());
+    const router: Router = new Router({
+      auth,
+      requests,
+      stats,
+      insecure: settings.insecure,
+      advertisedName,
+    });
+    router.add([...apiRoutes(), openApiRoute(router.routes)]);
+    router.add([...consoleRoutes(), ...monitoringRoutes(monitor)]);
     const listeners = new Listeners(settings, auth, log);
     openResources.push(listeners);
     // Listen before joining, because members connect as soon as they learn of this node.
@@ -63,13 +73,6 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
           void router.serve(request, response, connection),
       }),
     );
-    const monitor = new NodeMonitor({
-      engine,
-      httpConnections: listener.httpConnectionCount,
-      certificateExpiry: () => auth.certificateExpiry,
-    });
-    router.add(monitoringRoutes(monitor));
-    router.onRequestDone = (op, code, ms) => monitor.requests.http[op].record(code, ms);
     const { port } = listener.address;
     const address = settings.advertise ?? formatAddress({ host: bindAddress.host, port });
     const deps = { engine, settings, address, log, auth, listener, now: clock.wall };
@@ -79,12 +82,12 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const membership =
       identity === undefined ? await initialize(deps) : await resumeMembership(deps, identity);
     if (identity !== undefined) warnAboutIgnoredSettings(config, membership, log);
-    node = await NodeServer.start({
+    const node = await NodeServer.start({
       engine,
       healer,
       listener,
       listeners,
-      router,
+      requests,
       monitor,
       auth,
       membership,

@@ -1,6 +1,6 @@
 /**
- * Authenticates peers and clients from the request headers and the TLS certificate, before any
- * frame or body is read.
+ * Authenticates peers by their handshake headers and clients by their token, or either by its TLS
+ * certificate, before any frame or body is read.
  *
  * A peer secret or a CA enables peer authentication. A token file or a CA enables client
  * authentication. With only a token file, peers must prove that they know an admin token's hash,
@@ -37,7 +37,7 @@ export interface ConnectionSource {
   readonly presented: PresentedCertificate | undefined;
 }
 
-/** A WebSocket upgrade or an HTTP request. */
+/** A WebSocket upgrade request. */
 export interface ConnectionRequest extends ConnectionSource {
   readonly headers: Readonly<Record<string, unknown>>;
 }
@@ -193,28 +193,27 @@ export class Authenticator implements OutboundAuth {
     return Buffer.isBuffer(credential) && secrets.some((secret) => secret.equals(credential));
   }
 
-  authenticateClient(request: ConnectionRequest): ClientAuthResult {
+  authenticateClient(source: ConnectionSource, token: string | undefined): ClientAuthResult {
     const { tls, tokens } = this.#credentialFiles.current;
     const hasCa = tls?.ca !== undefined;
-    const { identity, problem } = checkCertificate(hasCa ? request.presented : undefined, "client");
-    if (problem !== undefined) return this.#refuse(request, "AUTH_FAILED", problem);
-    const token = tokens === undefined ? undefined : parseBearerToken(request.headers);
+    const { identity, problem } = checkCertificate(hasCa ? source.presented : undefined, "client");
+    if (problem !== undefined) return this.#refuse(source, "AUTH_FAILED", problem);
     if (tokens !== undefined && token !== undefined) {
       const grant = this.#grantFor({ entry: tokens.find(token) });
       if (grant !== undefined) return { kind: "pass", ...grant };
       // Unknown and expired tokens get the same message, to reveal nothing about the token file.
-      return this.#refuse(request, "AUTH_FAILED", "the token is not valid");
+      return this.#refuse(source, "AUTH_FAILED", "the token is not valid");
     }
     if (identity !== undefined) {
       const grant = this.#grantFor({ identity });
       if (grant !== undefined) return { kind: "pass", ...grant };
       const message = `the certificate of ${identity.name} has no role`;
-      return this.#refuse(request, "AUTH_FAILED", message);
+      return this.#refuse(source, "AUTH_FAILED", message);
     }
     if (tokens === undefined && !hasCa) return { kind: "pass", principal: anonymousPrincipal };
     const methods = tokens === undefined ? [] : ["a token"];
     if (hasCa) methods.push("a client certificate");
-    return this.#refuse(request, "AUTH_REQUIRED", `this node requires ${methods.join(" or ")}`);
+    return this.#refuse(source, "AUTH_REQUIRED", `this node requires ${methods.join(" or ")}`);
   }
 
   /** Returns the client's current permissions, or undefined if they were revoked or expired. */
@@ -242,7 +241,7 @@ export class Authenticator implements OutboundAuth {
     return { entry, principal: { name: `token ${name}`, role, scopes } };
   }
 
-  #refuse({ remote }: ConnectionRequest, code: ClusterCode, message: string): Refused {
+  #refuse({ remote }: ConnectionSource, code: ClusterCode, message: string): Refused {
     const delayMs = this.#backoff.recordFailure(rateLimitKey(remote), performance.now());
     this.#logRefusal({ remote, code, why: message });
     const status = delayMs > 0 ? 429 : code === "AUTH_REQUIRED" ? 401 : 403;
@@ -260,13 +259,6 @@ function checkCertificate(presented: PresentedCertificate | undefined, kind: "no
     return { problem: `certificate: not an Everwrite ${kind} certificate` };
   if (identity.kind === kind) return { identity };
   return { problem: `certificate: ${identity.kind} certificates cannot authenticate ${kind}s` };
-}
-
-/** Returns the bearer token, undefined if the header is missing, or "" if it is malformed. */
-function parseBearerToken(headers: Readonly<Record<string, unknown>>): string | undefined {
-  const { authorization } = headers;
-  if (authorization === undefined) return undefined;
-  return /^Bearer ([\x21-\x7e]{1,512})$/i.exec(String(authorization))?.[1] ?? "";
 }
 
 /** Refusals are delayed once an address exceeds this many failures within `failureWindowMs`. */

@@ -38,8 +38,8 @@ export interface Caller {
   readonly by: string;
 }
 
-export function auditName({ name }: Principal, remote: string): string {
-  return `${name} at ${remote}`;
+export function callerOf(principal: Principal, remote: string): Caller {
+  return { principal, by: `${principal.name} at ${remote}` };
 }
 
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */

@@ -123,6 +123,3 @@ function mergeKeys(known: MacKeys, received: readonly MacKey[]): MacKeys {
 
 /** The keys that sign and verify causal contexts, newest first. */
 export type MacKeys = readonly [MacKey, ...MacKey[]];
-
-/** Signs (`seal`) and verifies (`open`) the causal contexts that clients hold. */
-export type ContextSigner = Pick<ContextKeys, "seal" | "open">;

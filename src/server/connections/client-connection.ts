@@ -41,12 +41,6 @@ export interface ClientConnectionDeps {
   onAbort(reason: string): void;
 }
 
-/** A result for a client. Its causal context is signed and sent separately, in `token`. */
-export interface SignedResult {
-  readonly result: Result;
-  readonly token: Uint8Array | undefined;
-}
-
 const drainCheckIntervalMs = 10;
 
 export class ClientConnection {
@@ -95,7 +89,7 @@ export class ClientConnection {
     return false;
   }
 
-  respond(request: RequestId, { result, token }: SignedResult): void {
+  respond(request: RequestId, result: Result, token: Uint8Array | undefined): void {
     this.#inFlightRequests.take(request);
     if (!this.send({ kind: "result", request, result, token }))
       this.refuse(request, failed("INTERNAL", "the response exceeds the maximum frame size"));

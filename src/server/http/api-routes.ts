@@ -1,22 +1,13 @@
 /** The route table of the `/v1` API. It drives both request handling and the OpenAPI document. */
-import { ClusterError } from "../../errors.ts";
-import { OverwriteRetries } from "../requests/overwrite-retries.ts";
-import type { Backend } from "./backend.ts";
 import { getRing, getStatus, listBuckets } from "./cluster-handlers.ts";
-import { readKey, type WriteRetries, writeKey } from "./key-handlers.ts";
-import { listKeys } from "./list-handler.ts";
+import { listKeys, readKey, writeKey } from "./key-handlers.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
 import { parseQuery, type Query } from "./parameters.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
 
 interface ApiRoute extends Operation {
   readonly op: NonNullable<Route["op"]>;
-  handle(
-    backend: Backend,
-    request: AuthenticatedRequest,
-    query: Query,
-    retries: WriteRetries,
-  ): Promise<HttpResponse>;
+  handle(request: AuthenticatedRequest, query: Query): Promise<HttpResponse>;
 }
 
 const table: readonly ApiRoute[] = [
@@ -92,19 +83,13 @@ const table: readonly ApiRoute[] = [
   },
 ];
 
-/** `currentBackend` returns undefined until the node has started. */
-export function apiRoutes(currentBackend: () => Backend | undefined): Route[] {
-  const retries: WriteRetries = new OverwriteRetries();
+export function apiRoutes(): Route[] {
   return table.map((route) => ({
     method: route.method,
     path: route.path,
     op: route.op,
     describe: () => describeOperation(route),
-    handle: (request: AuthenticatedRequest) => {
-      const backend = currentBackend();
-      if (backend === undefined)
-        throw new ClusterError("NOT_READY", "the node is starting; retry or use another node");
-      return route.handle(backend, request, parseQuery(request.query, route.parameters), retries);
-    },
+    handle: (request: AuthenticatedRequest) =>
+      route.handle(request, parseQuery(request.query, route.parameters)),
   }));
 }

@@ -1,23 +1,12 @@
-/** Handles GET, PUT and DELETE of one key. */
+/** Handles GET, PUT and DELETE of one key, and the listing of keys. */
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
-import { dateNow, setImmediate } from "../../../native-free-engine/base/real-timers.ts";
-import { Context } from "../../client/context.ts";
-import { checkedKey, toWireTtl } from "../../client/input.ts";
-import { newOperation } from "../../client/operation-ids.ts";
-import { expiryOf, findBucketResolver, writtenValues } from "../../client/results.ts";
-import { type Key, toMapKey } from "../../core/base/key.ts";
-import { deadlineMsDefault } from "../../core/base/limits.ts";
-import type { PutCommand, SendTime } from "../../core/commands.ts";
+import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import { failedReadPrefix } from "../../core/requests/set.ts";
-import { findBucket } from "../../core/ring/buckets.ts";
-import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
-import type { Caller } from "../auth/authorization.ts";
-import type { OverwriteRetries } from "../requests/overwrite-retries.ts";
-import { type Backend, type Executed, execute, toError } from "./backend.ts";
-import type { Query } from "./parameters.ts";
-import { percentDecode } from "./percent-encoding.ts";
-import { contentHeaders, problemResponse, quote } from "./responses.ts";
+import { parseContext } from "../requests/operations.ts";
+import { listLimitDefault, type Query } from "./parameters.ts";
+import { percentDecode, percentEncode } from "./percent-encoding.ts";
+import { contentHeaders, jsonResponse, problemResponse, quote } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 
 /**
@@ -27,24 +16,13 @@ import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 const emptyContextText = "0";
 const noBytes = new Uint8Array(0);
 
-export type WriteRetries = OverwriteRetries<Executed<PutCommand>>;
-
-interface Write {
-  readonly key: Key;
-  /** Undefined for a delete. */
-  readonly value: Uint8Array | undefined;
-  /** Set if the caller may have given up, and then written the key again on another node. */
-  readonly sent?: SendTime | undefined;
-}
-
-export async function readKey(
-  backend: Backend,
-  request: AuthenticatedRequest,
-  query: Query,
-): Promise<HttpResponse> {
-  const { caller } = request;
-  const key = checkedKey(query.bucket ?? "", percentDecode(encodedKey(request)));
-  const { result, context } = await execute(backend, caller, getCommand(key, query));
+export async function readKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
+  const key = percentDecode(encodedKey(request));
+  const { result, context, value, ttlMs } = await request.operations.get(
+    query.bucket ?? "",
+    key,
+    query,
+  );
   const { values } = result;
   const headers = contentHeaders("application/octet-stream");
   headers["Content-Security-Policy"] = "sandbox";
@@ -56,14 +34,7 @@ export async function readKey(
       { code: "NOT_FOUND", message: `key ${quote(encodedKey(request))} was not found` },
       { headers },
     );
-  if (result.expiries !== undefined) {
-    const expiries = result.expiries.map((time) => time || Number.POSITIVE_INFINITY);
-    const isLww = findBucket(backend.ring(), key.bucket)?.resolver === "lww";
-    const expiresAt = expiryOf({ values, written: result.written, expiries }, isLww);
-    headers["Everwrite-Ttl-Ms"] = `${Math.max(1, expiresAt - dateNow())}`;
-  }
-  const resolver = values.length > 1 ? findBucketResolver(backend.ring(), key.bucket) : undefined;
-  const value = resolver?.(writtenValues(result)) ?? (areAllEqual(values) ? values[0] : undefined);
+  if (ttlMs !== undefined) headers["Everwrite-Ttl-Ms"] = `${ttlMs}`;
   if (value !== undefined) return { status: 200, headers, body: value };
   headers["Content-Type"] = "application/json";
   const encoded = values.map((sibling) => Buffer.from(sibling).toString("base64"));
@@ -71,36 +42,27 @@ export async function readKey(
 }
 
 /** Handles PUT and DELETE. Without a context, it reads the key first to supersede its values. */
-export async function writeKey(
-  backend: Backend,
-  request: AuthenticatedRequest,
-  query: Query,
-  retries: WriteRetries,
-): Promise<HttpResponse> {
-  const { caller, message } = request;
-  const key = checkedKey(query.bucket ?? "", percentDecode(encodedKey(request)));
+export async function writeKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
+  const { operations, message } = request;
   const isDelete = message.method === "DELETE";
-  // Authorize now, so that a forbidden write neither buffers its body nor reads the key.
-  const refusal = backend.clients.authorize(
-    caller,
-    putCommand({ key, value: isDelete ? undefined : noBytes }, query, 0),
-  );
-  if (refusal !== undefined) throw toError(refusal);
+  const keyBytes = percentDecode(encodedKey(request));
+  const key = operations.authorizeWrite(query.bucket ?? "", keyBytes, isDelete);
   const unsupported = refuseUnsupportedHeaders(message.headers);
   if (unsupported !== undefined) return unsupported;
-  const context = parseContext(message.headers["everwrite-context"]);
+  const context = parseContextHeader(message.headers["everwrite-context"]);
   if (context !== undefined && query.blind)
     throw invalidArgument("pass either Everwrite-Context or blind=true, not both");
   // A DELETE also waits for its body, so that a truncated request has no effect.
   const body = await request.readBody();
-  const sent = (await hasCallerClosed(message)) ? backend.clients.abandonedSendTime() : undefined;
-  const write = { key, value: isDelete ? undefined : body, sent };
-  const deadlineMs = Math.round(query.timeoutMs ?? deadlineMsDefault);
+  const write = {
+    key,
+    value: isDelete ? undefined : body,
+    ttlMs: query.ttlMs === "Infinity" ? Number.POSITIVE_INFINITY : query.ttlMs,
+    hasCallerClosed: await hasCallerClosed(message),
+  };
   const stored = await (context === undefined && !query.blind
-    ? overwrite(backend, retries, caller, write, query).catch(rethrowFailedRead)
-    : execute(backend, caller, putCommand(write, query, deadlineMs), context).catch(
-        rethrowWithHttpRemedy,
-      ));
+    ? operations.overwrite(write, query).catch(rethrowFailedRead)
+    : operations.put(write, context, query).catch(rethrowWithHttpRemedy));
   const headers = {
     "Everwrite-Context": formatContext(stored.context),
     "Everwrite-Acks": `${stored.result.acks}`,
@@ -109,24 +71,13 @@ export async function writeKey(
   return { status: 204, headers };
 }
 
-/** Runs the node's set, which reads the key and supersedes the values that it finds. */
-async function overwrite(
-  backend: Backend,
-  retries: WriteRetries,
-  caller: Caller,
-  write: Write,
+export async function listKeys(
+  { operations }: AuthenticatedRequest,
   query: Query,
-): Promise<Executed<PutCommand>> {
-  const { r, w, strict = false, timeoutMs = deadlineMsDefault } = query;
-  const readFirst = { r, isOnlyAttempt: true } as const;
-  const { stored, isSuperseded } = await retries.run({
-    group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(write.key)}`,
-    timeoutMs,
-    attempt: (deadlineMs) =>
-      execute(backend, caller, putCommand(write, query, deadlineMs, readFirst)),
-  });
-  // The other write's context would let this caller supersede a value that it has not read.
-  return isSuperseded ? { result: stored.result, context: undefined } : stored;
+): Promise<HttpResponse> {
+  const { bucket = "", prefix = noBytes, limit = listLimitDefault } = query;
+  const { keys, next = null } = await operations.scanPage({ bucket, prefix }, limit, query);
+  return jsonResponse({ keys: keys.map((key) => percentEncode(key)), next });
 }
 
 function rethrowFailedRead(error: ClusterError): never {
@@ -161,32 +112,6 @@ function encodedKey({ rest, message }: AuthenticatedRequest): string {
   throw invalidArgument(`Everwrite-Key is ${quote(header)}; ${remedy}`);
 }
 
-function getCommand(key: Key, { r, strict = false, timeoutMs = deadlineMsDefault }: Query) {
-  return { kind: "get", key, r, strict, deadlineMs: Math.round(timeoutMs), trace: false } as const;
-}
-
-function putCommand(
-  { key, value, sent }: Write,
-  { ttlMs, w, strict = false }: Query,
-  deadlineMs: number,
-  readFirst?: PutCommand["readFirst"],
-): PutCommand {
-  return {
-    kind: "put",
-    key,
-    context: undefined,
-    value,
-    ttlMs: toWireTtl(ttlMs === "Infinity" ? Number.POSITIVE_INFINITY : ttlMs),
-    readFirst,
-    sent,
-    operation: newOperation(),
-    w,
-    strict,
-    deadlineMs,
-    trace: false,
-  };
-}
-
 /** Refuses headers that change the meaning of a write, because ignoring them could lose data. */
 function refuseUnsupportedHeaders(headers: IncomingHttpHeaders): HttpResponse | undefined {
   if (headers["if-match"] !== undefined || headers["if-none-match"] !== undefined) {
@@ -212,10 +137,10 @@ function refuseUnsupportedHeaders(headers: IncomingHttpHeaders): HttpResponse | 
   );
 }
 
-function parseContext(header: string | string[] | undefined): Uint8Array | undefined {
+function parseContextHeader(header: string | string[] | undefined): Uint8Array | undefined {
   if (header === undefined) return undefined;
   if (header === emptyContextText) return noBytes;
-  if (header !== "") return Context.parse(String(header)).bytes;
+  if (header !== "") return parseContext(String(header));
   const message = "Everwrite-Context is empty; send the header that a read of this key returned";
   throw new ClusterError("CONTEXT_INVALID", message);
 }

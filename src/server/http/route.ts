@@ -1,6 +1,7 @@
 /** The entries of the HTTP route table, and the requests and responses of their handlers. */
 import type { IncomingMessage } from "node:http";
-import type { Caller } from "../auth/authorization.ts";
+import type { RequestOp } from "../metrics/request-metrics.ts";
+import type { Operations } from "../requests/operations.ts";
 
 export interface HttpRequest {
   readonly message: IncomingMessage;
@@ -11,7 +12,7 @@ export interface HttpRequest {
 }
 
 export interface AuthenticatedRequest extends HttpRequest {
-  readonly caller: Caller;
+  readonly operations: Operations;
   /** Reads the whole body. Rejects if it is oversized or truncated. */
   readBody(): Promise<Uint8Array>;
 }
@@ -31,7 +32,7 @@ interface RouteBase {
   /** An exact path, or a prefix and a placeholder for the rest, as in `/v1/kv/{key}`. */
   readonly path: string;
   /** The operation under which the request metrics count this route. Default: not counted. */
-  readonly op?: "get" | "put" | "delete" | "scan" | "admin";
+  readonly op?: RequestOp;
   /** Builds the route's OpenAPI operation object. Default: omitted from the document. */
   readonly describe?: () => object;
 }

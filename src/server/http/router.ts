@@ -11,8 +11,12 @@ import {
 import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../errors.ts";
 import type { Refused } from "../../transport/refusal.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
-import { auditName } from "../auth/authorization.ts";
+import { callerOf } from "../auth/authorization.ts";
+import { bearerToken } from "../listener/http-connections.ts";
 import type { TrackedConnection } from "../listener/port.ts";
+import type { ProtocolStats } from "../metrics/request-metrics.ts";
+import { Operations } from "../requests/operations.ts";
+import type { RequestService } from "../requests/request-service.ts";
 import { BodyReader } from "./body-reader.ts";
 import { checkHost, checkOrigin } from "./browser-guards.ts";
 import { applyPreconditions } from "./preconditions.ts";
@@ -21,6 +25,8 @@ import type { HttpResponse, Route } from "./route.ts";
 
 interface RouterDeps {
   readonly auth: Pick<Authenticator, "authenticateClient" | "requiresClientAuth">;
+  readonly requests: RequestService;
+  readonly stats: ProtocolStats;
   readonly insecure: boolean;
   /** The host name in the node's advertised address. */
   readonly advertisedName: string;
@@ -40,16 +46,11 @@ const lingerMs = 2_000;
 
 export class Router {
   readonly routes: Route[] = [];
-  /** Called once per request to a route that has an `op`. `code` is `OK` or the error code. */
-  onRequestDone: ((op: NonNullable<Route["op"]>, code: string, ms: number) => void) | undefined;
   readonly #deps: RouterDeps;
   readonly #byPath = new Map<string, Route[]>();
   readonly #byPrefix = new Map<string, Route[]>();
   readonly #bodies = new BodyReader();
   #lastRequestId = 0;
-  #inFlightCount = 0;
-  /** Set once shutdown has begun. */
-  #onDrained: (() => void) | undefined;
 
   constructor(deps: RouterDeps) {
     this.#deps = deps;
@@ -74,7 +75,8 @@ export class Router {
     const match = this.#match(message);
     const id = ++this.#lastRequestId;
     const readBody = () => this.#bodies.read(id, message, response);
-    this.#inFlightCount += 1;
+    const { requests, stats } = this.#deps;
+    requests.hold();
     let result: HttpResponse;
     try {
       result = await this.#dispatch(match, message, readBody, connection);
@@ -87,21 +89,8 @@ export class Router {
     this.#bodies.release(id);
     this.#send(response, result);
     const op = match.route?.op;
-    if (op) this.onRequestDone?.(op, result.code ?? "OK", performance.now() - startedAt);
-    this.#inFlightCount -= 1;
-    if (this.#inFlightCount === 0) this.#onDrained?.();
-  }
-
-  /** Refuses new API requests, and waits up to `timeoutMs` for the requests in flight. */
-  drain(timeoutMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, timeoutMs);
-      this.#onDrained = () => {
-        clearTimeout(timer);
-        resolve();
-      };
-      if (this.#inFlightCount === 0) this.#onDrained();
-    });
+    if (op) stats[op].record(result.code ?? "OK", performance.now() - startedAt);
+    requests.release();
   }
 
   #match({ url = "", method }: IncomingMessage): Match {
@@ -127,7 +116,7 @@ export class Router {
     readBody: () => Promise<Uint8Array>,
     connection: TrackedConnection,
   ): HttpResponse | Promise<HttpResponse> {
-    const { auth, insecure, advertisedName } = this.#deps;
+    const { auth, requests, insecure, advertisedName } = this.#deps;
     const { route, candidates, rest, query } = match;
     if (message.headers.host === undefined && message.httpVersion === "1.1")
       throw invalidArgument("the Host header is missing; HTTP/1.1 requires it");
@@ -143,21 +132,19 @@ export class Router {
     if (route === undefined && candidates[0]?.isPublic) return noRouteResponse(match);
     if (!insecure && !auth.requiresClientAuth) checkHost(headers.host, advertisedName);
     // Authenticate every request, because a proxy sends many users' requests on one connection.
-    const { remote, presented } = connection;
-    const grant = auth.authenticateClient({ headers, remote, presented });
+    const grant = auth.authenticateClient(connection, bearerToken(headers));
     if (grant.kind === "refused") return refusalResponse(grant);
     connection.markAuthenticated();
     if (route === undefined) return noRouteResponse(match);
-    if (this.#onDrained !== undefined && route.op !== undefined)
-      throw new ClusterError("NOT_READY", "the node is shutting down; use another node");
-    const caller = { principal: grant.principal, by: auditName(grant.principal, remote) };
-    return route.handle({ message, rest, query, caller, readBody });
+    if (route.op !== undefined) requests.checkServing();
+    const operations = new Operations(requests, callerOf(grant.principal, connection.remote));
+    return route.handle({ message, rest, query, operations, readBody });
   }
 
   #send(response: ServerResponse, { status, headers, body = "" }: HttpResponse): void {
     const all: Record<string, string> = Object.assign({}, headers);
     if (status !== 204 && status !== 304) all["Content-Length"] = `${Buffer.byteLength(body)}`;
-    if (this.#onDrained !== undefined) all["Connection"] = "close";
+    if (this.#deps.requests.isDraining) all["Connection"] = "close";
     response.writeHead(status, all);
     if (status >= 400 && isUploading(response.req)) endAfterUpload(response, body);
     else response.end(body);

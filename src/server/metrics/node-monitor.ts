@@ -10,7 +10,7 @@ import { type NodePhase, readinessFailure } from "./health.ts";
 import { counter, gauge, type Metric } from "./metric.ts";
 import { processMetrics } from "./process-metrics.ts";
 import { createRegistry, type MetricsRegistry } from "./registry.ts";
-import { createProtocolStats, requestMetrics } from "./request-metrics.ts";
+import { createProtocolStats, type ProtocolStats, requestMetrics } from "./request-metrics.ts";
 
 interface NodeSnapshot extends LocalStatus {
   readonly clockSkewMs: number;
@@ -30,12 +30,11 @@ interface MonitoredNode {
 
 interface NodeMonitorDeps {
   readonly engine: Pick<Engine, "stats">;
-  httpConnections(): number;
   certificateExpiry?(): CertificateExpiry | undefined;
 }
 
 export class NodeMonitor {
-  readonly requests = { native: createProtocolStats("native"), http: createProtocolStats("http") };
+  readonly #protocols: { name: string; stats: ProtocolStats; connectionCount(): number }[] = [];
   readonly #deps: NodeMonitorDeps;
   /** Undefined while the node starts. */
   #node: MonitoredNode | undefined;
@@ -43,12 +42,22 @@ export class NodeMonitor {
   #snapshot: NodeSnapshot | undefined;
   #registry: Promise<MetricsRegistry> | undefined;
 
+  readonly nativeStats = this.addProtocol("native", () => this.#snapshot?.nativeConnections ?? 0);
+
   constructor(deps: NodeMonitorDeps) {
     this.#deps = deps;
   }
 
   get phase(): NodePhase {
     return this.#node?.phase() ?? "starting";
+  }
+
+  /** Exports the connections and requests of a protocol. Its listener records requests in the result. */
+  addProtocol(name: string, connectionCount: () => number): ProtocolStats {
+    const stats = createProtocolStats(name);
+    this.#protocols.push({ name, stats, connectionCount });
+    this.#registry = undefined;
+    return stats;
   }
 
   /** Ends the `starting` phase, during which all cluster metrics are 0. */
@@ -59,7 +68,7 @@ export class NodeMonitor {
   /** Returns all metrics in the Prometheus text format. The first call loads prom-client. */
   async scrape(): Promise<string> {
     this.#registry ??= createRegistry([
-      ...requestMetrics(Object.values(this.requests)),
+      ...requestMetrics(this.#protocols.map(({ stats }) => stats)),
       ...this.#nodeMetrics(),
       certificateMetric(this.#deps),
       ...engineMetrics(this.#deps.engine),
@@ -79,10 +88,12 @@ export class NodeMonitor {
       gauge("everwrite_ready", "1 if /readyz succeeds, otherwise 0.", () =>
         Number(readinessFailure(this.phase) === undefined),
       ),
-      gauge("everwrite_connections", "Open client connections.", () => [
-        { labels: { protocol: "native" }, value: read("nativeConnections") },
-        { labels: { protocol: "http" }, value: this.#deps.httpConnections() },
-      ]),
+      gauge("everwrite_connections", "Open client connections.", () =>
+        this.#protocols.map((one) => ({
+          labels: { protocol: one.name },
+          value: one.connectionCount(),
+        })),
+      ),
       gauge("everwrite_members", "Members by reachability from this node, itself included.", () => [
         { labels: { live: "true" }, value: read("liveMembers") },
         { labels: { live: "false" }, value: read("unreachableMembers") },

@@ -10,7 +10,6 @@ import type { ContextKeys } from "../auth/context-keys.ts";
 import type { JobAudit } from "../logging/job-audit.ts";
 import type { Log } from "../logging/log.ts";
 import { droppedLogLines } from "../logging/log-sink.ts";
-import type { JoinHandler } from "../membership/join-handler.ts";
 import type { NodeCounters } from "../metrics/counters.ts";
 
 interface LocalNode {
@@ -19,7 +18,10 @@ interface LocalNode {
   readonly counters: NodeCounters;
   readonly contextKeys: ContextKeys;
   readonly jobAudit: JobAudit;
-  readonly joinHandler: JoinHandler;
+  readonly joinHandler: {
+    join(command: AdminCommand, reply: ResultCallback): void;
+    replyWithRing(reply: ResultCallback): void;
+  };
   readonly log: Log;
 }
 

@@ -127,7 +127,7 @@ export class WriteAgeEstimator {
   }
 }
 
-export function sendTimeAt({ deadlineMs }: PutCommand, at: Millis, isAwaited: boolean): SendTime {
+function sendTimeAt({ deadlineMs }: PutCommand, at: Millis, isAwaited: boolean): SendTime {
   return { at, deadlineAt: at + deadlineMs, isAwaited };
 }
 

@@ -24,7 +24,7 @@ test("a slow client stays connected while it makes progress", () => {
   const deps = { socket, flusher, limits: clientLimits, receive: vi.fn(), onAbort: vi.fn() };
   const connection = new ClientConnection(deps);
   const result = { kind: "answer", json: "1".repeat(1 << 17) } as const;
-  connection.respond(1, { result, token: undefined });
+  connection.respond(1, result, undefined);
   expect(socket.pause).toHaveBeenCalled();
   for (let step = 0; step < 6; step++) {
     socket.sendProgress += 1;

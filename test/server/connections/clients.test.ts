@@ -14,6 +14,7 @@ import {
 import { Clients } from "../../../src/server/connections/clients.ts";
 import { type Log, silentLog } from "../../../src/server/logging/log.ts";
 import { createProtocolStats } from "../../../src/server/metrics/request-metrics.ts";
+import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../../src/transport/outbox.ts";
 import { allowAllAuth, openPort, ringOf, until } from "../network-fixture.ts";
@@ -30,6 +31,7 @@ const signedToken = Uint8Array.of(7, 7);
 
 interface TestServer {
   readonly clients: Clients;
+  readonly requests: RequestService;
   readonly address: string;
   readonly submitted: { readonly id: number; readonly command: Command }[];
   readonly logged: string[];
@@ -42,15 +44,22 @@ async function startServer(limits: Partial<ClientLimits> = {}): Promise<TestServ
   const logged: string[] = [];
   const keepAlive = new KeepAlive();
   const log: Log = { ...silentLog, warn: (_event, fields) => logged.push(JSON.stringify(fields)) };
+  const ring = ringOf([port.address]);
+  const requests = new RequestService(log);
   const clients = new Clients({
-    ring: ringOf([port.address]),
+    ring,
+    requests,
     flusher: new OutboxFlusher(),
     keepAlive,
     log,
     limits: { ...clientLimits, ...limits },
     auth: allowAllAuth,
     stats: createProtocolStats("native"),
-    contexts: {
+  });
+  requests.attach({
+    isReady: () => true,
+    ring: () => ring,
+    contextKeys: {
       seal: () => signedToken,
       open: (token) =>
         token[0] === 7
@@ -65,10 +74,11 @@ async function startServer(limits: Partial<ClientLimits> = {}): Promise<TestServ
   });
   port.admit = (incoming) => clients.admit(incoming);
   closers.push(() => {
+    requests.close();
     clients.close();
     keepAlive.stop();
   });
-  return { clients, address: port.address, submitted, logged };
+  return { clients, requests, address: port.address, submitted, logged };
 }
 
 interface Client {
@@ -134,7 +144,7 @@ async function expectStillServing(node: TestServer): Promise<void> {
   healthy.send(request(1, get));
   await until(() => node.submitted.length > before);
   const id = node.submitted.at(-1)?.id ?? 0;
-  node.clients.reply(id, { kind: "answer", json: "1" });
+  node.requests.reply(id, { kind: "answer", json: "1" });
   await until(() => healthy.received.length === 1);
 }
 
@@ -147,8 +157,8 @@ test("request IDs are scoped to their connection", async () => {
   await until(() => node.submitted.length === 2);
   const [first, second] = node.submitted.map(({ id }) => id);
   expect(first).not.toBe(second);
-  node.clients.reply(second ?? 0, { kind: "answer", json: '"b"' });
-  node.clients.reply(first ?? 0, { kind: "answer", json: '"a"' });
+  node.requests.reply(second ?? 0, { kind: "answer", json: '"b"' });
+  node.requests.reply(first ?? 0, { kind: "answer", json: '"a"' });
   await until(() => a.received.length === 1 && b.received.length === 1);
   expect([a.received[0], b.received[0]]).toMatchObject([
     { kind: "result", request: 5, result: { json: '"a"' } },
@@ -161,7 +171,7 @@ test("contexts are signed in responses and verified in requests", async () => {
   const client = await connect(node);
   client.send(request(1, get));
   await until(() => node.submitted.length === 1);
-  node.clients.reply(node.submitted[0]?.id ?? 0, found(Uint8Array.of(1)));
+  node.requests.reply(node.submitted[0]?.id ?? 0, found(Uint8Array.of(1)));
   await until(() => client.received.length === 1);
   expect(client.received[0]).toMatchObject({
     token: signedToken,
@@ -193,7 +203,7 @@ test("a key that was never written returns no context token", async () => {
   client.send(request(1, get));
   await until(() => node.submitted.length === 1);
   const nothing = { ...found(Uint8Array.of()), values: [], written: [], context: emptyContext };
-  node.clients.reply(node.submitted[0]?.id ?? 0, nothing as Result);
+  node.requests.reply(node.submitted[0]?.id ?? 0, nothing as Result);
   await until(() => client.received.length === 1);
   expect(client.received[0]).toMatchObject({ token: undefined, result: { values: [] } });
 });
@@ -223,7 +233,7 @@ test("requests over the in-flight limit or with a duplicate ID are refused", asy
     { request: 4, result: { code: "OVERLOADED", applied: "no", retryAfterMs: 50 } },
   ]);
   expect(node.submitted).toHaveLength(3);
-  node.clients.reply(node.submitted[0]?.id ?? 0, { kind: "answer", json: "1" });
+  node.requests.reply(node.submitted[0]?.id ?? 0, { kind: "answer", json: "1" });
   client.send(request(5, get));
   await until(() => node.submitted.length === 4);
 });
@@ -277,7 +287,7 @@ describe("a client that does not read its responses", () => {
     for (let id = 1; id <= count; id++) client.send(request(id, put));
     await until(() => node.submitted.length === count);
     client.socket.pause();
-    for (const { id } of node.submitted) node.clients.reply(id, big);
+    for (const { id } of node.submitted) node.requests.reply(id, big);
     return client;
   }
 
@@ -286,7 +296,7 @@ describe("a client that does not read its responses", () => {
     let count = 0;
     await until(() => {
       for (; node.submitted.length > 0; count++)
-        node.clients.reply(node.submitted.shift()!.id, big);
+        node.requests.reply(node.submitted.shift()!.id, big);
       return isDone();
     }, 60_000);
     return count;
@@ -301,7 +311,7 @@ describe("a client that does not read its responses", () => {
       await new Promise((resolve) => {
         client.socket.once("message", resolve);
         void until(() => node.submitted.length > 0).then(() =>
-          node.clients.reply(node.submitted.shift()!.id, found(Uint8Array.of(1))),
+          node.requests.reply(node.submitted.shift()!.id, found(Uint8Array.of(1))),
         );
       });
     }
@@ -360,8 +370,8 @@ test("a response to a disconnected client is dropped", async () => {
   await until(() => node.submitted.length === 1);
   client.socket.terminate();
   await until(() => node.clients.connectionCount === 0);
-  node.clients.reply(node.submitted[0]?.id ?? 0, found(Uint8Array.of(1)));
-  expect(node.clients.inFlightCount).toBe(0);
+  node.requests.reply(node.submitted[0]?.id ?? 0, found(Uint8Array.of(1)));
+  expect(node.requests.inFlightCount).toBe(0);
   await expectStillServing(node);
 });
 
@@ -370,13 +380,14 @@ test("draining sends go-away and completes requests in flight", async () => {
   const client = await connect(node);
   client.send(request(1, get), request(2, put));
   await until(() => node.submitted.length === 2);
-  const drained = node.clients.drain(10_000);
+  node.clients.drain();
+  const drained = node.requests.drain(10_000);
   await until(() => client.received.length === 1);
   expect(client.received[0]).toEqual({ kind: "go-away" });
   client.send(request(3, get));
   await until(() => client.received.length === 2);
   expect(client.received[1]).toMatchObject({ request: 3, result: { code: "CLOSED" } });
-  for (const { id } of node.submitted) node.clients.reply(id, { kind: "answer", json: "1" });
+  for (const { id } of node.submitted) node.requests.reply(id, { kind: "answer", json: "1" });
   await drained;
   node.clients.close();
   expect((await client.closed)[0]).toBe(1001);
@@ -388,7 +399,8 @@ test("a request that outlasts the drain fails with applied: maybe", async () => 
   const client = await connect(node);
   client.send(request(1, put));
   await until(() => node.submitted.length === 1);
-  await node.clients.drain(1);
+  await node.requests.drain(1);
+  node.requests.close();
   node.clients.close();
   await client.closed;
   expect(client.received.at(-1)).toMatchObject({

@@ -141,7 +141,7 @@ test("scan positions reveal no key outside a token's prefix", async () => {
   const scoped = await fixture.connect(node, { token: carts, tls: { ca } });
   const scanned: string[] = [];
   for await (const key of scoped.keys({ prefix: "cart/", keyEncoding: "utf8" })) scanned.push(key);
-  const positions = respond.mock.calls.flatMap(([, { result }]) =>
+  const positions = respond.mock.calls.flatMap(([, result]) =>
     result.kind === "page" && result.next ? [Buffer.from(result.next.bytes).toString()] : [],
   );
   respond.mockRestore();

@@ -12,6 +12,7 @@ import { Clients } from "../../../src/server/connections/clients.ts";
 import type { IncomingConnection } from "../../../src/server/listener/listener.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
 import { createProtocolStats } from "../../../src/server/metrics/request-metrics.ts";
+import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../../src/transport/outbox.ts";
 import type { DialOptions, Socket } from "../../../src/transport/sockets.ts";
@@ -114,7 +115,10 @@ export class ClientNetwork {
     nodeEnd.events = {
       onMessage: () => {
         // `Clients` passes the request only to the authenticator, which ignores it here.
-        const admission = listener?.clients.admit({ remote: "client" } as IncomingConnection);
+        const admission = listener?.clients.admit({
+          remote: "client",
+          headers: {},
+        } as IncomingConnection);
         if (admission?.kind !== "admitted") return;
         nodeEnd.events = admission.attach(nodeEnd);
         toClient(() => options.onOpen({}));
@@ -145,30 +149,33 @@ export class ClientNetwork {
     };
     const ring = this.cluster.ringOf(host.id);
     const { clusterId } = ring;
-    const clients: Clients = this.globals.withGate(
-      gate,
-      () =>
-        new Clients({
-          ring,
-          contexts: {
-            seal: (payload, key) => signContext(payload, { clusterId, key }, macKeys),
-            open: (token, key) => verifyContext(token, { clusterId, key }, macKeys),
-          },
-          flusher: new OutboxFlusher(),
-          keepAlive: new KeepAlive(),
-          log: silentLog,
-          limits: clientLimits,
-          stats: createProtocolStats("native"),
-          auth: {
-            authenticateClient: () => ({ kind: "pass", ...grant }),
-            revalidateClient: () => grant,
-          },
-          submit: (id, command) =>
-            this.cluster.submit(host.id, command, (result) => clients.reply(id, result)),
-          handleLocally: () => false,
-          wallTime: () => incarnation.clock.wall(),
-        }),
-    );
+    const wallTime = () => incarnation.clock.wall();
+    const requests = this.globals.withGate(gate, () => new RequestService(silentLog, wallTime));
+    requests.attach({
+      contextKeys: {
+        activeKeys: macKeys,
+        seal: (payload, key) => signContext(payload, { clusterId, key }, macKeys),
+        open: (token, key) => verifyContext(token, { clusterId, key }, macKeys),
+      },
+      isReady: () => true,
+      ring: () => ring,
+      submit: (id, command) =>
+        this.cluster.submit(host.id, command, (result) => requests.reply(id, result)),
+      handleLocally: () => false,
+    });
+    const clients = new Clients({
+      ring,
+      requests,
+      flusher: new OutboxFlusher(),
+      keepAlive: this.globals.withGate(gate, () => new KeepAlive()),
+      log: silentLog,
+      limits: clientLimits,
+      stats: createProtocolStats("native"),
+      auth: {
+        authenticateClient: () => ({ kind: "pass", ...grant }),
+        revalidateClient: () => grant,
+      },
+    });
     this.#listeners.set(incarnation, { clients, gate });
     return { clients, gate };
   }

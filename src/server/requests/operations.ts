@@ -1,0 +1,229 @@
+/**
+ * Get, put, overwrite, scan page and admin, for listeners whose callers have no Everwrite client.
+ * The node does the client's work for them: it validates keys, creates operation IDs and resolves
+ * siblings. Each function rejects with a ClusterError.
+ */
+import { dateNow, performance } from "../../../native-free-engine/base/real-timers.ts";
+import { Context } from "../../client/context.ts";
+import { checkedKey, deadlineAfter, toWireTtl } from "../../client/input.ts";
+import { newOperation } from "../../client/operation-ids.ts";
+import { expiryOf, findBucketResolver, writtenValues } from "../../client/results.ts";
+import { statusJson } from "../../client/status-json.ts";
+import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
+import type { Failed } from "../../core/base/failure.ts";
+import { type Key, toMapKey } from "../../core/base/key.ts";
+import { deadlineMsDefault } from "../../core/base/limits.ts";
+import type { Command, PutCommand, SendTime } from "../../core/commands.ts";
+import { findBucket } from "../../core/ring/buckets.ts";
+import { areAllEqual } from "../../core/versions/equal-siblings.ts";
+import { ClusterError, isClusterCode } from "../../errors.ts";
+import type { Caller, Scope } from "../auth/authorization.ts";
+import { decryptCursor, encryptCursor } from "./list-cursor.ts";
+import type { RequestService, SignedResult } from "./request-service.ts";
+
+export interface CallOptions {
+  readonly r?: number | undefined;
+  readonly w?: number | undefined;
+  readonly strict?: boolean | undefined;
+  readonly timeoutMs?: number | undefined;
+}
+
+export interface Write {
+  /** The result of `authorizeWrite`. */
+  readonly key: Key;
+  /** Undefined for a delete. */
+  readonly value: Uint8Array | undefined;
+  /** Infinity for no expiry. Default: the bucket's TTL. */
+  readonly ttlMs?: number | undefined;
+  /** A caller that has closed its connection may have given up, and written on another node. */
+  readonly hasCallerClosed?: boolean;
+}
+
+export interface Read extends SignedResult<"found"> {
+  /** The result of the bucket's resolver. Undefined if the key is absent or its siblings conflict. */
+  readonly value: Uint8Array | undefined;
+  /** Infinity for no expiry. Undefined if the key is absent or the replicas did not say. */
+  readonly ttlMs: number | undefined;
+}
+
+interface SuccessKinds {
+  get: "found";
+  put: "stored";
+  scan: "page";
+  admin: "answer";
+}
+
+/** The operations of one authenticated caller. */
+export class Operations {
+  readonly #requests: RequestService;
+  readonly #caller: Caller;
+
+  constructor(requests: RequestService, caller: Caller) {
+    this.#requests = requests;
+    this.#caller = caller;
+  }
+
+  async get(bucket: string, keyBytes: Uint8Array, options: CallOptions): Promise<Read> {
+    const { r, strict = false } = options;
+    const key = checkedKey(bucket, keyBytes);
+    const deadlineMs = timeoutMsOf(options);
+    const get = { kind: "get", key, r, strict, deadlineMs, trace: false } as const;
+    const { result, context } = await this.#execute(get);
+    const { values, written } = result;
+    const ring = this.#requests.node.ring();
+    const resolver = values.length > 1 ? findBucketResolver(ring, bucket) : undefined;
+    const value =
+      resolver?.(writtenValues(result)) ?? (areAllEqual(values) ? values[0] : undefined);
+    if (values.length === 0 || !result.expiries)
+      return { result, context, value, ttlMs: undefined };
+    const expiries = result.expiries.map((time) => time || Number.POSITIVE_INFINITY);
+    const isLww = findBucket(ring, bucket)?.resolver === "lww";
+    const expiresAt = expiryOf({ values, written, expiries }, isLww);
+    return { result, context, value, ttlMs: Math.max(1, expiresAt - dateNow()) };
+  }
+
+  /** Validates and authorizes a key, so that a forbidden write neither buffers its value nor reads. */
+  authorizeWrite(bucket: string, keyBytes: Uint8Array, isDelete: boolean): Key {
+    const key = checkedKey(bucket, keyBytes);
+    const put = putCommand({ key, value: isDelete ? undefined : keyBytes }, {}, 0);
+    const refusal = this.#requests.authorize(this.#caller, put);
+    if (refusal !== undefined) throw toError(refusal);
+    return key;
+  }
+
+  /** Supersedes the values that the signed `context` covers. Without one, the write is blind. */
+  put(
+    write: Write,
+    context: Uint8Array | undefined,
+    options: CallOptions,
+  ): Promise<SignedResult<"stored">> {
+    const timeoutMs = timeoutMsOf(options);
+    const sent = this.#requests.sendTimeOf(timeoutMs, write.hasCallerClosed === true);
+    return this.#execute(putCommand(write, options, timeoutMs, sent), context);
+  }
+
+  /** Runs the core's set, which reads the key and supersedes the values that it finds. */
+  async overwrite(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
+    const { r, w, strict = false } = options;
+    const timeoutMs = timeoutMsOf(options);
+    const sent = this.#requests.sendTimeOf(timeoutMs, write.hasCallerClosed === true);
+    const readFirst = { r, isOnlyAttempt: true } as const;
+    const { stored, isSuperseded } = await this.#requests.overwriteRetries.run({
+      group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(write.key)}`,
+      timeoutMs,
+      attempt: (deadlineMs) =>
+        this.#execute(putCommand(write, options, deadlineMs, sent, readFirst)),
+    });
+    // The other write's context would let this caller supersede a value that it has not read.
+    return isSuperseded ? { result: stored.result, context: undefined } : stored;
+  }
+
+  /** Fills a page of keys from consecutive partitions. `next` is the cursor of the next page. */
+  async scanPage(
+    scope: Scope,
+    limit: number,
+    options: CallOptions & { readonly cursor?: string | undefined },
+  ): Promise<{ keys: Uint8Array[]; next: string | undefined }> {
+    const { cursor } = options;
+    const timeoutMs = timeoutMsOf(options);
+    const { node } = this.#requests;
+    const { activeKeys } = node.contextKeys;
+    const partitions = node.ring().owners.length;
+    const remainingMs = deadlineAfter(timeoutMs);
+    // Return a short page after half the timeout, so that a rare prefix still makes progress.
+    const stopAt = performance.now() + timeoutMs / 2;
+    let { partition, after } =
+      cursor === undefined
+        ? { partition: 0, after: undefined }
+        : decryptCursor(cursor, scope, activeKeys);
+    const keys: Uint8Array[] = [];
+    do {
+      const { result } = await this.#execute({
+        kind: "scan",
+        partition,
+        after,
+        limit: limit - keys.length,
+        ...scope,
+        deadlineMs: remainingMs(),
+      });
+      for (const { key } of result.entries) keys.push(key.bytes);
+      after = result.next;
+      if (after === undefined) partition += 1;
+    } while (partition < partitions && keys.length < limit && performance.now() < stopAt);
+    const isLast = partition >= partitions;
+    return {
+      keys,
+      next: isLast ? undefined : encryptCursor({ partition, after }, scope, activeKeys),
+    };
+  }
+
+  async admin<Name extends AdminCommandName>(
+    name: Name,
+    args: object = {},
+  ): Promise<AdminReply<Name>> {
+    const deadlineMs = deadlineMsDefault;
+    const command = { kind: "admin", name, arguments: JSON.stringify(args), deadlineMs } as const;
+    return JSON.parse((await this.#execute(command)).result.json);
+  }
+
+  /** Returns what `kvctl status --json` prints. */
+  async status(): Promise<object> {
+    return statusJson(await this.admin("status"));
+  }
+
+  #execute<C extends Command>(
+    command: C,
+    context?: Uint8Array,
+  ): Promise<SignedResult<SuccessKinds[C["kind"]]>> {
+    return new Promise((resolve, reject) =>
+      this.#requests.run({
+        caller: this.#caller,
+        command,
+        context,
+        receivedAt: performance.now(),
+        writeAges: undefined,
+        concealsNextKey: true,
+        answer: (result, context) => {
+          if (result.kind === "failed") reject(toError(result));
+          else resolve({ result, context } as SignedResult<SuccessKinds[C["kind"]]>);
+        },
+      }),
+    );
+  }
+}
+
+/** Decodes the base64url form of a signed context. Throws CONTEXT_INVALID. */
+export function parseContext(text: string): Uint8Array {
+  return Context.parse(text).bytes;
+}
+
+function timeoutMsOf({ timeoutMs = deadlineMsDefault }: CallOptions): number {
+  return Math.round(timeoutMs);
+}
+
+function putCommand(
+  { key, value, ttlMs }: Write,
+  { w, strict = false }: CallOptions,
+  deadlineMs: number,
+  sent?: SendTime,
+  readFirst?: PutCommand["readFirst"],
+): PutCommand {
+  return {
+    kind: "put",
+    key,
+    context: undefined,
+    value,
+    ttlMs: toWireTtl(ttlMs),
+    readFirst,
+    sent,
+    operation: newOperation(),
+    w,
+    strict,
+    deadlineMs,
+    trace: false,
+  };
+}
+
+function toError({ code, message, applied }: Failed): ClusterError {
+  return new ClusterError(isClusterCode(code) ? code : "INTERNAL", message, { applied });
+}

@@ -1,0 +1,248 @@
+/**
+ * The path from every listener to the core. Authorizes each command, verifies and signs its causal
+ * context, and tracks the requests in flight so that shutdown can wait for them.
+ */
+import {
+  clearTimeout,
+  dateNow,
+  performance,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
+import { type Failed, failed } from "../../core/base/failure.ts";
+import type { Millis, RequestId } from "../../core/base/ids.ts";
+import { NumberTable } from "../../core/base/number-table.ts";
+import {
+  type Command,
+  type CommandOf,
+  copyPut,
+  isWrite,
+  type Result,
+  type ResultCallback,
+  type SendTime,
+} from "../../core/commands.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
+import { emptyContext } from "../../core/versions/versions.ts";
+import { withoutWatermark } from "../../core/versions/watermark-context.ts";
+import { ClusterError } from "../../errors.ts";
+import { authorizeCommand, type Caller, restrictToScopes } from "../auth/authorization.ts";
+import type { ContextKeys } from "../auth/context-keys.ts";
+import { type Log, throttleLog } from "../logging/log.ts";
+import { OverwriteRetries } from "./overwrite-retries.ts";
+import { PauseDetector, WriteAgeEstimator } from "./request-age.ts";
+import { scanWithinScope } from "./scoped-scan.ts";
+
+/** The parts of a started node that requests need. */
+export interface ServingNode {
+  readonly contextKeys: Pick<ContextKeys, "activeKeys" | "open" | "seal">;
+  /** False while a new cluster waits for its initial members. */
+  isReady(): boolean;
+  ring(): RingState;
+  /** Passes a command to the core, which calls `reply`. `by` names the caller in the audit log. */
+  submit(id: RequestId, command: Command, by: string): void;
+  /** Handles commands that the server intercepts, such as join. Returns false for others. */
+  handleLocally(command: CommandOf<"admin">, by: string, answer: ResultCallback): boolean;
+}
+
+/** One command of an authenticated caller. */
+export interface ClientRequest {
+  readonly caller: Caller;
+  readonly command: Command;
+  /** The signed causal context of a write. */
+  readonly context: Uint8Array | undefined;
+  /** On the `performance.now()` clock. */
+  readonly receivedAt: Millis;
+  /** Estimates when the client sent a write. Undefined if this node built the command and its `sent`. */
+  readonly writeAges: WriteAgeEstimator | undefined;
+  /** True if the caller does not see the `next` key of a scan, which may be outside its scope. */
+  readonly concealsNextKey: boolean;
+  /** Receives the result, whose causal context is removed and passed signed, in `context`. */
+  answer(result: Result, context: Uint8Array | undefined): void;
+}
+
+/** A command's result and its signed causal context. */
+export interface SignedResult<Kind extends Result["kind"]> {
+  readonly result: Extract<Result, { kind: Kind }>;
+  readonly context: Uint8Array | undefined;
+}
+
+const refusalLogIntervalMs = 1_000;
+
+export class RequestService {
+  readonly overwriteRetries = new OverwriteRetries<SignedResult<"stored">>();
+  readonly #logRefusal: (fields: object) => void;
+  readonly #wallTime: () => Millis;
+  readonly #pauses = new PauseDetector();
+  /** The commands that the core has not answered yet. */
+  readonly #submitted = new NumberTable<ClientRequest | ResultCallback>();
+  #node: ServingNode | undefined;
+  #lastRequestId: RequestId = 0;
+  #heldCount = 0;
+  #state: "serving" | "draining" | "closed" = "serving";
+  #onDrained: (() => void) | undefined;
+
+  constructor(log: Log, wallTime: () => Millis = () => dateNow()) {
+    this.#wallTime = wallTime;
+    this.#logRefusal = throttleLog(
+      (fields, suppressed) => log.audit("command.refused", { ...fields, suppressed }),
+      refusalLogIntervalMs,
+    );
+  }
+
+  /** Throws NOT_READY until `attach`. Listeners start earlier, so that probes get an answer. */
+  get node(): ServingNode {
+    if (this.#node === undefined) throw startingError();
+    return this.#node;
+  }
+
+  get isDraining(): boolean {
+    return this.#state !== "serving";
+  }
+
+  get inFlightCount(): number {
+    return this.#submitted.size + this.#heldCount;
+  }
+
+  attach(node: ServingNode): void {
+    this.#node = node;
+  }
+
+  /** Throws NOT_READY if the node takes no new requests. One that has begun may still run commands. */
+  checkServing(): void {
+    if (this.isDraining)
+      throw new ClusterError("NOT_READY", "the node is shutting down; use another node");
+    if (!this.node.isReady()) throw startingError();
+  }
+
+  /** Makes `drain` wait until `release`, for a request that reads a body or runs several commands. */
+  hold(): void {
+    this.#heldCount += 1;
+  }
+
+  release(): void {
+    this.#heldCount -= 1;
+    if (this.inFlightCount === 0) this.#onDrained?.();
+  }
+
+  /** Logs and returns a FORBIDDEN failure, or returns undefined if the command is allowed. */
+  authorize(caller: Caller, command: Command): Failed | undefined {
+    const refusal = authorizeCommand(caller.principal, command);
+    if (refusal === undefined) return undefined;
+    const act = command.kind === "admin" ? command.name : command.kind;
+    this.#logRefusal({ by: caller.by, act, outcome: refusal.code, why: refusal.message });
+    return refusal;
+  }
+
+  run(request: ClientRequest): void {
+    const { by, principal } = request.caller;
+    const command =
+      this.#state === "closed"
+        ? failed("NOT_READY", "the node has stopped; use another node")
+        : (this.authorize(request.caller, request.command) ?? this.#prepare(request));
+    if (command.kind === "failed") this.#answer(request, command);
+    else if (command.kind === "scan" && principal.scopes && !request.concealsNextKey) {
+      scanWithinScope(
+        command,
+        (scan, answer) => this.submit(scan, by, answer),
+        (result) => this.#answer(request, result),
+      );
+    } else if (
+      command.kind !== "admin" ||
+      !this.node.handleLocally(command, by, (result) => this.#answer(request, result))
+    )
+      this.submit(command, by, request);
+  }
+
+  /** Passes a command to the core without checks. A callback receives the result unsigned. */
+  submit(command: Command, by: string, target: ClientRequest | ResultCallback): void {
+    this.#lastRequestId += 1;
+    this.#submitted.add(this.#lastRequestId, target);
+    this.node.submit(this.#lastRequestId, command, by);
+  }
+
+  reply(id: RequestId, result: Result): void {
+    const target = this.#submitted.take(id);
+    if (target === undefined) return;
+    if (typeof target === "function") target(result);
+    else this.#answer(target, result);
+    if (this.inFlightCount === 0) this.#onDrained?.();
+  }
+
+  /** Returns the estimator for a new connection whose client chooses its own operation IDs. */
+  newWriteAgeEstimator(): WriteAgeEstimator {
+    return new WriteAgeEstimator(this.#pauses, performance.now(), this.#wallTime());
+  }
+
+  /** Estimates when a write was sent by a caller whose requests carry no time. */
+  sendTimeOf(timeoutMs: Millis, hasCallerClosed: boolean): SendTime {
+    const ageMs = this.#pauses.httpBacklogAgeMs(performance.now());
+    const at = this.#wallTime() - ageMs;
+    // Without a pause, a close proves nothing: some callers half-close and still read the response.
+    const isAwaited = !hasCallerClosed || ageMs === 0;
+    return { at, deadlineAt: isAwaited ? at + timeoutMs : at, isAwaited };
+  }
+
+  /** Makes listeners refuse new requests, then waits up to `timeoutMs` for those in flight. */
+  drain(timeoutMs: number): Promise<void> {
+    this.#state = "draining";
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, timeoutMs);
+      this.#onDrained = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+      if (this.inFlightCount === 0) this.#onDrained();
+    });
+  }
+
+  close(): void {
+    this.#state = "closed";
+    this.#pauses.stop();
+    const message = "the node stopped before the request completed";
+    for (const id of this.#submitted.keys())
+      this.reply(id, failed("CLOSED", message, { applied: "maybe" }));
+  }
+
+  /** Returns the command for the core. A write gets its verified context and its send time. */
+  #prepare({ caller, command, context, receivedAt, writeAges }: ClientRequest): Command | Failed {
+    if (!isWrite(command)) return restrictToScopes(caller.principal, command);
+    const put = copyPut(command);
+    if (writeAges !== undefined) put.sent = writeAges.sendTimeOf(put, receivedAt, this.#wallTime());
+    const verified = context?.length ? this.node.contextKeys.open(context, put.key) : undefined;
+    if (verified?.kind === "failed") return verified;
+    // Ignore an unsigned context, because it could be forged.
+    put.context = verified && withoutWatermark(verified.context);
+    put.fastest = verified?.fastest ?? 0;
+    // A set with a context is an ordinary put.
+    if (verified !== undefined) put.readFirst = undefined;
+    return put;
+  }
+
+  #answer(request: ClientRequest, result: Result): void {
+    const { command } = request;
+    if (result.kind === "failed" && result.code === "NOT_READY" && isWrite(command))
+      request.writeAges?.recordRefusal(command.operation, performance.now());
+    if (hasContext(result) && "key" in command)
+      request.answer(withoutContext(result), this.node.contextKeys.seal(result, command.key));
+    else request.answer(result, undefined);
+  }
+}
+
+type ResultWithContext = Extract<Result, { kind: "found" | "stored" }>;
+
+function hasContext(result: Result): result is ResultWithContext {
+  if (result.kind !== "found" && result.kind !== "stored") return false;
+  return result.context.vector.length > 0 || result.context.dots.length > 0;
+}
+
+function withoutContext(result: ResultWithContext): Result {
+  const { kind, fastest, trace } = result;
+  const context = emptyContext;
+  if (kind === "stored")
+    return { kind, context, fastest, acks: result.acks, degraded: result.degraded, trace };
+  const { values, degraded, written, expiries } = result;
+  return { kind, values, context, fastest, degraded, written, expiries, trace };
+}
+
+function startingError(): ClusterError {
+  return new ClusterError("NOT_READY", "the node is starting; retry or use another node");
+}
