@@ -8,7 +8,7 @@
  */
 
 import type { Key } from "../core/base/key.ts";
-import { decodeUnverifiedContext } from "../core/protocol/context-token.ts";
+import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import { type CausalContext, includesContext } from "../core/versions/versions.ts";
 import { hasWatermark } from "../core/versions/watermark-context.ts";
 import { ClusterError, isClusterError } from "../errors.ts";

@@ -252,7 +252,7 @@ export interface ContextKeysMessage {
 
 /**
  * Messages between a client and a node. `token` carries the signed causal context
- * (protocol/context-token.ts). The `context` field of the command or result is left empty.
+ * (protocol/signed-context.ts). The `context` field of the command or result is left empty.
  */
 export type ClientMessage =
   | {

@@ -8,7 +8,7 @@ import { Context } from "../../src/client/context.ts";
 import { ClusterSession } from "../../src/client/session.ts";
 import { UpdateQueue } from "../../src/client/update-queue.ts";
 import { keyOf } from "../../src/core/base/key.ts";
-import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/context-token.ts";
+import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/signed-context.ts";
 import {
   applyWrite,
   contextOf,

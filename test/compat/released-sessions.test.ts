@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
-import { decodeUnverifiedContext } from "../../src/core/protocol/context-token.ts";
+import { decodeUnverifiedContext } from "../../src/core/protocol/signed-context.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { buildReleased, releasedVersions } from "./released.mjs";
 

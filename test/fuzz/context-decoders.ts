@@ -9,7 +9,7 @@ import {
   decodeUnverifiedContext,
   signContext,
   verifyContext,
-} from "../../src/core/protocol/context-token.ts";
+} from "../../src/core/protocol/signed-context.ts";
 import { WireWriter } from "../../src/core/protocol/writer.ts";
 import { clusterCodes, isClusterError } from "../../src/errors.ts";
 import { decodeIdentity, encodeIdentity, newMacKey } from "../../src/server/membership/identity.ts";

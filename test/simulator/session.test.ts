@@ -10,7 +10,7 @@ import { ClusterSession } from "../../src/client/session.ts";
 import type { Key } from "../../src/core/base/key.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
-import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/context-token.ts";
+import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/signed-context.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import { includesContext } from "./causality.ts";

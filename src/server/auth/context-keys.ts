@@ -14,7 +14,7 @@ import {
   type MacKey,
   signContext,
   verifyContext,
-} from "../../core/protocol/context-token.ts";
+} from "../../core/protocol/signed-context.ts";
 
 export interface ContextKeysDeps {
   readonly clusterId: string;

@@ -9,8 +9,8 @@
 import type { NodeId } from "../../core/base/ids.ts";
 import type { Lane, Message } from "../../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
-import type { MacKey } from "../../core/protocol/context-token.ts";
 import { laneOf } from "../../core/protocol/kinds.ts";
+import type { MacKey } from "../../core/protocol/signed-context.ts";
 import type { MemberAddresses } from "../../core/ring/address-changes.ts";
 import { clusterProtocolOf, type RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";

@@ -6,7 +6,7 @@
 import { randomBytes, randomInt } from "node:crypto";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { Millis, NodeId } from "../../core/base/ids.ts";
-import type { MacKey } from "../../core/protocol/context-token.ts";
+import type { MacKey } from "../../core/protocol/signed-context.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { ContextKeys, type MacKeys } from "../auth/context-keys.ts";

@@ -9,7 +9,7 @@
 import { createCipheriv, createDecipheriv, createHmac, randomBytes } from "node:crypto";
 import { type Key, keyOf } from "../../core/base/key.ts";
 import { bucketBytesMax, keyBytesMax } from "../../core/base/limits.ts";
-import type { MacKey } from "../../core/protocol/context-token.ts";
+import type { MacKey } from "../../core/protocol/signed-context.ts";
 import { invalidArgument } from "../../errors.ts";
 import { type Scope, scopeContains } from "../auth/authorization.ts";
 import type { MacKeys } from "../auth/context-keys.ts";

@@ -11,9 +11,9 @@ import {
 } from "../../../src/core/base/limits.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
-import { signContext, verifyContext } from "../../../src/core/protocol/context-token.ts";
 import { kinds, laneOf, type MessageKind } from "../../../src/core/protocol/kinds.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
+import { signContext, verifyContext } from "../../../src/core/protocol/signed-context.ts";
 import { listLengthMax } from "../../../src/core/protocol/writer.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../../src/core/versions/versions.ts";

@@ -6,7 +6,7 @@ import type { Client, ConnectOptions } from "../../../src/client/api.ts";
 import { connectWith } from "../../../src/client/client.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
-import { signContext, verifyContext } from "../../../src/core/protocol/context-token.ts";
+import { signContext, verifyContext } from "../../../src/core/protocol/signed-context.ts";
 import { clientLimits } from "../../../src/server/connections/client-connection.ts";
 import { Clients } from "../../../src/server/connections/clients.ts";
 import type { IncomingConnection } from "../../../src/server/listener/listener.ts";

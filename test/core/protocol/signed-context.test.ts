@@ -11,7 +11,7 @@ import {
   type MacKey,
   signContext,
   verifyContext,
-} from "../../../src/core/protocol/context-token.ts";
+} from "../../../src/core/protocol/signed-context.ts";
 import { type CausalContext, emptyContext } from "../../../src/core/versions/versions.ts";
 import { anyContext, anyKey } from "../any-message.ts";
 
