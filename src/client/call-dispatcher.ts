@@ -141,7 +141,7 @@ export class CallDispatcher {
     const attemptMs = this.#outageRetries?.attemptTimeoutMs(call, remainingMs) ?? remainingMs;
     const command = commandForAttempt(call, attemptMs);
     const attempt = new CallAttempt(call, connection, now, this.#attemptObserver);
-    attempt.requestId = connection.send(command, call.request.token, attempt);
+    attempt.requestId = connection.send(command, call.request.signedContext, attempt);
     call.addAttempt(attempt);
   }
 

@@ -15,8 +15,7 @@ export interface CallRequest {
   readonly command: Command;
   /** The high 32 bits of the key's hash, which select the partition. Undefined means any node. */
   readonly position: Pick<Key, "high"> | undefined;
-  /** The signed causal context of a write. */
-  readonly token: Uint8Array | undefined;
+  readonly signedContext: Uint8Array | undefined;
   /** The preferred coordinator, or 0 for none. */
   readonly preferred: NodeId;
   readonly timeoutMs: number;
@@ -31,7 +30,7 @@ export interface NodeConnection {
   readonly lastReceivedAt: number;
   /** Routing prefers other nodes until this time, because a request on this connection was slow. */
   avoidUntil: number;
-  send(command: Command, token: Uint8Array | undefined, listener: ReplyListener): number;
+  send(command: Command, signedContext: Uint8Array | undefined, listener: ReplyListener): number;
   cancel(request: number): void;
   recordLatency(ms: number): void;
   /** Adapts the in-flight request limit. `ms` is how long a request took to succeed or time out. */

@@ -234,7 +234,7 @@ class ClusterClient
     const { result } = await this.#deps.calls.run({
       command: { kind: "admin", name, arguments: text, deadlineMs: 0 },
       position: undefined,
-      token: undefined,
+      signedContext: undefined,
       preferred: 0,
       timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
       signal: checkedSignal(options.signal),

@@ -21,7 +21,7 @@ import { routingCostOf } from "./routing.ts";
 export interface NodeReply {
   readonly result: Result;
   /** The signed causal context of the result. */
-  readonly token: Uint8Array | undefined;
+  readonly signedContext: Uint8Array | undefined;
 }
 
 /** The callbacks of one request. At most one of them is called, and only once. */
@@ -120,19 +120,19 @@ export class Connection {
     return routingCostOf(latencyMs, this.#pendingRequests.size, this.#unsentCount);
   }
 
-  /** Sends a command and returns its request ID. `token` is the signed causal context. */
-  send(command: Command, token: Uint8Array | undefined, listener: ReplyListener): number {
+  /** Sends a command and returns its request ID. */
+  send(command: Command, signedContext: Uint8Array | undefined, listener: ReplyListener): number {
     this.#lastRequestId = (this.#lastRequestId % 0xffffffff) + 1;
     const request = this.#lastRequestId;
     if (versionRequiredByCommand(command) <= this.#frameWriter.version) {
-      this.#enqueue({ kind: "request", request, command, token });
+      this.#enqueue({ kind: "request", request, command, signedContext });
     } else {
       // The node's protocol is too old for this command, because the node was downgraded during a
       // cluster upgrade. Fail the attempt with NOT_READY, so that the call tries another node.
       const result = failed("NOT_READY", `${this.address} runs an older Everwrite; upgrade it`);
       setImmediate(() => {
         this.lastReceivedAt = performance.now();
-        this.#onMessage({ kind: "result", request, result, token: undefined });
+        this.#onMessage({ kind: "result", request, result, signedContext: undefined });
       });
     }
     this.#pendingRequests.add(request, listener);

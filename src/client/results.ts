@@ -17,9 +17,9 @@ import { type Resolver, resolvers, type WrittenValue } from "./resolvers.ts";
 
 const noBytes = new Uint8Array(0);
 
-export function foundFromReply({ result, token }: NodeReply): Found {
+export function foundFromReply({ result, signedContext }: NodeReply): Found {
   if (result.kind !== "found") throw unexpectedReplyError(result);
-  const context = new Context(copyForCaller(token ?? noBytes), result.fastest);
+  const context = new Context(copyForCaller(signedContext ?? noBytes), result.fastest);
   // Copy the values, because they are unaligned views of a buffer that other replies share.
   return new FoundValues(
     result,
@@ -100,9 +100,9 @@ export function collapseIfEqual(values: readonly Uint8Array[]): readonly Uint8Ar
   return areAllEqual(values) ? values.slice(0, 1) : values;
 }
 
-export function storedFromReply({ result, token }: NodeReply): Stored {
+export function storedFromReply({ result, signedContext }: NodeReply): Stored {
   if (result.kind !== "stored") throw unexpectedReplyError(result);
-  const context = new Context(copyForCaller(token ?? noBytes), result.fastest);
+  const context = new Context(copyForCaller(signedContext ?? noBytes), result.fastest);
   const { acks, trace } = result;
   return withDegraded(trace ? { context, acks, trace } : { context, acks }, result);
 }

@@ -183,7 +183,7 @@ async function* scanEntries<T>(
       .run({
         command: pageCommand(scan, partition, limit, after),
         position: { high: partition * (0x100000000 / partitions) },
-        token: undefined,
+        signedContext: undefined,
         preferred: 0,
         timeoutMs,
         signal,
@@ -243,7 +243,7 @@ export async function scanForKey(
     const { result } = await calls.run({
       command: { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs: 0 },
       position: key,
-      token: undefined,
+      signedContext: undefined,
       preferred: 0,
       timeoutMs: remainingMs(),
       signal,

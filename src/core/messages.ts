@@ -251,7 +251,7 @@ export interface ContextKeysMessage {
 }
 
 /**
- * Messages between a client and a node. `token` carries the signed causal context
+ * Messages between a client and a node. The causal context is sent in `signedContext`
  * (protocol/signed-context.ts). The `context` field of the command or result is left empty.
  */
 export type ClientMessage =
@@ -259,13 +259,13 @@ export type ClientMessage =
       readonly kind: "request";
       readonly request: RequestId;
       readonly command: Command;
-      readonly token: Uint8Array | undefined;
+      readonly signedContext: Uint8Array | undefined;
     }
   | {
       readonly kind: "result";
       readonly request: RequestId;
       readonly result: Result;
-      readonly token: Uint8Array | undefined;
+      readonly signedContext: Uint8Array | undefined;
     }
   /** Subscribes the client to ring and liveness changes. */
   | {

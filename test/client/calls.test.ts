@@ -7,7 +7,7 @@ import {
   createDispatcher,
   getCommand,
   nextMicrotask,
-  noToken,
+  noContext,
   putCommand,
   requestFor,
   trackOutcome,
@@ -329,7 +329,8 @@ test("close rejects all calls with the correct applied value and stops the timer
   ]);
   expect(vi.getTimerCount()).toBe(0);
   // Replies and disconnects after close have no effect.
-  for (const { listener } of connections[0].sent) listener.onReply({ result: stored, ...noToken });
+  for (const { listener } of connections[0].sent)
+    listener.onReply({ result: stored, ...noContext });
   connections[1].disconnect();
   calls.dispatchWaiting();
   expect(vi.getTimerCount()).toBe(0);

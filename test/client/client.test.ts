@@ -143,7 +143,7 @@ describe("one deadline covers", () => {
     const now = performance.now.bind(performance);
     const later = vi.spyOn(performance, "now").mockImplementation(() => now() + 150);
     const request = node.requests[0]?.request ?? 0;
-    node.broadcast({ kind: "result", request, result: found("value"), token: undefined });
+    node.broadcast({ kind: "result", request, result: found("value"), signedContext: undefined });
     expect(await outcome).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
     later.mockRestore();
     expect(node.commands[1]?.deadlineMs).toBeLessThanOrEqual(150);
@@ -248,7 +248,7 @@ describe("scan", () => {
         kind: "result",
         request: node.requests[at]?.request ?? 0,
         result,
-        token: undefined,
+        signedContext: undefined,
       });
     };
     reply(1, refusal("FORBIDDEN"));

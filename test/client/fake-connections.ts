@@ -10,7 +10,7 @@ import type { Command } from "../../src/core/commands.ts";
 import type { ClusterError } from "../../src/errors.ts";
 
 const key = keyOf("", new Uint8Array([1]));
-export const noToken = { token: undefined };
+export const noContext = { signedContext: undefined };
 
 export class FakeConnection implements NodeConnection {
   latencyMs = 1;
@@ -39,7 +39,7 @@ export class FakeConnection implements NodeConnection {
 
   answer(result: NodeReply["result"], at = this.sent.length - 1): void {
     this.markResponsive();
-    this.sent[at]?.listener.onReply({ result, ...noToken });
+    this.sent[at]?.listener.onReply({ result, ...noContext });
   }
 
   disconnect(): void {
@@ -111,7 +111,7 @@ export function requestFor(command: Command, overrides: Partial<CallRequest> = {
   return {
     command,
     position: key,
-    token: undefined,
+    signedContext: undefined,
     preferred: 0,
     timeoutMs: 5000,
     signal: undefined,

@@ -159,8 +159,8 @@ export class FakeNode {
       const result = this.answer(message.command);
       if (result === "cut") socket.terminate();
       else if (result !== "silence") {
-        const token = new Uint8Array(0);
-        send(socket, { kind: "result", request: message.request, result, token });
+        const signedContext = new Uint8Array(0);
+        send(socket, { kind: "result", request: message.request, result, signedContext });
       }
     }
   }

@@ -120,7 +120,7 @@ describe("members", () => {
     await Promise.all(keys.map((key) => client.get(key)));
     expect(b.requests.length).toBe(before);
     expect(b.connections).toBe(1);
-    b.broadcast({ kind: "result", request, result: found("at last"), token: undefined });
+    b.broadcast({ kind: "result", request, result: found("at last"), signedContext: undefined });
     expect(text((await slow).value)).toBe("at last");
     await until(() => b.connections === 0);
   });
@@ -266,7 +266,8 @@ describe("routing", () => {
     }
     expect(c.requests.length).toBe(before);
     for (const { node, request } of slow()) {
-      node.broadcast({ kind: "result", request, result: found("at last"), token: undefined });
+      const result = found("at last");
+      node.broadcast({ kind: "result", request, result, signedContext: undefined });
     }
     await Promise.all(calls);
   });
@@ -357,7 +358,7 @@ describe("a connection", () => {
     await until(() => a.requests.length === inFlightMax);
     a.answer = () => found("later");
     for (const { request } of [...a.requests]) {
-      a.broadcast({ kind: "result", request, result: found("first"), token: undefined });
+      a.broadcast({ kind: "result", request, result: found("first"), signedContext: undefined });
     }
     const values = (await Promise.all(gets)).map(({ value }) => text(value));
     expect(values.filter((value) => value === "later").length).toBe(50);

@@ -213,7 +213,7 @@ const exchange = { exchange: safeInteger, partition: small };
 const hashes = fc.array(hash, { maxLength: 6 });
 const ballot = fc.record({ round: safeInteger, node: small });
 const sequence = { sequence: safeInteger };
-const token = fc.option(fc.uint8Array({ maxLength: 50 }), { nil: undefined });
+const signedContext = fc.option(fc.uint8Array({ maxLength: 50 }), { nil: undefined });
 const lives = fc.array(fc.record({ started: time, heartbeat: safeInteger }), { maxLength: 4 });
 const heartbeats = fc.array(
   fc.record({
@@ -398,8 +398,8 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
       { maxLength: 8 },
     ),
   },
-  request: { request: safeInteger, command, token },
-  result: { request: safeInteger, result, token },
+  request: { request: safeInteger, command, signedContext },
+  result: { request: safeInteger, result, signedContext },
   "watch-ring": {},
   "ring-news": { state: anyRing, down: nodes },
   "go-away": {},

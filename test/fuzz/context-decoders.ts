@@ -73,19 +73,19 @@ function contextCases(): CaseGenerator {
   };
 }
 
-/** Signs a mutated token with the cluster key, so that decoding gets past the MAC check. */
-function sign(token: Uint8Array): void {
-  const end = token.length - macBytes;
+/** Signs a mutated context with the cluster key, so that decoding gets past the MAC check. */
+function sign(signed: Uint8Array): void {
+  const end = signed.length - macBytes;
   if (end < 10) return;
   const covered = new WireWriter();
-  covered.raw(token.subarray(0, end));
+  covered.raw(signed.subarray(0, end));
   covered.hex(clusterId, 16);
   covered.text(key.bucket);
   covered.block(key.bytes);
   const { high, low } = sipHash(macKey.bytes, covered.bytes, covered.at);
   const mac = new WireWriter();
   mac.words(high, low);
-  token.set(mac.bytes.subarray(0, macBytes), end);
+  signed.set(mac.bytes.subarray(0, macBytes), end);
 }
 
 function contextStringCases(): CaseGenerator {

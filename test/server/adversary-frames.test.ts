@@ -39,7 +39,7 @@ function putRequest(name = key): Message {
   return {
     kind: "request",
     request: 7,
-    token: undefined,
+    signedContext: undefined,
     command: {
       kind: "put",
       key: name,
@@ -164,7 +164,12 @@ describe("a frame is rejected without effect", () => {
         deadlineMs: 1000,
       } as unknown as Message,
       { kind: "go-away" },
-      { kind: "result", request: 1, result: { kind: "answer", json: "1" }, token: undefined },
+      {
+        kind: "result",
+        request: 1,
+        result: { kind: "answer", json: "1" },
+        signedContext: undefined,
+      },
     ];
     for (const message of asNode) {
       expect([message.kind, await send(rawFrame(payloadOf(message)))]).toEqual([

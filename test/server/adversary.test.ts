@@ -66,7 +66,7 @@ const attackKey = keyOf("", bytes("attack"));
 const putFrame: Uint8Array = framesOf({
   kind: "request",
   request: 1,
-  token: undefined,
+  signedContext: undefined,
   command: {
     kind: "put",
     key: attackKey,
@@ -279,7 +279,7 @@ describe("a node is refused", () => {
     const joining = framesOf({
       kind: "request",
       request: 1,
-      token: undefined,
+      signedContext: undefined,
       command: {
         kind: "admin",
         name: "join",

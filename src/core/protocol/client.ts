@@ -14,8 +14,8 @@ export function writeClientMessage(writer: WireWriter, message: ClientMessage): 
     case "request":
     case "result":
       writer.varint(message.request);
-      writer.u8(message.token === undefined ? 0 : 1);
-      if (message.token !== undefined) writer.block(message.token);
+      writer.u8(message.signedContext === undefined ? 0 : 1);
+      if (message.signedContext !== undefined) writer.block(message.signedContext);
       if (message.kind === "request") writeCommand(writer, message.command);
       else writeResult(writer, message.result);
       break;
@@ -35,13 +35,13 @@ export function readClientMessage(reader: WireReader, code: number): ClientMessa
   switch (code) {
     case kinds.request: {
       const request = reader.varint();
-      const token = readSignedContext(reader);
-      return { kind: "request", request, command: readCommand(reader), token };
+      const signedContext = readSignedContext(reader);
+      return { kind: "request", request, command: readCommand(reader), signedContext };
     }
     case kinds.result: {
       const request = reader.varint();
-      const token = readSignedContext(reader);
-      return { kind: "result", request, result: readResult(reader), token };
+      const signedContext = readSignedContext(reader);
+      return { kind: "result", request, result: readResult(reader), signedContext };
     }
     case kinds["watch-ring"]:
       return { kind: "watch-ring" };

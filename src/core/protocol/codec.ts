@@ -208,7 +208,7 @@ function buildUnsupportedReply(
   const request = reader.varint();
   const result = failed("PROTOCOL_UNSUPPORTED", `${error.message}; upgrade Everwrite on the node`);
   if (code === kinds.forward) return { kind: "forward-reply", request, result };
-  return { kind: "result", request, result, token: undefined };
+  return { kind: "result", request, result, signedContext: undefined };
 }
 
 interface MessageGroupCodec {

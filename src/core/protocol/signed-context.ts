@@ -1,6 +1,6 @@
 /**
- * Signed causal contexts, called tokens in this file. The MAC stops clients from forging or
- * altering a context, or using it with another key or cluster. Contexts are not encrypted.
+ * Signed causal contexts. The MAC stops clients from forging or altering a context, or using it with
+ * another key or cluster. Contexts are not encrypted.
  *
  * Layout: version, MAC key number, 4 bytes of the cluster ID, 4 bytes of the key's hash, the
  * preferred coordinator, the context, and the 8-byte MAC (SipHash). The two 4-byte fields only
@@ -65,8 +65,8 @@ export function signContext(
   scope: ContextScope,
   macKeys: readonly [MacKey, ...MacKey[]],
 ): Uint8Array {
-  const token = encodeAndSign(trimOperations(payload), scope, macKeys[0]);
-  if (token.length <= contextBytesMax) return token;
+  const signed = encodeAndSign(trimOperations(payload), scope, macKeys[0]);
+  if (signed.length <= contextBytesMax) return signed;
   const { context, fastest } = payload;
   const vector = context.vector.map(({ actor, counter }) => ({ actor, counter, time: 0 }));
   const minimal = { vector, dots: context.dots, operations: [] };
@@ -109,21 +109,21 @@ function encodeAndSign(
 
 /** Verifies and decodes a signed context. `macKeys` are the cluster's two newest signing keys. */
 export function verifyContext(
-  token: Uint8Array,
+  signed: Uint8Array,
   scope: ContextScope,
   macKeys: readonly MacKey[],
 ): ContextVerification {
   const { key } = scope;
-  const { length } = token;
+  const { length } = signed;
   cacheClusterId(scope.clusterId);
   if (length > contextBytesMax) {
     const message = `context is ${length} bytes, limit ${contextBytesMax}; ${readAgainAdvice}`;
     return failed("CONTEXT_TOO_LARGE", message);
   }
-  if (length < headerBytes + macBytes || token[0] !== version) {
+  if (length < headerBytes + macBytes || signed[0] !== version) {
     return invalidContext(`context of ${length} bytes is truncated or has an unknown version`);
   }
-  const reader = new WireReader(token);
+  const reader = new WireReader(signed);
   reader.at = 2;
   const tag = reader.u32();
   if (tag !== clusterTag) {
@@ -133,28 +133,28 @@ export function verifyContext(
   if (reader.u32() !== key.low) {
     return failed("CONTEXT_WRONG_KEY", `the context belongs to another key; ${readAgainAdvice}`);
   }
-  const number = token[1];
+  const number = signed[1];
   const macKey = macKeys.find((known) => (known.number & 0xff) === number);
   if (macKey === undefined)
     return invalidContext("the context's signing key is expired or unknown");
   writer.at = 0;
-  writer.raw(token);
+  writer.raw(signed);
   const expected = macOf(length - macBytes, key, macKey);
-  if (!macMatches(token, length - macBytes, expected))
+  if (!macMatches(signed, length - macBytes, expected))
     return invalidContext("the context's signature does not match");
-  const payload = decodePayload(token);
+  const payload = decodePayload(signed);
   if (payload === undefined) return invalidContext("the context is malformed");
   return { kind: "context", context: payload.context, fastest: payload.fastest };
 }
 
 /** Decodes a signed context without verifying it. Returns an empty context if it is malformed. */
-export function decodeUnverifiedContext(token: Uint8Array): CausalContext {
-  return decodePayload(token)?.context ?? emptyContext;
+export function decodeUnverifiedContext(signed: Uint8Array): CausalContext {
+  return decodePayload(signed)?.context ?? emptyContext;
 }
 
-function decodePayload(token: Uint8Array): ContextPayload | undefined {
-  if (token.length < headerBytes + macBytes || token[0] !== version) return undefined;
-  return tryDecode(token, readPayload);
+function decodePayload(signed: Uint8Array): ContextPayload | undefined {
+  if (signed.length < headerBytes + macBytes || signed[0] !== version) return undefined;
+  return tryDecode(signed, readPayload);
 }
 
 function readPayload(reader: WireReader): ContextPayload {
@@ -174,11 +174,11 @@ function macOf(end: number, key: Key, { bytes }: MacKey): Hash {
 }
 
 /** Compares in constant time to prevent timing attacks. */
-function macMatches(token: Uint8Array, at: number, { high, low }: Hash): boolean {
+function macMatches(signed: Uint8Array, at: number, { high, low }: Hash): boolean {
   let difference = 0;
   for (let i = 0; i < macBytes; i++) {
     const word = i < 4 ? high : low;
-    difference |= (token[at + i] ?? 0) ^ ((word >>> (24 - 8 * (i & 3))) & 0xff);
+    difference |= (signed[at + i] ?? 0) ^ ((word >>> (24 - 8 * (i & 3))) & 0xff);
   }
   return difference === 0;
 }

@@ -60,8 +60,8 @@ export class ContextKeys {
   }
 
   /** Verifies and decodes a signed causal context that a client sent for `key`. */
-  open(token: Uint8Array, key: Key): ContextVerification {
-    return verifyContext(token, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);
+  open(signedContext: Uint8Array, key: Key): ContextVerification {
+    return verifyContext(signedContext, { clusterId: this.#deps.clusterId, key }, this.#activeKeys);
   }
 
   /** Creates a signing key and returns its version. Changes nothing if saving the key fails. */

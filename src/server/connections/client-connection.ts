@@ -89,16 +89,16 @@ export class ClientConnection {
     return false;
   }
 
-  respond(request: RequestId, result: Result, token: Uint8Array | undefined): void {
+  respond(request: RequestId, result: Result, signedContext: Uint8Array | undefined): void {
     this.#inFlightRequests.take(request);
-    if (!this.send({ kind: "result", request, result, token }))
+    if (!this.send({ kind: "result", request, result, signedContext }))
       this.refuse(request, failed("INTERNAL", "the response exceeds the maximum frame size"));
     if (this.#reads.hasQueuedReads) this.#reads.startQueued(this.#unsentBytes());
   }
 
   /** Sends a failure response without changing the set of requests in flight. */
   refuse(request: RequestId, result: Failed): void {
-    this.send({ kind: "result", request, result, token: undefined });
+    this.send({ kind: "result", request, result, signedContext: undefined });
   }
 
   /** Queues a message for the client. Returns false if it exceeds the maximum frame size. */

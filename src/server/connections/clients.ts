@@ -202,12 +202,12 @@ class WebSocketRequest implements ClientRequest {
   constructor(
     connection: ClientConnection,
     { caller, writeAges }: ConnectedClient,
-    { request, command, token }: Message & { readonly kind: "request" },
+    { request, command, signedContext }: Message & { readonly kind: "request" },
     stats: ProtocolStats,
   ) {
     this.caller = caller;
     this.command = withImpliedWatermark(command);
-    this.context = token;
+    this.context = signedContext;
     this.writeAges = writeAges;
     this.#connection = connection;
     this.#id = request;

@@ -74,7 +74,7 @@ function answerPoll(socket: Socket, bytes: Uint8Array, waiting: WaitingNode): vo
         ? { kind: "answer", json: JSON.stringify({ waiting }) }
         : failed("NOT_READY", bootstrapRefusal.message);
     const reply = new FrameWriter(socket.version);
-    reply.add({ kind: "result", request, token: undefined, result });
+    reply.add({ kind: "result", request, signedContext: undefined, result });
     for (const part of reply.take()) socket.send(part);
   }
   socket.close(1000, "done");

@@ -74,7 +74,7 @@ function encodeRequest({ name, timeoutMs, arguments: args }: SeedCommand, versio
   // Give the seed an earlier deadline, so that its error arrives before the local timeout.
   const deadlineMs = Math.ceil(0.9 * timeoutMs);
   const command = { kind: "admin", name, arguments: JSON.stringify(args), deadlineMs } as const;
-  frame.add({ kind: "request", request: 1, token: undefined, command });
+  frame.add({ kind: "request", request: 1, signedContext: undefined, command });
   return frame.take();
 }
 

@@ -145,7 +145,7 @@ const examples: Readonly<Record<string, Message>> = {
   put: {
     kind: "request",
     request: 1,
-    token: undefined,
+    signedContext: undefined,
     command: {
       kind: "put",
       key: cart,
@@ -162,7 +162,7 @@ const examples: Readonly<Record<string, Message>> = {
   found: {
     kind: "result",
     request: 1,
-    token: Uint8Array.of(1, 2, 3),
+    signedContext: Uint8Array.of(1, 2, 3),
     result: {
       kind: "found",
       values: [bytes("milk")],
@@ -173,7 +173,7 @@ const examples: Readonly<Record<string, Message>> = {
       trace: undefined,
     },
   },
-  failed: { kind: "result", request: 1, token: undefined, result: failed },
+  failed: { kind: "result", request: 1, signedContext: undefined, result: failed },
 };
 
 function frameOf(...messages: readonly Message[]): Uint8Array {

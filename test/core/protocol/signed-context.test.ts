@@ -38,30 +38,30 @@ function macKey(number: number): MacKey {
   return { number, bytes: new Uint8Array(16).fill(number) };
 }
 
-function codeOf(token: Uint8Array, other: Partial<typeof scope> = {}, accepted = keys): string {
-  const verified = verifyContext(token, { ...scope, ...other }, accepted);
+function codeOf(signed: Uint8Array, other: Partial<typeof scope> = {}, accepted = keys): string {
+  const verified = verifyContext(signed, { ...scope, ...other }, accepted);
   return verified.kind === "failed" ? verified.code : verified.kind;
 }
 
 test("a signed context round-trips for any key", () => {
   const property = fc.property(anyContext, anyKey, fc.nat({ max: 900 }), (drawn, key, fastest) => {
     const any = { ...drawn, operations: drawn.operations.slice(0, operationsKept) };
-    const token = signContext({ context: any, fastest }, { clusterId, key }, keys);
-    const verified = verifyContext(token, { clusterId, key }, keys);
+    const signed = signContext({ context: any, fastest }, { clusterId, key }, keys);
+    const verified = verifyContext(signed, { clusterId, key }, keys);
     expect(verified).toEqual({ kind: "context", context: any, fastest });
-    expect(decodeUnverifiedContext(token)).toEqual(any);
+    expect(decodeUnverifiedContext(signed)).toEqual(any);
   });
   fc.assert(property, { seed, numRuns: 200 });
 });
 
-test("a token keeps the 8 newest operation IDs and all retried ones", () => {
+test("a signed context keeps the 8 newest operation IDs and all retried ones", () => {
   const operations = Array.from({ length: 40 }, (_, i) => {
     return { at: 1_763_700_000_000 - i, nonce: i, retried: i % 10 === 9 };
   });
-  const token = signContext({ context: { ...context, operations }, fastest: 3 }, scope, keys);
+  const signed = signContext({ context: { ...context, operations }, fastest: 3 }, scope, keys);
   const kept = operations.filter(({ retried }, i) => retried || i < operationsKept);
-  expect(decodeUnverifiedContext(token)).toEqual({ ...context, operations: kept });
-  expect(verifyContext(token, scope, keys)).toMatchObject({ context: { operations: kept } });
+  expect(decodeUnverifiedContext(signed)).toEqual({ ...context, operations: kept });
+  expect(verifyContext(signed, scope, keys)).toMatchObject({ context: { operations: kept } });
 });
 
 test("an oversized context drops timestamps and operation IDs", () => {
@@ -70,41 +70,43 @@ test("an oversized context drops timestamps and operation IDs", () => {
     return { actor: actorOf(i), counter: i + 1, time: 1_763_700_000_000 };
   });
   const long = { ...context, vector: times };
-  const token = signContext({ context: long, fastest: 3 }, scope, keys);
-  expect(token.length).toBeLessThanOrEqual(contextBytesMax);
+  const signed = signContext({ context: long, fastest: 3 }, scope, keys);
+  expect(signed.length).toBeLessThanOrEqual(contextBytesMax);
   const vector = times.map((entry) => ({ ...entry, time: 0 }));
-  const verified = verifyContext(token, scope, keys);
+  const verified = verifyContext(signed, scope, keys);
   expect(verified).toMatchObject({ context: { vector, dots: [], operations: [] } });
 });
 
 describe("a context is refused", () => {
-  const token = signContext(payload, scope, keys);
+  const signed = signContext(payload, scope, keys);
 
   test("for a different key", () => {
     const others = [keyOf("", cart.bytes), keyOf("carts", new Uint8Array([1]))];
-    expect(others.map((key) => codeOf(token, { key }))).toEqual(Array(2).fill("CONTEXT_WRONG_KEY"));
+    expect(others.map((key) => codeOf(signed, { key }))).toEqual(
+      Array(2).fill("CONTEXT_WRONG_KEY"),
+    );
   });
 
   test("for a different key with the same hash", () => {
     const key = { ...keyOf("", new Uint8Array([1])), high: cart.high, low: cart.low };
-    expect(codeOf(token, { key })).toBe("CONTEXT_INVALID");
+    expect(codeOf(signed, { key })).toBe("CONTEXT_INVALID");
   });
 
   test("for a different cluster, even with the same ID prefix", () => {
-    expect(codeOf(token, { clusterId: "f".repeat(32) })).toBe("CONTEXT_WRONG_CLUSTER");
-    expect(codeOf(token, { clusterId: `${clusterId.slice(0, 31)}0` })).toBe("CONTEXT_INVALID");
+    expect(codeOf(signed, { clusterId: "f".repeat(32) })).toBe("CONTEXT_WRONG_CLUSTER");
+    expect(codeOf(signed, { clusterId: `${clusterId.slice(0, 31)}0` })).toBe("CONTEXT_INVALID");
   });
 
   test("if it is truncated, extended or has any bit flipped", () => {
-    for (let bit = 0; bit < 8 * token.length; bit++) {
-      const forged = token.slice();
+    for (let bit = 0; bit < 8 * signed.length; bit++) {
+      const forged = signed.slice();
       forged[bit >> 3] = (forged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       expect(codeOf(forged)).toMatch(/^CONTEXT_/);
     }
-    for (let length = 0; length < token.length; length++) {
-      expect(codeOf(token.subarray(0, length))).toBe("CONTEXT_INVALID");
+    for (let length = 0; length < signed.length; length++) {
+      expect(codeOf(signed.subarray(0, length))).toBe("CONTEXT_INVALID");
     }
-    expect(codeOf(Uint8Array.from([...token, 0]))).toBe("CONTEXT_INVALID");
+    expect(codeOf(Uint8Array.from([...signed, 0]))).toBe("CONTEXT_INVALID");
   });
 
   test("if it exceeds the size limit", () => {
@@ -113,7 +115,7 @@ describe("a context is refused", () => {
   });
 
   test("with a message that states the remedy", () => {
-    const verified = verifyContext(token.slice(1), scope, keys);
+    const verified = verifyContext(signed.slice(1), scope, keys);
     expect(verified).toMatchObject({
       applied: "no",
       message: expect.stringContaining("read the key again"),
@@ -122,17 +124,17 @@ describe("a context is refused", () => {
 });
 
 test("only the two newest signing keys are accepted", () => {
-  const token = signContext(payload, scope, keys);
-  expect(codeOf(token, {}, [macKey(9), macKey(8)])).toBe("context");
-  expect(codeOf(token, {}, [macKey(10), macKey(9)])).toBe("CONTEXT_INVALID");
+  const signed = signContext(payload, scope, keys);
+  expect(codeOf(signed, {}, [macKey(9), macKey(8)])).toBe("context");
+  expect(codeOf(signed, {}, [macKey(10), macKey(9)])).toBe("CONTEXT_INVALID");
 });
 
 test("a signing key number can exceed 255", () => {
-  const token = signContext(payload, scope, [macKey(300)]);
-  expect(codeOf(token, {}, [macKey(301), macKey(300)])).toBe("context");
+  const signed = signContext(payload, scope, [macKey(300)]);
+  expect(codeOf(signed, {}, [macKey(301), macKey(300)])).toBe("context");
 });
 
-test("an invalid token decodes as the empty context when it is not verified", () => {
+test("a malformed context decodes as empty when it is not verified", () => {
   for (const length of [0, 5, 17, 30]) {
     expect(decodeUnverifiedContext(new Uint8Array(length).fill(1))).toEqual(emptyContext);
   }

@@ -27,7 +27,7 @@ afterEach(async () => {
 
 const key = keyOf("", Uint8Array.of(107));
 const context = { ...emptyContext, vector: [{ actor: "0".repeat(16), counter: 3, time: 0 }] };
-const signedToken = Uint8Array.of(7, 7);
+const signed = Uint8Array.of(7, 7);
 
 interface TestServer {
   readonly clients: Clients;
@@ -60,9 +60,9 @@ async function startServer(limits: Partial<ClientLimits> = {}): Promise<TestServ
     isReady: () => true,
     ring: () => ring,
     contextKeys: {
-      seal: () => signedToken,
-      open: (token) =>
-        token[0] === 7
+      seal: () => signed,
+      open: (signedContext) =>
+        signedContext[0] === 7
           ? { kind: "context", context, fastest: 2 }
           : failed("CONTEXT_INVALID", "invalid context"),
     },
@@ -131,11 +131,11 @@ const found = (value: Uint8Array): Result => ({
   written: [{ time: 1, actor: "0".repeat(16) }],
   trace: undefined,
 });
-const request = (id: number, command: Command, token?: Uint8Array): Message => ({
+const request = (id: number, command: Command, signedContext?: Uint8Array): Message => ({
   kind: "request",
   request: id,
   command,
-  token,
+  signedContext,
 });
 
 async function expectStillServing(node: TestServer): Promise<void> {
@@ -174,10 +174,10 @@ test("contexts are signed in responses and verified in requests", async () => {
   node.requests.reply(node.submitted[0]?.id ?? 0, found(Uint8Array.of(1)));
   await until(() => client.received.length === 1);
   expect(client.received[0]).toMatchObject({
-    token: signedToken,
+    signedContext: signed,
     result: { context: emptyContext },
   });
-  client.send(request(2, put, signedToken), request(3, put, Uint8Array.of(1)), request(4, put));
+  client.send(request(2, put, signed), request(3, put, Uint8Array.of(1)), request(4, put));
   await until(() => node.submitted.length === 3 && client.received.length === 2);
   expect(node.submitted.slice(1).map(({ command }) => command)).toMatchObject([
     { context, fastest: 2 },
@@ -197,7 +197,7 @@ test("an unsigned context is ignored", async () => {
   for (const { command } of node.submitted) expect(command).toMatchObject({ context: undefined });
 });
 
-test("a key that was never written returns no context token", async () => {
+test("a key that was never written returns no signed context", async () => {
   const node = await startServer();
   const client = await connect(node);
   client.send(request(1, get));
@@ -205,7 +205,7 @@ test("a key that was never written returns no context token", async () => {
   const nothing = { ...found(Uint8Array.of()), values: [], written: [], context: emptyContext };
   node.requests.reply(node.submitted[0]?.id ?? 0, nothing as Result);
   await until(() => client.received.length === 1);
-  expect(client.received[0]).toMatchObject({ token: undefined, result: { values: [] } });
+  expect(client.received[0]).toMatchObject({ signedContext: undefined, result: { values: [] } });
 });
 
 test("server-level commands do not reach the core", async () => {

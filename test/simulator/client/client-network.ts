@@ -155,7 +155,7 @@ export class ClientNetwork {
       contextKeys: {
         activeKeys: macKeys,
         seal: (payload, key) => signContext(payload, { clusterId, key }, macKeys),
-        open: (token, key) => verifyContext(token, { clusterId, key }, macKeys),
+        open: (signed, key) => verifyContext(signed, { clusterId, key }, macKeys),
       },
       isReady: () => true,
       ring: () => ring,
