@@ -167,6 +167,10 @@ export function isWrite(command: Command): command is WriteCommand {
   return commandTraits[command.kind].access === "write";
 }
 
+export function opOf(command: Command): Command["kind"] | "delete" {
+  return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
+}
+
 export function versionRequiredByCommand(command: Command): number {
   const traits: Traits<Command> = commandTraits[command.kind];
   return traits.protocol(command);

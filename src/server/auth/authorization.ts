@@ -3,11 +3,10 @@
  * command before executing it. Commands forwarded between nodes are not checked again.
  */
 
-import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { adminCommandEntry } from "../../core/admin/command-table.ts";
 import { isObject, tryParseJson } from "../../core/admin/handler.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
-import type { Command } from "../../core/commands.ts";
+import { type Command, isWrite, opOf } from "../../core/commands.ts";
 
 export type Role = "read" | "write" | "admin";
 
@@ -44,22 +43,12 @@ export function callerOf(principal: Principal, remote: string): Caller {
 
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
 export function authorizeCommand(principal: Principal, command: Command): Failed | undefined {
-  const { role, name } = principal;
-  switch (command.kind) {
-    case "get":
-      return authorizeDataAccess(principal, "get", command.key.bucket, command.key.bytes);
-    case "scan":
-      return authorizeDataAccess(principal, "scan", command.bucket, command.prefix);
-    case "put": {
-      const verb = command.value === undefined ? "delete" : "put";
-      if (role === "read") return forbidden(`${name} is read-only and may not ${verb}`);
-      return authorizeDataAccess(principal, verb, command.key.bucket, command.key.bytes);
-    }
-    case "admin":
-      return authorizeAdminCommand(principal, command.name);
-    default:
-      return unreachable(command);
-  }
+  if (command.kind === "admin") return authorizeAdminCommand(principal, command.name);
+  if (principal.role === "read" && isWrite(command))
+    return forbidden(`${principal.name} is read-only and may not ${opOf(command)}`);
+  return command.kind === "scan"
+    ? authorizeDataAccess(principal, "a scan of this prefix", command.bucket, command.prefix)
+    : authorizeDataAccess(principal, "access to this key", command.key.bucket, command.key.bytes);
 }
 
 function authorizeAdminCommand(principal: Principal, command: string): Failed | undefined {
@@ -90,17 +79,16 @@ export function restrictToScopes({ scopes }: Principal, command: Command): Comma
   return { ...command, arguments: JSON.stringify({ withData: args["withData"] === true, only }) };
 }
 
+/** `action` names no command, because a put or delete is often refused at its preceding read. */
 function authorizeDataAccess(
   { role, name, scopes }: Principal,
-  verb: string,
+  action: string,
   bucket: string,
   keyOrPrefix: Uint8Array,
 ): Failed | undefined {
   if (role === "newcomer") return forbidden("a joining node may not read or write data");
   const allows = (scope: Scope) => scopeContains(scope, bucket, keyOrPrefix);
   if (scopes === undefined || scopes.some(allows)) return undefined;
-  // A put or delete often reads the key first, so the refused command may not be the user's.
-  const action = verb === "scan" ? "a scan of this prefix" : "access to this key";
   return forbidden(`${name} is limited to key prefixes that do not allow ${action}`);
 }
 

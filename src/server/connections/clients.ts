@@ -6,7 +6,7 @@
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
-import { type Command, isRead, type Result } from "../../core/commands.ts";
+import { type Command, isRead, opOf, type Result } from "../../core/commands.ts";
 import type { Message } from "../../core/messages.ts";
 import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
@@ -17,7 +17,7 @@ import { type Caller, callerOf, type Principal } from "../auth/authorization.ts"
 import { bearerToken } from "../listener/http-connections.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import type { Log } from "../logging/log.ts";
-import { opOf, type ProtocolStats, type RequestStats } from "../metrics/request-metrics.ts";
+import type { ProtocolStats, RequestStats } from "../metrics/request-metrics.ts";
 import type { WriteAgeEstimator } from "../requests/request-age.ts";
 import type { ClientRequest, RequestService } from "../requests/request-service.ts";
 import { ClientConnection, type ClientLimits } from "./client-connection.ts";

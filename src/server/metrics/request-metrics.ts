@@ -2,7 +2,7 @@
  * Counts client requests and their durations. Recording only increments plain numbers, because
  * prom-client would validate and hash the labels of every request.
  */
-import { type Command, commandTraits } from "../../core/commands.ts";
+import { commandTraits } from "../../core/commands.ts";
 import type { ClusterCode } from "../../errors.ts";
 import { counter, type Metric, type Sample } from "./metric.ts";
 
@@ -58,10 +58,6 @@ const initialErrorCodes: readonly ClusterCode[] = [
   "FORBIDDEN",
 ];
 const durationName = "everwrite_request_duration_seconds";
-
-export function opOf(command: Command): RequestOp {
-  return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
-}
 
 /** The statistics of one operation on one protocol. */
 export class RequestStats {

@@ -227,10 +227,10 @@ export class RequestService {
   }
 }
 
-type ResultWithContext = Extract<Result, { kind: "found" | "stored" }>;
+type ResultWithContext = Extract<Result, { context: unknown }>;
 
 function hasContext(result: Result): result is ResultWithContext {
-  if (result.kind !== "found" && result.kind !== "stored") return false;
+  if (!("context" in result)) return false;
   return result.context.vector.length > 0 || result.context.dots.length > 0;
 }
 
