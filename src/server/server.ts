@@ -52,14 +52,9 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const requests = new RequestService(log);
     openResources.push({ close: async () => requests.close() });
     const monitor = new NodeMonitor({ engine, certificateExpiry: () => auth.certificateExpiry });
-    const stats = monitor.addProtocol("http", () => listener.httpConnectionCount());
-    const router: Router = new Router({
-      auth,
-      requests,
-      stats,
-      insecure: settings.insecure,
-      advertisedName,
-    });
+    const stats = monitor.addProtocol("http", (): number => listener.httpConnectionCount());
+    const { insecure } = settings;
+    const router = new Router({ auth, requests, stats, insecure, advertisedName });
     router.add([...apiRoutes(), openApiRoute(router.routes)]);
     router.add([...consoleRoutes(), ...monitoringRoutes(monitor)]);
     const listeners = new Listeners(settings, auth, log);

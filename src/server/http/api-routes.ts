@@ -1,8 +1,8 @@
 /** The route table of the `/v1` API. It drives both request handling and the OpenAPI document. */
-import { getRing, getStatus, listBuckets } from "./cluster-handlers.ts";
 import { listKeys, readKey, writeKey } from "./key-handlers.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
 import { parseQuery, type Query } from "./parameters.ts";
+import { jsonResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
 
 interface ApiRoute extends Operation {
@@ -10,6 +10,7 @@ interface ApiRoute extends Operation {
   handle(request: AuthenticatedRequest, query: Query): Promise<HttpResponse>;
 }
 
+/** The `admin` routes return what kvctl prints with `--json`. */
 const table: readonly ApiRoute[] = [
   {
     method: "GET",
@@ -59,7 +60,7 @@ const table: readonly ApiRoute[] = [
     summary: "Show node states and replication health",
     parameters: [],
     responses: responses.status,
-    handle: getStatus,
+    handle: async ({ operations }) => jsonResponse(await operations.status()),
   },
   {
     method: "GET",
@@ -69,7 +70,10 @@ const table: readonly ApiRoute[] = [
     summary: "Show partition ownership",
     parameters: [],
     responses: responses.ring,
-    handle: getRing,
+    handle: async ({ operations }) => {
+      const ring = await operations.admin("ring");
+      return jsonResponse({ ...ring, sizes: (await operations.admin("sizes")).nodes });
+    },
   },
   {
     method: "GET",
@@ -79,7 +83,8 @@ const table: readonly ApiRoute[] = [
     summary: "List the buckets that were created or hold data",
     parameters: [],
     responses: responses.buckets,
-    handle: listBuckets,
+    handle: async ({ operations }) =>
+      jsonResponse(await operations.admin("bucket-list", { withData: true })),
   },
 ];
 

@@ -17,12 +17,9 @@ const emptyContextText = "0";
 const noBytes = new Uint8Array(0);
 
 export async function readKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
+  const { bucket = "" } = query;
   const key = percentDecode(encodedKey(request));
-  const { result, context, value, ttlMs } = await request.operations.get(
-    query.bucket ?? "",
-    key,
-    query,
-  );
+  const { result, context, value, ttlMs } = await request.operations.get(bucket, key, query);
   const { values } = result;
   const headers = contentHeaders("application/octet-stream");
   headers["Content-Security-Policy"] = "sandbox";
