@@ -1,6 +1,6 @@
 /**
- * Chooses the ports of a development cluster. A member's address cannot change, so the ports are
- * saved in the data directory and reused after a restart.
+ * Chooses the ports of a development cluster. The ports are saved in the data directory and reused
+ * after a restart, so that the endpoints stay the same.
  */
 
 import { once } from "node:events";

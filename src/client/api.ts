@@ -153,7 +153,7 @@ export interface PutOptions extends CallOptions {
   readonly ttlMs?: number | undefined;
   /**
    * The expiry time in milliseconds since 1970, or Infinity for never; an alternative to `ttlMs`.
-   * The write fails with PROTOCOL_UNSUPPORTED until the cluster uses protocol 2.
+   * Can fail with PROTOCOL_UNSUPPORTED during an upgrade; see docs/upgrading.md.
    */
   readonly expiresAt?: number | undefined;
 }
@@ -228,8 +228,8 @@ export interface Found<V = Uint8Array> {
   /** The write time and the writer ID of each value. Times come from the coordinator's clock. */
   readonly written: readonly { readonly time: number; readonly actor: string }[];
   /**
-   * The expiry time of each value in milliseconds since 1970, or Infinity for no expiry. Undefined
-   * if the `get` was served by a node that runs release 0.1.0.
+   * The expiry time of each value in milliseconds since 1970, or Infinity for no expiry. Can be
+   * undefined during an upgrade; see docs/upgrading.md.
    */
   readonly expiries?: readonly number[] | undefined;
   /** The request's timeline as JSON, if the `trace` option was set. */
@@ -359,7 +359,7 @@ export interface Bucket<V = Uint8Array> {
   /**
    * Rewrites the key's distinct values with a new TTL; Infinity removes the expiry. Returns false
    * and writes nothing if the key is absent. Like any write, it survives a concurrent delete by
-   * another client. A key with siblings needs cluster protocol 2.
+   * another client.
    */
   expire(key: BytesInput, ttlMs: number, options?: ReadWriteOptions): Promise<boolean>;
   /**
@@ -430,8 +430,8 @@ export interface Bucket<V = Uint8Array> {
   ): Promise<Stored>;
   /**
    * Atomically writes up to 512 values, 16 MiB in total, as siblings of each other, oldest first.
-   * The bucket's TTL does not apply. The returned context covers the last value only. Rejects with
-   * PROTOCOL_UNSUPPORTED until the cluster uses protocol 2.
+   * The bucket's TTL does not apply. The returned context covers the last value only. Can fail with
+   * PROTOCOL_UNSUPPORTED during an upgrade; see docs/upgrading.md.
    */
   putSiblings(
     key: BytesInput,
@@ -521,7 +521,7 @@ export interface Client<V = Uint8Array> extends Bucket<V>, AsyncDisposable {
   /**
    * Like `scan`, but yields every sibling with its expiry time. With `allBuckets`, the export fails
    * with FORBIDDEN if the access token is limited to key prefixes, and with PROTOCOL_UNSUPPORTED if
-   * the coordinator runs release 0.1.0.
+   * the coordinator is too old; see docs/upgrading.md.
    */
   exportEntries(options?: ExportOptions): AsyncIterable<ExportedEntry>;
   /**

@@ -221,6 +221,7 @@ function commentOf(node) {
   return (owner.jsDoc?.at(-1)?.getText() ?? "")
     .replace(/^\/\*\*|\*\/$/g, "")
     .replace(/^ *\* ?/gm, "")
+    .replace(/docs\/([\w-]+\.md)/g, "[$1]($1)")
     .replace(/\{@link (.+?)\}/g, "`$1`")
     .replace(/^@param (\w+)(?: -)?/gm, "- `$1`:")
     .replace(/^ ?@(\w)(\w+)/gm, (_, first, rest) => `- ${first.toUpperCase()}${rest}:`)

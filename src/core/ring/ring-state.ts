@@ -20,7 +20,7 @@ export interface Member {
    * accepted again.
    */
   readonly state: "member" | "leaving" | "left" | "joining";
-  /** The certificate with which the member authenticates to peers. Requires protocol 2. */
+  /** The certificate with which the member authenticates to peers, once it is recorded. */
   readonly certificate?: MemberCertificate;
 }
 
