@@ -35,7 +35,7 @@ export async function configurationPage() {
     "Node configuration",
     "`kvctl serve` reads settings from a JSON file (`--config FILE`), environment variables and\n" +
       "flags. Flags override variables, and variables override the file. `startNode()` takes the same\n" +
-      "object as the file. [Operations](operations.md#deploy) has an example.",
+      "object as the file. [Deployment](deployment.md#configure-a-node) has an example.",
     "Relative paths are resolved against the working directory. In flags and variables, lists are\n" +
       "comma-separated. Boolean variables take `true`, `false`, `1` or `0`. Unknown or invalid\n" +
       "settings fail with `CONFIG_INVALID`.",

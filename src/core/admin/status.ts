@@ -30,7 +30,7 @@ export interface NodeStatus extends CertificateExpiry {
   readonly diskFull: boolean;
   /**
    * How far the node's clock is ahead of the median clock of the live members; negative if it is
-   * behind. Absent if the node is down, or if it or the queried node runs a release before 0.3.0.
+   * behind. Absent if the node is down, and with older releases; see docs/upgrading.md.
    */
   readonly clockSkewMs?: Millis;
   /** Number of partitions that the node owns. */
@@ -60,13 +60,13 @@ export interface Status {
   readonly staged: number;
   /** Number of partitions with fewer than n live owners in some data centre. */
   readonly underReplicated: number;
-  /** True until the ring lists the new address of a member that moved. Omitted by release 0.1.0. */
+  /** True until the ring lists a moved member's address. May be absent; see docs/upgrading.md. */
   readonly addressChangePending?: boolean;
-  /** Pairs of running members in which `from` cannot reach `to`. Release 0.1.0 omits this field. */
+  /** Running members where `from` cannot reach `to`. May be absent; see docs/upgrading.md. */
   readonly missingLinks?: readonly { readonly from: NodeId; readonly to: NodeId }[];
   /** Number of replicas in the cluster that are rebuilding. */
   readonly rebuilding: number;
-  /** Damaged tables that are not repaired yet. Absent if the queried node runs release 0.1.0. */
+  /** Damaged tables that are not repaired yet. May be absent; see docs/upgrading.md. */
   readonly damagedTables?: readonly (DamagedTable & { readonly node: NodeId })[];
   /**
    * True if every member answered and the replicas' Merkle roots match. If the request included an
