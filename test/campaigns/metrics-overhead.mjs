@@ -87,8 +87,8 @@ function copyBuildWithSwitch(directory) {
   const path = join(directory, "dist/chunks/node.js");
   let code = readFileSync(path, "utf8");
   for (const [hook, valueIfOff] of [
-    [/this\.#deps\.stats\[opOf\(command\)\]/, "undefined"],
-    [/(?<=receivedAt: )performance\.now\(\)/, "0"],
+    [/stats\[opOf\(command\)\]/, "undefined"],
+    [/(?<=receivedAt = )performance\.now\(\)/, "0"],
   ]) {
     assert(hook.test(code), `the build no longer contains ${hook}; update this script`);
     code = code.replace(hook, `(globalThis.isCounting ? $& : ${valueIfOff})`);
