@@ -7,7 +7,6 @@ import {
   createDispatcher,
   getCommand,
   nextMicrotask,
-  noContext,
   putCommand,
   requestFor,
   trackOutcome,
@@ -329,8 +328,7 @@ test("close rejects all calls with the correct applied value and stops the timer
   ]);
   expect(vi.getTimerCount()).toBe(0);
   // Replies and disconnects after close have no effect.
-  for (const { listener } of connections[0].sent)
-    listener.onReply({ result: stored, ...noContext });
+  for (const at of connections[0].sent.keys()) connections[0].answer(stored, at);
   connections[1].disconnect();
   calls.dispatchWaiting();
   expect(vi.getTimerCount()).toBe(0);

@@ -10,7 +10,6 @@ import type { Command } from "../../src/core/commands.ts";
 import type { ClusterError } from "../../src/errors.ts";
 
 const key = keyOf("", new Uint8Array([1]));
-export const noContext = { signedContext: undefined };
 
 export class FakeConnection implements NodeConnection {
   latencyMs = 1;
@@ -39,7 +38,7 @@ export class FakeConnection implements NodeConnection {
 
   answer(result: NodeReply["result"], at = this.sent.length - 1): void {
     this.markResponsive();
-    this.sent[at]?.listener.onReply({ result, ...noContext });
+    this.sent[at]?.listener.onReply({ result, signedContext: undefined });
   }
 
   disconnect(): void {

@@ -151,6 +151,7 @@ describe("a frame is rejected without effect", () => {
         },
       ],
     };
+    const answer = { kind: "answer", json: "1" } as const;
     const asNode: readonly Message[] = [
       {
         kind: "write",
@@ -164,12 +165,7 @@ describe("a frame is rejected without effect", () => {
         deadlineMs: 1000,
       } as unknown as Message,
       { kind: "go-away" },
-      {
-        kind: "result",
-        request: 1,
-        result: { kind: "answer", json: "1" },
-        signedContext: undefined,
-      },
+      { kind: "result", request: 1, result: answer, signedContext: undefined },
     ];
     for (const message of asNode) {
       expect([message.kind, await send(rawFrame(payloadOf(message)))]).toEqual([

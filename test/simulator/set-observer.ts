@@ -6,7 +6,7 @@
  * The context alone would hide data loss, because it also covers values that were already lost.
  */
 
-import { type Key, toMapKey } from "../../src/core/base/key.ts";
+import { toMapKey } from "../../src/core/base/key.ts";
 import type { PutCommand } from "../../src/core/commands.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { Sibling } from "../../src/core/versions/versions.ts";
@@ -38,7 +38,9 @@ export class SetObserver {
   onStoreResult(work: StoreWork, outcome: StoreOutcome): void {
     if (this.#sets.size === 0) return;
     if (work.kind === "read-batch" && outcome.kind === "read-results")
-      for (const [i, { key }] of work.reads.entries()) this.#onRead(key, outcome.results[i]!);
+      for (const [i, result] of outcome.results.entries())
+        if (result.kind === "versions")
+          this.#readLogs.get(toMapKey(work.reads[i]!.key))?.push(...result.versions.siblings);
     if (work.kind !== "write" || outcome.kind !== "written" || outcome.isDuplicate) return;
     const set = this.#sets.get(formatOperationId(work.change.operation));
     if (set === undefined) return;
@@ -57,10 +59,5 @@ export class SetObserver {
     const maySupersede = [...new Set(attempts.flatMap((values) => [...values]))];
     const knew = maySupersede.filter((value) => attempts.every((values) => values.has(value)));
     return { ...write, knew, maySupersede };
-  }
-
-  #onRead(key: Key, outcome: StoreOutcome): void {
-    if (outcome.kind === "versions")
-      this.#readLogs.get(toMapKey(key))?.push(...outcome.versions.siblings);
   }
 }

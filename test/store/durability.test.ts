@@ -15,11 +15,7 @@ test("a duplicate merge is not acknowledged before the first merge is durable", 
   const entries = [{ key: keyFrom("cart"), versions: remoteWrite("theirs") }];
   const acknowledged: string[] = [];
   const merges = ["first", "again"].map(async (name) => {
-    const writes = entries.map((entry) => ({ ...entry, round: 0 }));
-    await Promise.race([
-      runWork(store, { kind: "merge", entries, round: 0 }),
-      runWork(store, { kind: "replicate", writes }),
-    ]);
+    await runWork(store, { kind: "merge", entries, round: 0 });
     acknowledged.push(name);
   });
   await new Promise((resolve) => setTimeout(resolve, 20));

@@ -10,7 +10,6 @@ import {
   type Command,
   type ExpiringValue,
   isWrite,
-  type PutCommand,
   versionRequiredByCommand,
 } from "../commands.ts";
 import type { Message } from "../messages.ts";
@@ -42,8 +41,8 @@ const tags = {
 export function versionRequiredBy(message: Message): number {
   if (message.kind === "write-batch" || message.kind === "write-batch-reply") return 2;
   if (message.kind === "read-batch" || message.kind === "read-batch-reply") return 2;
-  if (message.kind === "request" || message.kind === "forward")
-    return versionRequiredByCommand(message.command);
+  const command = commandOf(message);
+  if (command !== undefined) return versionRequiredByCommand(command);
   const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);
   return ring === undefined ? 1 : clusterProtocolOf(ring);
 }
@@ -61,8 +60,9 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     writeNumbers(writer, tags.wallTime, [message.wallTime]);
   const protocol = ringStateOf(message)?.protocol;
   if (protocol !== undefined) writeNumbers(writer, tags.clusterProtocol, [protocol]);
-  if (scanCommandOf(message)?.keysOnly) writeNumbers(writer, tags.keysOnly, []);
-  const put = putCommandOf(message);
+  const command = commandOf(message);
+  if (command?.kind === "scan" && command.keysOnly) writeNumbers(writer, tags.keysOnly, []);
+  const put = command?.kind === "put" ? command : undefined;
   if (put?.expiresAt !== undefined) writeNumbers(writer, tags.expiresAt, [put.expiresAt]);
   if (put?.writtenAt !== undefined) writeNumbers(writer, tags.writtenAt, [put.writtenAt]);
   if (put?.olderSiblings !== undefined) writeSiblings(writer, put.olderSiblings);
@@ -122,14 +122,14 @@ export function readExtensions(reader: WireReader, message: Message): void {
 /** Reads one extension field. Returns false if the tag is unknown for this kind of message. */
 function readField(reader: WireReader, tag: number, message: Message): boolean {
   const ring = ringStateOf(message);
-  const put = putCommandOf(message);
-  const scan = scanCommandOf(message);
+  const command = commandOf(message);
+  const put = command?.kind === "put" ? command : undefined;
   if (tag === tags.expiries && message.kind === "result" && message.result.kind === "found") {
     mutable(message.result).expiries = message.result.values.map(() => reader.varint());
   } else if (tag === tags.clusterProtocol && ring !== undefined) {
     mutable(ring).protocol = reader.varint();
-  } else if (tag === tags.keysOnly && scan !== undefined) {
-    mutable(scan).keysOnly = true;
+  } else if (tag === tags.keysOnly && command?.kind === "scan") {
+    mutable(command).keysOnly = true;
   } else if (tag === tags.expiresAt && put !== undefined) {
     mutable(put).expiresAt = reader.varint();
   } else if (tag === tags.writtenAt && put !== undefined) {
@@ -182,14 +182,8 @@ function writeField(writer: WireWriter, tag: number, field: WireWriter): void {
   writer.raw(field.bytes, field.at);
 }
 
-function putCommandOf(message: Message): PutCommand | undefined {
-  const hasCommand = message.kind === "request" || message.kind === "forward";
-  return hasCommand && message.command.kind === "put" ? message.command : undefined;
-}
-
-function scanCommandOf(message: Message): (Command & { kind: "scan" }) | undefined {
-  const hasCommand = message.kind === "request" || message.kind === "forward";
-  return hasCommand && message.command.kind === "scan" ? message.command : undefined;
+function commandOf(message: Message): Command | undefined {
+  return message.kind === "request" || message.kind === "forward" ? message.command : undefined;
 }
 
 function ringStateOf(message: Message): RingState | undefined {

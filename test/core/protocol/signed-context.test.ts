@@ -82,9 +82,7 @@ describe("a context is refused", () => {
 
   test("for a different key", () => {
     const others = [keyOf("", cart.bytes), keyOf("carts", new Uint8Array([1]))];
-    expect(others.map((key) => codeOf(signed, { key }))).toEqual(
-      Array(2).fill("CONTEXT_WRONG_KEY"),
-    );
+    for (const key of others) expect(codeOf(signed, { key })).toBe("CONTEXT_WRONG_KEY");
   });
 
   test("for a different key with the same hash", () => {
