@@ -85,7 +85,7 @@ export function bucketSettingsLine({ name, r, w, resolver, ttlMs }: BucketRecord
   return `${JSON.stringify({ bucket: name, settings: { r, w, resolver, ttlMs } })}\n`;
 }
 
-function parseFormat(options: Options): LineFormat {
+export function parseFormat(options: Options): LineFormat {
   const { format = "ndjson" } = options;
   if (format === "ndjson" || format === "tsv") return format;
   throw usageError(`--format must be ndjson or tsv, got ${String(format)}`);

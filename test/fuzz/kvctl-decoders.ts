@@ -3,7 +3,6 @@
 import { parseHosts } from "../../bin/certificates/authority.ts";
 import {
   parseKeyArgument as keyArgument,
-  parseFormat,
   parseLimit,
   parseRange,
 } from "../../bin/cli/arguments.ts";
@@ -14,6 +13,7 @@ import { createOutput } from "../../bin/cli/output.ts";
 import { parseDuration } from "../../bin/cli/units.ts";
 import { parseQuorumOptions, timeoutOption } from "../../bin/cluster/connection.ts";
 import { formatEntry, lineParser } from "../../bin/data/entry-lines.ts";
+import { parseFormat } from "../../bin/data/export-formatter.ts";
 import { readLineBatches } from "../../bin/data/line-reader.ts";
 import { Context } from "../../src/client/context.ts";
 import type { Crdt } from "../../src/client/crdt/crdt.ts";
