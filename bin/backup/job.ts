@@ -14,7 +14,7 @@ export class BackupJob {
   readonly signal: AbortSignal;
   /** The value of --wait, if given. */
   readonly waitMs: number | undefined;
-  readonly #progress: ReturnType<typeof createProgress>;
+  readonly progress: ReturnType<typeof createProgress>;
 
   constructor(invocation: Invocation, path: string, signal: AbortSignal) {
     const { wait } = invocation.options;
@@ -22,27 +22,18 @@ export class BackupJob {
     this.path = path;
     this.signal = signal;
     this.waitMs = typeof wait === "string" ? parseTimeout(wait) : undefined;
-    this.#progress = createProgress(invocation.output);
+    this.progress = createProgress(invocation.output);
   }
 
   reportProgress(verb: string, done: number, unit: "keys" | "bytes", total?: number): void {
-    this.showProgress(() => {
+    this.progress.update(() => {
       if (!total) return `${verb} ${count(done)} ${unit}`;
       return `${progressBar(done / total, 24)} ${verb} ${count(done)} of ${count(total)} ${unit}`;
     });
   }
 
-  /** Does nothing with --json, where stderr must contain only JSON. */
-  showProgress(render: () => string): void {
-    if (!this.invocation.output.json) this.#progress.update(render);
-  }
-
-  clearProgress(): void {
-    if (!this.invocation.output.json) this.#progress.finish();
-  }
-
   warn(code: string, message: string): void {
-    this.clearProgress();
+    this.progress.finish();
     warn(this.invocation.output, { code, message });
   }
 }

@@ -31,7 +31,7 @@ export async function waitUntilReady(job: BackupJob, client: Client) {
     if (problem === undefined || failsFast || performance.now() >= deadline) {
       return { status, problem };
     }
-    job.showProgress(() => `waiting for the cluster: ${problem}`);
+    job.progress.update(() => `waiting for the cluster: ${problem}`);
     await setTimeout(pollIntervalMs, undefined, { signal: job.signal });
   }
 }

@@ -1,6 +1,7 @@
 /**
  * Progress output on stderr: redrawn in place on a terminal, otherwise one line every 10 seconds.
- * There is no timer; the caller invokes `update`, which is rate-limited.
+ * There is no timer; the caller invokes `update`, which is rate-limited. Nothing is printed with
+ * --json, where stderr must contain only JSON.
  */
 
 import type { Output } from "./output.ts";
@@ -15,13 +16,13 @@ export function createProgress(output: Output) {
     /** Prints the text from `render`, unless the previous update was too recent. */
     update(render: () => string): void {
       const now = performance.now();
-      if (now - last < intervalMs) return;
+      if (output.json || now - last < intervalMs) return;
       last = now;
       if (output.canRedraw) output.redraw(render());
       else output.note(render());
     },
     /** Clears the progress line. */
-    finish: () => output.redraw(""),
+    finish: () => (output.json ? undefined : output.redraw("")),
   };
 }
 

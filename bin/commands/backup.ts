@@ -53,9 +53,7 @@ async function backup(invocation: Invocation): Promise<number> {
   const started = performance.now();
   try {
     const { withSmallHeap } = await import("../backup/heap-growth.ts");
-    const summary = await withSmallHeap(() => runAction(verb, job)).finally(() =>
-      job.clearProgress(),
-    );
+    const summary = await withSmallHeap(() => runAction(verb, job)).finally(job.progress.finish);
     if (summary === undefined) {
       invocation.output.note("nothing was changed");
       return exitCodes.ok;

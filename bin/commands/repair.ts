@@ -45,8 +45,7 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
       }
       done += (reply.partitions ?? all).length;
       const bar = progressBar(done / all.length, 20);
-      if (!output.json)
-        progress.update(() => `${bar} ${done} of ${all.length} partitions compared`);
+      progress.update(() => `${bar} ${done} of ${all.length} partitions compared`);
     }
   } finally {
     progress.finish();

@@ -44,8 +44,7 @@ async function watchTransfers(invocation: Invocation, client: Client): Promise<v
       total = Math.max(total, left);
       const bar = progressBar(1 - left / total, 20);
       const eta = reply.timeLeftMs ? `, about ${duration(reply.timeLeftMs)} left` : "";
-      if (!output.json)
-        progress.update(() => `${bar} ${total - left} of ${total} partitions transferred${eta}`);
+      progress.update(() => `${bar} ${total - left} of ${total} partitions transferred${eta}`);
       await setTimeout(pollIntervalMs);
     }
   } finally {

@@ -1,7 +1,8 @@
 /** Tests that stored text reaches a terminal escaped, and a pipe unchanged. */
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { runProgram } from "../../bin/program.ts";
 import { LogSink } from "../../src/server/logging/log-sink.ts";
 import { newDatabase, scratch } from "./run-kvctl.ts";
@@ -25,10 +26,20 @@ test("keys and values are escaped on a terminal, and JSON keeps its value", asyn
   );
   for (const command of [["get", stored], ["scan"], ["export"]]) {
     const shown = await onTerminal("--db", path, ...command, "--json");
-    expect(shown.replace("\r\u001b[K", "")).not.toMatch(controls);
+    expect(shown).not.toMatch(controls);
     expect(JSON.parse(shown.split("\n")[0]!)).toEqual({ key: stored, value: stored });
     expect((await run(...command, "--json")).stdout).toContain("\u009b\u202e");
   }
+});
+
+test("import --json prints no progress lines", async () => {
+  const file = join(scratch(), "data.ndjson");
+  writeFileSync(file, '{"key":"a","value":"1"}\n');
+  let now = 0;
+  const clock = vi.spyOn(performance, "now").mockImplementation(() => (now += 20_000));
+  onTestFinished(() => clock.mockRestore());
+  expect((await newDatabase().run("import", file)).stderr).toContain("█");
+  expect((await newDatabase().run("import", file, "--json")).stderr).toBe("");
 });
 
 test("a terminal receives line feeds and emoji unchanged, and invalid UTF-8 escaped", async () => {
