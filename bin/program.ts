@@ -1,6 +1,6 @@
 /**
  * Builds the commander program from the command table, runs the requested command and maps errors
- * to exit codes (lib/exit.ts). SIGINT exits with code 130.
+ * to exit codes (cli/exit.ts). SIGINT exits with code 130.
  */
 
 import { createRequire } from "node:module";

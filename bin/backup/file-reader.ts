@@ -12,6 +12,7 @@ import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/b
 import { messageOf } from "../../src/errors.ts";
 import { escapeControls } from "../cli/bytes.ts";
 import { CommandError } from "../cli/exit.ts";
+import { readError } from "../cli/files.ts";
 import { type EntryLine, lineParser } from "../data/entry-lines.ts";
 import { readLineBatches } from "../data/line-reader.ts";
 import {
@@ -70,7 +71,7 @@ export class BackupReader {
       const file = await open(job.path);
       return new BackupReader(job, file, (await file.stat()).size);
     } catch (cause) {
-      throw new CommandError("FILE", `cannot read ${job.path}: ${messageOf(cause)}`, { cause });
+      throw readError(job.path, cause);
     }
   }
 
@@ -169,8 +170,7 @@ export class BackupReader {
       const { bytesRead } = await this.#file.read(buffer, 0, buffer.length, position);
       return buffer.subarray(0, bytesRead);
     } catch (cause) {
-      const message = `cannot read ${this.#job.path}: ${messageOf(cause)}`;
-      throw new CommandError("FILE", message, { cause });
+      throw readError(this.#job.path, cause);
     }
   }
 

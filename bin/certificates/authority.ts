@@ -4,16 +4,16 @@
  * has the URI everwrite://client/NAME, stores its role in the organization field, and cannot
  * authenticate a node.
  */
-import {
-  createPrivateKey,
-  generateKeyPairSync,
-  type KeyObject,
-  randomBytes,
-  X509Certificate,
-} from "node:crypto";
+
+import { createPrivateKey, generateKeyPairSync, randomBytes, X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import { usageError } from "../cli/exit.ts";
-import { type CertificatePair, type CertificateTemplate, makeCertificate } from "./certificate.ts";
+import {
+  type CertificatePair,
+  type CertificateTemplate,
+  makeCertificate,
+  type Signer,
+} from "./certificate.ts";
 
 export type CertificateRole = "admin" | "write" | "read";
 
@@ -39,13 +39,7 @@ export function validFor(days: number, now = Date.now()): Validity {
 export async function createAuthority(validity: Validity): Promise<CertificatePair> {
   // A unique name lets the old and new CA coexist during rotation.
   const commonName = `Everwrite CA ${randomBytes(4).toString("hex")}`;
-  const { publicKey, privateKey } = newKeyPair();
-  const signer = { privateKey };
-  const template: CertificateTemplate = { commonName, use: "authority", ...validity };
-  return {
-    certificate: await makeCertificate(template, { publicKey, signer }),
-    key: toPem(privateKey),
-  };
+  return createPair({ commonName, use: "authority", ...validity });
 }
 
 /** Issues a certificate that expires no later than the CA certificate. */
@@ -65,7 +59,6 @@ export async function issueCertificate(
   if (end <= validity.from) {
     throw usageError(`the CA certificate expired at ${end.toISOString()}`, caRenewalHint);
   }
-  const { publicKey, privateKey } = newKeyPair();
   const template: CertificateTemplate = {
     commonName: identity.name,
     organization: identity.kind === "client" ? identity.role : undefined,
@@ -75,10 +68,7 @@ export async function issueCertificate(
     from: validity.from,
     until: end < validity.until ? end : validity.until,
   };
-  return {
-    certificate: await makeCertificate(template, { publicKey, signer }),
-    key: toPem(privateKey),
-  };
+  return createPair(template, signer);
 }
 
 export function validateCertificateName(name: string): string {
@@ -108,12 +98,15 @@ export function parseHosts(list: string): readonly string[] {
   return [...new Set(hosts)];
 }
 
-function newKeyPair() {
-  return generateKeyPairSync("ec", { namedCurve: "P-256" });
-}
-
-function toPem(privateKey: KeyObject): string {
-  return privateKey.export({ type: "pkcs8", format: "pem" }).toString();
+/** Generates a key and its certificate, which is self-signed unless `issuer` is given. */
+async function createPair(
+  template: CertificateTemplate,
+  issuer?: Signer,
+): Promise<CertificatePair> {
+  const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  const signer = issuer ?? { privateKey };
+  const certificate = await makeCertificate(template, { publicKey, signer });
+  return { certificate, key: privateKey.export({ type: "pkcs8", format: "pem" }).toString() };
 }
 
 /** Returns undefined unless the pair is a CA certificate and its private key. */

@@ -92,19 +92,7 @@ export function parseRange(options: Options): ScanOptions {
   const limits = { reverse: options["reverse"] === true, limit: parseLimit(options["limit"]) };
   const gte = parseKeyOption(options, "gte");
   const lt = parseKeyOption(options, "lt");
-  if (prefix === undefined) return { ...limits, gte, lt };
-  if (gte !== undefined || lt !== undefined)
+  if (prefix !== undefined && (gte !== undefined || lt !== undefined))
     throw usageError("--prefix cannot be combined with --gte or --lt");
-  return { ...limits, gte: prefix, lt: prefixUpperBound(prefix) };
-}
-
-/** Returns the exclusive end key of a prefix scan, or undefined if the prefix is all 0xff bytes. */
-function prefixUpperBound(prefix: Uint8Array): Uint8Array | undefined {
-  let length = prefix.length;
-  while (length > 0 && prefix[length - 1] === 0xff) length -= 1;
-  if (length === 0) return undefined;
-  // Copy the bytes: Buffer.slice() returns a view, so the increment would modify `prefix`.
-  const after = Uint8Array.from(prefix.subarray(0, length));
-  after[length - 1]! += 1;
-  return after;
+  return { ...limits, prefix, gte, lt };
 }

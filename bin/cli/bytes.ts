@@ -5,7 +5,7 @@
 
 import { isUtf8 } from "node:buffer";
 import { escapeControls } from "../../src/terminal-text.ts";
-import { CommandError, usageError } from "./exit.ts";
+import { usageError } from "./exit.ts";
 
 export { escapeControls };
 
@@ -24,7 +24,7 @@ export function parseEncoding(options: { hex?: unknown; base64?: unknown }): Enc
 
 /** Decodes a command-line argument to bytes. `label` is the argument's name in error messages. */
 export function decodeArgument(text: string, encoding: Encoding, label: string): Uint8Array {
-  if (encoding === "text") return encodeText(text, label);
+  if (encoding === "text") return Buffer.from(text, "utf8");
   const bytes = decode(text, encoding);
   if (bytes !== undefined) return bytes;
   throw usageError(`${label} is not ${encoding}: ${quote(text)}`);
@@ -94,17 +94,6 @@ function escapeCharacter(character: string): string {
   if (character === "\r") return "\\r";
   const code = character.codePointAt(0) ?? 0;
   return code < 256 ? `\\x${code.toString(16).padStart(2, "0")}` : `\\u{${code.toString(16)}}`;
-}
-
-/**
- * Encodes an argument as UTF-8. Rejects U+FFFD: Node replaces invalid UTF-8 with that character, so
- * two different keys could collide.
- */
-function encodeText(text: string, label: string): Uint8Array {
-  if (!text.includes("\ufffd")) return Buffer.from(text, "utf8");
-  throw new CommandError("KEY_ENCODING", `${label} is not valid UTF-8: ${quote(text)}`, {
-    hint: `give the ${label} in hex or base64, with --hex or --base64`,
-  });
 }
 
 function asBuffer(bytes: Uint8Array): Buffer {

@@ -65,6 +65,16 @@ export const flags = {
   yes: ["--yes", "skip the confirmation prompt (implied if stdin is not a terminal)"],
 } as const;
 
+/** Options of the commands that write keys to a cluster. */
+export const writeFlags = [
+  flags.bucket,
+  flags.readQuorum,
+  flags.writeQuorum,
+  flags.strict,
+  flags.timeout,
+  ...flags.encodings,
+];
+
 /** Tells `kvctl put` whether its value argument is literal data or a request to read stdin. */
 export interface PutValueSyntax {
   /** True if the value comes after `--`. A value of `-` then means a literal dash, not stdin. */

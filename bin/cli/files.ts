@@ -159,7 +159,7 @@ async function* wrapReadErrors(name: string, chunks: Input["chunks"]): Input["ch
   }
 }
 
-function readError(name: string, cause: unknown): CommandError {
+export function readError(name: string, cause: unknown): CommandError {
   return new CommandError("FILE", `cannot read ${name}: ${messageOf(cause)}`, { cause });
 }
 

@@ -17,34 +17,13 @@ export type { AdminReply };
 /**
  * Connects a client, runs `use` and closes the client. With `routing: "any"`, one connection
  * carries all requests. With "aware", requests go directly to each key's replicas, which suits bulk
- * work.
+ * work. Only `withBulkClient` sets `bulkAttemptMs`.
  */
-export function withClient<T>(
+export async function withClient<T>(
   invocation: Invocation,
   use: (client: Client) => Promise<T>,
   routing: "any" | "aware" = "any",
-): Promise<T> {
-  return runWithClient(invocation, use, routing, undefined);
-}
-
-/**
- * Like `withClient`, but outlasts a pause of the cluster: each request is retried for 60 s, or
- * until --timeout. Without --timeout, `attemptMs` limits each attempt.
- */
-export function withBulkClient<T>(
-  invocation: Invocation,
-  use: (client: Client) => Promise<T>,
-  routing: "any" | "aware",
-  attemptMs = deadlineMsDefault,
-): Promise<T> {
-  return runWithClient(invocation, use, routing, timeoutOption(invocation) ?? attemptMs);
-}
-
-async function runWithClient<T>(
-  invocation: Invocation,
-  use: (client: Client) => Promise<T>,
-  routing: "any" | "aware",
-  bulkAttemptMs: number | undefined,
+  bulkAttemptMs?: number,
 ): Promise<T> {
   const { db, endpoints } = invocation;
   if (!endpoints) {
@@ -68,6 +47,19 @@ async function runWithClient<T>(
   } finally {
     await client.close();
   }
+}
+
+/**
+ * Like `withClient`, but outlasts a pause of the cluster: each request is retried for 60 s, or
+ * until --timeout. Without --timeout, `attemptMs` limits each attempt.
+ */
+export function withBulkClient<T>(
+  invocation: Invocation,
+  use: (client: Client) => Promise<T>,
+  routing: "any" | "aware",
+  attemptMs = deadlineMsDefault,
+): Promise<T> {
+  return withClient(invocation, use, routing, timeoutOption(invocation) ?? attemptMs);
 }
 
 /** Sends an admin request and casts the reply to its type, without validation. */

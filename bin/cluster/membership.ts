@@ -46,12 +46,10 @@ export function runMembershipChange(invocation: Invocation, command: MembershipC
     // Skip the prompt if the plan has no changes. The request below then fails with NOTHING_STAGED.
     const isEmpty = preview?.changes.length === 0;
     if (preview !== undefined && !isEmpty && !output.json) output.note(planText(preview).trimEnd());
-    const answer = isEmpty ? "yes" : await confirm(invocation, command.confirmationPrompt);
-    if (answer === "interrupted") return exitCodes.interrupted;
-    if (answer === "no") {
-      output.note("nothing was changed");
-      return exitCodes.ok;
-    }
+    const declined = isEmpty
+      ? undefined
+      : await exitCodeIfDeclined(invocation, command.confirmationPrompt);
+    if (declined !== undefined) return declined;
     const args = command.args(preview);
     const changed = await sendAdminRequest(invocation, client, name, args);
     await output.result(changed, command.formatResult(changed, preview?.copies ?? 0));
@@ -74,6 +72,17 @@ export async function confirm(
   const { stdin, stderr } = process;
   if (options["yes"] === true || output.json || stdin.isTTY !== true) return "yes";
   return promptYesNo(question, { input: stdin, output: stderr, signal });
+}
+
+/** Asks for confirmation. Returns undefined on "yes". Prints `note` on "no". */
+export async function exitCodeIfDeclined(
+  invocation: Invocation,
+  question: string,
+  note = "nothing was changed",
+): Promise<number | undefined> {
+  const answer = await confirm(invocation, question);
+  if (answer === "no") invocation.output.note(note);
+  return { yes: undefined, no: exitCodes.ok, interrupted: exitCodes.interrupted }[answer];
 }
 
 /**

@@ -1,6 +1,6 @@
 /** abort: cancels staged changes and unfinished transfers. */
 
-import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { type CommandSpec, flags } from "../cli/command.ts";
 import { runMembershipChange } from "../cluster/membership.ts";
 
 export const abortCommand: CommandSpec = {
@@ -8,15 +8,12 @@ export const abortCommand: CommandSpec = {
   summary: "cancel staged membership changes and unfinished partition moves",
   options: [flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 abort"],
-  run: abort,
+  run: (invocation) =>
+    runMembershipChange(invocation, {
+      confirmationPrompt: "cancel staged changes and unfinished moves?",
+      planArgs: undefined,
+      name: "abort",
+      args: () => ({}),
+      formatResult: ({ epoch }) => `aborted in epoch ${epoch}; completed moves are not reverted\n`,
+    }),
 };
-
-function abort(invocation: Invocation): Promise<number> {
-  return runMembershipChange(invocation, {
-    confirmationPrompt: "cancel staged changes and unfinished moves?",
-    planArgs: undefined,
-    name: "abort",
-    args: () => ({}),
-    formatResult: ({ epoch }) => `aborted in epoch ${epoch}; completed moves are not reverted\n`,
-  });
-}

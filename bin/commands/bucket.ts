@@ -13,7 +13,7 @@ import {
   withBulkClient,
   withClient,
 } from "../cluster/connection.ts";
-import { confirm } from "../cluster/membership.ts";
+import { exitCodeIfDeclined } from "../cluster/membership.ts";
 
 export const bucketCommand: CommandSpec = {
   name: "bucket",
@@ -91,12 +91,9 @@ async function dropBucket(invocation: Invocation, name: string): Promise<number>
   if (options["yes"] !== true) {
     if (process.stdin.isTTY !== true || output.json)
       throw usageError(`dropping ${label} permanently deletes its keys`, "add --yes to confirm");
-    const answer = await confirm(invocation, `permanently delete ${label} and all its keys?`);
-    if (answer === "interrupted") return exitCodes.interrupted;
-    if (answer === "no") {
-      output.note("nothing was changed");
-      return exitCodes.ok;
-    }
+    const question = `permanently delete ${label} and all its keys?`;
+    const declined = await exitCodeIfDeclined(invocation, question);
+    if (declined !== undefined) return declined;
   }
   const dropped = await withBulkClient(invocation, (client) => client.dropBucket(name), "aware");
   const text = dropped.existed

@@ -7,7 +7,7 @@ import { warn } from "../cli/output.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, plural, size } from "../cli/units.ts";
 import { type AdminReply, sendAdminRequest, withClient } from "../cluster/connection.ts";
-import { confirm } from "../cluster/membership.ts";
+import { exitCodeIfDeclined } from "../cluster/membership.ts";
 import { withDatabase } from "../data/database.ts";
 
 export const checkpointCommand: CommandSpec = {
@@ -33,12 +33,8 @@ export const checkpointCommand: CommandSpec = {
 const defaultTimeout = "60s";
 
 async function checkpoint(invocation: Invocation): Promise<number> {
-  const answer = await confirmName(invocation);
-  if (answer === "interrupted") return exitCodes.interrupted;
-  if (answer === "no") {
-    invocation.output.note("no checkpoint was created");
-    return exitCodes.ok;
-  }
+  const declined = await confirmName(invocation);
+  if (declined !== undefined) return declined;
   if (targetsCluster(invocation)) return checkpointCluster(invocation);
   const { args, output } = invocation;
   const directory = args[0] ?? "";
@@ -56,17 +52,18 @@ async function checkpoint(invocation: Invocation): Promise<number> {
 
 /**
  * `checkpoint list` looks like a subcommand, but scripts may rely on "list" being a valid name. So
- * such a name causes a warning, and a question on a terminal.
+ * such a name causes a warning, and a question on a terminal. Returns an exit code if declined.
  */
-async function confirmName(invocation: Invocation): ReturnType<typeof confirm> {
+async function confirmName(invocation: Invocation): Promise<number | undefined> {
   const [name = ""] = invocation.args;
   if (!/^(list|ls|show|status|create|delete|remove|rm|drop|restore|verify|help)$/.test(name))
-    return "yes";
+    return undefined;
   const message =
     `checkpoint has no subcommands, so this creates a checkpoint named "${name}"; ` +
     "checkpoints are directories (on a node, in DATA-checkpoints), so use ls and rm to manage them";
   warn(invocation.output, { code: "CHECKPOINT_NAME", message });
-  return confirm(invocation, `create a checkpoint named "${name}"?`);
+  const question = `create a checkpoint named "${name}"?`;
+  return exitCodeIfDeclined(invocation, question, "no checkpoint was created");
 }
 
 async function checkpointCluster(invocation: Invocation): Promise<number> {

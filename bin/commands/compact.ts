@@ -41,10 +41,10 @@ async function compact(invocation: Invocation): Promise<number> {
   if (invocation.endpoints) return compactCluster(invocation);
   rejectNodeFlag(invocation);
   const { options, output } = invocation;
-  const { gte, lt } = parseRange(options);
+  const { prefix, gte, lt } = parseRange(options);
   const [before, after] = await withDatabase(invocation, "write", async (engine) => {
     const first = engine.stats();
-    await engine.compact({ gte, lt });
+    await engine.compact({ prefix, gte, lt });
     return [diskBytes(first), diskBytes(engine.stats())] as const;
   });
   const text = `compacted: ${size(before)} before, ${size(after)} after\n`;
@@ -91,8 +91,7 @@ async function compactNode(
   try {
     while (report?.compaction === "running") {
       const bytes = diskBytes(report.engine);
-      if (!invocation.output.json)
-        progress.update(() => `compacting node ${node}: ${size(bytes)} on disk`);
+      progress.update(() => `compacting node ${node}: ${size(bytes)} on disk`);
       await setTimeout(pollIntervalMs);
       [report] = (await requestStorage(invocation, client, "storage", node)).nodes;
     }

@@ -2,7 +2,13 @@
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import { parseKeyArgument, parseKeyOption } from "../cli/arguments.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import {
+  type CommandSpec,
+  flags,
+  type Invocation,
+  targetsCluster,
+  writeFlags,
+} from "../cli/command.ts";
 import { doubleDashHint } from "../cli/command-line.ts";
 import { usageError } from "../cli/exit.ts";
 import { plural } from "../cli/units.ts";
@@ -24,12 +30,7 @@ export const delCommand: CommandSpec = {
     ["--prefix <p>", "delete every key with this non-empty prefix; not atomic"],
     flags.sync,
     flags.context,
-    flags.bucket,
-    flags.readQuorum,
-    flags.writeQuorum,
-    flags.strict,
-    flags.timeout,
-    ...flags.encodings,
+    ...writeFlags,
   ],
   examples: [
     "kvctl --db data del user:42",

@@ -4,25 +4,15 @@
  * entries already written are not rolled back.
  */
 
-import type { Engine } from "../../native-free-engine/index.ts";
-import type { Client } from "../../src/client/api.ts";
-import {
-  keyBytesMax,
-  siblingSetBytesMax,
-  ttlMsMax,
-  valueBytesMax,
-} from "../../src/core/base/limits.ts";
+import { ttlMsMax } from "../../src/core/base/limits.ts";
 import { parseKeyOption } from "../cli/arguments.ts";
 import { describeKey, escapeControls, quote } from "../cli/bytes.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { type CommandSpec, flags, type Invocation, writeFlags } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { type Input, isDirectory, openInput } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { createProgress, progressBar } from "../cli/progress.ts";
 import { count, duration, parseDuration, plural, rate, size } from "../cli/units.ts";
-import { parseQuorumOptions, withBulkClient } from "../cluster/connection.ts";
-import { BatchWriter } from "../data/batch-writer.ts";
-import { writeDirectory } from "../data/database.ts";
 import type {
   BucketSettingsLine,
   EntryLimits,
@@ -32,6 +22,7 @@ import type {
 import { inputFlags, parseInputOptions } from "../import/options.ts";
 import type { InputRecord, ReadContext } from "../import/records.ts";
 import { RepeatedKeys } from "../import/repeated-keys.ts";
+import { type ImportWriter, loadEntryLimits, withWriter } from "../import/target.ts";
 
 export const importCommand: CommandSpec = {
   name: "import",
@@ -46,12 +37,7 @@ export const importCommand: CommandSpec = {
       "on an invalid line: stop (default), or skip the line and finish with exit code 9",
     ],
     flags.blind,
-    flags.bucket,
-    flags.readQuorum,
-    flags.writeQuorum,
-    flags.strict,
-    flags.timeout,
-    ...flags.encodings,
+    ...writeFlags,
   ],
   examples: [
     "kvctl --db data import cities.ndjson",
@@ -115,18 +101,18 @@ async function importEntries(invocation: Invocation): Promise<number> {
     progress,
     warnOnce: warningPrinter(output),
   });
-  const job = { input, records, keyPrefix, limits, skipsBadLines: onError === "skip" };
+  const job = {
+    input,
+    records,
+    keyPrefix,
+    limits,
+    skipsBadLines: onError === "skip",
+    progress,
+    output,
+  };
   try {
     await verifyFile(path, input, () => progress.interrupted);
-    await withWriter(invocation, progress, ttlMs, (writer) =>
-      importLines(writer, job, progress, output),
-    );
-  } catch (error) {
-    const entries = plural(progress.imported, "entry", "entries");
-    // Skip this plain-text note with --json, where stderr must contain only JSON.
-    if (progress.imported > 0 && !output.json)
-      output.note(`kept ${entries} imported before the error`);
-    throw error;
+    await withWriter(invocation, progress, ttlMs, (writer) => importLines(writer, job));
   } finally {
     input.stop();
   }
@@ -144,63 +130,6 @@ function parseTtl(text: unknown): number | undefined {
   throw new CommandError("TTL_INVALID", `--ttl ${text} is over the limit of 10 years`, {
     hint: "use a shorter time, or never",
   });
-}
-
-/** The import destination: batched writes to a database, or individual puts to a cluster. */
-interface ImportWriter {
-  /**
-   * The bucket that receives every entry: the value of --bucket, or "" for an embedded database.
-   * Undefined if each input line chooses its own bucket.
-   */
-  readonly onlyBucket: string | undefined;
-  checkBucketName?(name: string): InvalidLine | undefined;
-  createBucket?(line: BucketSettingsLine): Promise<InvalidLine | undefined>;
-  /**
-   * Queues an entry. Returns true if the caller must await `waitForCapacity` before adding more.
-   */
-  add(entry: EntryLine): boolean;
-  waitForCapacity(): Promise<void>;
-  finish(): Promise<void>;
-}
-
-async function withWriter(
-  invocation: Invocation,
-  progress: ImportProgress,
-  ttlMs: number | undefined,
-  use: (writer: ImportWriter) => Promise<void>,
-): Promise<void> {
-  if (!targetsCluster(invocation)) {
-    return writeDirectory(invocation, "create", (engine) =>
-      use(engineWriter(engine, progress, ttlMs)),
-    );
-  }
-  const { ClusterWriter } = await import("../data/cluster-writer.ts");
-  const isBlind = invocation.options["blind"] === true;
-  const { bucket } = invocation.options;
-  const onlyBucket = typeof bucket === "string" ? bucket : undefined;
-  const options = { isBlind, onlyBucket, ttlMs, ...parseQuorumOptions(invocation) };
-  const write = (client: Client) => use(new ClusterWriter(client, progress, options));
-  return withBulkClient(invocation, write, "aware");
-}
-
-function engineWriter(
-  engine: Engine,
-  progress: ImportProgress,
-  ttlMs = Number.POSITIVE_INFINITY,
-): ImportWriter {
-  const batches = new BatchWriter(engine, progress);
-  return {
-    onlyBucket: "",
-    add: (entry) => {
-      const usesTtl = entry.expiries === undefined && Number.isFinite(ttlMs);
-      const expiresAtMs = usesTtl ? Date.now() + ttlMs : (entry.expiries?.[0] ?? undefined);
-      if (expiresAtMs === undefined) return batches.add(entry);
-      if (expiresAtMs <= Date.now()) progress.expired += 1;
-      return batches.add({ ...entry, expiresAtMs });
-    },
-    waitForCapacity: () => batches.waitForCapacity(),
-    finish: () => batches.finish(),
-  };
 }
 
 /**
@@ -231,21 +160,14 @@ function checkTargetBucket(
   return { problem: `cannot import ${what}: ${reason}` };
 }
 
-/** Returns the size limits for keys and values. A cluster has lower limits than the engine. */
-async function loadEntryLimits(invocation: Invocation): Promise<EntryLimits> {
-  if (targetsCluster(invocation)) {
-    return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
-  }
-  const engine = await import("../../native-free-engine/index.ts");
-  return { keyBytesMax: engine.keyBytesMax, valueBytesMax: engine.valueBytesMax };
-}
-
 interface ImportJob {
   readonly input: Input;
   readonly records: AsyncIterable<InputRecord[]>;
   readonly keyPrefix: Uint8Array | undefined;
   readonly limits: EntryLimits;
   readonly skipsBadLines: boolean;
+  readonly progress: ImportProgress;
+  readonly output: Output;
 }
 
 function withKeyPrefix(
@@ -256,16 +178,6 @@ function withKeyPrefix(
   const key = Buffer.concat([keyPrefix, Buffer.from(entry.key)]);
   if (key.length <= limits.keyBytesMax) return { ...entry, key };
   return { problem: `key is ${key.length} bytes with --key-prefix, limit ${limits.keyBytesMax}` };
-}
-
-function countRepeat(
-  entry: EntryLine,
-  line: number,
-  writer: ImportWriter,
-  progress: ImportProgress,
-): void {
-  if (!progress.repeatedKeys.add(writer.onlyBucket ?? entry.bucket ?? "", entry.key)) return;
-  progress.firstRepeat ??= `line ${line}, ${describeKey(entry.key.slice(0, 64))}`;
 }
 
 function warnOfRepeatedKeys({ options, output }: Invocation, progress: ImportProgress): void {
@@ -279,12 +191,8 @@ function warnOfRepeatedKeys({ options, output }: Invocation, progress: ImportPro
   warn(output, { code: "KEYS_REPEATED", message });
 }
 
-async function importLines(
-  writer: ImportWriter,
-  job: ImportJob,
-  progress: ImportProgress,
-  output: Output,
-): Promise<void> {
+async function importLines(writer: ImportWriter, job: ImportJob): Promise<void> {
+  const { progress, output } = job;
   const indicator = createProgress(output);
   const started = performance.now();
   try {
@@ -297,10 +205,11 @@ async function importLines(
         if (bad !== undefined) {
           const problem = escapeControls(bad.problem);
           const advice = bad.hint === undefined ? {} : { hint: bad.hint };
-          if (job.skipsBadLines) reportSkippedLine(progress, line, problem, output);
+          if (job.skipsBadLines) reportSkippedLine(job, line, problem);
           else throw new CommandError("BAD_LINE", `line ${line}: ${problem}`, advice);
         } else if ("key" in entry) {
-          countRepeat(entry, line, writer, progress);
+          if (progress.repeatedKeys.add(writer.onlyBucket ?? entry.bucket ?? "", entry.key))
+            progress.firstRepeat ??= `line ${line}, ${describeKey(entry.key.slice(0, 64))}`;
           if (writer.add(entry)) await writer.waitForCapacity();
         }
       }
@@ -332,12 +241,7 @@ function warningPrinter(output: Output): ReadContext["warnOnce"] {
   };
 }
 
-function reportSkippedLine(
-  progress: ImportProgress,
-  line: number,
-  problem: string,
-  output: Output,
-): void {
+function reportSkippedLine({ progress, output }: ImportJob, line: number, problem: string): void {
   progress.skippedLineCount += 1;
   if (progress.skippedLineCount > reportedBadLinesMax) return;
   if (output.json) {
@@ -366,15 +270,7 @@ function progressLine(progress: ImportProgress, bytes: number | undefined, ms: n
 }
 
 async function printSummary(progress: ImportProgress, ms: number, output: Output): Promise<void> {
-  const {
-    interrupted,
-    lineCount,
-    imported,
-    skippedLineCount,
-    expired,
-    redirectedEntryCount,
-    bytesRead,
-  } = progress;
+  const { interrupted, imported, skippedLineCount, expired, redirectedEntryCount } = progress;
   if (redirectedEntryCount > 0) {
     const message =
       `ignored the bucket name of ${plural(redirectedEntryCount, "entry", "entries")}, ` +
@@ -386,8 +282,8 @@ async function printSummary(progress: ImportProgress, ms: number, output: Output
     const result = {
       imported,
       skipped: skippedLineCount,
-      lines: lineCount,
-      bytes: bytesRead,
+      lines: progress.lineCount,
+      bytes: progress.bytesRead,
       ms: Math.round(ms),
       interrupted,
       expired: expired || undefined,

@@ -3,7 +3,13 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { parseKeyArgument, readValue } from "../cli/arguments.ts";
-import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import {
+  type CommandSpec,
+  flags,
+  type Invocation,
+  targetsCluster,
+  writeFlags,
+} from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
 import { parseDuration } from "../cli/units.ts";
 import {
@@ -32,12 +38,7 @@ export const putCommand: CommandSpec = {
     flags.sync,
     flags.context,
     flags.blind,
-    flags.bucket,
-    flags.readQuorum,
-    flags.writeQuorum,
-    flags.strict,
-    flags.timeout,
-    ...flags.encodings,
+    ...writeFlags,
   ],
   examples: [
     "kvctl --db data put user:42 Ada",

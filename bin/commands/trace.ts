@@ -2,7 +2,7 @@
 
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { parseKeyArgument, readValue } from "../cli/arguments.ts";
-import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { type CommandSpec, type Invocation, writeFlags } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
 import { parseQuorumOptions, selectBucket, withClient } from "../cluster/connection.ts";
 
@@ -14,14 +14,7 @@ export const traceCommand: CommandSpec = {
     ["<key>", "the key"],
     ["[value]", "the value, for put"],
   ],
-  options: [
-    flags.bucket,
-    flags.readQuorum,
-    flags.writeQuorum,
-    flags.strict,
-    flags.timeout,
-    ...flags.encodings,
-  ],
+  options: writeFlags,
   examples: [
     "kvctl -e localhost:7400 trace get user:42",
     "kvctl -e localhost:7400 trace put user:42 Ada",

@@ -23,7 +23,7 @@ interface Sibling {
   readonly expiresAt: number | undefined;
 }
 
-interface ImportCounts {
+export interface ImportCounts {
   imported: number;
   expired: number;
 }

@@ -30,11 +30,12 @@ export async function embeddedDemo(invocation: Invocation): Promise<number> {
       "Everwrite, an embedded database in plain TypeScript: no server, no native add-on.",
     );
     const cities = await loadCities(records, reporter);
-    await withEngine(scratch.path, async (engine) => {
+    {
+      await using engine = await openEngine(scratch.path);
       await importCities(reporter, engine, cities);
       await readCities(reporter, engine, cities);
       await scanCountry(reporter, engine, cities);
-    });
+    }
     await crashAndRecover(reporter, scratch.path, cities);
     await verifyAll(reporter, scratch.path);
     return await reporter.end();
@@ -48,23 +49,17 @@ async function crashAndRecover(reporter: DemoReporter, directory: string, cities
   for (let kill = 1; kill <= killCount; kill++) {
     acknowledged.push(...(await crashOnce(reporter, directory, kill)));
   }
-  await withEngine(directory, async (engine) => {
-    const wrong = await countCityMismatches(engine, cities);
-    const lost = await findLostRecords(engine, acknowledged);
-    await reporter.check(wrong === 0, "compared", {
-      pass: `all ${count(cities.length)} cities match, in order and byte for byte`,
-      fail: `${plural(wrong, "city", "cities")} missing or changed`,
-    });
-    await reporter.check(lost.length === 0 && acknowledged.length > 0, "kept", {
-      pass: `${count(acknowledged.length)} acknowledged writes survived ${killCount} kills`,
-      fail: `${plural(lost.length, "acknowledged write")} lost: ${lost.slice(0, 5).join(", ")}`,
-    });
-  });
-}
-
-async function withEngine(directory: string, use: (engine: Engine) => Promise<void>) {
   await using engine = await openEngine(directory);
-  await use(engine);
+  const wrong = await countCityMismatches(engine, cities);
+  const lost = await findLostRecords(engine, acknowledged);
+  await reporter.check(wrong === 0, "compared", {
+    pass: `all ${count(cities.length)} cities match, in order and byte for byte`,
+    fail: `${plural(wrong, "city", "cities")} missing or changed`,
+  });
+  await reporter.check(lost.length === 0 && acknowledged.length > 0, "kept", {
+    pass: `${count(acknowledged.length)} acknowledged writes survived ${killCount} kills`,
+    fail: `${plural(lost.length, "acknowledged write")} lost: ${lost.slice(0, 5).join(", ")}`,
+  });
 }
 
 async function importCities(reporter: DemoReporter, engine: Engine, cities: readonly City[]) {
@@ -136,24 +131,23 @@ async function crashOnce(reporter: DemoReporter, directory: string, killNumber: 
   // could hide a lost write.
   const crash = await writeAndKill(directory, killNumber * 1_000_000);
   const started = performance.now();
-  await withEngine(directory, async (engine) => {
-    const openMs = performance.now() - started;
-    const { entries, droppedBytes } = engine.stats().recovery;
-    const lost = await findLostRecords(engine, crash.acknowledged);
-    const wrong = await countCorruptRecords(engine);
-    const torn = droppedBytes === 0 ? "" : `, ${size(droppedBytes)} of a torn write dropped`;
-    const recoveryText = `reopened in ${duration(openMs)} (${count(entries)} replayed${torn})`;
-    await reporter.check(
-      crash.isKilled && lost.length === 0 && wrong === 0,
-      `kill -9 #${killNumber}`,
-      {
-        pass: `${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
-        fail: crash.isKilled
-          ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} records corrupt`
-          : "the writer exited early or timed out",
-      },
-    );
-  });
+  await using engine = await openEngine(directory);
+  const openMs = performance.now() - started;
+  const { entries, droppedBytes } = engine.stats().recovery;
+  const lost = await findLostRecords(engine, crash.acknowledged);
+  const wrong = await countCorruptRecords(engine);
+  const torn = droppedBytes === 0 ? "" : `, ${size(droppedBytes)} of a torn write dropped`;
+  const recoveryText = `reopened in ${duration(openMs)} (${count(entries)} replayed${torn})`;
+  await reporter.check(
+    crash.isKilled && lost.length === 0 && wrong === 0,
+    `kill -9 #${killNumber}`,
+    {
+      pass: `${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
+      fail: crash.isKilled
+        ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} records corrupt`
+        : "the writer exited early or timed out",
+    },
+  );
   return crash.acknowledged;
 }
 

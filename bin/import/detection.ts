@@ -132,9 +132,6 @@ function isJsonArray(line: string): boolean {
 
 /** An indented object counts only on the first line. Later, it is part of a larger document. */
 function isJsonObject(line: string, index: number): boolean {
-  try {
-    return (index === 0 ? line.trim() : line).startsWith("{") && Boolean(JSON.parse(line));
-  } catch {
-    return false;
-  }
+  const text = index === 0 ? line.trim() : line;
+  return text.startsWith("{") && findSyntaxError(line) === undefined;
 }

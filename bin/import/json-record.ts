@@ -21,7 +21,7 @@ import {
 } from "./records.ts";
 
 /** Returns undefined for blank text. */
-type RecordParser = (text: string, line: number) => InputRecord["entry"] | undefined;
+export type RecordParser = (text: string, line: number) => InputRecord["entry"] | undefined;
 
 /** Selectors are matched by number or ignoring case among this many fields of a record. */
 const listedFieldsMax = 10_000;

@@ -13,10 +13,8 @@ import {
 } from "./decoding.ts";
 import { detectFormat, isJsonMap } from "./detection.ts";
 import { readJsonDocument } from "./json-document.ts";
-import { jsonRecordParser } from "./json-record.ts";
+import { jsonRecordParser, type RecordParser } from "./json-record.ts";
 import { type InputRecord, looksLikeHeader, type ReadContext } from "./records.ts";
-
-type ParseLine = (text: string, line: number) => InputRecord["entry"] | undefined;
 
 /**
  * Checks a gzip file in a separate pass. Its checksum comes last, so a single pass would store
@@ -83,7 +81,7 @@ function sampleText(head: Buffer): string {
 
 async function* readLines(
   chunks: Chunks,
-  parse: ParseLine,
+  parse: RecordParser,
   { progress, recordBytesMax }: ReadContext,
 ): AsyncGenerator<InputRecord[]> {
   for await (const lines of readLineBatches(chunks, recordBytesMax)) {
@@ -98,7 +96,10 @@ async function* readLines(
 }
 
 /** Skips empty TSV rows, and warns about text that a spreadsheet would interpret differently. */
-function withSpreadsheetChecks(parse: ParseLine, { warnOnce, options }: ReadContext): ParseLine {
+function withSpreadsheetChecks(
+  parse: RecordParser,
+  { warnOnce, options }: ReadContext,
+): RecordParser {
   return (text, line) => {
     if (/^ *\r?$/.test(text)) return undefined;
     // With --hex or --base64 the file is an export, where a lone tab is the empty key.

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { decode, decodeArgument, escapeBytes, quote } from "../../bin/cli/bytes.ts";
+import { decode, escapeBytes, quote } from "../../bin/cli/bytes.ts";
 import { duration, parseDuration, rate, size } from "../../bin/cli/units.ts";
 import { formatEntry, lineParser } from "../../bin/data/entry-lines.ts";
 import { rawJsonMember } from "../../bin/data/json-text.ts";
@@ -198,12 +198,6 @@ describe("bytes as arguments", () => {
     for (const bad of ["0", "0g", "00 ff"]) expect(decode(bad, "hex")).toBeUndefined();
     for (const good of ["AP8=", "AP8", "_-8="]) expect(decode(good, "base64")).toBeDefined();
     for (const bad of ["AP8==A", "A", "AP 8="]) expect(decode(bad, "base64")).toBeUndefined();
-  });
-
-  test("invalid UTF-8 is rejected with a hint to use --hex", () => {
-    expect(() => decodeArgument("a\ufffd", "text", "key")).toThrow(
-      expect.objectContaining({ code: "KEY_ENCODING", hint: expect.stringMatching(/--hex/) }),
-    );
   });
 
   test("terminal control sequences are escaped", () => {

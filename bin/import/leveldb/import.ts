@@ -4,18 +4,15 @@
  */
 
 import { resolve } from "node:path";
-import { keyBytesMax, valueBytesMax } from "../../../native-free-engine/index.ts";
-import * as clusterLimits from "../../../src/core/base/limits.ts";
 import { describeKey } from "../../cli/bytes.ts";
 import { type Invocation, targetsCluster } from "../../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../../cli/exit.ts";
 import { warn } from "../../cli/output.ts";
 import { createProgress } from "../../cli/progress.ts";
 import { count, duration, plural, rate, size } from "../../cli/units.ts";
-import { parseQuorumOptions, withBulkClient } from "../../cluster/connection.ts";
-import { BatchWriter } from "../../data/batch-writer.ts";
-import { ClusterWriter } from "../../data/cluster-writer.ts";
-import { requireDatabasePath, writeDirectory } from "../../data/database.ts";
+import { requireDatabasePath } from "../../data/database.ts";
+import type { EntryLimits } from "../../data/entry-lines.ts";
+import { type ImportWriter, loadEntryLimits, withWriter } from "../target.ts";
 import type { LevelEntry } from "./classic-level.ts";
 import { LevelDbSource } from "./source.ts";
 
@@ -36,8 +33,6 @@ const fileOnlyOptions = [
 ];
 const reportedSkipsMax = 10;
 const reportedKeyBytesMax = 64;
-
-type Writer = BatchWriter | ClusterWriter;
 
 /** Imports the LevelDB database at `path` and returns the exit code. */
 export function importLevelDb(invocation: Invocation, path: string): Promise<number> {
@@ -70,17 +65,12 @@ class LevelDbImport {
   }
 
   async run(path: string): Promise<number> {
-    const { output } = this.#invocation;
     const source = this.#createSource(path);
     try {
       const batches = await source.open().finally(this.#indicator.finish);
-      await this.#withWriter((writer) => this.#copy(batches, writer));
-    } catch (error) {
-      const { imported } = this.#counts;
-      if (imported > 0 && !output.json) {
-        output.note(`kept ${plural(imported, "entry", "entries")} imported before the error`);
-      }
-      throw error;
+      await withWriter(this.#invocation, this.#counts, undefined, (writer) =>
+        this.#copy(batches, writer),
+      );
     } finally {
       await source.close();
     }
@@ -93,7 +83,7 @@ class LevelDbImport {
     const { output } = this.#invocation;
     return new LevelDbSource(path, {
       onTableVerified: (done, total) =>
-        this.#showProgress(() => `verified ${count(done)} of ${plural(total, "table")}`),
+        this.#indicator.update(() => `verified ${count(done)} of ${plural(total, "table")}`),
       onLogDamage: (error) => {
         if (!this.#skipsErrors) throw error;
         this.#hasLogDamage = true;
@@ -106,24 +96,8 @@ class LevelDbImport {
     });
   }
 
-  #withWriter(use: (writer: Writer) => Promise<void>): Promise<void> {
-    const invocation = this.#invocation;
-    const counts = this.#counts;
-    if (!targetsCluster(invocation)) {
-      return writeDirectory(invocation, "create", (engine) => use(new BatchWriter(engine, counts)));
-    }
-    const { blind, bucket } = invocation.options;
-    const onlyBucket = typeof bucket === "string" ? bucket : undefined;
-    const options = { isBlind: blind === true, onlyBucket, ...parseQuorumOptions(invocation) };
-    return withBulkClient(
-      invocation,
-      (client) => use(new ClusterWriter(client, counts, options)),
-      "aware",
-    );
-  }
-
-  async #copy(batches: AsyncIterable<LevelEntry[]>, writer: Writer): Promise<void> {
-    const isCluster = targetsCluster(this.#invocation);
+  async #copy(batches: AsyncIterable<LevelEntry[]>, writer: ImportWriter): Promise<void> {
+    const limits = await loadEntryLimits(this.#invocation);
     const counts = this.#counts;
     this.#invocation.onInterrupt(() => {
       this.#interrupted = true;
@@ -133,11 +107,11 @@ class LevelDbImport {
         for (const [key, value] of batch) {
           if (this.#interrupted) return;
           counts.bytes += key.length + value.length;
-          const error = checkSizes(key, value, isCluster);
+          const error = checkSizes(key, value, limits);
           if (error !== undefined) this.#skipOrThrow(error);
           else if (writer.add({ type: "put", key, value })) await writer.waitForCapacity();
         }
-        this.#showProgress(() => {
+        this.#indicator.update(() => {
           const speed = rate(counts.imported, performance.now() - this.#started);
           return `${count(counts.imported)} entries, ${size(counts.bytes)}, ${speed}`;
         });
@@ -146,11 +120,6 @@ class LevelDbImport {
       this.#indicator.finish();
       await writer.finish();
     }
-  }
-
-  #showProgress(render: () => string): void {
-    // With --json, stderr must contain only JSON.
-    if (!this.#invocation.output.json) this.#indicator.update(render);
   }
 
   #skipOrThrow(error: CommandError): void {
@@ -181,10 +150,9 @@ class LevelDbImport {
 }
 
 /** Returns an error if the target cannot store a key or value of this size. */
-function checkSizes(key: Buffer, value: Buffer, isCluster: boolean): CommandError | undefined {
-  const keyMax = isCluster ? clusterLimits.keyBytesMax : keyBytesMax;
-  const valueMax = isCluster ? clusterLimits.valueBytesMax : valueBytesMax;
-  if (isCluster && key.length === 0) {
+function checkSizes(key: Buffer, value: Buffer, limits: EntryLimits): CommandError | undefined {
+  const { keyBytesMin = 0, keyBytesMax: keyMax, valueBytesMax: valueMax } = limits;
+  if (key.length < keyBytesMin) {
     return entryError("KEY_EMPTY", key, "a cluster cannot store an empty key");
   }
   if (key.length > keyMax) {

@@ -1,0 +1,95 @@
+/** The destination of an import: an embedded database or a cluster. */
+
+import type { Engine } from "../../native-free-engine/index.ts";
+import type { Client } from "../../src/client/api.ts";
+import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
+import { type Invocation, targetsCluster } from "../cli/command.ts";
+import { plural } from "../cli/units.ts";
+import { parseQuorumOptions, withBulkClient } from "../cluster/connection.ts";
+import { BatchWriter } from "../data/batch-writer.ts";
+import type { ImportCounts } from "../data/cluster-writer.ts";
+import { writeDirectory } from "../data/database.ts";
+import type {
+  BucketSettingsLine,
+  EntryLimits,
+  EntryLine,
+  InvalidLine,
+} from "../data/entry-lines.ts";
+
+/** Batched writes to a database, or individual puts to a cluster. */
+export interface ImportWriter {
+  /**
+   * The bucket that receives every entry: the value of --bucket, or "" for an embedded database.
+   * Undefined if each input line chooses its own bucket.
+   */
+  readonly onlyBucket: string | undefined;
+  checkBucketName?(name: string): InvalidLine | undefined;
+  createBucket?(line: BucketSettingsLine): Promise<InvalidLine | undefined>;
+  /**
+   * Queues an entry. Returns true if the caller must await `waitForCapacity` before adding more.
+   */
+  add(entry: EntryLine): boolean;
+  waitForCapacity(): Promise<void>;
+  finish(): Promise<void>;
+}
+
+/** Opens the destination and runs `use`. After a failure, reports how many entries were kept. */
+export async function withWriter(
+  invocation: Invocation,
+  counts: ImportCounts,
+  ttlMs: number | undefined,
+  use: (writer: ImportWriter) => Promise<void>,
+): Promise<void> {
+  try {
+    if (!targetsCluster(invocation)) {
+      const write = (engine: Engine) => use(engineWriter(engine, counts, ttlMs));
+      return await writeDirectory(invocation, "create", write);
+    }
+    const { ClusterWriter } = await import("../data/cluster-writer.ts");
+    const { blind, bucket } = invocation.options;
+    const onlyBucket = typeof bucket === "string" ? bucket : undefined;
+    const options = {
+      isBlind: blind === true,
+      onlyBucket,
+      ttlMs,
+      ...parseQuorumOptions(invocation),
+    };
+    const write = (client: Client) => use(new ClusterWriter(client, counts, options));
+    await withBulkClient(invocation, write, "aware");
+  } catch (error) {
+    const { output } = invocation;
+    // Skip this plain-text note with --json, where stderr must contain only JSON.
+    if (counts.imported > 0 && !output.json)
+      output.note(`kept ${plural(counts.imported, "entry", "entries")} imported before the error`);
+    throw error;
+  }
+}
+
+function engineWriter(
+  engine: Engine,
+  counts: ImportCounts,
+  ttlMs = Number.POSITIVE_INFINITY,
+): ImportWriter {
+  const batches = new BatchWriter(engine, counts);
+  return {
+    onlyBucket: "",
+    add: (entry) => {
+      const usesTtl = entry.expiries === undefined && Number.isFinite(ttlMs);
+      const expiresAtMs = usesTtl ? Date.now() + ttlMs : (entry.expiries?.[0] ?? undefined);
+      if (expiresAtMs === undefined) return batches.add(entry);
+      if (expiresAtMs <= Date.now()) counts.expired += 1;
+      return batches.add({ ...entry, expiresAtMs });
+    },
+    waitForCapacity: () => batches.waitForCapacity(),
+    finish: () => batches.finish(),
+  };
+}
+
+/** Returns the size limits for keys and values. A cluster has lower limits than the engine. */
+export async function loadEntryLimits(invocation: Invocation): Promise<EntryLimits> {
+  if (targetsCluster(invocation)) {
+    return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
+  }
+  const engine = await import("../../native-free-engine/index.ts");
+  return { keyBytesMax: engine.keyBytesMax, valueBytesMax: engine.valueBytesMax };
+}
