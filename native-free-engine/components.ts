@@ -207,7 +207,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
 
 /** Creates the write path's components. They depend on each other, so they receive getters. */
 function createWritePath(state: SharedState, manifest: RollingManifest | undefined): WritePath {
-  const { clock, budget, workers, diskSpace, snapshots } = state;
+  const { clock, budget, diskSpace, snapshots } = state;
   const { hashSeed } = state.identity;
   const segments: SegmentManager = new SegmentManager({
     hashSeed,
@@ -219,9 +219,6 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
       scheduler.onWritten();
       scheduleSync?.();
     },
-    onOutOfSpace: (error) => diskSpace.onOutOfSpace(error),
-    prepareFlush: () => workers.prepare(),
-    onSealed: () => void diskSpace.refresh(),
     ...state,
   });
   const commit: GroupCommit = new GroupCommit({

@@ -157,3 +157,12 @@ export function skipLongVarint(bytes: Uint8Array, at: number): number {
   while (next < at + 4 && bytes[next]! >= 0x80) next++;
   return next + 1;
 }
+
+/** Returns a Buffer that shares the memory of `bytes`. */
+export function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+export function toBase64(bytes: Uint8Array): string {
+  return asBuffer(bytes).toString("base64");
+}

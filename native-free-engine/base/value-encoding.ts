@@ -1,7 +1,9 @@
 /** The `valueEncoding` and `keyEncoding` options, shared by the engine and the cluster client. */
+
 import { Buffer, isUtf8 } from "node:buffer";
 import { types } from "node:util";
 import { argumentError, errorMessage } from "../errors.ts";
+import { asBuffer } from "./bytes.ts";
 import { copyForCaller } from "./copy-out.ts";
 import { describeType, findLoneSurrogate } from "./text.ts";
 
@@ -178,10 +180,6 @@ export function decodeUtf8Key(key: Uint8Array, errorClass: ErrorClass): string {
 function decodeUtf8(bytes: Uint8Array): string {
   if (!isUtf8(bytes)) throw new Error("the bytes are not valid UTF-8");
   return asBuffer(bytes).toString();
-}
-
-function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
 const describedKeyLengthMax = 100;

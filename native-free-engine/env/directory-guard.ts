@@ -108,7 +108,6 @@ export class DirectoryGuard {
         return file;
       },
       renameSync: (from, to) => disk.renameSync(this.#checked(from), to),
-      linkSync: (from, to) => disk.linkSync(this.#checked(from), to),
       link: async (from, to) => disk.link(this.#checked(from), to),
       removeSync: (path) => disk.removeSync(this.#untrack(this.#checked(path))),
       remove: async (path) => disk.remove(this.#untrack(this.#checked(path))),

@@ -12,6 +12,7 @@
  * so hot paths use the Sync methods unless the disk is slow. Methods throw Node system errors such
  * as ENOENT, ENOSPC and EIO, which callers wrap.
  */
+import { pathIn, temporarySuffix } from "../base/file-names.ts";
 
 /** `create` fails if the file exists. `reuse` opens an existing file for writing. */
 export type OpenMode = "read" | "create" | "reuse";
@@ -53,9 +54,7 @@ export interface Disk {
   makeDirectorySync(directory: string): void;
   /** Replaces `to` if it exists. */
   renameSync(from: string, to: string): void;
-  /** Creates a hard link, or a copy if the file system cannot link. */
-  linkSync(from: string, to: string): void;
-  /** Like `linkSync`, but copies asynchronously. `to` exists as soon as the call returns. */
+  /** Creates a hard link, or a copy if that is unsupported. `to` exists when the call returns. */
   link(from: string, to: string): Promise<void>;
   removeSync(path: string): void;
   remove(path: string): Promise<void>;
@@ -78,7 +77,6 @@ export function forwardingDisk(disk: Disk): Disk {
     existsSync: (path) => disk.existsSync(path),
     fileIdSync: disk.fileIdSync?.bind(disk),
     renameSync: (from, to) => disk.renameSync(from, to),
-    linkSync: (from, to) => disk.linkSync(from, to),
     link: (from, to) => disk.link(from, to),
     removeSync: (path) => disk.removeSync(path),
     remove: (path) => disk.remove(path),
@@ -146,6 +144,23 @@ export function readWholeFile(disk: Disk, path: string, bytesMax?: number): Uint
   } finally {
     file.closeSync();
   }
+}
+
+/** Replaces a file atomically, and syncs it and its directory. */
+export async function replaceFile(disk: Disk, directory: string, name: string, bytes: Uint8Array) {
+  const path = pathIn(directory, name);
+  const temporary = path + temporarySuffix;
+  // A crash may have left a stale temporary file.
+  if (disk.existsSync(temporary)) disk.removeSync(temporary);
+  const file = disk.openSync(temporary, "create");
+  try {
+    writeFullySync(file, bytes, 0, bytes.length, 0);
+    await file.sync();
+  } finally {
+    file.closeSync();
+  }
+  disk.renameSync(temporary, path);
+  await disk.syncDirectory(directory);
 }
 
 /**

@@ -42,7 +42,6 @@ export function nodeDisk(): Disk {
     fileIdSync,
     makeDirectorySync: makeSyncedDirectory,
     renameSync: rename,
-    linkSync,
     link,
     removeSync: (path) => fs.unlinkSync(path),
     remove: (path) => asyncUnlink(path),
@@ -226,19 +225,12 @@ function rename(from: string, to: string): void {
 
 const linkUnsupportedCodes = ["EXDEV", "EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];
 
-/** Returns false if the file must be copied instead. */
-function tryHardLink(from: string, to: string): boolean {
+async function link(from: string, to: string): Promise<void> {
   try {
-    fs.linkSync(from, to);
-    return true;
+    return fs.linkSync(from, to);
   } catch (error) {
     if (!hasCode(error, ...linkUnsupportedCodes)) throw error;
-    return false;
   }
-}
-
-async function link(from: string, to: string): Promise<void> {
-  if (tryHardLink(from, to)) return;
   // Create the file before the first await. `copyFile` gives it the mode of the source.
   fs.closeSync(fs.openSync(to, "wx", 0o600));
   try {
@@ -248,22 +240,6 @@ async function link(from: string, to: string): Promise<void> {
     await asyncSync(descriptor).finally(() => fs.closeSync(descriptor));
   } catch (error) {
     await fs.promises.rm(to, { force: true });
-    throw error;
-  }
-}
-
-function linkSync(from: string, to: string): void {
-  if (tryHardLink(from, to)) return;
-  fs.copyFileSync(from, to, fs.constants.COPYFILE_EXCL);
-  try {
-    const descriptor = fs.openSync(to, "r+");
-    try {
-      fs.fsyncSync(descriptor);
-    } finally {
-      fs.closeSync(descriptor);
-    }
-  } catch (error) {
-    fs.rmSync(to, { force: true });
     throw error;
   }
 }

@@ -3,7 +3,7 @@
  * record's "must" array lists the fields that a reader has to understand. An unknown field in that
  * array makes the record too new to read. Other unknown fields are ignored.
  */
-import { compare } from "../base/bytes.ts";
+import { compare, toBase64 } from "../base/bytes.ts";
 import { keyBytesMax, levelCount } from "../base/limits.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
@@ -100,9 +100,8 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
   if (nextFile === undefined || lastSequence === undefined || logNumber === undefined) {
     return "nextFile, lastSequence or logNumber is missing";
   }
-  const edited = tryApplyEdit(emptyVersion, edit);
-  if (edited.kind === "refused") return edited.what;
-  const { version } = edited;
+  const version = tryApplyEdit(emptyVersion, edit);
+  if (typeof version === "string") return version;
   const sealed = sealedLogs ?? [];
   return { databaseId, hashSeed, version, nextFile, lastSequence, logNumber, sealedLogs: sealed };
 }
@@ -172,7 +171,7 @@ function findInconsistency(table: TableInfo): string | undefined {
 function readKey(value: unknown): Uint8Array | undefined {
   if (typeof value !== "string") return undefined;
   const bytes = new Uint8Array(Buffer.from(value, "base64"));
-  return bytes.length <= keyBytesMax && base64(bytes) === value ? bytes : undefined;
+  return bytes.length <= keyBytesMax && toBase64(bytes) === value ? bytes : undefined;
 }
 
 function readRemovedTable(item: unknown): RemovedTable | string {
@@ -202,11 +201,7 @@ function encodeAddedTable({ level, table }: AddedTable): Record<string, string |
   const fields: Record<string, string | number> = { level };
   for (const name of numericTableFields) fields[name] = table[name];
   if (table.rawBytes !== undefined) fields["rawBytes"] = table.rawBytes;
-  fields["smallest"] = base64(table.smallest);
-  fields["largest"] = base64(table.largest);
+  fields["smallest"] = toBase64(table.smallest);
+  fields["largest"] = toBase64(table.largest);
   return fields;
-}
-
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64");
 }

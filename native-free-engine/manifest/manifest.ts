@@ -8,17 +8,23 @@
  * its seal. The next `append` or `finish` syncs the seal.
  */
 
-import { readU32, trimTrailingZeros } from "../base/bytes.ts";
+import { asBuffer, readU32, trimTrailingZeros } from "../base/bytes.ts";
 import {
   currentFileName,
   logName,
   manifestName,
   parseFileName,
   pathIn,
-  temporarySuffix,
 } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
-import { type Disk, type DiskFile, readWholeFile, tryRemove, writeFullySync } from "../env/disk.ts";
+import {
+  type Disk,
+  type DiskFile,
+  readWholeFile,
+  replaceFile,
+  tryRemove,
+  writeFullySync,
+} from "../env/disk.ts";
 import { isDiskFullError, outOfSpaceError } from "../env/disk-space.ts";
 import {
   corruptionError,
@@ -242,7 +248,7 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
     if (edit.type !== recordTypeEdit || edit.durableSequence !== durable) {
       return corruptAt(number, at, "edit record has an invalid header");
     }
-    const payload = parsePayload(decodeText(bytes, edit.payloadAt, edit.payloadBytes));
+    const payload = parsePayload(asBuffer(bytes).toString("utf8", edit.payloadAt, edit.next));
     if (payload.kind === "tooNew") return payload;
     if (payload.kind === "damaged") return corruptAt(number, at, payload.what);
     const next =
@@ -269,11 +275,11 @@ function readEdits(bytes: Uint8Array, number: number): ManifestReadResult {
 function applyEditRecord(state: ManifestState, fields: PayloadFields): ManifestState | string {
   const edit = decodeEdit(fields);
   if (typeof edit === "string") return edit;
-  const edited = tryApplyEdit(state.version, edit);
-  if (edited.kind === "refused") return edited.what;
+  const version = tryApplyEdit(state.version, edit);
+  if (typeof version === "string") return version;
   return {
     ...state,
-    version: edited.version,
+    version,
     nextFile: Math.max(state.nextFile, edit.nextFile ?? 0),
     lastSequence: Math.max(state.lastSequence, edit.lastSequence ?? 0),
     logNumber: Math.max(state.logNumber, edit.logNumber ?? 0),
@@ -297,10 +303,6 @@ function findDurabilityProof(bytes: Uint8Array, from: number, number: number): s
     }
   }
   return undefined;
-}
-
-function decodeText(bytes: Uint8Array, at: number, length: number): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset + at, length).toString("utf8");
 }
 
 /** Reads the whole file, or at most `limit` bytes. Returns undefined if it does not exist. */
@@ -343,21 +345,8 @@ export function readCurrentText(disk: Disk, directory: string): string | undefin
 
 /** Atomically points CURRENT at a manifest, which must already be durable. */
 export async function switchCurrent(disk: Disk, directory: string, number: number): Promise<void> {
-  const path = pathIn(directory, currentFileName);
-  const temporary = path + temporarySuffix;
   try {
-    // A crash may have left a stale temporary file.
-    if (disk.existsSync(temporary)) disk.removeSync(temporary);
-    const file = disk.openSync(temporary, "create");
-    try {
-      const bytes = Buffer.from(encodeCurrent(number), "latin1");
-      writeFullySync(file, bytes, 0, bytes.length, 0);
-      await file.sync();
-    } finally {
-      file.closeSync();
-    }
-    disk.renameSync(temporary, path);
-    await disk.syncDirectory(directory);
+    await replaceFile(disk, directory, currentFileName, Buffer.from(encodeCurrent(number)));
   } catch (cause) {
     throw ioError({ file: currentFileName }, "replacement", cause);
   }

@@ -47,26 +47,21 @@ export interface KeyBounds {
   readonly largest?: Uint8Array | undefined;
 }
 
-export type EditResult =
-  | { readonly kind: "version"; readonly version: Version }
-  /** The edit violates an invariant. This means a corrupt manifest or, for a new edit, a bug. */
-  | { readonly kind: "refused"; readonly what: string };
-
 export const emptyVersion: Version = { levels: Array.from({ length: levelCount }, () => []) };
 
 /** Applies an edit created by this process, and asserts that it is valid. */
 export function applyEdit(version: Version, edit: VersionEdit): Version {
   const edited = tryApplyEdit(version, edit);
-  assert(edited.kind === "version", edited.kind === "refused" ? edited.what : "");
-  return edited.version;
+  if (typeof edited === "string") assert(false, edited);
+  return edited;
 }
 
-/** Applies an edit that may be invalid, such as one read from disk. */
-export function tryApplyEdit(version: Version, edit: VersionEdit): EditResult {
+/** Applies an edit that may be invalid, such as one read from disk, or returns an error message. */
+export function tryApplyEdit(version: Version, edit: VersionEdit): Version | string {
   const levels = [...version.levels];
   const touched = new Set<number>();
   for (const { level } of [...edit.removed, ...edit.added]) {
-    if (levels[level] === undefined) return invalidEdit(`there is no level ${level}`);
+    if (levels[level] === undefined) return `there is no level ${level}`;
     touched.add(level);
   }
   for (const level of touched) {
@@ -75,21 +70,21 @@ export function tryApplyEdit(version: Version, edit: VersionEdit): EditResult {
     if (numbers.size === 0) continue;
     levels[level] = levels[level]!.filter((table) => !numbers.delete(table.number));
     for (const number of numbers) {
-      return invalidEdit(`the edit removes table ${number}, which is not at level ${level}`);
+      return `the edit removes table ${number}, which is not at level ${level}`;
     }
   }
   const duplicate = findDuplicateFileNumber(levels, edit.added);
   if (duplicate !== undefined)
-    return invalidEdit(`the edit adds table ${duplicate}, which is already in the manifest`);
+    return `the edit adds table ${duplicate}, which is already in the manifest`;
   for (const level of touched) {
     const added = edit.added.filter((entry) => entry.level === level).map((entry) => entry.table);
     if (added.length === 0) continue;
     const tables = [...levels[level]!, ...added].sort(level === 0 ? newestFirst : byKey);
     const overlap = level === 0 ? undefined : findOverlap(tables);
-    if (overlap !== undefined) return invalidEdit(`${overlap} at level ${level}`);
+    if (overlap !== undefined) return `${overlap} at level ${level}`;
     levels[level] = tables;
   }
-  return { kind: "version", version: { levels } };
+  return { levels };
 }
 
 export function totalTableBytes(tables: readonly TableInfo[]): number {
@@ -180,10 +175,6 @@ function newestFirst(a: TableInfo, b: TableInfo): number {
 
 function byKey(a: TableInfo, b: TableInfo): number {
   return compare(a.smallest, b.smallest);
-}
-
-function invalidEdit(what: string): EditResult {
-  return { kind: "refused", what };
 }
 
 /** The database state that results from replaying the manifest. */

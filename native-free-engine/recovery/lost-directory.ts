@@ -8,14 +8,14 @@ export const lostDirectory = "lost";
 export const trimmedSuffix = ".trimmed";
 
 /** Links the table into `lost/`, unless it is missing or already there. */
-export function preserveTable(disk: Disk, directory: string, number: number, suffix = ""): void {
+export async function preserveTable(disk: Disk, directory: string, number: number, suffix = "") {
   const lost = pathIn(directory, lostDirectory);
   const source = tablePath(directory, number);
   const target = pathIn(lost, tableName(number) + suffix);
   // Unlike `existsSync`, a listing throws on an I/O error instead of reporting the table as missing.
   if (!disk.listSync(directory).includes(tableName(number)) || disk.existsSync(target)) return;
   disk.makeDirectorySync(lost);
-  disk.linkSync(source, target);
+  await disk.link(source, target);
   disk.syncDirectorySync(lost);
 }
 

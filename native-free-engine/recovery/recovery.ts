@@ -118,7 +118,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   let nextFile = Math.max(start.nextFile, highestFileNumber(fileNames) + 1);
   const allocateFileNumber = (): number => nextFile++;
   if (deps.repair === undefined) checkTables(disk, directory, start.version);
-  else preserveUnlistedTables(disk, directory, fileNames, start.version);
+  else await preserveUnlistedTables(disk, directory, fileNames, start.version);
   const replay = replayUnflushedLogs(disk, directory, fileNames, start);
   const rewritten = await rewriteLogs(deps, start, replay, allocateFileNumber);
   const { version, metadataByTable } = rewritten;
@@ -262,15 +262,16 @@ export function checkTableSize(disk: Disk, directory: string, table: TableInfo):
  * A table also appears to be missing if the manifest has lost the edit of a compaction. The data
  * is then in tables that the manifest does not list, so keep those in `lost/`.
  */
-function preserveUnlistedTables(
+async function preserveUnlistedTables(
   disk: Disk,
   directory: string,
   names: readonly string[],
   version: Version,
-): void {
+): Promise<void> {
   const unlisted = new Set(fileNumbers(names, "table"));
   const missing = version.levels.flat().filter(({ number }) => !unlisted.delete(number));
-  if (missing.length > 0) for (const number of unlisted) preserveTable(disk, directory, number);
+  if (missing.length === 0) return;
+  for (const number of unlisted) await preserveTable(disk, directory, number);
 }
 
 function initialState(identity: DatabaseIdentity): ManifestState {

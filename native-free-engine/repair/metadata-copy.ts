@@ -5,13 +5,14 @@
  * The copy is stale after a failed save, or after release 0.1.0 has written to the database.
  * Its sequence number keeps it from replacing the contents of a newer table.
  */
+
 import type { BatchOperation } from "../api.ts";
-import { readU32, writeU32 } from "../base/bytes.ts";
-import { pathIn, tableName, temporarySuffix } from "../base/file-names.ts";
+import { readU32, toBase64, writeU32 } from "../base/bytes.ts";
+import { pathIn, tableName } from "../base/file-names.ts";
 import { checksum } from "../base/hash.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { EngineComponents } from "../components.ts";
-import { type Disk, readWholeFile, tryRemove, writeFullySync } from "../env/disk.ts";
+import { type Disk, readWholeFile, replaceFile } from "../env/disk.ts";
 import { type EngineError, isTableDamage } from "../errors.ts";
 import { openScan } from "../read/open-scan.ts";
 
@@ -30,7 +31,6 @@ interface Contents {
 export class MetadataCopy {
   readonly #components: EngineComponents;
   readonly #end: Uint8Array;
-  readonly #path: string;
   /** The JSON in the file. Undefined if the file is missing or damaged. */
   #json: string | undefined;
   #saveQueue: Promise<void> = Promise.resolve();
@@ -38,7 +38,6 @@ export class MetadataCopy {
   /** Copies the keys below `end`, which defaults to the bound in the existing file. */
   constructor(components: EngineComponents, end?: Uint8Array) {
     this.#components = components;
-    this.#path = pathIn(components.directory, fileName);
     this.#json = this.#load();
     this.#end = end ?? Buffer.from(this.#contents.end, "base64");
   }
@@ -97,10 +96,10 @@ export class MetadataCopy {
   }
 
   #load(): string | undefined {
-    const { disk } = this.#components;
+    const { disk, directory } = this.#components;
     let bytes: Uint8Array;
     try {
-      bytes = readWholeFile(disk, this.#path);
+      bytes = readWholeFile(disk, pathIn(directory, fileName));
     } catch {
       // The next save replaces a missing or unreadable file.
       return undefined;
@@ -124,17 +123,7 @@ export class MetadataCopy {
     const bytes = new Uint8Array(checksumBytes + json.length);
     bytes.set(Buffer.from(json), checksumBytes);
     writeU32(bytes, 0, this.#checksumOf(bytes));
-    const temporary = this.#path + temporarySuffix;
-    tryRemove(disk, temporary);
-    const file = disk.openSync(temporary, "create");
-    try {
-      writeFullySync(file, bytes, 0, bytes.length, 0);
-      await file.sync();
-    } finally {
-      file.closeSync();
-    }
-    disk.renameSync(temporary, this.#path);
-    await disk.syncDirectory(directory);
+    await replaceFile(disk, directory, fileName, bytes);
     this.#json = json;
   }
 
@@ -166,8 +155,4 @@ export function offlineMetadataHooks(
       }
     },
   };
-}
-
-function toBase64(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("base64");
 }

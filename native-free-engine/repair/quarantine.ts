@@ -63,9 +63,9 @@ export async function planQuarantine(
       if (rewritten.output !== undefined) edit.added.push({ level, table: rewritten.output });
       if (isDamaged || rewritten.lostRanges.length > 0) {
         lostRanges.set(table.number, rewritten.lostRanges);
-        preserveTable(disk, directory, table.number);
+        await preserveTable(disk, directory, table.number);
       } else if (rewritten.output?.entries !== table.entries) {
-        preserveTable(disk, directory, table.number, trimmedSuffix);
+        await preserveTable(disk, directory, table.number, trimmedSuffix);
       }
     }
     await disk.syncDirectory(directory);

@@ -2,6 +2,7 @@
  * Table properties: JSON in the table metadata, sufficient to rebuild the table's manifest entry.
  * There is no creation timestamp, so identical inputs produce identical files.
  */
+import { toBase64 } from "../base/bytes.ts";
 import { tableVersion } from "./format.ts";
 import type { TableInfo } from "./table-info.ts";
 
@@ -50,8 +51,8 @@ const numericFields = [
 export function encodeProperties(properties: TableProperties): Uint8Array {
   const fields: Record<string, number | string> = { formatVersion: tableVersion };
   for (const name of numericFields) fields[name] = properties[name];
-  fields["smallest"] = base64(properties.smallest);
-  fields["largest"] = base64(properties.largest);
+  fields["smallest"] = toBase64(properties.smallest);
+  fields["largest"] = toBase64(properties.largest);
   return new Uint8Array(Buffer.from(JSON.stringify(fields), "latin1"));
 }
 
@@ -103,8 +104,4 @@ export function toTableInfo(properties: TableProperties, number: number, bytes: 
     maxSequence: properties.maxSequence,
     firstExpiry: properties.firstExpiry,
   };
-}
-
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64");
 }

@@ -1,5 +1,6 @@
 /** Lists the records and corrupt regions of a WAL or manifest file, continuing past corruption. */
-import { readU32, readU64, trimTrailingZeros } from "../base/bytes.ts";
+
+import { readU32, readU64 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import {
   expiryBytes,
@@ -9,15 +10,14 @@ import {
   operationHeaderBytes,
 } from "../wal/operation.ts";
 import {
-  fileHeaderBytes,
   logMagic,
   manifestMagic,
-  type RecordReadResult,
   readFileHeader,
-  readRecord,
   recordTypeEdit,
   recordTypeGroup,
   recordTypeSeal,
+  scanRecords,
+  type ValidRecord,
 } from "../wal/record.ts";
 import {
   type DescribedDamage,
@@ -25,8 +25,6 @@ import {
   describeEntry,
   formatPreview,
 } from "./inspect-entry.ts";
-
-type ValidRecord = Extract<RecordReadResult, { readonly kind: "record" }>;
 
 export interface DescribedRecord {
   readonly offset: number;
@@ -103,40 +101,6 @@ export function describeRecords(
     damage,
     isShortened: listed < Math.max(recordCount, operationCount) && listed >= limit,
   };
-}
-
-interface RecordOrCorruptRegion {
-  readonly at: number;
-  readonly record: ValidRecord | undefined;
-  readonly what: string;
-}
-
-/**
- * Yields each record and the start of each corrupt region. Ignores zeros at the end of the file.
- */
-function* scanRecords(bytes: Uint8Array, number: number): Generator<RecordOrCorruptRegion> {
-  const end = trimTrailingZeros(bytes, 0, bytes.length);
-  let inGap = false;
-  for (let at = fileHeaderBytes; at < end; ) {
-    // In a corrupt region, check the record type first. Computing a checksum at every offset could
-    // take quadratic time.
-    const type = bytes[at + 8];
-    const plausible =
-      type === recordTypeGroup || type === recordTypeSeal || type === recordTypeEdit;
-    const record = inGap && !plausible ? undefined : readRecord(bytes, at, bytes.length, number);
-    if (record?.kind === "record") {
-      inGap = false;
-      yield { at, record, what: "" };
-      at = record.next;
-      continue;
-    }
-    if (!inGap) {
-      const what = record?.kind === "unreadable" ? record.what : "expected a record at this offset";
-      yield { at, record: undefined, what };
-    }
-    inGap = true;
-    at += 8;
-  }
 }
 
 function describeRecord(

@@ -120,7 +120,7 @@ class Salvage {
     const { state } = this.#inventory;
     if (state === undefined) await this.#rebuildWithoutManifest();
     else await this.#repairWithManifest(state);
-    this.#preserveDamagedFiles();
+    await this.#preserveDamagedFiles();
     await this.#installManifest();
     this.#removeReplacedFiles();
     return {
@@ -294,7 +294,7 @@ class Salvage {
   }
 
   /** Hard-links each damaged file into `lost/`. */
-  #preserveDamagedFiles(): void {
+  async #preserveDamagedFiles(): Promise<void> {
     if (this.#damagedFiles.size === 0) return;
     const lost = pathIn(this.#directory, lostDirectory);
     this.#disk.makeDirectorySync(lost);
@@ -302,7 +302,7 @@ class Salvage {
       const path = pathIn(this.#directory, name);
       if (!this.#disk.existsSync(path)) continue;
       const copy = this.#findUnusedPath(pathIn(lost, name), path);
-      if (copy !== undefined) this.#disk.linkSync(path, copy);
+      if (copy !== undefined) await this.#disk.link(path, copy);
     }
     this.#disk.syncDirectorySync(lost);
   }

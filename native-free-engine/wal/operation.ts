@@ -10,10 +10,17 @@
  *
  * Sequence numbers are not stored: each is the WAL's `firstSequence` plus the operation's offset.
  */
+
 import { readU32 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import { keyBytesMax, valueBytesMax } from "../base/limits.ts";
-import { fileHeaderBytes, recordHeaderBytes, recordTypeGroup } from "./record.ts";
+import {
+  fileHeaderBytes,
+  recordHeaderBytes,
+  recordTypeGroup,
+  recordTypeSeal,
+  type ValidRecord,
+} from "./record.ts";
 
 export const operationHeaderBytes = 12;
 export const expiryBytes = 8;
@@ -33,9 +40,11 @@ export function keyOffset(operation: number, kind: number): number {
   return kind === kindExpiring ? headerEnd + expiryBytes : headerEnd;
 }
 
-/** Checks that the record payload `arena[at, end)` holds exactly `count` valid operations. */
-export function isValidPayload(arena: Uint8Array, at: number, end: number, count: number): boolean {
-  let next = at;
+/** Checks that a WAL record holds as many valid operations as its header says. A seal has none. */
+export function hasValidOperations(arena: Uint8Array, record: ValidRecord): boolean {
+  const { type, payloadAt, next: end, operations: count } = record;
+  if (type !== recordTypeGroup && (type !== recordTypeSeal || count > 0)) return false;
+  let next = payloadAt;
   for (let i = 0; i < count; i++) {
     if (next + operationHeaderBytes > end) return false;
     const kindAndKey = readU32(arena, next + 4);

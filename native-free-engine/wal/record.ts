@@ -5,7 +5,15 @@
  * Checksums are seeded with the file number and offset, so a stale or misplaced record is invalid.
  * WAL records store `durableSequence`, which lets recovery distinguish a torn tail from corruption.
  */
-import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from "../base/bytes.ts";
+import {
+  readU16,
+  readU32,
+  readU64,
+  trimTrailingZeros,
+  writeU16,
+  writeU32,
+  writeU64,
+} from "../base/bytes.ts";
 import { checksum, hash32, locationSeed } from "../base/hash.ts";
 
 export const formatVersion = 1;
@@ -48,8 +56,14 @@ export type HeaderReadResult =
   | { readonly kind: "tooNew"; readonly version: number }
   | { readonly kind: "damaged"; readonly what: string };
 
+export interface ValidRecord extends RecordFields {
+  readonly kind: "record";
+  readonly payloadAt: number;
+  readonly next: number;
+}
+
 export type RecordReadResult =
-  | ({ readonly kind: "record"; readonly payloadAt: number; readonly next: number } & RecordFields)
+  | ValidRecord
   /** The end of the file, or the start of its zero padding. */
   | { readonly kind: "end" }
   | { readonly kind: "unreadable"; readonly what: string };
@@ -157,6 +171,37 @@ export function readRecord(
     payloadAt: at + recordHeaderBytes,
     next,
   };
+}
+
+/** Yields each valid record and the start of each corrupt region. Ignores trailing zeros. */
+export function* scanRecords(
+  bytes: Uint8Array,
+  fileNumber: number,
+  from = fileHeaderBytes,
+): Generator<{ at: number; record: ValidRecord | undefined; what: string }> {
+  const end = trimTrailingZeros(bytes, 0, bytes.length);
+  let inGap = false;
+  for (let at = from; at < end; ) {
+    // In a corrupt region, check the record type first. Computing a checksum at every offset could
+    // take quadratic time.
+    const type = bytes[at + 8];
+    const plausible =
+      type === recordTypeGroup || type === recordTypeSeal || type === recordTypeEdit;
+    const record =
+      inGap && !plausible ? undefined : readRecord(bytes, at, bytes.length, fileNumber);
+    if (record?.kind === "record") {
+      inGap = false;
+      yield { at, record, what: "" };
+      at = record.next;
+      continue;
+    }
+    if (!inGap) {
+      const what = record?.kind === "unreadable" ? record.what : "expected a record at this offset";
+      yield { at, record: undefined, what };
+    }
+    inGap = true;
+    at += 8;
+  }
 }
 
 function isZero(bytes: Uint8Array, at: number, end: number): boolean {

@@ -3,12 +3,12 @@
  * If the manifest or a later record shows that the unreadable bytes had been synced, replay throws
  * CORRUPTION instead. That later record may be in a newer WAL file.
  */
-import { assert } from "../base/assert.ts";
+
 import { trimTrailingZeros } from "../base/bytes.ts";
 import { logName } from "../base/file-names.ts";
 import { type Disk, readFullySync } from "../env/disk.ts";
 import { corruptionError, EngineError } from "../errors.ts";
-import { isValidPayload } from "./operation.ts";
+import { hasValidOperations } from "./operation.ts";
 import {
   fileHeaderBytes,
   type HeaderReadResult,
@@ -17,6 +17,7 @@ import {
   readRecord,
   recordTypeGroup,
   recordTypeSeal,
+  scanRecords,
 } from "./record.ts";
 
 /** A WAL that was synced by a clean close or by recovery. Its first `end` bytes must be valid. */
@@ -57,15 +58,10 @@ interface LoadedLog {
 /** Describes the valid prefix of one WAL file. */
 interface ParsedLog {
   readonly firstSequence: number;
-  /** File number and length of the preceding WAL, according to this WAL's header. */
-  readonly previousNumber: number;
-  readonly previousEnd: number;
   /** Offset after the last valid record. */
   readonly end: number;
   readonly records: number;
   readonly operations: number;
-  /** True if the WAL has a seal record, which marks the file as complete. */
-  readonly sealed: boolean;
   /** Why parsing stopped early, or undefined if the whole file was valid. */
   readonly problem: string | undefined;
 }
@@ -93,12 +89,12 @@ export function replayLogs(options: {
   const missingPredecessor = describeMissingPredecessor(options.oldestNeeded, loaded[0]);
   const logs: ReplayedLog[] = [];
   let nextSequence = options.nextSequence;
-  let previous: { number: number; end: number } | undefined;
+  let previous: SealedLog | undefined;
   for (const [position, log] of loaded.entries()) {
     const parsed = parseLog(log, nextSequence);
     const laterLogs = loaded.slice(position + 1);
     const sealedEnd = options.sealed.find((other) => other.number === log.number)?.end;
-    const gap = position === 0 ? missingPredecessor : describeGap(parsed, previous);
+    const gap = position === 0 ? missingPredecessor : describeGap(log, parsed, previous);
     const stop = (at: number, sequence: number, what: string) =>
       stopReplay(logs, log, { at, sequence, what, sealedEnd, laterLogs });
     if (gap !== undefined) return stop(0, nextSequence, gap);
@@ -131,7 +127,7 @@ export function loadLog(disk: Disk, directory: string, number: number): LoadedLo
 
 function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
   const result = log.header;
-  const empty = { previousNumber: 0, previousEnd: 0, records: 0, operations: 0, sealed: false };
+  const empty = { firstSequence: nextSequence, end: 0, records: 0, operations: 0 };
   switch (result.kind) {
     case "tooNew":
       throw new EngineError(
@@ -140,12 +136,12 @@ function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
         { place: { file: log.file, offset: 8 } },
       );
     case "damaged":
-      return { ...empty, firstSequence: nextSequence, end: 0, problem: result.what };
+      return { ...empty, problem: result.what };
   }
-  const { firstSequence, previousNumber, previousEnd } = result.header;
+  const { firstSequence } = result.header;
   if (firstSequence < nextSequence) {
     const problem = `log begins at sequence ${firstSequence}, expected at least ${nextSequence}`;
-    return { ...empty, firstSequence: nextSequence, end: 0, problem };
+    return { ...empty, problem };
   }
   let at = fileHeaderBytes;
   let records = 0;
@@ -153,20 +149,18 @@ function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
   let sealed = false;
   for (;;) {
     const record = readRecord(log.arena, at, log.bytes, log.number);
-    const base = { firstSequence, previousNumber, previousEnd, records, operations, sealed };
-    if (record.kind === "end") return { ...base, end: at, problem: undefined };
+    const base = { firstSequence, end: at, records, operations };
+    if (record.kind === "end") return { ...base, problem: undefined };
     if (record.kind === "unreadable") {
       // A seal record ends the WAL, so unreadable bytes after it are not an error.
-      return { ...base, end: at, problem: sealed ? undefined : record.what };
+      return { ...base, problem: sealed ? undefined : record.what };
     }
     if (record.type !== recordTypeGroup && record.type !== recordTypeSeal) {
-      return { ...base, end: at, problem: `record of unknown type ${record.type}` };
+      return { ...base, problem: `record of unknown type ${record.type}` };
     }
-    if (sealed) return { ...base, end: at, problem: "unexpected record after the log's seal" };
-    const { payloadAt, next, operations: count, type } = record;
-    const isBadSeal = type === recordTypeSeal && count > 0;
-    if (isBadSeal || !isValidPayload(log.arena, payloadAt, next, count)) {
-      return { ...base, end: at, problem: `record does not hold ${count} valid operations` };
+    if (sealed) return { ...base, problem: "unexpected record after the log's seal" };
+    if (!hasValidOperations(log.arena, record)) {
+      return { ...base, problem: `record does not hold ${record.operations} valid operations` };
     }
     sealed = record.type === recordTypeSeal;
     records += 1;
@@ -186,12 +180,15 @@ function describeMissingPredecessor(oldestNeeded: number, first?: LoadedLog): st
 }
 
 /** Returns an error message if a WAL's header does not match the previous WAL's number and size. */
-function describeGap(parsed: ParsedLog, previous: SealedLog | undefined): string | undefined {
-  if (previous === undefined || parsed.end === 0) return undefined;
-  if (parsed.previousNumber === previous.number && parsed.previousEnd === previous.end) {
-    return undefined;
-  }
-  const expected = `${logName(parsed.previousNumber)} should end at byte ${parsed.previousEnd}`;
+function describeGap(
+  { header }: LoadedLog,
+  parsed: ParsedLog,
+  previous?: SealedLog,
+): string | undefined {
+  if (previous === undefined || parsed.end === 0 || header.kind !== "header") return undefined;
+  const { previousNumber, previousEnd } = header.header;
+  if (previousNumber === previous.number && previousEnd === previous.end) return undefined;
+  const expected = `${logName(previousNumber)} should end at byte ${previousEnd}`;
   return `${expected}, but ${logName(previous.number)} ends at byte ${previous.end}`;
 }
 
@@ -226,13 +223,16 @@ function stopReplay(
   }
   let end = sequence;
   for (const [position, other] of [log, ...laterLogs].entries()) {
-    const from = position === 0 ? at : fileHeaderBytes;
-    for (const record of readableRecords(other, from)) {
+    const from = Math.max(position === 0 ? at : 0, fileHeaderBytes);
+    const base = other.header.kind === "header" ? other.header.header.firstSequence : 0;
+    const contents = other.arena.subarray(0, other.bytes);
+    for (const { at: offset, record } of scanRecords(contents, other.number, from)) {
+      if (record?.type !== recordTypeGroup && record?.type !== recordTypeSeal) continue;
       if (record.durableSequence > sequence) {
-        const proof = `${other.file} at byte ${record.at} records that this data was synced`;
+        const proof = `${other.file} at byte ${offset} records that this data was synced`;
         throw corruptionError({ file: log.file, offset: at }, `${what}; ${proof}`);
       }
-      end = Math.max(end, record.endSequence);
+      end = Math.max(end, base + record.next);
     }
   }
   // Trailing zeros are preallocated space, not lost data.
@@ -244,25 +244,4 @@ function stopReplay(
     droppedBytes: Math.max(0, dropped),
     stoppedAt: { file: log.file, offset: at },
   };
-}
-
-/** Yields every valid record from offset `from` on, skipping corrupt bytes. */
-function* readableRecords(
-  log: LoadedLog,
-  from: number,
-): Generator<{ at: number; durableSequence: number; endSequence: number }> {
-  const result = log.header;
-  const base = result.kind === "header" ? result.header.firstSequence : 0;
-  assert(from % 8 === 0, "a record offset must be a multiple of 8");
-  for (let at = Math.max(from, fileHeaderBytes); at < log.bytes; ) {
-    const type = log.arena[at + 8];
-    const isKnownType = type === recordTypeGroup || type === recordTypeSeal;
-    const record = isKnownType ? readRecord(log.arena, at, log.bytes, log.number) : undefined;
-    if (record?.kind !== "record") {
-      at += 8;
-      continue;
-    }
-    yield { at, durableSequence: record.durableSequence, endSequence: base + record.next };
-    at = record.next;
-  }
 }

@@ -67,11 +67,11 @@ export function hasExpiryOption({ ttlMs, expiresAt, expiresAtMs }: EntryOptions)
 
 /** Copies the key and value, because the caller may reuse its buffers after the call returns. */
 export function copyWriteEntry(write: WriteEntry): WriteEntry {
-  return { ...write, key: copyBytes(write.key), value: copyBytes(write.value) };
+  return { ...write, key: copyIfBytes(write.key), value: copyIfBytes(write.value) };
 }
 
-function copyBytes(input: BytesInput): BytesInput {
-  return typeof input === "string" ? input : new Uint8Array(input);
+export function copyIfBytes(input: BytesInput): BytesInput {
+  return types.isUint8Array(input) ? new Uint8Array(input) : input;
 }
 
 /** Checks the types and sizes of the key and value, and returns the operation's encoded size. */

@@ -1,5 +1,5 @@
 /** Builds the batches for `putMany`, `deleteMany` and `clear`, and encodes batch values. */
-import { types } from "node:util";
+
 import type {
   BatchOperation,
   BytesInput,
@@ -20,7 +20,7 @@ import {
   rangeOptionNames,
   resolveValueCodec,
 } from "../options.ts";
-import { hasExpiryOption } from "./batch.ts";
+import { copyIfBytes, hasExpiryOption } from "./batch.ts";
 import { warnAboutMisspeltFields } from "./misspelt-fields.ts";
 
 /** Keys per batch of `clear`. Even keys of the maximum size fit within `batchBytesMax`. */
@@ -92,10 +92,6 @@ function toTuple(entry: PutEntry<unknown>, index: number) {
 export function toDeleteOperations(keys: Iterable<BytesInput>): BatchOperation[] {
   checkIterable("keys", keys);
   return Array.from(keys, (key) => ({ type: "del", key: copyIfBytes(key) }));
-}
-
-function copyIfBytes(input: BytesInput): BytesInput {
-  return types.isUint8Array(input) ? new Uint8Array(input) : input;
 }
 
 /** Requires a collection. A single key is also iterable, so strings and bytes are rejected. */

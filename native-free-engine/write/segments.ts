@@ -1,8 +1,10 @@
 /** Creates, seals and releases segments. A segment is a memtable and its WAL file. */
 
 import { logName } from "../base/file-names.ts";
+import type { Workers } from "../compaction/workers.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { Disk } from "../env/disk.ts";
+import type { DiskSpaceMonitor } from "../env/disk-space.ts";
 import type { EngineError } from "../errors.ts";
 import type { TableCache } from "../manifest/table-set.ts";
 import { arenaBytesFor, type SpareBuffers } from "../memtable/buffers.ts";
@@ -27,12 +29,8 @@ export interface SegmentManagerDeps {
   readonly getGroupCommit: () => GroupCommit;
   /** Called after each group of writes is appended to the WAL. */
   readonly onWritten: () => void;
-  /** Called when a WAL write found no disk space. */
-  readonly onOutOfSpace: (error: EngineError) => void;
-  /** Called once, ahead of the first flush, so that a worker thread can start early. */
-  readonly prepareFlush: () => void;
-  /** Called after the active memtable becomes immutable and is queued for flushing. */
-  readonly onSealed: () => void;
+  readonly diskSpace: DiskSpaceMonitor;
+  readonly workers: Workers;
 }
 
 /** Rotates the memtable and its WAL file (together a segment), and frees both after a flush. */
@@ -85,14 +83,14 @@ export class SegmentManager implements GroupCommitHost {
     tree.sealedSegments = [full, ...tree.sealedSegments];
     tree.sequence = tree.activeSegment.memtable.firstSequence + fileHeaderBytes;
     getScheduler().scheduleFlush();
-    this.#deps.onSealed();
+    void this.#deps.diskSpace.refresh();
     return true;
   }
 
   rollBack(end: number, error: EngineError): void {
     const { activeSegment } = this.#deps.tree;
     activeSegment.memtable = activeSegment.memtable.truncatedCopy(end);
-    this.#deps.onOutOfSpace(error);
+    this.#deps.diskSpace.onOutOfSpace(error);
   }
 
   releaseDescriptors(): void {
@@ -101,12 +99,13 @@ export class SegmentManager implements GroupCommitHost {
 
   /** Makes the operations below `sequence` visible to reads. */
   publish(sequence: number): void {
-    const { tree, settings, prepareFlush, onWritten } = this.#deps;
+    const { tree, settings, workers, onWritten } = this.#deps;
     tree.sequence = sequence;
     onWritten();
     if (this.#flushPrepared || 4 * tree.activeSegment.memtable.end < settings.memtableBytes) return;
     this.#flushPrepared = true;
-    prepareFlush();
+    // Start a worker thread ahead of the first flush.
+    workers.prepare();
   }
 
   markDurable(sequence: number): void {

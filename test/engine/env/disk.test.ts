@@ -213,18 +213,18 @@ for (const { name, make, root } of disks) {
       expect(() => disk.renameSync(path("a"), path("c"))).toThrow(errorWithCode("ENOENT"));
     });
 
-    test("a hard link shares the file's contents and survives removal of the original", () => {
+    test("a hard link shares the file's contents and survives removal of the original", async () => {
       write("a", "same");
-      disk.linkSync(path("a"), path("b"));
+      await disk.link(path("a"), path("b"));
       const file = disk.openSync(path("a"), "reuse");
       file.writeSync(bytes("S"), 0, 1, 0);
       file.closeSync();
       expect(read("b")).toBe("Same");
       disk.removeSync(path("a"));
       expect(read("b")).toBe("Same");
-      expect(() => disk.linkSync(path("a"), path("c"))).toThrow(errorWithCode("ENOENT"));
+      await expect(disk.link(path("a"), path("c"))).rejects.toThrow(errorWithCode("ENOENT"));
       write("c", "");
-      expect(() => disk.linkSync(path("b"), path("c"))).toThrow(errorWithCode("EEXIST"));
+      await expect(disk.link(path("b"), path("c"))).rejects.toThrow(errorWithCode("EEXIST"));
     });
 
     test("a removed file stays readable through open handles", async () => {

@@ -17,7 +17,7 @@ import { fakeTable, fileNumbers, key, versionOf } from "../version-fixture.ts";
 
 function rejectionReason(version: typeof emptyVersion, edit: Partial<VersionEdit>): string {
   const edited = tryApplyEdit(version, { added: [], removed: [], ...edit });
-  return edited.kind === "refused" ? edited.what : "accepted";
+  return typeof edited === "string" ? edited : "accepted";
 }
 
 describe("an edit", () => {
@@ -159,9 +159,9 @@ test("a version keeps its invariants and matches a model through random edits", 
       (other) => !toRemove.some(([n]) => n === other.number),
     );
     const hasOverlap = level > 0 && remaining.some((other) => overlaps(other, table));
-    expect(edited.kind, `seed ${seed}, table ${number}`).toBe(hasOverlap ? "refused" : "version");
-    if (edited.kind === "refused") continue;
-    version = edited.version;
+    expect(typeof edited, `seed ${seed}, table ${number}`).toBe(hasOverlap ? "string" : "object");
+    if (typeof edited === "string") continue;
+    version = edited;
     for (const [old] of toRemove) model.delete(old);
     model.set(number, level);
   }
