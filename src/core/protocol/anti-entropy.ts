@@ -3,7 +3,6 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Hash } from "../base/ids.ts";
 import type { MessageOf, TreeMessage } from "../messages.ts";
 import { readHash, writeHash } from "./key.ts";
-import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
@@ -25,11 +24,11 @@ export function writeTreeMessage(writer: WireWriter, message: TreeMessage): void
       break;
     case "tree-nodes":
       writer.varint(message.level);
-      writeNumbers(writer, message.parents);
+      writer.varints(message.parents);
       writeHashes(writer, message.hashes);
       break;
     case "tree-leaves":
-      writeNumbers(writer, message.leaves);
+      writer.varints(message.leaves);
       writer.count(message.digests.length);
       for (const { token, digest } of message.digests) {
         writeHash(writer, token);
@@ -51,43 +50,30 @@ export function writeTreeMessage(writer: WireWriter, message: TreeMessage): void
   }
 }
 
-export function readTreeMessage(reader: WireReader, code: number): TreeMessage {
+export function readTreeMessage(reader: WireReader, kind: TreeMessage["kind"]): TreeMessage {
   const header = { exchange: reader.varint(), partition: reader.varint() };
-  switch (code) {
-    case kinds["tree-open"]:
-      return { kind: "tree-open", ...header, round: reader.varint(), root: readHash(reader) };
-    case kinds["tree-nodes"]: {
+  switch (kind) {
+    case "tree-open":
+      return { kind, ...header, round: reader.varint(), root: readHash(reader) };
+    case "tree-nodes": {
       const level = reader.varint();
-      const parents = readNumbers(reader);
-      return { kind: "tree-nodes", ...header, level, parents, hashes: reader.list(readHash, 8) };
+      const parents = reader.varints();
+      return { kind, ...header, level, parents, hashes: reader.list(readHash, 8) };
     }
-    case kinds["tree-leaves"]: {
-      const leaves = readNumbers(reader);
+    case "tree-leaves": {
+      const leaves = reader.varints();
       const readDigest = () => ({ token: readHash(reader), digest: readHash(reader) });
-      return { kind: "tree-leaves", ...header, leaves, digests: reader.list(readDigest, 16) };
+      return { kind, ...header, leaves, digests: reader.list(readDigest, 16) };
     }
-    case kinds["tree-pull"]:
-      return { kind: "tree-pull", ...header, tokens: reader.list(readHash, 8) };
-    case kinds["tree-push"]: {
+    case "tree-pull":
+      return { kind, ...header, tokens: reader.list(readHash, 8) };
+    case "tree-push": {
       const round = reader.varint();
-      return { kind: "tree-push", ...header, entries: readEntries(reader), round };
+      return { kind, ...header, entries: readEntries(reader), round };
     }
-    case kinds["tree-close"]: {
-      const outcome = outcomes[reader.u8Below(4, "exchange outcome")]!;
-      return { kind: "tree-close", ...header, outcome };
-    }
-    default:
-      return reader.fail(`unknown message kind ${code}`);
+    case "tree-close":
+      return { kind, ...header, outcome: outcomes[reader.u8Below(4, "exchange outcome")]! };
   }
-}
-
-export function writeNumbers(writer: WireWriter, numbers: readonly number[]): void {
-  writer.count(numbers.length);
-  for (const number of numbers) writer.varint(number);
-}
-
-export function readNumbers(reader: WireReader): readonly number[] {
-  return reader.list(() => reader.varint(), 1);
 }
 
 function writeHashes(writer: WireWriter, hashes: readonly Hash[]): void {

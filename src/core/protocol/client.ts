@@ -2,9 +2,8 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { ClientMessage } from "../messages.ts";
 import { readCommand, writeCommand } from "./command.ts";
-import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
-import { readNodes, writeNodes } from "./replica.ts";
+import { readNodes } from "./replica.ts";
 import { readResult, writeResult } from "./result.ts";
 import { readRing, writeRing } from "./ring.ts";
 import type { WireWriter } from "./writer.ts";
@@ -24,33 +23,30 @@ export function writeClientMessage(writer: WireWriter, message: ClientMessage): 
       break;
     case "ring-news":
       writeRing(writer, message.state);
-      writeNodes(writer, message.down);
+      writer.varints(message.down);
       break;
     default:
       unreachable(message);
   }
 }
 
-export function readClientMessage(reader: WireReader, code: number): ClientMessage {
-  switch (code) {
-    case kinds.request: {
+export function readClientMessage(reader: WireReader, kind: ClientMessage["kind"]): ClientMessage {
+  switch (kind) {
+    case "request": {
       const request = reader.varint();
       const signedContext = readSignedContext(reader);
-      return { kind: "request", request, command: readCommand(reader), signedContext };
+      return { kind, request, command: readCommand(reader), signedContext };
     }
-    case kinds.result: {
+    case "result": {
       const request = reader.varint();
       const signedContext = readSignedContext(reader);
-      return { kind: "result", request, result: readResult(reader), signedContext };
+      return { kind, request, result: readResult(reader), signedContext };
     }
-    case kinds["watch-ring"]:
-      return { kind: "watch-ring" };
-    case kinds["ring-news"]:
-      return { kind: "ring-news", state: readRing(reader), down: readNodes(reader) };
-    case kinds["go-away"]:
-      return { kind: "go-away" };
-    default:
-      return reader.fail(`unknown message kind ${code}`);
+    case "ring-news":
+      return { kind, state: readRing(reader), down: readNodes(reader) };
+    case "watch-ring":
+    case "go-away":
+      return { kind };
   }
 }
 

@@ -14,7 +14,7 @@ import { readEpochMessage, writeEpochMessage } from "./epoch.ts";
 import { readExtensions, versionRequiredBy, writeExtensions } from "./extensions.ts";
 import { readGossip, readSurvey, writeGossip, writeSurvey } from "./gossip.ts";
 import { readHintMessage, writeHintMessage } from "./hint.ts";
-import { kinds } from "./kinds.ts";
+import { kinds, kindsByCode, type MessageKind } from "./kinds.ts";
 import { decodeReadBatch, encodeReadBatch } from "./read-batch.ts";
 import { MalformedError, UnsupportedError, WireReader } from "./reader.ts";
 import { readReplicaMessage, writeReplicaMessage } from "./replica.ts";
@@ -42,7 +42,7 @@ export type Frame =
   /** `at` is the frame offset at which decoding failed. */
   | { readonly kind: "invalid"; readonly at: number; readonly why: string };
 
-const knownKinds: ReadonlySet<number> = new Set(Object.values(kinds));
+const messageKinds = kindsByCode(kinds);
 const lengthPrefixBytes = 4;
 /** Maximum messages in a received frame. `FrameWriter` starts a new frame before reaching it. */
 const messagesPerFrameMax = 1 << 14;
@@ -174,9 +174,10 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
       at = start + length;
       reader.setRange(bytes, start, at);
       const code = reader.u8();
-      if (version > 1 && !knownKinds.has(code)) continue;
+      const kind = messageKinds.get(code);
+      if (version > 1 && kind === undefined) continue;
       try {
-        const message = readMessage(reader, code);
+        const message = readMessage(reader, kind ?? reader.fail(`unknown message kind ${code}`));
         if (version > 1) readExtensions(reader, message);
         else if (versionRequiredBy(message) > 1)
           reader.fail(`${message.kind} needs protocol 2`, start);
@@ -213,7 +214,7 @@ function buildUnsupportedReply(
 
 interface MessageGroupCodec {
   write(writer: WireWriter, message: Message): void;
-  read(reader: WireReader, code: number): Message;
+  read(reader: WireReader, kind: MessageKind): Message;
 }
 
 /** Indexed by message group (kinds.ts). Each codec receives only the messages of its group. */
@@ -238,7 +239,7 @@ function writeMessage(writer: WireWriter, message: Message): void {
   else codecs[code >> 4]!.write(writer, message);
 }
 
-function readMessage(reader: WireReader, code: number): Message {
-  if (code === kinds["context-keys"]) return readContextKeys(reader);
-  return codecs[code >> 4]?.read(reader, code) ?? reader.fail(`unknown message kind ${code}`);
+function readMessage(reader: WireReader, kind: MessageKind): Message {
+  if (kind === "context-keys") return readContextKeys(reader);
+  return codecs[kinds[kind] >> 4]!.read(reader, kind);
 }

@@ -1,6 +1,5 @@
 /** Encodes and decodes Paxos and ring messages. */
 import type { Ballot, EpochMessage } from "../messages.ts";
-import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readRing, writeRing } from "./ring.ts";
 import type { WireWriter } from "./writer.ts";
@@ -20,33 +19,27 @@ export function writeEpochMessage(writer: WireWriter, message: EpochMessage): vo
   }
 }
 
-export function readEpochMessage(reader: WireReader, code: number): EpochMessage {
-  switch (code) {
-    case kinds.prepare:
-      return { kind: "prepare", epoch: reader.varint(), ballot: readBallot(reader) };
-    case kinds.promise: {
+export function readEpochMessage(reader: WireReader, kind: EpochMessage["kind"]): EpochMessage {
+  switch (kind) {
+    case "prepare":
+    case "accepted":
+    case "rejected":
+      return { kind, epoch: reader.varint(), ballot: readBallot(reader) };
+    case "promise": {
       const epoch = reader.varint();
       const ballot = readBallot(reader);
       const accepted =
         reader.u8Below(2, "accepted flag") === 0
           ? undefined
           : { ballot: readBallot(reader), state: readRing(reader) };
-      return { kind: "promise", epoch, ballot, accepted };
+      return { kind, epoch, ballot, accepted };
     }
-    case kinds.accept: {
-      const epoch = reader.varint();
-      return { kind: "accept", epoch, ballot: readBallot(reader), state: readRing(reader) };
-    }
-    case kinds.accepted:
-      return { kind: "accepted", epoch: reader.varint(), ballot: readBallot(reader) };
-    case kinds.rejected:
-      return { kind: "rejected", epoch: reader.varint(), ballot: readBallot(reader) };
-    case kinds["ring-ask"]:
-      return { kind: "ring-ask" };
-    case kinds.ring:
-      return { kind: "ring", state: readRing(reader) };
-    default:
-      return reader.fail(`unknown message kind ${code}`);
+    case "accept":
+      return { kind, epoch: reader.varint(), ballot: readBallot(reader), state: readRing(reader) };
+    case "ring-ask":
+      return { kind };
+    case "ring":
+      return { kind, state: readRing(reader) };
   }
 }
 

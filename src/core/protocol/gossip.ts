@@ -8,14 +8,15 @@ import type {
   IncarnationMessage,
   SurveyMessage,
 } from "../messages.ts";
-import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
-import { readNodes, writeNodes } from "./replica.ts";
+import { readNodes } from "./replica.ts";
 import type { WireWriter } from "./writer.ts";
+
+type GossipGroup = GossipMessage | IncarnationMessage;
 
 const heartbeatBytesMin = 7;
 
-export function writeGossip(writer: WireWriter, message: GossipMessage | IncarnationMessage): void {
+export function writeGossip(writer: WireWriter, message: GossipGroup): void {
   switch (message.kind) {
     case "gossip":
     case "gossip-reply":
@@ -47,34 +48,29 @@ export function writeGossip(writer: WireWriter, message: GossipMessage | Incarna
   }
 }
 
-export function readGossip(reader: WireReader, code: number): GossipMessage | IncarnationMessage {
-  switch (code) {
-    case kinds.gossip:
-    case kinds["gossip-reply"]: {
-      const heartbeats = reader.list(readHeartbeat, heartbeatBytesMin, membersMax);
-      return { kind: code === kinds.gossip ? "gossip" : "gossip-reply", heartbeats };
-    }
-    case kinds.ping:
-      return { kind: "ping", sequence: reader.varint() };
-    case kinds.pong: {
+export function readGossip(reader: WireReader, kind: GossipGroup["kind"]): GossipGroup {
+  switch (kind) {
+    case "gossip":
+    case "gossip-reply":
+      return { kind, heartbeats: reader.list(readHeartbeat, heartbeatBytesMin, membersMax) };
+    case "ping":
+      return { kind, sequence: reader.varint() };
+    case "pong": {
       const sequence = reader.varint();
       reader.reserved();
-      return { kind: "pong", sequence };
+      return { kind, sequence };
     }
-    case kinds["ping-for"]:
-      return { kind: "ping-for", sequence: reader.varint(), target: reader.varint() };
-    case kinds["pong-for"]:
-      return { kind: "pong-for", sequence: reader.varint(), target: reader.varint() };
-    case kinds["lives-ask"]: {
+    case "ping-for":
+    case "pong-for":
+      return { kind, sequence: reader.varint(), target: reader.varint() };
+    case "lives-ask": {
       const started = reader.varint();
-      return { kind: "lives-ask", started, lives: readIncarnations(reader, ownIncarnationsMax) };
+      return { kind, started, lives: readIncarnations(reader, ownIncarnationsMax) };
     }
-    case kinds.lives: {
+    case "lives": {
       const started = reader.varint();
-      return { kind: "lives", started, forgotten: readIncarnations(reader, ownIncarnationsMax) };
+      return { kind, started, forgotten: readIncarnations(reader, ownIncarnationsMax) };
     }
-    default:
-      return reader.fail(`unknown message kind ${code}`);
   }
 }
 
@@ -84,13 +80,10 @@ export function writeSurvey(writer: WireWriter, message: SurveyMessage): void {
   writer.text(message.kind === "survey" ? message.question : message.answer);
 }
 
-export function readSurvey(reader: WireReader, code: number): SurveyMessage {
+export function readSurvey(reader: WireReader, kind: SurveyMessage["kind"]): SurveyMessage {
   const request = reader.varint();
-  if (code === kinds.survey) return { kind: "survey", request, question: reader.text() };
-  if (code === kinds["survey-reply"]) {
-    return { kind: "survey-reply", request, answer: reader.text() };
-  }
-  return reader.fail(`unknown message kind ${code}`);
+  const text = reader.text();
+  return kind === "survey" ? { kind, request, question: text } : { kind, request, answer: text };
 }
 
 function writeHeartbeat(writer: WireWriter, heartbeat: Heartbeat): void {
@@ -100,7 +93,7 @@ function writeHeartbeat(writer: WireWriter, heartbeat: Heartbeat): void {
   writer.varint(heartbeat.epoch);
   writer.varint(heartbeat.hints);
   writer.varint(heartbeat.rebuilding);
-  writeNodes(writer, heartbeat.suspects);
+  writer.varints(heartbeat.suspects);
 }
 
 function readHeartbeat(reader: WireReader): Heartbeat {

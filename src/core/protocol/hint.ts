@@ -1,7 +1,6 @@
 /** Encodes and decodes hinted handoff messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { HintMessage } from "../messages.ts";
-import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
@@ -29,21 +28,17 @@ export function writeHintMessage(writer: WireWriter, message: HintMessage): void
   }
 }
 
-export function readHintMessage(reader: WireReader, code: number): HintMessage {
-  switch (code) {
-    case kinds.hints: {
+export function readHintMessage(reader: WireReader, kind: HintMessage["kind"]): HintMessage {
+  switch (kind) {
+    case "hints": {
       const request = reader.varint();
       reader.reserved();
       const keepFor = reader.varint() || undefined;
-      return { kind: "hints", request, entries: readEntries(reader), keepFor };
+      return { kind, request, entries: readEntries(reader), keepFor };
     }
-    case kinds["hints-reply"]: {
-      const request = reader.varint();
-      return { kind: "hints-reply", request, stored: reader.u8Below(2, "stored flag") === 1 };
-    }
-    case kinds["no-hints"]:
-      return { kind: "no-hints", since: reader.varint() };
-    default:
-      return reader.fail(`unknown message kind ${code}`);
+    case "hints-reply":
+      return { kind, request: reader.varint(), stored: reader.u8Below(2, "stored flag") === 1 };
+    case "no-hints":
+      return { kind, since: reader.varint() };
   }
 }

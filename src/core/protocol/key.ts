@@ -11,8 +11,7 @@ export const encodedKeyBytesMin = 11;
 
 /** Writes a key for a peer. Includes the ring token, so that the peer need not hash the key. */
 export function writeKey(writer: WireWriter, key: Key): void {
-  writer.text(key.bucket);
-  writer.block(key.bytes);
+  writeClientKey(writer, key);
   writer.words(key.high, key.low);
 }
 

@@ -2,7 +2,6 @@
 import { readsPerBatchMax } from "../base/limits.ts";
 import type { ReadBatchMessage } from "../messages.ts";
 import { encodedKeyBytesMin } from "./key.ts";
-import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readReadReply, readReadRequest, writeReplicaMessage } from "./replica.ts";
 import type { WireWriter } from "./writer.ts";
@@ -16,13 +15,14 @@ export function encodeReadBatch(writer: WireWriter, message: ReadBatchMessage): 
   for (const entry of entries) writeReplicaMessage(writer, entry);
 }
 
-export function decodeReadBatch(reader: WireReader, code: number): ReadBatchMessage {
-  if (code === kinds["read-batch"]) {
+export function decodeReadBatch(
+  reader: WireReader,
+  kind: ReadBatchMessage["kind"],
+): ReadBatchMessage {
+  if (kind === "read-batch") {
     const next = () => readReadRequest(reader, reader.varint());
-    return { kind: "read-batch", reads: reader.list(next, encodedKeyBytesMin, readsPerBatchMax) };
+    return { kind, reads: reader.list(next, encodedKeyBytesMin, readsPerBatchMax) };
   }
-  if (code !== kinds["read-batch-reply"]) reader.fail(`unknown message kind ${code}`);
   const next = () => readReadReply(reader, reader.varint());
-  const replies = reader.list(next, encodedReplyBytesMin, readsPerBatchMax);
-  return { kind: "read-batch-reply", replies };
+  return { kind, replies: reader.list(next, encodedReplyBytesMin, readsPerBatchMax) };
 }

@@ -163,6 +163,12 @@ export class WireReader {
     return items;
   }
 
+  varints(max?: number): number[] {
+    const values: number[] = [];
+    for (let left = this.count(1, max); left > 0; left--) values.push(this.varint());
+    return values;
+  }
+
   /** Reads an actor ID as 16 hex digits. */
   actor(): string {
     const high = this.u32BigEndian() | 0;

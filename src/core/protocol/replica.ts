@@ -5,7 +5,6 @@ import { membersMax } from "../base/limits.ts";
 import type { MessageOf, ReplicaMessage, ReplicaStatus } from "../messages.ts";
 import { readCommand, writeCommand } from "./command.ts";
 import { readCursor, readHash, readKey, writeCursor, writeHash, writeKey } from "./key.ts";
-import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readResult, writeResult } from "./result.ts";
 import { readEntries, readVersions, writeEntries, writeVersions } from "./versions.ts";
@@ -30,8 +29,8 @@ export function writeReplicaMessage(writer: WireWriter, message: ReplicaMessage)
       writeKey(writer, message.key);
       writeVersions(writer, message.versions);
       writer.varint(message.round);
-      writeNodes(writer, message.hintFor);
-      if (message.relay.length > 0) writeNodes(writer, message.relay);
+      writer.varints(message.hintFor);
+      if (message.relay.length > 0) writer.varints(message.relay);
       writer.millis(message.deadlineMs);
       break;
     case "write-reply":
@@ -62,17 +61,20 @@ export function writeReplicaMessage(writer: WireWriter, message: ReplicaMessage)
   }
 }
 
-export function readReplicaMessage(reader: WireReader, code: number): ReplicaMessage {
+export function readReplicaMessage(
+  reader: WireReader,
+  kind: ReplicaMessage["kind"],
+): ReplicaMessage {
   const request = reader.varint();
-  switch (code) {
-    case kinds.read:
+  switch (kind) {
+    case "read":
       return readReadRequest(reader, request);
-    case kinds["read-reply"]:
+    case "read-reply":
       return readReadReply(reader, request);
-    case kinds.write: {
+    case "write": {
       const flags = reader.u8Below(4, "write flags");
       return {
-        kind: "write",
+        kind,
         request,
         key: readKey(reader),
         versions: readVersions(reader),
@@ -83,46 +85,37 @@ export function readReplicaMessage(reader: WireReader, code: number): ReplicaMes
         deadlineMs: reader.varint(),
       };
     }
-    case kinds["write-reply"]: {
+    case "write-reply": {
       const flags = reader.u8Below(8, "write-reply flags");
       const outcome = outcomes[flags & 3]!;
       const failure = (flags & 4) === 0 ? undefined : reader.text();
-      return { kind: "write-reply", request, outcome, failure };
+      return { kind, request, outcome, failure };
     }
-    case kinds.forward: {
+    case "forward": {
       const started = reader.varint();
       const receiver = reader.varint();
-      return { kind: "forward", request, started, receiver, command: readCommand(reader) };
+      return { kind, request, started, receiver, command: readCommand(reader) };
     }
-    case kinds["forward-reply"]:
-      return { kind: "forward-reply", request, result: readResult(reader) };
-    case kinds.list: {
+    case "forward-reply":
+      return { kind, request, result: readResult(reader) };
+    case "list": {
       const partition = reader.varint();
       const after = readCursor(reader);
-      return { kind: "list", request, partition, after, limit: reader.varint() };
+      return { kind, request, partition, after, limit: reader.varint() };
     }
-    case kinds["list-reply"]: {
+    case "list-reply": {
       const replicaState = replicaStates[reader.u8Below(3, "replica state")]!;
       const flags = reader.u8Below(4, "list-reply flags");
       const entries = readEntries(reader);
       const isEnd = (flags & 1) !== 0;
       const failure = (flags & 2) === 0 ? undefined : reader.text();
-      return { kind: "list-reply", request, replicaState, entries, isEnd, failure };
+      return { kind, request, replicaState, entries, isEnd, failure };
     }
-    default:
-      return reader.fail(`unknown message kind ${code}`);
   }
 }
 
-export function writeNodes(writer: WireWriter, nodes: readonly NodeId[]): void {
-  writer.count(nodes.length);
-  for (const node of nodes) writer.varint(node);
-}
-
 export function readNodes(reader: WireReader): readonly NodeId[] {
-  const nodes: NodeId[] = [];
-  for (let left = reader.count(1, membersMax); left > 0; left--) nodes.push(reader.varint());
-  return nodes;
+  return reader.varints(membersMax);
 }
 
 /** Reads the nodes to relay a write to. The list is only encoded if it is not empty. */

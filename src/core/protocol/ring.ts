@@ -17,7 +17,7 @@ import type {
 } from "../ring/ring-state.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
 import { tryDecode, type WireReader } from "./reader.ts";
-import { readNodes, writeNodes } from "./replica.ts";
+import { readNodes } from "./replica.ts";
 import { WireWriter } from "./writer.ts";
 
 const memberStates: readonly Member["state"][] = ["member", "leaving", "left", "joining"];
@@ -78,11 +78,11 @@ function writeRingFields(writer: WireWriter, state: RingState): void {
   writer.count(members.length);
   for (const member of members) writeMember(writer, member);
   writer.u8(bits);
-  for (const nodes of owners) writeNodes(writer, nodes);
+  for (const nodes of owners) writer.varints(nodes);
   writer.count(moves.length);
   for (const { partition, to } of moves) {
     writer.varint(partition);
-    writeNodes(writer, to);
+    writer.varints(to);
   }
   writer.count(state.buckets.length);
   for (const { name, r, w, resolver, ttlMs } of state.buckets) {

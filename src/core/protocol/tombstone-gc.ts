@@ -2,7 +2,6 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { GcMessage } from "../messages.ts";
 import type { Dot } from "../versions/versions.ts";
-import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import type { WireWriter } from "./writer.ts";
 
@@ -54,36 +53,34 @@ export function writeGcMessage(writer: WireWriter, message: GcMessage): void {
   }
 }
 
-export function readGcMessage(reader: WireReader, code: number): GcMessage {
-  if (code === kinds.rounds) {
+export function readGcMessage(reader: WireReader, kind: GcMessage["kind"]): GcMessage {
+  if (kind === "rounds") {
     const rounds = reader.list(() => ({ partition: reader.varint(), round: reader.varint() }), 2);
-    return { kind: "rounds", rounds };
+    return { kind, rounds };
   }
   const partition = reader.varint();
-  if (code === kinds.floor) {
+  if (kind === "floor") {
     const [round, expiredBefore] = [reader.varint(), reader.varint()];
     const watermark = { round, expiredBefore, events: readDots(reader) };
-    return { kind: "floor", partition, watermark };
+    return { kind, partition, watermark };
   }
   const header = { partition, attempt: reader.varint() };
-  switch (code) {
-    case kinds["cut-ask"]:
-      return { kind: "cut-ask", ...header, epoch: reader.varint(), expiredBefore: reader.varint() };
-    case kinds.cut: {
+  switch (kind) {
+    case "cut-ask":
+      return { kind, ...header, epoch: reader.varint(), expiredBefore: reader.varint() };
+    case "cut": {
       const isReady = reader.u8Below(2, "ready flag") === 1;
       const [round, promised] = [reader.varint(), reader.varint()];
-      return { kind: "cut", ...header, isReady, round, promised, events: readDots(reader) };
+      return { kind, ...header, isReady, round, promised, events: readDots(reader) };
     }
-    case kinds["loose-ask"]:
-      return { kind: "loose-ask", ...header, epoch: reader.varint() };
-    case kinds.loose:
-      return { kind: "loose", ...header, hasNoStrays: reader.u8Below(2, "stray data flag") === 1 };
-    case kinds.seal:
-      return { kind: "seal", ...header, epoch: reader.varint(), round: reader.varint() };
-    case kinds.sealed:
-      return { kind: "sealed", ...header, isSealed: reader.u8Below(2, "sealed flag") === 1 };
-    default:
-      return reader.fail(`unknown message kind ${code}`);
+    case "loose-ask":
+      return { kind, ...header, epoch: reader.varint() };
+    case "loose":
+      return { kind, ...header, hasNoStrays: reader.u8Below(2, "stray data flag") === 1 };
+    case "seal":
+      return { kind, ...header, epoch: reader.varint(), round: reader.varint() };
+    case "sealed":
+      return { kind, ...header, isSealed: reader.u8Below(2, "sealed flag") === 1 };
   }
 }
 

@@ -3,9 +3,8 @@ import type { NodeId } from "../base/ids.ts";
 import { writesPerBatchMax } from "../base/limits.ts";
 import type { MessageOf, WriteBatchMessage } from "../messages.ts";
 import { encodedKeyBytesMin, readKey, writeKey } from "./key.ts";
-import { kinds } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
-import { readNodes, writeNodes } from "./replica.ts";
+import { readNodes } from "./replica.ts";
 import { readVersions, writeVersions } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
@@ -13,8 +12,7 @@ const noNodes: readonly NodeId[] = [];
 
 export function writeBatchMessage(writer: WireWriter, message: WriteBatchMessage): void {
   if (message.kind === "write-batch-reply") {
-    writer.count(message.stored.length);
-    for (const request of message.stored) writer.varint(request);
+    writer.varints(message.stored);
     return;
   }
   writer.count(message.writes.length);
@@ -23,19 +21,17 @@ export function writeBatchMessage(writer: WireWriter, message: WriteBatchMessage
     writeKey(writer, key);
     writeVersions(writer, versions);
     writer.varint(round);
-    writeNodes(writer, hintFor);
+    writer.varints(hintFor);
     writer.millis(deadlineMs);
   }
 }
 
-export function readBatchMessage(reader: WireReader, code: number): WriteBatchMessage {
-  if (code === kinds["write-batch"]) {
-    const writes = reader.list(readBatchedWrite, encodedKeyBytesMin, writesPerBatchMax);
-    return { kind: "write-batch", writes };
-  }
-  if (code !== kinds["write-batch-reply"]) reader.fail(`unknown message kind ${code}`);
-  const stored = reader.list(() => reader.varint(), 1, writesPerBatchMax);
-  return { kind: "write-batch-reply", stored };
+export function readBatchMessage(
+  reader: WireReader,
+  kind: WriteBatchMessage["kind"],
+): WriteBatchMessage {
+  if (kind === "write-batch-reply") return { kind, stored: reader.varints(writesPerBatchMax) };
+  return { kind, writes: reader.list(readBatchedWrite, encodedKeyBytesMin, writesPerBatchMax) };
 }
 
 function readBatchedWrite(reader: WireReader): MessageOf<"write"> {

@@ -87,6 +87,11 @@ export class WireWriter {
     this.varint(value);
   }
 
+  varints(values: readonly number[]): void {
+    this.count(values.length);
+    for (const value of values) this.varint(value);
+  }
+
   /** Writes two 32-bit words big-endian, the order in which tokens and hashes are printed. */
   words(high: number, low: number): void {
     this.reserve(8);
