@@ -4,6 +4,7 @@
  * totals that it wrote. If a read returns different totals, the client switches to a new writer
  * name.
  */
+import { setBounded } from "../core/base/bounded-map.ts";
 import { invalidArgument } from "../errors.ts";
 import { fromSiblings } from "./crdt/crdt.ts";
 import { type PnCounter, pnCounter } from "./crdt/pn-counter.ts";
@@ -47,10 +48,8 @@ export class Incrementer {
       last !== undefined && last.totals === formatWriterTotals(current, last.writer);
     const writer = isCurrent ? last.writer : newWriterName();
     const counter = pnCounter.add(current, { by, writer });
-    this.#lastWrittenTotals.delete(name);
-    this.#lastWrittenTotals.set(name, { writer, totals: formatWriterTotals(counter, writer) });
-    if (this.#lastWrittenTotals.size > countersMax)
-      this.#lastWrittenTotals.delete(this.#lastWrittenTotals.keys().next().value!);
+    const totals = formatWriterTotals(counter, writer);
+    setBounded(this.#lastWrittenTotals, name, { writer, totals }, countersMax);
     return counter;
   }
 }

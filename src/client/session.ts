@@ -7,6 +7,7 @@
  * repeated with the GC watermark in its context, which covers those writes.
  */
 
+import { setBounded } from "../core/base/bounded-map.ts";
 import type { Key } from "../core/base/key.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import { type CausalContext, includesContext } from "../core/versions/versions.ts";
@@ -116,12 +117,7 @@ export class ClusterSession implements ReadWriter {
     const others = (this.#contextsByKey.get(hexKey) ?? []).filter(
       (known) => !includesContext(received, decodeUnverifiedContext(known.bytes)),
     );
-    // Reinsert the key to keep the map in LRU order.
-    this.#contextsByKey.delete(hexKey);
-    this.#contextsByKey.set(hexKey, [...others, context]);
-    const [oldest] = this.#contextsByKey.keys();
-    if (this.#contextsByKey.size > keysMax && oldest !== undefined)
-      this.#contextsByKey.delete(oldest);
+    setBounded(this.#contextsByKey, hexKey, [...others, context], keysMax);
     return result;
   }
 

@@ -122,6 +122,7 @@ export type Result =
   | Failed;
 
 export type CommandOf<K extends Command["kind"]> = Extract<Command, { readonly kind: K }>;
+export type ResultOf<K extends Result["kind"]> = Extract<Result, { readonly kind: K }>;
 export type PutCommand = CommandOf<"put">;
 export type ResultCallback = (result: Result) => void;
 

@@ -12,6 +12,7 @@
  */
 
 import { assert } from "../../native-free-engine/base/assert.ts";
+import { readU32BE, writeU32BE } from "../core/base/bytes.ts";
 import type { Hash, NodeId, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { bucketBytesMax, keyBytesMax } from "../core/base/limits.ts";
@@ -152,17 +153,4 @@ function decodeBucketName(bytes: Uint8Array): string | undefined {
   } catch {
     return undefined;
   }
-}
-
-function writeU32BE(bytes: Uint8Array, offset: number, word: number): number {
-  bytes[offset] = word >>> 24;
-  bytes[offset + 1] = word >>> 16;
-  bytes[offset + 2] = word >>> 8;
-  bytes[offset + 3] = word;
-  return offset + 4;
-}
-
-function readU32BE(bytes: Uint8Array, offset: number): number {
-  const high = ((bytes[offset] ?? 0) << 24) | ((bytes[offset + 1] ?? 0) << 16);
-  return (high | ((bytes[offset + 2] ?? 0) << 8) | (bytes[offset + 3] ?? 0)) >>> 0;
 }

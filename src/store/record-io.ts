@@ -2,8 +2,10 @@
  * Reads and writes the primitive fields of stored records. After its first error, the reader
  * returns zeros and `finish` reports the error, so decoders need no check per field.
  */
+
 import { assert } from "../../native-free-engine/base/assert.ts";
-import { readU32, writeU32, writeVarint } from "../../native-free-engine/base/bytes.ts";
+import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
+import { writeLongVarint } from "../core/base/bytes.ts";
 
 const noBytes = new Uint8Array(0);
 
@@ -138,21 +140,8 @@ export class RecordWriter {
 
   /** Writes a varint: 7 bits per byte, least significant bits first. */
   varint(value: number): void {
-    if (value >= 0 && value < 4294967296) {
-      this.#offset = writeVarint(this.#buffer, this.#offset, value);
-      return;
-    }
     assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, "varint must be between 0 and 2^53 - 1");
-    // Split the value at 28 bits, so that 32-bit operators work on both halves. Every timestamp
-    // takes this path, and one division per byte would take three times as long.
-    const low = value & 0xfffffff;
-    const buffer = this.#buffer;
-    const offset = this.#offset;
-    buffer[offset] = (low & 0x7f) | 0x80;
-    buffer[offset + 1] = ((low >>> 7) & 0x7f) | 0x80;
-    buffer[offset + 2] = ((low >>> 14) & 0x7f) | 0x80;
-    buffer[offset + 3] = (low >>> 21) | 0x80;
-    this.#offset = writeVarint(buffer, offset + 4, (value - low) / 0x10000000);
+    this.#offset = writeLongVarint(this.#buffer, this.#offset, value);
   }
 
   bytes(value: Uint8Array): void {

@@ -184,8 +184,7 @@ export function reportVersions(
   const key = keyFromHex(question.bucket, question.key);
   const ring = deps.ring();
   const partition = ring.partitionOf(key);
-  const isReplica = ring.replicas(partition).includes(ring.self);
-  const targets = isReplica ? [] : ring.owners(partition);
+  const targets = ring.holds(partition) ? [] : ring.owners(partition);
   deps.effects.store({ kind: "read-batch", reads: [{ key, targets }] }, (outcome) => {
     const result = outcome.kind === "read-results" ? outcome.results[0]! : outcome;
     if (result.kind === "versions") {

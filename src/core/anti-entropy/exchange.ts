@@ -170,8 +170,7 @@ export class Exchanges {
   #shouldContinue({ partition, peer, isPushOnly }: TreeComparisonDeps): boolean {
     const ring = this.#deps.ring();
     if (partition >= ring.partitions || !ring.isMember(peer)) return false;
-    const isHeld = ring.replicas(partition).includes(ring.self);
-    return isHeld !== isPushOnly && this.#deps.liveness.isLive(peer);
+    return ring.holds(partition) !== isPushOnly && this.#deps.liveness.isLive(peer);
   }
 
   #startRebuilds(now: Millis): void {

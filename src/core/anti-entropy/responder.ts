@@ -42,8 +42,7 @@ export class Responder {
       this.#deps.effects.send(from, { exchange, partition, ...body });
     };
     const ring = this.#deps.ring();
-    const isHeld = partition < ring.partitions && ring.replicas(partition).includes(ring.self);
-    if (!isHeld) reply("refused");
+    if (!ring.holds(partition)) reply("refused");
     else if (this.#pendingStoreOps >= pendingStoreOpsMax) reply("busy");
     else if (!isValidRequest(message, ring)) reply("refused");
     else this.#handleRequest(from, message, reply);

@@ -17,7 +17,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { Ballot, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { tryDecode, type WireReader } from "../protocol/reader.ts";
-import { WireWriter } from "../protocol/writer.ts";
+import { encodeVersioned } from "../protocol/writer.ts";
 import type { Acceptor } from "./acceptor.ts";
 import { votersOf } from "./proposer.ts";
 import { type AcceptedProposal, compareBallots, latestAccepted } from "./vote.ts";
@@ -161,12 +161,8 @@ export class VoteRecovery {
     this.#needsSave = !this.#isLoaded || this.#isSaving;
     if (this.#needsSave) return;
     this.#isSaving = true;
-    const writer = new WireWriter(16);
-    writer.u8(recordVersion);
-    writer.varint(
-      Number.isFinite(this.#lastAffectedEpoch) ? this.#lastAffectedEpoch : unknownEpoch,
-    );
-    const bytes = writer.bytes.slice(0, writer.at);
+    const epoch = Number.isFinite(this.#lastAffectedEpoch) ? this.#lastAffectedEpoch : unknownEpoch;
+    const bytes = encodeVersioned(recordVersion, (writer) => writer.varint(epoch));
     const { effects } = this.#deps;
     effects.store({ kind: "save-meta", name: voteRecoveryRecordName, bytes }, (outcome, now) => {
       this.#isSaving = false;

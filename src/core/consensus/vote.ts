@@ -10,7 +10,7 @@ import type { Ballot } from "../messages.ts";
 import { readBallot, writeBallot } from "../protocol/epoch.ts";
 import { tryDecode } from "../protocol/reader.ts";
 import { decodeRing, encodeRing } from "../protocol/ring.ts";
-import { WireWriter } from "../protocol/writer.ts";
+import { encodeVersioned } from "../protocol/writer.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
 export interface AcceptedProposal {
@@ -42,15 +42,14 @@ export function latestAccepted(
 }
 
 export function encodeVote({ generation, epoch, promised, accepted }: Vote): Uint8Array {
-  const writer = new WireWriter(64);
-  writer.u8(recordVersion);
-  for (const number of [generation, epoch, promised.round, promised.node]) writer.varint(number);
-  writer.u8(accepted === undefined ? 0 : 1);
-  if (accepted !== undefined) {
-    writeBallot(writer, accepted.ballot);
-    writer.raw(encodeRing(accepted.state));
-  }
-  return writer.bytes.slice(0, writer.at);
+  return encodeVersioned(recordVersion, (writer) => {
+    for (const number of [generation, epoch, promised.round, promised.node]) writer.varint(number);
+    writer.u8(accepted === undefined ? 0 : 1);
+    if (accepted !== undefined) {
+      writeBallot(writer, accepted.ballot);
+      writer.raw(encodeRing(accepted.state));
+    }
+  });
 }
 
 export function decodeVote(bytes: Uint8Array): Vote | undefined {

@@ -24,7 +24,7 @@ import type { Incarnation, IncarnationMessage, MessageOf } from "../messages.ts"
 import type { NodeContext } from "../node-context.ts";
 import { readIncarnations, writeIncarnations } from "../protocol/gossip.ts";
 import { tryDecode, type WireReader } from "../protocol/reader.ts";
-import { WireWriter } from "../protocol/writer.ts";
+import { encodeVersioned } from "../protocol/writer.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 
 const tuning = {
@@ -77,15 +77,13 @@ export class Incarnations {
   start(): void {
     const { effects } = this.#deps;
     effects.store({ kind: "load-meta", name: ownIncarnationsRecordName }, (outcome) => {
-      this.#ownIncarnations = decodeIncarnations(
-        outcome.kind === "meta" ? outcome.bytes : undefined,
-      );
+      const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
+      this.#ownIncarnations = decodeIncarnations(bytes);
       this.#saveOwnRecord();
     });
     effects.store({ kind: "load-meta", name: peerIncarnationsRecordName }, (outcome) => {
-      this.#peerIncarnations = decodePeerIncarnations(
-        outcome.kind === "meta" ? outcome.bytes : undefined,
-      );
+      const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
+      this.#peerIncarnations = decodePeerIncarnations(bytes);
     });
   }
 
@@ -173,11 +171,7 @@ export class Incarnations {
     const [first] = newlyLost;
     if (first === undefined) return;
     for (const incarnation of newlyLost)
-      this.#lostIncarnations = withIncarnation(
-        this.#lostIncarnations,
-        incarnation,
-        ownIncarnationsMax,
-      );
+      this.#lostIncarnations = withIncarnation(this.#lostIncarnations, incarnation);
     this.#deps.effects.notice({ kind: "forgotten", teller: from, started: first.started });
     // Start only one rebuild. The rollback happened before this process started, so one rebuild
     // restores all lost data, even if more peers report the rollback later.
@@ -189,11 +183,7 @@ export class Incarnations {
   /** Adds the past runs that a rollback erased to this node's record, once its data is rebuilt. */
   #recordLostIncarnations(): void {
     for (const incarnation of this.#lostIncarnations) {
-      this.#ownIncarnations = withIncarnation(
-        this.#ownIncarnations ?? [],
-        incarnation,
-        ownIncarnationsMax,
-      );
+      this.#ownIncarnations = withIncarnation(this.#ownIncarnations ?? [], incarnation);
     }
     this.#lostIncarnations = [];
     this.#saveOwnRecord();
@@ -204,11 +194,7 @@ export class Incarnations {
     if (this.#ownIncarnations === undefined || this.#isSavingOwnRecord) return;
     const { started, effects } = this.#deps;
     const heartbeat = this.#deps.heartbeat() + tuning.heartbeatReservation;
-    this.#ownIncarnations = withIncarnation(
-      this.#ownIncarnations,
-      { started, heartbeat },
-      ownIncarnationsMax,
-    );
+    this.#ownIncarnations = withIncarnation(this.#ownIncarnations, { started, heartbeat });
     this.#isSavingOwnRecord = true;
     const bytes = encodeIncarnations(this.#ownIncarnations);
     const work = { kind: "save-meta", name: ownIncarnationsRecordName, bytes } as const;
@@ -241,10 +227,7 @@ const recordVersion = 1;
 const peerEntryBytesMin = 2;
 
 export function encodeIncarnations(incarnations: readonly Incarnation[]): Uint8Array {
-  const writer = new WireWriter(64);
-  writer.u8(recordVersion);
-  writeIncarnations(writer, incarnations);
-  return writer.bytes.slice(0, writer.at);
+  return encodeVersioned(recordVersion, (writer) => writeIncarnations(writer, incarnations));
 }
 
 /**
@@ -258,14 +241,13 @@ export function decodeIncarnations(bytes: Uint8Array | undefined): readonly Inca
 export function encodePeerIncarnations(
   seen: ReadonlyMap<NodeId, readonly Incarnation[]>,
 ): Uint8Array {
-  const writer = new WireWriter(256);
-  writer.u8(recordVersion);
-  writer.count(seen.size);
-  for (const [node, incarnations] of seen) {
-    writer.varint(node);
-    writeIncarnations(writer, incarnations);
-  }
-  return writer.bytes.slice(0, writer.at);
+  return encodeVersioned(recordVersion, (writer) => {
+    writer.count(seen.size);
+    for (const [node, incarnations] of seen) {
+      writer.varint(node);
+      writeIncarnations(writer, incarnations);
+    }
+  });
 }
 
 export function decodePeerIncarnations(
@@ -294,7 +276,7 @@ export function isIncarnationCovered(seen: Incarnation, past: readonly Incarnati
 export function withIncarnation(
   incarnations: readonly Incarnation[],
   incarnation: Incarnation,
-  max: number,
+  max = ownIncarnationsMax,
 ): readonly Incarnation[] {
   const known = incarnations.find(({ started }) => started === incarnation.started);
   const heartbeat = Math.max(incarnation.heartbeat, known?.heartbeat ?? 0);

@@ -320,11 +320,10 @@ export class HintedHandoff {
     const { liveness, effects } = this.#deps;
     const { request, entries, keepFor } = message;
     const ring = this.#deps.ring();
-    const held = new Set(ring.heldPartitions());
     // Reject keys that the local node does not replicate: one of the two nodes has an old ring.
     const isValidRecipient =
       keepFor === undefined
-        ? entries.every(({ key }) => held.has(ring.partitionOf(key)))
+        ? entries.every(({ key }) => ring.holds(ring.partitionOf(key)))
         : canStoreHints(ring) && ring.isMember(keepFor) && !liveness.isLive(keepFor);
     const isAccepted = isValidRecipient && this.#inboundBatchCount < tuning.inboundBatchesMax;
     if (!isAccepted) {

@@ -17,10 +17,8 @@ export function isInRemoteDc(ring: RingView, node: NodeId): boolean {
  * be removed from the ring at any time and its hints would be lost.
  */
 export function canStoreHints(ring: RingView): boolean {
-  const { state, self } = ring;
   if (ring.heldPartitions().length > 0) return true;
-  const selfState = state.members.find(({ id }) => id === self)?.state;
-  return selfState !== "leaving" && selfState !== "left";
+  return ring.selfState !== "leaving" && ring.selfState !== "left";
 }
 
 /**

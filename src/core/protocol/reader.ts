@@ -6,7 +6,9 @@
  * copies the rest of the message (into a slab if small), and all blocks are views of that copy. A
  * view costs 30 ns, against 600 ns for a separate copy of 100 bytes.
  */
+
 import { readU32 } from "../../../native-free-engine/base/bytes.ts";
+import { readU32BE } from "../base/bytes.ts";
 import { hexOf, wordToHex } from "../base/ids.ts";
 import {
   copyRange,
@@ -110,10 +112,8 @@ export class WireReader {
 
   u32BigEndian(): number {
     this.#requireBytes(4);
-    const { bytes, at } = this;
-    this.at = at + 4;
-    const high = (bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8);
-    return (high | bytes[at + 3]!) >>> 0;
+    this.at += 4;
+    return readU32BE(this.bytes, this.at - 4);
   }
 
   varint(): number {

@@ -4,14 +4,12 @@ import { assert, unreachable } from "../../../native-free-engine/base/assert.ts"
 import { append } from "../base/append.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Actor, Millis } from "../base/ids.ts";
-import type { Result } from "../commands.ts";
+import type { Result, ResultOf } from "../commands.ts";
 import { readKey, writeKey } from "./key.ts";
 import { kindsByCode } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readContext, readEntries, writeContext, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
-
-type ResultOf<K extends Result["kind"]> = Extract<Result, { readonly kind: K }>;
 
 const resultCodes = { found: 1, stored: 2, page: 3, answer: 4, failed: 5 } as const;
 const resultKinds = kindsByCode(resultCodes);

@@ -18,7 +18,7 @@ import type {
 import { clusterProtocolOf } from "../ring/ring-state.ts";
 import { tryDecode, type WireReader } from "./reader.ts";
 import { readNodes } from "./replica.ts";
-import { WireWriter } from "./writer.ts";
+import { encodeVersioned, type WireWriter } from "./writer.ts";
 
 const memberStates: readonly Member["state"][] = ["member", "leaving", "left", "joining"];
 const stagedChangeKinds: readonly StagedChange["kind"][] = ["join", "leave", "remove", "weight"];
@@ -34,10 +34,7 @@ const bucketBytesMin = 5;
 
 /** Encodes a ring for storage. The first byte is the cluster protocol version. */
 export function encodeRing(state: RingState): Uint8Array {
-  const writer = new WireWriter(2048);
-  writer.u8(clusterProtocolOf(state));
-  writeRing(writer, state);
-  return writer.bytes.slice(0, writer.at);
+  return encodeVersioned(clusterProtocolOf(state), (writer) => writeRing(writer, state));
 }
 
 /** Returns undefined if the bytes are malformed or have an unsupported version. */

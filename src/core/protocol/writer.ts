@@ -5,6 +5,7 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { writeU32 } from "../../../native-free-engine/base/bytes.ts";
+import { writeLongVarint, writeU32BE } from "../base/bytes.ts";
 import { frameBytesMax } from "../base/limits.ts";
 import { copyRange } from "../base/slab.ts";
 
@@ -54,25 +55,7 @@ export class WireWriter {
   varint(value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, "varint must be a non-negative safe integer");
     this.reserve(8);
-    const { bytes } = this;
-    let at = this.at;
-    let rest = value;
-    if (value >= 0x10000000) {
-      // Bitwise operators truncate to 32 bits, so split off the low 28 bits (four LEB128 bytes).
-      const low = value & 0xfffffff;
-      bytes[at] = (low & 0x7f) | 0x80;
-      bytes[at + 1] = ((low >>> 7) & 0x7f) | 0x80;
-      bytes[at + 2] = ((low >>> 14) & 0x7f) | 0x80;
-      bytes[at + 3] = (low >>> 21) | 0x80;
-      at += 4;
-      rest = (value - low) / 0x10000000;
-    }
-    while (rest >= 0x80) {
-      bytes[at++] = (rest & 0x7f) | 0x80;
-      rest >>>= 7;
-    }
-    bytes[at++] = rest;
-    this.at = at;
+    this.at = writeLongVarint(this.bytes, this.at, value);
   }
 
   /** Writes a duration, rounded up so that a deadline is never shortened. */
@@ -95,16 +78,7 @@ export class WireWriter {
   /** Writes two 32-bit words big-endian, the order in which tokens and hashes are printed. */
   words(high: number, low: number): void {
     this.reserve(8);
-    const { bytes, at } = this;
-    bytes[at] = high >>> 24;
-    bytes[at + 1] = high >>> 16;
-    bytes[at + 2] = high >>> 8;
-    bytes[at + 3] = high;
-    bytes[at + 4] = low >>> 24;
-    bytes[at + 5] = low >>> 16;
-    bytes[at + 6] = low >>> 8;
-    bytes[at + 7] = low;
-    this.at = at + 8;
+    this.at = writeU32BE(this.bytes, writeU32BE(this.bytes, this.at, high), low);
   }
 
   /** Writes a hex string as `length` bytes: 8 for an actor, 16 for a cluster ID. */
@@ -166,4 +140,12 @@ export class WireWriter {
     grown.set(this.bytes.subarray(0, this.at));
     this.bytes = grown;
   }
+}
+
+/** Encodes a stored record: a version byte, then the fields that `write` adds. */
+export function encodeVersioned(version: number, write: (writer: WireWriter) => void): Uint8Array {
+  const writer = new WireWriter();
+  writer.u8(version);
+  write(writer);
+  return writer.bytes.slice(0, writer.at);
 }

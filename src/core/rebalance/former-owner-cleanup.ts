@@ -83,9 +83,8 @@ export class FormerOwnerCleanup {
     const ring = this.#deps.ring();
     if (ring === this.#ring) return;
     this.#ring = ring;
-    const held = new Set(ring.heldPartitions());
     for (let partition = 0; partition < ring.partitions; partition++) {
-      if (held.has(partition)) {
+      if (ring.holds(partition)) {
         this.#formerReplicas.delete(partition);
         this.#droppedPartitions.delete(partition);
       } else if (!this.#formerReplicas.has(partition) && !this.#droppedPartitions.has(partition)) {
@@ -180,7 +179,7 @@ export class FormerOwnerCleanup {
 
   #isSafeToDrop(now: Millis, partition: Partition, { isEmpty }: FormerReplica): boolean {
     const ring = this.#deps.ring();
-    if (ring.replicas(partition).includes(this.#deps.self)) return false;
+    if (ring.holds(partition)) return false;
     if (isEmpty) return true;
     if (ring.pendingOwners(partition) !== undefined) return false;
     return ring.owners(partition).every((node) => this.#deps.isComplete(now, node, partition));

@@ -12,7 +12,7 @@ import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { Entry } from "../versions/versions.ts";
+import { payloadBytesOf } from "../versions/versions.ts";
 import { countSetLeaves } from "./leaves.ts";
 
 /**
@@ -72,7 +72,7 @@ export class InboundTransfer {
   resumeAfterKey: Key | undefined;
   /** Number of received keys that changed local data. */
   changedKeyCount = 0;
-  unchangedKeyCount = 0;
+  receivedKeyCount = 0;
   receivedBytes = 0;
   #localMerkleRoot: Hash = { high: 0, low: 0 };
   #occupiedLeaves: Uint8Array = new Uint8Array(0);
@@ -204,8 +204,8 @@ export class InboundTransfer {
       this.#isMerging = false;
       if (outcome.kind === "merged") {
         this.changedKeyCount += outcome.changed;
-        this.unchangedKeyCount += entries.length - outcome.changed;
-        this.receivedBytes += bytesOf(entries);
+        this.receivedKeyCount += entries.length;
+        for (const entry of entries) this.receivedBytes += payloadBytesOf(entry);
       }
       if (this.#request !== request) {
         // A new request was sent during the merge. Continue with the new request's chunks.
@@ -243,13 +243,4 @@ export class InboundTransfer {
     this.#resumeAt = undefined;
     this.#deps.onEnd(now, end);
   }
-}
-
-function bytesOf(entries: readonly Entry[]): number {
-  let bytes = 0;
-  for (const { key, versions } of entries) {
-    bytes += key.bytes.length;
-    for (const { value } of versions.siblings) bytes += value.length;
-  }
-  return bytes;
 }

@@ -59,8 +59,7 @@ export class OutboundTransfers {
 
   receive(now: Millis, from: NodeId, request: TransferRequest): void {
     const { partition, skip, chunks } = request;
-    const ring = this.#deps.ring();
-    const isHeld = partition < ring.partitions && ring.replicas(partition).includes(ring.self);
+    const isHeld = this.#deps.ring().holds(partition);
     const isValid =
       chunks <= chunksPerRequestMax && (skip.length === 0 || skip.length === leafMapBytes);
     if (!isHeld || !isValid) this.#sendClose(from, request, "refused");

@@ -57,7 +57,7 @@ export class PeerCompleteness {
   #isLocallyComplete(partition: Partition): boolean {
     const ring = this.#deps.ring();
     if (partition >= ring.partitions) return false;
-    if (!ring.replicas(partition).includes(ring.self)) return this.#deps.isHandedOver(partition);
+    if (!ring.holds(partition)) return this.#deps.isHandedOver(partition);
     return this.#deps.replicaState.of(partition) !== "rebuilding";
   }
 

@@ -97,9 +97,8 @@ export class ReplicaState implements ReplicaStateView {
 
   /** Returns the status of this node's replica of the partition. */
   of(partition: Partition): ReplicaStatus {
-    const ring = this.#deps.ring();
     // A fallback node has only some writes, so its "not found" is not authoritative.
-    if (!ring.replicas(partition).includes(ring.self)) return "catching-up";
+    if (!this.#deps.ring().holds(partition)) return "catching-up";
     if (this.#completeFlags?.[partition] !== 1) return "rebuilding";
     return this.#catchUp.isDone ? "current" : "catching-up";
   }
@@ -173,8 +172,7 @@ export class ReplicaState implements ReplicaStateView {
     this.#isDirty = true;
     this.#rebuilds.delete(partition);
     // Do not rebuild a partition that the node no longer holds.
-    const ring = this.#deps.ring();
-    if (ring.replicas(partition).includes(ring.self)) this.#startRebuild(now, partition);
+    if (this.#deps.ring().holds(partition)) this.#startRebuild(now, partition);
     this.#save(now);
   }
 
@@ -226,7 +224,6 @@ export class ReplicaState implements ReplicaStateView {
     // Count the ring changes since `epoch`. `ring force` makes the epoch jump by
     // `epochsPerGeneration`; the modulo discounts that jump.
     const epochGap = (ring.state.epoch - epoch) % epochsPerGeneration;
-    const held = new Set(ring.heldPartitions());
     for (let partition = 0; partition < ring.partitions; partition++) {
       // If this node skipped epochs, it may have lost and regained the partition, so it must
       // rebuild. An owner with no planned move can safely advance by two epochs, because losing and
@@ -235,11 +232,11 @@ export class ReplicaState implements ReplicaStateView {
       const wasHeldThroughout =
         epochGap <= 1 ||
         (epochGap === 2 && isOwner && wasStableOwner(before, partition, ring.self));
-      if (!wasHeldThroughout || !held.has(partition)) {
+      if (!wasHeldThroughout || !ring.holds(partition)) {
         complete[partition] = 0;
         this.#rebuilds.delete(partition);
       }
-      if (held.has(partition)) this.#startRebuild(since, partition);
+      if (ring.holds(partition)) this.#startRebuild(since, partition);
     }
   }
 

@@ -258,20 +258,11 @@ export class Transfers {
   }
 
   #reportProgress({ inbound, needsStream, isStreamed }: TransferTask): TransferReport {
-    const {
-      partition,
-      source,
-      startedAt,
-      changedKeyCount,
-      unchangedKeyCount,
-      receivedBytes,
-      resumeAfterKey,
-    } = inbound;
+    const { partition, source, startedAt, receivedKeyCount: keysDone, resumeAfterKey } = inbound;
     const covered = resumeAfterKey
       ? fractionBefore(resumeAfterKey, partition, this.#deps.ring().partitions)
       : 0;
     const fraction = isStreamed ? 1 : covered;
-    const keysDone = changedKeyCount + unchangedKeyCount;
     const tookMs = startedAt === undefined ? 0 : this.#now - startedAt;
     const isStreaming = needsStream && source !== undefined;
     const hasEstimate = isStreamed || (resumeAfterKey !== undefined && fraction > 0);
@@ -282,7 +273,7 @@ export class Transfers {
       phase: isStreamed ? "verifying" : isStreaming ? "streaming" : "waiting",
       keysDone,
       keysTotal: hasEstimate ? Math.round(keysDone / fraction) : undefined,
-      bytesDone: receivedBytes,
+      bytesDone: inbound.receivedBytes,
       startedAt,
       etaMs: hasEstimate ? Math.round((tookMs * (1 - fraction)) / fraction) : undefined,
     };

@@ -4,6 +4,7 @@
  * only once.
  */
 
+import { setBounded } from "../base/bounded-map.ts";
 import { type Failed, failed, retryableCodes } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
@@ -163,7 +164,7 @@ export class ForwardReceiver {
     const cacheKey = `${from} ${started} ${request}`;
     const answer: ResultCallback = (result) => {
       if (result.kind === "failed" && result.applied === "no")
-        this.#cacheRejection(cacheKey, result);
+        setBounded(this.#rejections, cacheKey, result, rejectionCacheSize);
       this.#context.effects.send(from, { kind: "forward-reply", request, result });
     };
     const rejection =
@@ -173,13 +174,6 @@ export class ForwardReceiver {
         : wrongIncarnationError(receiver));
     if (rejection !== undefined) answer(rejection);
     else if (command.kind !== "admin") this.#coordinate(now, command, answer);
-  }
-
-  #cacheRejection(cacheKey: string, rejection: Failed): void {
-    this.#rejections.set(cacheKey, rejection);
-    if (this.#rejections.size <= rejectionCacheSize) return;
-    const [oldest = ""] = this.#rejections.keys();
-    this.#rejections.delete(oldest);
   }
 }
 

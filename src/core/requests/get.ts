@@ -9,7 +9,7 @@
 
 import { failed } from "../base/failure.ts";
 import type { Hash, Millis, NodeId } from "../base/ids.ts";
-import type { Command, Result } from "../commands.ts";
+import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -40,7 +40,6 @@ import {
 import { Trace } from "./trace.ts";
 import { toFoundResult } from "./visible.ts";
 
-export type GetCommand = Command & { readonly kind: "get" };
 type ReadReply = MessageOf<"read-reply">;
 
 /** After replying to the client, a read waits this long for slow replicas, to repair them too. */
@@ -48,7 +47,7 @@ const repairWaitMs = 1_000;
 const noNodes: readonly NodeId[] = [];
 const noCandidates: ReadCandidates = { nodes: noNodes, owners: 0, remoteOwners: 0, reachable: 0 };
 
-export class PendingGet extends PendingCommand<GetCommand> {
+export class PendingGet extends PendingCommand<CommandOf<"get">> {
   readonly #reads: ReplicaRead[] = [];
   /** The ring that was used to choose the replicas for this read. */
   #ring: RingView | undefined;

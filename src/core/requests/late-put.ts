@@ -11,12 +11,10 @@
 import { failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin, recentOperationsMax } from "../base/limits.ts";
-import type { PutCommand, Result, ResultCallback, SendTime } from "../commands.ts";
+import type { PutCommand, Result, ResultCallback, ResultOf, SendTime } from "../commands.ts";
 import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
 import { emptyContext } from "../versions/versions.ts";
 import type { DataCommand } from "./validate.ts";
-
-type Found = Result & { readonly kind: "found" };
 
 /** Under last-write-wins, a write is late after this time. Other writes are late at their deadline. */
 const lwwAgeMsMax = 50;
@@ -51,14 +49,14 @@ export function coordinateLatePut(
     // A retry delay tells the client to retry on this node, which then knows that it is waiting.
     answer(failed("NOT_READY", message, { retryAfterMs: 1 }));
   };
-  const read = (onFound: (found: Found) => void): void => {
+  const read = (onFound: (found: ResultOf<"found">) => void): void => {
     // Leave the caller time to retry if the read fails.
     const deadlineMs = Math.max(deadlineMsMin, remainingMs() >> 2);
     deps.run({ kind: "get", key, r: deps.r, strict, deadlineMs, trace: false }, (result: Result) =>
       result.kind === "found" ? onFound(result) : refuse(),
     );
   };
-  const decide = (stored: Found): void => {
+  const decide = (stored: ResultOf<"found">): void => {
     const isDuplicate = containsOperation(stored.context.operations, operation);
     // With a context, a duplicate does not replace the siblings of a last-write-wins key.
     const context = isDuplicate ? (put.context ?? emptyContext) : put.context;
@@ -84,7 +82,7 @@ export function coordinateLatePut(
 function mayUndoWrite(
   { operation }: PutCommand,
   sent: SendTime,
-  { context: { operations }, written }: Found,
+  { context: { operations }, written }: ResultOf<"found">,
   wallTime: Millis,
 ): boolean {
   if (wallTime > sent.deadlineAt) {

@@ -193,9 +193,9 @@ export class ReplicaHandler {
     from: NodeId,
     { request, partition, after, limit: requested }: MessageOf<"list">,
   ): void {
-    const { effects, replicaState, tombstoneGc } = this.#deps;
+    const { effects, ring, replicaState, tombstoneGc } = this.#deps;
     const reply = (failure?: string, entries: readonly Entry[] = [], isEnd = true): void => {
-      const state = this.#isReplicaOf(partition) ? replicaState.of(partition) : "rebuilding";
+      const state = ring().holds(partition) ? replicaState.of(partition) : "rebuilding";
       effects.send(from, {
         kind: "list-reply",
         request,
@@ -205,7 +205,7 @@ export class ReplicaHandler {
         failure,
       });
     };
-    if (!this.#isReplicaOf(partition)) reply("not-owner");
+    if (!ring().holds(partition)) reply("not-owner");
     else if (!tombstoneGc.isWatermarkCurrent(partition)) reply("NOT_READY");
     else {
       const limit = Math.min(Math.max(1, requested), scanPageKeysMax);
@@ -218,11 +218,6 @@ export class ReplicaHandler {
         },
       );
     }
-  }
-
-  #isReplicaOf(partition: Partition): boolean {
-    const ring = this.#deps.ring();
-    return partition < ring.partitions && ring.replicas(partition).includes(this.#deps.self);
   }
 }
 

@@ -12,13 +12,11 @@
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
-import { copyPut, type PutCommand, type Result, type ResultCallback } from "../commands.ts";
+import { copyPut, type PutCommand, type ResultCallback, type ResultOf } from "../commands.ts";
 import { operationAheadMsMax } from "../versions/future-operations.ts";
 import { isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
 import type { DataCommand } from "./validate.ts";
-
-type Found = Result & { readonly kind: "found" };
 
 /** Starts the message of a set whose read failed, because lowering `w` alone would not help. */
 export const failedReadPrefix = "the read before the write failed: ";
@@ -34,7 +32,7 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
   const { key, strict, operation } = set;
   const deadlineAt = deps.now() + set.deadlineMs;
   const remainingMs = (): Millis => Math.max(deadlineMsMin, Math.round(deadlineAt - deps.now()));
-  const read = (onFound: (found: Found) => void): void =>
+  const read = (onFound: (found: ResultOf<"found">) => void): void =>
     deps.run(
       { kind: "get", key, r: set.readFirst?.r, strict, deadlineMs: remainingMs(), trace: false },
       (result) => {

@@ -1,7 +1,7 @@
 /** Hides expired values from clients and, under last-write-wins, their older siblings too. */
 
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Result } from "../commands.ts";
+import type { ResultOf } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
 import { counterOf } from "../versions/vector.ts";
@@ -26,7 +26,7 @@ export function toFoundResult(
     readonly degraded: boolean;
     readonly trace: string | undefined;
   },
-): Result & { readonly kind: "found" } {
+): ResultOf<"found"> {
   const { fastest, degraded, trace } = options;
   const visible = visibleSiblings(versions.siblings, options);
   return {

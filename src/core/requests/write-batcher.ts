@@ -7,6 +7,7 @@ import type { NodeId } from "../base/ids.ts";
 import { frameBytesTarget, writesPerBatchMax } from "../base/limits.ts";
 import type { Effect } from "../events.ts";
 import type { Message, MessageOf } from "../messages.ts";
+import { payloadBytesOf } from "../versions/versions.ts";
 
 type Write = MessageOf<"write">;
 
@@ -60,12 +61,6 @@ export class WriteBatcher {
 
 function hasRoom(batch: Batch, bytes: number): boolean {
   return batch.writes.length < writesPerBatchMax && batch.bytes + bytes <= batchBytesMax;
-}
-
-function payloadBytesOf({ key, versions }: Write): number {
-  let bytes = key.bytes.length;
-  for (const { value } of versions.siblings) bytes += value.length;
-  return bytes;
 }
 
 function isSameList(a: readonly Write[], b: readonly Write[]): boolean {

@@ -122,11 +122,14 @@ export class Ring {
     return this.#preferenceLists[partition];
   }
 
+  /** Whether this node is an owner or a pending owner. False for a partition out of range. */
+  holds(partition: Partition): boolean {
+    return partition < this.partitions && this.replicas(partition).includes(this.self);
+  }
+
   /** Returns the partitions of which this node is an owner or a pending owner. */
   heldPartitions(): readonly Partition[] {
-    this.#heldPartitions ??= [...this.state.owners.keys()].filter((partition) =>
-      this.replicas(partition).includes(this.self),
-    );
+    this.#heldPartitions ??= [...this.state.owners.keys()].filter((one) => this.holds(one));
     return this.#heldPartitions;
   }
 
@@ -213,12 +216,8 @@ export class Ring {
       return primary === undefined || leaving.has(primary) ? undefined : primary;
     });
     const distinctPrimaries = new Set(primaries.filter((primary) => primary !== undefined));
-    return {
-      staying: this.#stayingNodes.filter(isEligible),
-      leaving,
-      primaries,
-      distinctPrimaries,
-    };
+    const staying = this.#stayingNodes.filter(isEligible);
+    return { staying, leaving, primaries, distinctPrimaries };
   }
 
   #countPartitionsByNode(): ReadonlyMap<NodeId, number> {

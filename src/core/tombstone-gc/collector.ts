@@ -154,10 +154,9 @@ export class TombstoneGc {
 
   report(): GcReport {
     let [reapable, tombstones] = [0, 0];
-    const held = new Set(this.#deps.ring().heldPartitions());
     for (const state of this.#partitionStates) {
       // Skip partitions that this node no longer owns: all their data will be deleted anyway.
-      if (!held.has(state.partition)) continue;
+      if (!this.#deps.ring().holds(state.partition)) continue;
       reapable += state.reapable;
       tombstones += state.tombstones;
     }
@@ -301,11 +300,10 @@ export class TombstoneGc {
   /** Tells the GC leader whether this node has hints or old replica data left to deliver. */
   #reportUndeliveredData(from: NodeId, message: MessageOf<"loose-ask">): void {
     const { partition, attempt, epoch } = message;
-    const { effects, self, formerOwnerCleanup } = this.#deps;
+    const { effects, formerOwnerCleanup } = this.#deps;
     const ring = this.#deps.ring();
     if (epoch !== ring.state.epoch || partition >= ring.partitions) return;
-    const hintsOnly =
-      ring.replicas(partition).includes(self) || formerOwnerCleanup.isHandedOver(partition);
+    const hintsOnly = ring.holds(partition) || formerOwnerCleanup.isHandedOver(partition);
     effects.store({ kind: "stray-data", partition, hintsOnly }, (outcome) => {
       const hasNoStrays = outcome.kind === "stray-data" && outcome.hasNoStrays;
       effects.send(from, { kind: "loose", partition, attempt, hasNoStrays });

@@ -127,8 +127,8 @@ export class WatermarkSync {
         if (kind === "durable") this.#advanceRound(partition, watermark.round);
         this.#pendingChecks.delete(partition);
         // Restart the rebuild: installing the watermark may have deleted keys fetched so far.
-        const isHeld = this.#deps.ring().heldPartitions().includes(partition);
-        if (hasMissed && isHeld) this.#deps.replicaState.markLost(at, partition);
+        if (hasMissed && this.#deps.ring().holds(partition))
+          this.#deps.replicaState.markLost(at, partition);
       });
     });
   }
@@ -217,7 +217,7 @@ export class WatermarkSync {
     // Every owner takes part in each GC round. If a complete replica has no record of the round,
     // its data directory must have been restored from an older copy.
     const isRolledBack = replicaState.of(partition) !== "rebuilding";
-    const isHeld = this.#deps.ring().heldPartitions().includes(partition);
+    const isHeld = this.#deps.ring().holds(partition);
     this.#partitionsWithMissedRound.add(partition);
     if (isRolledBack && isHeld) effects.notice({ kind: "rolled-back", partition, round });
     if (isHeld) replicaState.markLost(now, partition);
@@ -226,14 +226,9 @@ export class WatermarkSync {
   /** After the rebuild finishes, records that the store has all data up to the GC watermark. */
   #confirmRoundIfRebuilt(partition: Partition, round: number, promised: number): void {
     const { replicaState, effects } = this.#deps;
-    const isHeld = this.#deps.ring().heldPartitions().includes(partition);
-    if (
-      !isHeld ||
-      replicaState.of(partition) === "rebuilding" ||
-      this.#partitionsSavingRound.has(partition)
-    )
-      return;
-    if (this.#installingRounds.has(partition)) return;
+    const isHeld = this.#deps.ring().holds(partition);
+    if (!isHeld || replicaState.of(partition) === "rebuilding") return;
+    if (this.#partitionsSavingRound.has(partition) || this.#installingRounds.has(partition)) return;
     if (promised >= round) {
       this.#partitionsWithMissedRound.delete(partition);
       return;

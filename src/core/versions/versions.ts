@@ -462,3 +462,10 @@ export interface Entry {
   readonly key: Key;
   readonly versions: Versions;
 }
+
+/** Returns the total size of the key and its values. */
+export function payloadBytesOf({ key, versions }: Entry): number {
+  let bytes = key.bytes.length;
+  for (const { value } of versions.siblings) bytes += value.length;
+  return bytes;
+}

@@ -10,6 +10,7 @@
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import type { CertificateExpiry } from "../../core/admin/report.ts";
+import { setBounded } from "../../core/base/bounded-map.ts";
 import type { ClusterCode } from "../../errors.ts";
 import { rateLimitKey } from "../../transport/rate-limit-key.ts";
 import type { Refused } from "../../transport/refusal.ts";
@@ -278,14 +279,10 @@ export class AuthBackoff {
    */
   recordFailure(address: string, now: number): number {
     let record = this.#failuresByAddress.get(address);
-    this.#failuresByAddress.delete(address);
     if (record === undefined || now - record.windowStart > failureWindowMs)
       record = { failures: 0, windowStart: now };
     record.failures += 1;
-    this.#failuresByAddress.set(address, record);
-    const [oldest] = this.#failuresByAddress.keys();
-    if (this.#failuresByAddress.size > addressesMax && oldest !== undefined)
-      this.#failuresByAddress.delete(oldest);
+    setBounded(this.#failuresByAddress, address, record, addressesMax);
     const extra = record.failures - undelayedFailuresMax;
     return extra <= 0
       ? 0

@@ -7,7 +7,7 @@ import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
 import { type Command, isRead, opOf, type Result } from "../../core/commands.ts";
-import type { Message } from "../../core/messages.ts";
+import type { Message, MessageOf } from "../../core/messages.ts";
 import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
@@ -202,7 +202,7 @@ class WebSocketRequest implements ClientRequest {
   constructor(
     connection: ClientConnection,
     { caller, writeAges }: ConnectedClient,
-    { request, command, signedContext }: Message & { readonly kind: "request" },
+    { request, command, signedContext }: MessageOf<"request">,
     stats: ProtocolStats,
   ) {
     this.caller = caller;

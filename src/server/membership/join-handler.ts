@@ -2,8 +2,10 @@
  * Handles join requests on a seed node. It validates the joining node's address and clock,
  * deduplicates retries, and adds the context signing keys to the reply. The core changes the ring.
  */
+
 import type { AdminReply } from "../../core/admin/command-table.ts";
 import { type AdminCommand, isObject, toResult, tryParseJson } from "../../core/admin/handler.ts";
+import { setBounded } from "../../core/base/bounded-map.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Command, Result, ResultCallback } from "../../core/commands.ts";
 import { encodeRing } from "../../core/protocol/ring.ts";
@@ -89,9 +91,7 @@ export class JoinHandler {
       return;
     }
     const attempt: JoinAttempt = { waiters: [reply], result: undefined };
-    this.#attempts.set(attemptId, attempt);
-    const [oldest] = this.#attempts.keys();
-    if (this.#attempts.size > attemptsMax && oldest !== undefined) this.#attempts.delete(oldest);
+    setBounded(this.#attempts, attemptId, attempt, attemptsMax);
     this.#deps.request(command, (result) => {
       const response =
         result.kind === "answer"

@@ -12,6 +12,7 @@ import {
   performance,
   setInterval,
 } from "../../../native-free-engine/base/real-timers.ts";
+import { setBounded } from "../../core/base/bounded-map.ts";
 import type { Millis } from "../../core/base/ids.ts";
 import type { PutCommand, SendTime } from "../../core/commands.ts";
 import type { Operation } from "../../core/versions/operations.ts";
@@ -110,9 +111,7 @@ export class WriteAgeEstimator {
 
   /** Records that the node asked the client to retry the operation. */
   recordRefusal(operation: Operation, now: Millis): void {
-    this.#refusedAt.set(idOf(operation), now);
-    if (this.#refusedAt.size > refusalsMax)
-      this.#refusedAt.delete(this.#refusedAt.keys().next().value!);
+    setBounded(this.#refusedAt, idOf(operation), now, refusalsMax);
   }
 
   #recordOffset(offsetMs: Millis, now: Millis): void {

@@ -18,6 +18,7 @@ import {
   isWrite,
   type Result,
   type ResultCallback,
+  type ResultOf,
   type SendTime,
 } from "../../core/commands.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
@@ -61,7 +62,7 @@ export interface ClientRequest {
 
 /** A command's result and its signed causal context. */
 export interface SignedResult<Kind extends Result["kind"]> {
-  readonly result: Extract<Result, { kind: Kind }>;
+  readonly result: ResultOf<Kind>;
   readonly context: Uint8Array | undefined;
 }
 

@@ -6,12 +6,12 @@
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { failed } from "../../core/base/failure.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
-import type { Command, ResultCallback } from "../../core/commands.ts";
+import type { Command, CommandOf, ResultCallback } from "../../core/commands.ts";
 import { scopeContains } from "../auth/authorization.ts";
 
 /** Reads pages until one can end at a matching key or at the end of the partition. */
 export function scanWithinScope(
-  scan: Command & { readonly kind: "scan" },
+  scan: CommandOf<"scan">,
   submit: (command: Command, answer: ResultCallback) => void,
   answer: ResultCallback,
 ): void {

@@ -22,9 +22,8 @@ function run(outcome: StoreOutcome, isAccepted: boolean) {
   const ring = {
     self: 1,
     partitions,
-    heldPartitions: () => [],
+    holds: () => false,
     owners: () => [2],
-    replicas: () => [2],
     dcOf: () => "dc1",
     pendingOwners: () => undefined,
   } as unknown as RingView;
