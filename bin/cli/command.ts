@@ -1,6 +1,6 @@
 /** Types for defining and invoking kvctl commands, and the options that commands share. */
 
-import { type CommandFailure, usageError } from "./exit.ts";
+import { type CommandFailure, exitCodes, usageError } from "./exit.ts";
 import type { Output } from "./output.ts";
 
 export interface CommandSpec {
@@ -143,4 +143,20 @@ export function withQuorumHint(failure: CommandFailure, spec?: CommandSpec): Com
   const writes = code === "QUORUM_UNAVAILABLE" && spec.options.includes(flags.writeQuorum);
   const lowered = writes ? "--r 1 --w 1" : "--r 1";
   return { ...failure, hint: `${hint}; to require only one replica, use ${lowered}` };
+}
+
+/**
+ * Aborts the controller on SIGINT or one of `others`, with the signal's name as the reason. A second
+ * signal exits at once, which is safe because recovery handles a partly written WAL record.
+ */
+export function abortOnSignals(invocation: Invocation, others: NodeJS.Signals[]): AbortController {
+  const controller = new AbortController();
+  // Keep the same listeners. Deno also delivers a signal to listeners added while it is handled.
+  const stop = (name: NodeJS.Signals): void => {
+    if (controller.signal.aborted) process.exit(exitCodes.interrupted);
+    controller.abort(name);
+  };
+  invocation.onInterrupt(() => stop("SIGINT"));
+  for (const name of others) process.on(name, () => stop(name));
+  return controller;
 }

@@ -68,14 +68,10 @@ export class CommandError extends Error {
   constructor(code: string, message: string, options: CommandErrorOptions = {}) {
     super(message, "cause" in options ? { cause: options.cause } : undefined);
     this.code = code;
-    this.exit =
-      options.exit ?? (isKvctlErrorCode(code) ? commandCodes[code].exit : exitCodes.usage);
+    const known: Partial<Record<string, { exit: number }>> = commandCodes;
+    this.exit = options.exit ?? known[code]?.exit ?? exitCodes.usage;
     this.hint = options.hint ?? advice[code];
   }
-}
-
-function isKvctlErrorCode(code: string): code is keyof typeof commandCodes {
-  return Object.hasOwn(commandCodes, code);
 }
 
 export function usageError(message: string, hint?: string): CommandError {

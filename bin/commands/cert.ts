@@ -10,7 +10,7 @@ import type { CertificatePair } from "../certificates/certificate.ts";
 import type { CommandSpec, Invocation } from "../cli/command.ts";
 import { CommandError, usageError } from "../cli/exit.ts";
 import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../cli/files.ts";
-import { accessByRole } from "./token.ts";
+import { accessByRole, roles } from "./token.ts";
 
 export const certCommand: CommandSpec = {
   name: "cert",
@@ -36,7 +36,6 @@ export const certCommand: CommandSpec = {
 const defaultCaDays = 3650;
 const defaultLeafDays = 825;
 const validityDaysMax = 36_500;
-const roles: readonly CertificateRole[] = ["admin", "write", "read"];
 
 async function cert(invocation: Invocation): Promise<void> {
   const [action] = invocation.args;
@@ -80,10 +79,9 @@ async function createNodeCertificate(invocation: Invocation): Promise<void> {
   const hosts = parseHosts(list);
   const given = invocation.options["name"];
   const name = validateCertificateName(typeof given === "string" ? given : "node");
-  const directory = certificateDirectory(invocation);
-  const { files, pair } = await issueAndWrite(invocation, name, { kind: "node", name, hosts });
-  const tls = tlsFlags(directory, files);
-  return printCreated(invocation, { files, pair }, [
+  const issued = await issueAndWrite(invocation, name, { kind: "node", name, hosts });
+  const { directory, tls } = issued;
+  return printCreated(invocation, issued, [
     "next: create a client certificate, then start the nodes; for two nodes on this host:",
     `  kvctl cert create-client NAME --role admin --dir ${directory}`,
     `  kvctl serve --data n1 --listen ${hosts[0]}:7400 ${tls}`,
@@ -99,18 +97,12 @@ async function createClientCertificate(invocation: Invocation): Promise<void> {
   const { validateCertificateName } = await import("../certificates/authority.ts");
   const name = validateCertificateName(given);
   const role = parseRole(invocation);
-  const directory = certificateDirectory(invocation);
-  const stem = `client.${name}`;
-  const { files, pair } = await issueAndWrite(invocation, stem, { kind: "client", name, role });
-  const tls = tlsFlags(directory, files);
-  return printCreated(invocation, { files, pair }, [
+  const issued = await issueAndWrite(invocation, `client.${name}`, { kind: "client", name, role });
+  const { tls } = issued;
+  return printCreated(invocation, issued, [
     `client ${name} has ${accessByRole[role]} access. next:`,
     `  kvctl -e HOST:7400 ${tls} ${role === "read" ? "get greeting" : "put greeting hello"}`,
   ]);
-}
-
-function tlsFlags(directory: string, { certificate, key }: CertificatePair): string {
-  return `--tls-ca ${join(directory, "ca.crt")} --tls-cert ${certificate} --tls-key ${key}`;
 }
 
 async function issueAndWrite(invocation: Invocation, stem: string, identity: CertificateIdentity) {
@@ -129,7 +121,8 @@ async function issueAndWrite(invocation: Invocation, stem: string, identity: Cer
   const key = await readText(authority.key, decodePem);
   const pair = await issueCertificate({ certificate, key }, identity, validFor(days));
   await writeKeyAndCertificate(files, pair);
-  return { files, pair };
+  const tls = `--tls-ca ${authority.certificate} --tls-cert ${files.certificate} --tls-key ${files.key}`;
+  return { directory, files, pair, tls };
 }
 
 function certificatePaths(directory: string, stem: string): CertificatePair {

@@ -1,7 +1,9 @@
 /** serve: runs a cluster node until it receives a signal, leaves the cluster or fails. */
 
+import { once } from "node:events";
 import { flagOf, settingEntries } from "../../src/node-settings.ts";
 import type { CommandSpec, Invocation, OptionSpec } from "../cli/command.ts";
+import { abortOnSignals } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 
 export const serveCommand: CommandSpec = {
@@ -40,7 +42,8 @@ async function serve(invocation: Invocation): Promise<number> {
   const { address, id, consoleUrl } = node;
   // The node checks its certificate, secret and token files periodically. SIGHUP reloads them now.
   process.on("SIGHUP", () => node.reload());
-  const stopped = waitForStopSignal(invocation);
+  const shutdown = abortOnSignals(invocation, ["SIGTERM"]).signal;
+  const stopped = once(shutdown, "abort").then(() => String(shutdown.reason));
   process.off("SIGTERM", exitDuringStartup);
   if (node.state === "joining") {
     await output.result({ ready: false, address, id }, `node ${id} waits at ${address}\n`);
@@ -68,23 +71,4 @@ async function serve(invocation: Invocation): Promise<number> {
   if (output.canRedraw) output.note(`${signal}: shutting down; repeat to exit immediately`);
   await node.close();
   return signal === "SIGINT" ? exitCodes.interrupted : exitCodes.ok;
-}
-
-/**
- * Resolves on the first SIGINT or SIGTERM. A second signal exits the process immediately, which is
- * safe because recovery handles a partly written WAL record.
- */
-function waitForStopSignal(invocation: Invocation): Promise<"SIGINT" | "SIGTERM"> {
-  return new Promise((resolve) => {
-    // Use a flag instead of a new listener. Deno also delivers a signal to listeners that are
-    // added while that signal is being handled.
-    let isStopping = false;
-    const stop = (signal: "SIGINT" | "SIGTERM"): void => {
-      if (isStopping) process.exit(exitCodes.interrupted);
-      isStopping = true;
-      resolve(signal);
-    };
-    process.on("SIGTERM", () => stop("SIGTERM"));
-    invocation.onInterrupt(() => stop("SIGINT"));
-  });
 }

@@ -34,7 +34,7 @@ export const tokenCommand: CommandSpec = {
   run: token,
 };
 
-const roles = ["read", "write", "admin"] as const;
+export const roles = ["read", "write", "admin"] as const;
 export const accessByRole = {
   read: "read",
   write: "read and write",

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { resolve } from "node:path";
 import { parseIntegerOption } from "../cli/arguments.ts";
 import type { Invocation } from "../cli/command.ts";
+import { abortOnSignals } from "../cli/command.ts";
 import { exitCodes, usageError } from "../cli/exit.ts";
 import { makeTempDirectory } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
@@ -20,7 +21,8 @@ export async function runDev(invocation: Invocation): Promise<number> {
   const firstPort = parseIntegerOption(options, "port", 0, firstPortMax);
   // Restrict new files to the current user, because they contain data and secrets.
   process.umask(0o077);
-  const shutdown = abortOnSignals(invocation);
+  // Closing the terminal sends SIGHUP.
+  const shutdown = abortOnSignals(invocation, ["SIGTERM", "SIGHUP"]);
   const { signal } = shutdown;
   const temporary = typeof data !== "string";
   const directory = temporary ? makeDirectoryRemovedOnExit() : resolve(data);
@@ -54,19 +56,6 @@ function rejectUnsupportedOptions({ db, options }: Invocation): void {
   if (["tokenFile", "tls", "tlsCa", "tlsCert", "tlsKey"].some((name) => name in options)) {
     throw usageError("dev does not support TLS or tokens", 'start each node with "kvctl serve"');
   }
-}
-
-/** The first signal aborts the controller, with the signal's name as the reason. A second exits. */
-function abortOnSignals(invocation: Invocation): AbortController {
-  const controller = new AbortController();
-  const stop = (name: NodeJS.Signals): void => {
-    if (controller.signal.aborted) process.exit(exitCodes.interrupted);
-    controller.abort(name);
-  };
-  invocation.onInterrupt(() => stop("SIGINT"));
-  // Closing the terminal sends SIGHUP.
-  for (const name of ["SIGTERM", "SIGHUP"] as const) process.on(name, () => stop(name));
-  return controller;
 }
 
 async function waitForAbort(signal: AbortSignal): Promise<void> {

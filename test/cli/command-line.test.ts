@@ -105,6 +105,7 @@ test("a path with invalid UTF-8 is refused before anything is created", async ()
   for (const result of [
     await kvctlInProcess(["--db", path, "put", "k", "v"]),
     await kvctlInProcess(["put", "k", "v"], { env: { KVCTL_DB: path } }),
+    await kvctlInProcess(["--db", join(parent, "db"), "put", "a\ufffd", "v"]),
     await kvctlInProcess(["token", "secret", path]),
     await kvctlInProcess(["cert", "create-ca", "--dir", path]),
   ]) {

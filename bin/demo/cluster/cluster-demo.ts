@@ -174,7 +174,7 @@ class ClusterDemo {
   }
 
   async #restartNode(client: Client, node: NodeProcess): Promise<void> {
-    const hints = (await fetchStatus(client)).hintsPending;
+    const hints = (await this.#refreshStatus(client)).hintsPending;
     this.#beginPhase("restarting the node and delivering hints");
     const started = performance.now();
     await node.start();
@@ -241,7 +241,7 @@ class ClusterDemo {
 
   async #refreshStatus(client: Client): Promise<Status> {
     this.#dashboard.ring = (await client.admin("ring")) as RingState;
-    const status = await fetchStatus(client);
+    const status = (await client.admin("status")) as Status;
     this.#dashboard.status = status;
     return status;
   }
@@ -256,8 +256,4 @@ class ClusterDemo {
     }
     return false;
   }
-}
-
-async function fetchStatus(client: Client): Promise<Status> {
-  return (await client.admin("status")) as Status;
 }
