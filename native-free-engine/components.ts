@@ -180,7 +180,6 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     set,
     recovered.sequence,
   );
-  const emptyRanges = new EmptyRangeCache(tree);
   let nextFile = recovered.nextFile;
   return {
     identity: recovered.identity,
@@ -192,8 +191,8 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     readLatency,
     tableCache,
     tree,
-    emptyRanges,
-    snapshots: new SnapshotList((mark) => emptyRanges.onSnapshot(mark)),
+    emptyRanges: new EmptyRangeCache(tree),
+    snapshots: new SnapshotList(),
     spareBuffers: new SpareBuffers(),
     diskSpace: new DiskSpaceMonitor({ disk, directory, clock, budget, reserveBytes }),
     scans: new ScanRegistry(),

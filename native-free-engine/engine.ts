@@ -288,8 +288,10 @@ export class LsmEngine implements Engine {
 
   snapshot(): Snapshot {
     this.#checkOpen();
-    const { snapshots, tree, clock } = this.#components;
-    return snapshots.take(tree.sequence, clock.now());
+    const { snapshots, emptyRanges, tree, clock } = this.#components;
+    const snapshot = snapshots.take(tree.sequence, clock.now());
+    emptyRanges.onSnapshot(snapshot.mark);
+    return snapshot;
   }
 
   flush(): Promise<void> {

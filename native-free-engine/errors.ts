@@ -144,11 +144,14 @@ export function ioError(place: FileLocation, operation: string, cause: unknown):
   return new EngineError("IO", message, { cause, applied, place });
 }
 
+export function isSystemError(error: unknown): boolean {
+  const code = (error as { code?: unknown } | undefined)?.code;
+  return !(error instanceof EngineError) && typeof code === "string" && code !== "INVALID_ARGUMENT";
+}
+
 /** Wraps a Node system error as an IO error. Returns any other error unchanged. */
 export function wrapSystemError(error: unknown, operation: string): unknown {
-  const code = (error as { code?: unknown } | undefined)?.code;
-  if (error instanceof EngineError || typeof code !== "string") return error;
-  if (code === "INVALID_ARGUMENT") return error;
+  if (!isSystemError(error)) return error;
   return new EngineError("IO", `${operation} failed: ${errorMessage(error)}`, { cause: error });
 }
 

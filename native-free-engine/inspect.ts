@@ -27,24 +27,20 @@ export interface DescribedOther {
 
 export type FileDescription = DescribedRecords | DescribedTable | DescribedCurrent | DescribedOther;
 
-export interface DescribeOptions {
-  /** Maximum entries, blocks or records to list. Totals cover the whole file. Default 1000. */
-  readonly limit?: number;
-}
-
+/** Maximum entries, blocks or records to list. Totals cover the whole file. */
 const defaultLimit = 1000;
 
 /**
  * Decodes a file, choosing the format by file name. Rejects with a system error if a read fails.
  */
-export function describeFile(path: string, options?: DescribeOptions): Promise<FileDescription> {
-  return describeFileOn(nodeDisk(), path, options);
+export function describeFile(path: string, limit?: number): Promise<FileDescription> {
+  return describeFileOn(nodeDisk(), path, limit);
 }
 
 export async function describeFileOn(
   disk: Disk,
   path: string,
-  { limit = defaultLimit }: DescribeOptions = {},
+  limit = defaultLimit,
 ): Promise<FileDescription> {
   await loadHash();
   const name = basename(path);

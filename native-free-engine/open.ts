@@ -9,7 +9,7 @@ import { LsmEngine } from "./engine.ts";
 import { DirectoryGuard } from "./env/directory-guard.ts";
 import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
 import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
-import { argumentError, EngineError, errorMessage, hasCode } from "./errors.ts";
+import { argumentError, EngineError, errorMessage, hasCode, isSystemError } from "./errors.ts";
 import { type EngineTuning, resolveEngineSettings } from "./options.ts";
 import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
 import {
@@ -59,7 +59,11 @@ export async function openWithEnv(
     return await open({ ...env, directory, settings, newIdentity, repair });
   } catch (error) {
     await env.workers.close();
-    throw typeof directory === "string" ? wrapOpenError(error, directory) : error;
+    if (typeof directory !== "string" || !isSystemError(error)) throw error;
+    const isUnusable = hasCode(error, "ENOTDIR", "EACCES", "EPERM", "EROFS", "EEXIST");
+    const message = `cannot open ${directory}: ${errorMessage(error)}`;
+    const code = isUnusable ? "DIRECTORY_INVALID" : "IO";
+    throw new EngineError(code, message, { cause: error, applied: "no" });
   }
 }
 
@@ -135,15 +139,4 @@ async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
       await env.clock.sleep(readOnlyRetryDelayMs);
     }
   }
-}
-
-/** Wraps a Node system error as DIRECTORY_INVALID or IO. Returns any other error unchanged. */
-function wrapOpenError(error: unknown, directory: string): unknown {
-  const code = (error as { code?: unknown } | undefined)?.code;
-  if (error instanceof EngineError || typeof code !== "string") return error;
-  if (code === "INVALID_ARGUMENT") return error;
-  const message = `cannot open ${directory}: ${errorMessage(error)}`;
-  const unusable = ["ENOTDIR", "EACCES", "EPERM", "EROFS", "EEXIST"].includes(code);
-  const engineCode = unusable ? "DIRECTORY_INVALID" : "IO";
-  return new EngineError(engineCode, message, { cause: error, applied: "no" });
 }

@@ -23,7 +23,7 @@ async function dump(invocation: Invocation): Promise<number> {
   const path = resolvePath(invocation);
   const limit = parseLimit(options["limit"]);
   const { describeFile } = await import("../../native-free-engine/inspect.ts");
-  const description = await describeFile(path, limit === undefined ? {} : { limit });
+  const description = await describeFile(path, limit);
   if (description.kind === "other") {
     throw new CommandError("FILE", `${path} is not a database file name`, {
       hint: "expected a name such as 000001.log, 000002.sst, MANIFEST-000003 or CURRENT",

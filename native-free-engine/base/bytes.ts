@@ -166,3 +166,10 @@ export function asBuffer(bytes: Uint8Array): Buffer {
 export function toBase64(bytes: Uint8Array): string {
   return asBuffer(bytes).toString("base64");
 }
+
+/** Returns the smallest key greater than `key`. */
+export function successorKey(key: Uint8Array): Uint8Array {
+  const successor = new Uint8Array(key.length + 1);
+  successor.set(key);
+  return successor;
+}

@@ -166,11 +166,8 @@ export class JobScheduler {
 
   /** Called after writes. Restarts jobs that paused for lack of file descriptors or threads. */
   onWritten(): void {
-    if (
-      this.#pauseErrorByJobKind.size === 0 ||
-      this.#elapsedSince(this.#pausedAt) < pausedJobRestartDelayMs
-    )
-      return;
+    if (this.#pauseErrorByJobKind.size === 0) return;
+    if (this.#deps.clock.elapsed() - this.#pausedAt < pausedJobRestartDelayMs) return;
     this.scheduleFlush();
     this.scheduleCompaction();
   }
@@ -321,11 +318,7 @@ export class JobScheduler {
     const { logNumber, firstSequence } = newer.memtable;
     const edit = { added, removed: [], logNumber, lastSequence: firstSequence };
     await this.installEdit(edit, result.metadataByTable);
-    this.#flushBytesPerMs = updatedThroughputAverage(
-      this.#flushBytesPerMs,
-      memtable.end,
-      this.#elapsedSince(startMs),
-    );
+    this.#flushBytesPerMs = this.#updatedAverage(this.#flushBytesPerMs, memtable.end, startMs);
     this.counters.flushes += 1;
     this.counters.flushBytesWritten += result.bytesWritten;
     tree.sealedSegments = tree.sealedSegments.filter((other) => other !== segment);
@@ -413,11 +406,8 @@ export class JobScheduler {
     await this.installEdit({ added, removed: plan.removed }, result.metadataByTable);
     if (plan.from === 0) {
       const level0Bytes = totalTableBytes(plan.runs.slice(0, -1).flat());
-      this.#compactionBytesPerMs = updatedThroughputAverage(
-        this.#compactionBytesPerMs,
-        level0Bytes,
-        this.#elapsedSince(startMs),
-      );
+      const average = this.#compactionBytesPerMs;
+      this.#compactionBytesPerMs = this.#updatedAverage(average, level0Bytes, startMs);
     }
     this.counters.compactions += 1;
     this.counters.compactionBytesRead += result.bytesRead;
@@ -431,8 +421,10 @@ export class JobScheduler {
     return fullyExpiredAt <= clock.now() && snapshots().every(({ time }) => fullyExpiredAt <= time);
   }
 
-  #elapsedSince(startMs: number): number {
-    return Math.max(1, this.#deps.clock.elapsed() - startMs);
+  /** Adds a job that began at `startMs` to a moving average of bytes per millisecond. */
+  #updatedAverage(average: number, bytes: number, startMs: number): number {
+    const ms = Math.max(1, this.#deps.clock.elapsed() - startMs);
+    return Math.max(1, average + (bytes / ms - average) * throughputSampleWeight);
   }
 
   async #runJobWithRetries(job: Job): Promise<JobResult> {
@@ -524,10 +516,6 @@ export class JobScheduler {
       this.scheduleCompaction();
     });
   }
-}
-
-function updatedThroughputAverage(rate: number, bytes: number, ms: number): number {
-  return Math.max(1, rate + (bytes / ms - rate) * throughputSampleWeight);
 }
 
 /**

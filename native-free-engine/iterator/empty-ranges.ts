@@ -1,5 +1,5 @@
 /** A sorted, size-limited set of disjoint key ranges in which every key is deleted or expired. */
-import { compare, compareBytes } from "../base/bytes.ts";
+import { compare, compareBytes, successorKey } from "../base/bytes.ts";
 
 /** The keys in [low, high). None of them is live. */
 export interface EmptyRange {
@@ -139,11 +139,4 @@ function totalBytes(ranges: readonly EmptyRange[]): number {
     (sum, { low, high }) => sum + low.length + high.length + rangeOverheadBytes,
     0,
   );
-}
-
-/** Returns the smallest key greater than `key`. */
-export function successorKey(key: Uint8Array): Uint8Array {
-  const successor = new Uint8Array(key.length + 1);
-  successor.set(key);
-  return successor;
 }

@@ -3,6 +3,7 @@
  * loop about every millisecond; on a slow disk it reads asynchronously. The iterator is created
  * with the first batch, because a large memtable may first need an incremental sort.
  */
+
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
 import { compare, compareBytes } from "../base/bytes.ts";
 import { allocateResultBytes, checkAttached, ScanValueCopier } from "../base/copy-out.ts";
@@ -10,6 +11,7 @@ import { atEnd, blocked, type CursorEntry, kindExpiring } from "../base/cursor.t
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { argumentError, EngineError } from "../errors.ts";
+import type { KeySpan } from "../sstable/block-columns.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
 
 /** CPU cost of starting a batch, as a multiple of one get(). Used to decide when to yield. */
@@ -24,12 +26,7 @@ const entriesPerClockCheck = 64;
 const batchEntriesMax = 1024;
 const batchBytesMax = 1 << 20;
 
-export interface ScanBounds {
-  /** Inclusive lower bound, or undefined for none. */
-  readonly low: Uint8Array | undefined;
-  /** Exclusive upper bound, or undefined for none. */
-  readonly high: Uint8Array | undefined;
-}
+export type ScanBounds = Required<KeySpan>;
 
 export interface ScanSettings {
   readonly bounds: ScanBounds;

@@ -3,10 +3,10 @@
  * when it can seek past a known empty range, and reports long runs as new empty ranges.
  */
 
-import { compare } from "../base/bytes.ts";
+import { compare, successorKey } from "../base/bytes.ts";
 import { checkAttached } from "../base/copy-out.ts";
 import { type CursorEntry, kindExpiring } from "../base/cursor.ts";
-import { type EmptyRange, type EmptyRangeSet, successorKey } from "./empty-ranges.ts";
+import type { EmptyRange, EmptyRangeSet } from "./empty-ranges.ts";
 
 /** Only every fourth key of a run is looked up, so isolated tombstones cost no lookup. */
 const keysPerLookup = 4;

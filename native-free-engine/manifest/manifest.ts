@@ -96,13 +96,6 @@ export class ManifestWriter {
     state: ManifestState,
   ): Promise<ManifestWriter> {
     const path = pathIn(directory, manifestName(number));
-    let file: DiskFile;
-    try {
-      file = disk.openSync(path, "create");
-    } catch (cause) {
-      throw ioError({ file: manifestName(number) }, "creation", cause);
-    }
-    const writer = new ManifestWriter(number, file);
     const header = new Uint8Array(fileHeaderBytes);
     writeFileHeader(header, 0, {
       magic: manifestMagic,
@@ -111,17 +104,20 @@ export class ManifestWriter {
       previousNumber: 0,
       previousEnd: 0,
     });
+    let file: DiskFile | undefined;
     try {
+      file = disk.openSync(path, "create");
+      const writer = new ManifestWriter(number, file);
       writeFullySync(file, header, 0, header.length, 0);
       writer.#fileBytes = header.length;
       await writer.#writeEdit(encodeState(state));
       await disk.syncDirectory(directory);
+      writer.#initialFileBytes = writer.#fileBytes;
+      return writer;
     } catch (cause) {
-      writer.close();
+      file?.closeSync();
       throw ioError({ file: manifestName(number) }, "creation", cause);
     }
-    writer.#initialFileBytes = writer.#fileBytes;
-    return writer;
   }
 
   /** The error that disabled further appends, if any. */

@@ -87,11 +87,6 @@ export class TableHandle {
     this.#table?.release();
     this.#table = undefined;
   }
-
-  /** Closes and deletes the file. Called when no table set contains it. */
-  discard(): void {
-    this.#tableCache.discard(this);
-  }
 }
 
 /** Opens and deletes a database's tables, and limits how many are open. */
@@ -120,6 +115,7 @@ export class TableCache {
     }
   }
 
+  /** Closes and deletes a table. Called when no table set contains it. */
   discard(handle: TableHandle): void {
     this.#close(handle);
     if (this.deletesObsoleteFiles) this.removeInBackground(tableName(handle.info.number));
@@ -170,6 +166,7 @@ export class TableSet {
   /** One sorted run for each non-empty level, except level 0. */
   readonly runs: readonly SortedRun[];
   readonly #handles: ReadonlyMap<number, TableHandle>;
+  readonly #cache: TableCache;
   #refCount = 1;
 
   /** Reuses the handles of `previous`. Tables listed in `metadata` open without disk reads. */
@@ -187,6 +184,7 @@ export class TableSet {
       handles.set(number, handle);
     }
     this.version = version;
+    this.#cache = cache;
     this.#handles = handles;
     const of = (tables: readonly TableInfo[]) => tables.map((info) => handles.get(info.number)!);
     this.level0 = of(version.levels[0] ?? []);
@@ -219,7 +217,7 @@ export class TableSet {
     if (this.#refCount > 0) return;
     for (const handle of this.#handles.values()) {
       handle.refCount -= 1;
-      if (handle.refCount === 0) handle.discard();
+      if (handle.refCount === 0) this.#cache.discard(handle);
     }
   }
 }

@@ -9,17 +9,11 @@ import type { SnapshotMark } from "../iterator/visibility.ts";
 
 export class SnapshotList {
   readonly #openSnapshots = new Set<LiveSnapshot>();
-  readonly #onCreate: ((mark: SnapshotMark) => void) | undefined;
-
-  constructor(onCreate?: (mark: SnapshotMark) => void) {
-    this.#onCreate = onCreate;
-  }
 
   /** Creates a snapshot that sees writes below sequence `end`, and checks TTLs against `time`. */
-  take(end: number, time: number): Snapshot {
+  take(end: number, time: number): LiveSnapshot {
     const snapshot = new LiveSnapshot(this.#openSnapshots, { sequence: end - 1, time });
     this.#openSnapshots.add(snapshot);
-    this.#onCreate?.(snapshot.mark);
     return snapshot;
   }
 

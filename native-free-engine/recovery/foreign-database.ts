@@ -12,17 +12,13 @@ import { logMagic, manifestMagic } from "../wal/record.ts";
 
 /** Throws DIRECTORY_INVALID for a LevelDB or RocksDB directory. Read-only, so it needs no lock. */
 export function rejectForeignDatabase(disk: Disk, directory: string): void {
-  if (!isLevelDb(disk, directory)) return;
+  if (!/^MANIFEST-\d+\n$/.test(tryReadCurrent(disk, directory) ?? "")) return;
+  if (disk.listSync(directory).some((name) => hasEverwriteMagic(disk, directory, name))) return;
   throw new EngineError(
     "DIRECTORY_INVALID",
     `${directory} holds a LevelDB or RocksDB database and was not modified; to migrate from ` +
       'LevelDB, install classic-level and run "kvctl --db NEW_DIR import OLD_DIR"',
   );
-}
-
-function isLevelDb(disk: Disk, directory: string): boolean {
-  if (!/^MANIFEST-\d+\n$/.test(tryReadCurrent(disk, directory) ?? "")) return false;
-  return !disk.listSync(directory).some((name) => hasEverwriteMagic(disk, directory, name));
 }
 
 /** Returns undefined if CURRENT is unreadable, so that a broken database can still be destroyed. */

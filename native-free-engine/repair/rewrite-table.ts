@@ -1,5 +1,5 @@
 /** Copies the readable entries of a live table to a new table, and finds the lost key ranges. */
-import { compare } from "../base/bytes.ts";
+import { compare, successorKey } from "../base/bytes.ts";
 import { tablePath } from "../base/file-names.ts";
 import type { EngineComponents } from "../components.ts";
 import { undefinedIfCorrupt } from "../errors.ts";
@@ -48,7 +48,7 @@ export async function rewriteTable(
   const { hashSeed } = components.identity;
   const bytes = await readDamagedTable(disk, tablePath(directory, table.number), pause);
   const metadata = undefinedIfCorrupt(() => decodeMetadataFromFile(bytes, table.number));
-  const end = successor(table.largest);
+  const end = successorKey(table.largest);
   let gte = table.smallest;
   // The file was overwritten with a table of another database.
   if (metadata !== undefined && metadata.hashSeed !== hashSeed)
@@ -75,7 +75,7 @@ export async function rewriteTable(
       previousEnd = to;
       copyEntries(columns, writer, shouldDrop);
       // All versions of a key are in one block, so a gap can only start after the block's last key.
-      gte = successor(columns.key(columns.entryCount - 1));
+      gte = successorKey(columns.key(columns.entryCount - 1));
       if (compare(gte, end) >= 0) break;
       if (++blocks % blocksPerPause === 0) await pause();
     }
@@ -86,11 +86,4 @@ export async function rewriteTable(
   } finally {
     if (output === undefined) writer.abandon();
   }
-}
-
-/** Returns the smallest key that is greater than `key`. */
-function successor(key: Uint8Array): Uint8Array {
-  const next = new Uint8Array(key.length + 1);
-  next.set(key);
-  return next;
 }

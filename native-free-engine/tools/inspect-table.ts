@@ -49,7 +49,13 @@ export function describeTableFile(
 ): DescribedTable {
   const { number } = file;
   const damage: DescribedDamage[] = [];
-  const metadata = tryDecodeMetadata(bytes, number, damage);
+  let metadata: TableMetadata | undefined;
+  try {
+    metadata = decodeMetadataFromFile(bytes, number);
+  } catch (error) {
+    if (!isEngineError(error)) throw error;
+    damage.push({ offset: error.place?.offset ?? 0, what: error.message });
+  }
   const blocks: DescribedBlock[] = [];
   const entries: DescribedEntry[] = [];
   let blockCount = 0;
@@ -93,20 +99,6 @@ function describeMetadata({ hashSeed, properties, filter }: TableMetadata) {
     properties: { ...counts, smallest: formatPreview(smallest), largest: formatPreview(largest) },
     filter: { bits, probes, keys },
   };
-}
-
-function tryDecodeMetadata(
-  bytes: Uint8Array,
-  number: number,
-  damage: DescribedDamage[],
-): TableMetadata | undefined {
-  try {
-    return decodeMetadataFromFile(bytes, number);
-  } catch (error) {
-    if (!isEngineError(error)) throw error;
-    damage.push({ offset: error.place?.offset ?? 0, what: error.message });
-    return undefined;
-  }
 }
 
 function describeBlockEntry(columns: BlockColumns, i: number): DescribedEntry {

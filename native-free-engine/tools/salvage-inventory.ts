@@ -72,7 +72,8 @@ export function takeInventory(
     found ??
     identityFromManifests(disk, directory, [...named, ...manifests]) ??
     identityFromTables(disk, directory, tableNumbers, newIdentity);
-  const allNames = [...names, ...listLostDirectory(disk, directory)];
+  const lost = pathIn(directory, lostDirectory);
+  const allNames = disk.existsSync(lost) ? [...names, ...disk.listSync(lost)] : names;
   const usedNumbers = allNames.map((name) => parseFileName(name).number);
   return {
     state: missingTables.length === 0 ? complete : undefined,
@@ -142,9 +143,4 @@ function identityFromTables(
   }
   const [mostCommon] = [...seedCounts].sort((a, b) => b[1] - a[1]);
   return { databaseId: generated.databaseId, hashSeed: mostCommon?.[0] ?? generated.hashSeed };
-}
-
-function listLostDirectory(disk: Disk, directory: string): readonly string[] {
-  const lost = pathIn(directory, lostDirectory);
-  return disk.existsSync(lost) ? disk.listSync(lost) : [];
 }

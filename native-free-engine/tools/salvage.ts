@@ -14,7 +14,6 @@
 import { logName, parseFileName, pathIn, tableName, tablePath } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { levelCount } from "../base/limits.ts";
-import type { Job } from "../compaction/job.ts";
 import { inlineWorkers, type Workers, withDirectorySyncs } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
@@ -96,10 +95,7 @@ class Salvage {
   readonly #tables: AddedTable[] = [];
   #nextFileNumber: number;
   #highestSequence: number;
-  #tablesKept = 0;
-  #tablesRewritten = 0;
-  #tablesLost = 0;
-  #logEntryCount = 0;
+  readonly #counts = { tablesKept: 0, tablesRewritten: 0, tablesLost: 0, logEntries: 0 };
   #unreadableWalRegionCount = 0;
   #isTableOrderGuessed = false;
 
@@ -124,10 +120,8 @@ class Salvage {
     await this.#installManifest();
     this.#removeReplacedFiles();
     return {
-      tablesKept: this.#tablesKept,
-      tablesRewritten: this.#tablesRewritten,
-      tablesLost: this.#tablesLost + this.#inventory.missingTables.length,
-      logEntries: this.#logEntryCount,
+      ...this.#counts,
+      tablesLost: this.#counts.tablesLost + this.#inventory.missingTables.length,
       recordsSkipped: this.#unreadableWalRegionCount,
       bytesLost: this.#lostRegions.reduce((sum, { bytes }) => sum + bytes, 0),
       lost: this.#lostRegions,
@@ -187,7 +181,7 @@ class Salvage {
     this.#isTableOrderGuessed = isOrderInferred;
     const inputs = sources.map(({ info }) => info);
     const outputsMax = 2 * Math.ceil(totalTableBytes(inputs) / tableBytes) + inputs.length + 2;
-    const built = await this.#runJob({
+    const built = await this.#workers.run({
       kind: "compaction",
       directory: this.#directory,
       format: this.#tableFormat(levelCount - 1),
@@ -200,12 +194,12 @@ class Salvage {
       deeper: [],
     });
     for (const { number } of inputs) this.#replacedFiles.add(tableName(number));
-    this.#tablesRewritten = this.#inventory.tableNumbers.length - this.#tablesLost;
-    for (const table of built) this.#tables.push({ level: levelCount - 1, table });
+    this.#counts.tablesRewritten = this.#inventory.tableNumbers.length - this.#counts.tablesLost;
+    for (const table of built.tables) this.#tables.push({ level: levelCount - 1, table });
   }
 
   #keepTable(table: TableInfo): readonly TableInfo[] {
-    this.#tablesKept += 1;
+    this.#counts.tablesKept += 1;
     this.#highestSequence = Math.max(this.#highestSequence, table.maxSequence);
     return [table];
   }
@@ -226,10 +220,10 @@ class Salvage {
     (isDamaged ? this.#damagedFiles : this.#replacedFiles).add(tableName(number));
     this.#highestSequence = Math.max(this.#highestSequence, max);
     if (copied.newTable === undefined) {
-      this.#tablesLost += 1;
+      this.#counts.tablesLost += 1;
       return [];
     }
-    this.#tablesRewritten += 1;
+    this.#counts.tablesRewritten += 1;
     return [copied.newTable];
   }
 
@@ -265,13 +259,13 @@ class Salvage {
   async #flushLog(log: SalvagedLog): Promise<readonly TableInfo[]> {
     this.#lostRegions.push(...log.lostRegions);
     this.#unreadableWalRegionCount += log.lostRegions.length;
-    this.#logEntryCount += log.operationCount;
+    this.#counts.logEntries += log.operationCount;
     (log.lostRegions.length > 0 ? this.#damagedFiles : this.#replacedFiles).add(
       logName(log.number),
     );
     if (log.operationCount === 0) return [];
     const memtable = log.buildMemtable(this.#inventory.identity.hashSeed);
-    return this.#runJob({
+    const { tables } = await this.#workers.run({
       kind: "flush",
       directory: this.#directory,
       format: this.#tableFormat(0),
@@ -282,10 +276,7 @@ class Salvage {
       end: memtable.end,
       firstSequence: log.firstSequence,
     });
-  }
-
-  async #runJob(job: Job): Promise<readonly TableInfo[]> {
-    return (await this.#workers.run(job)).tables;
+    return tables;
   }
 
   #tableFormat(level: number): TableFormat {

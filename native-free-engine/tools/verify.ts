@@ -6,7 +6,7 @@ import { compare } from "../base/bytes.ts";
 import { currentFileName, tableName } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { corruptionError, EngineError, errorMessage, isEngineError } from "../errors.ts";
+import { corruptionError, errorMessage, isEngineError } from "../errors.ts";
 import type { ManifestState } from "../manifest/version.ts";
 import { resolveEngineSettings } from "../options.ts";
 import {
@@ -58,48 +58,45 @@ export async function verifyDatabase(disk: Disk, directory: string): Promise<Ver
     const found = runCheck(problems, currentFileName, () =>
       readDirectoryState(disk, directory, readOnlySettings),
     );
-    const report = verifyFiles(disk, directory, verifiedTables, found, problems);
-    if (report.ok || attempts === attemptsMax) return report;
-    if (
-      directoryFingerprint(tryReadDirectoryState(disk, directory)) === directoryFingerprint(found)
-    )
-      return report;
-  }
-}
-
-function verifyFiles(
-  disk: Disk,
-  directory: string,
-  verifiedTables: Map<number, number>,
-  found: DirectoryState | undefined,
-  problems: VerifyProblem[],
-): VerifyReport {
-  const state = found?.state;
-  if (found === undefined || state === undefined) return buildReport(problems, 0, 0, undefined);
-  let entries = 0;
-  const tables = state.version.levels.flat();
-  for (const info of tables) {
-    const { number } = info;
-    const check = () => verifiedTables.get(number) ?? verifyTable(disk, directory, state, info);
-    const tableEntries = runCheck(problems, tableName(number), check);
-    if (tableEntries === undefined) {
-      addRemainingProblems(problems, disk, directory, number);
-      continue;
+    const state = found?.state;
+    const tables = state?.version.levels.flat() ?? [];
+    let tableEntries = 0;
+    let replay: ReplayResult | undefined;
+    if (found !== undefined && state !== undefined) {
+      for (const info of tables) {
+        const { number } = info;
+        const check = () => verifiedTables.get(number) ?? verifyTable(disk, directory, state, info);
+        const entries = runCheck(problems, tableName(number), check);
+        if (entries === undefined) addRemainingProblems(problems, disk, directory, number);
+        else verifiedTables.set(number, entries);
+        tableEntries += entries ?? 0;
+      }
+      replay = runCheck(problems, "the commit logs", () =>
+        replayUnflushedLogs(disk, directory, found.fileNames, state),
+      );
     }
-    verifiedTables.set(number, tableEntries);
-    entries += tableEntries;
+    const mayRetry = problems.length > 0 && attempts < attemptsMax;
+    if (mayRetry && hasChanged(disk, directory, found)) continue;
+    return {
+      ok: problems.length === 0,
+      tables: tables.length,
+      tableEntries,
+      logs: replay?.logs.length ?? 0,
+      logEntries: replay?.logs.reduce((sum, log) => sum + log.operations, 0) ?? 0,
+      droppedBytes: replay?.droppedBytes ?? 0,
+      droppedAt: replay?.stoppedAt,
+      problems,
+    };
   }
-  const replay = runCheck(problems, "the commit logs", () =>
-    replayUnflushedLogs(disk, directory, found.fileNames, state),
-  );
-  return buildReport(problems, tables.length, entries, replay);
 }
 
-function tryReadDirectoryState(disk: Disk, directory: string): DirectoryState | undefined {
+/** Whether the directory differs from `before`. An unreadable directory has the state undefined. */
+function hasChanged(disk: Disk, directory: string, before: DirectoryState | undefined): boolean {
   try {
-    return readDirectoryState(disk, directory, readOnlySettings);
+    const now = readDirectoryState(disk, directory, readOnlySettings);
+    return directoryFingerprint(now) !== directoryFingerprint(before);
   } catch {
-    return undefined;
+    return before !== undefined;
   }
 }
 
@@ -149,31 +146,9 @@ function runCheck<T>(problems: VerifyProblem[], file: string, check: () => T): T
   try {
     return check();
   } catch (error) {
-    if (isEngineError(error, "CORRUPTION")) {
-      const { place } = error;
-      problems.push({ file: place?.file ?? file, offset: place?.offset, what: error.message });
-      return undefined;
-    }
-    if (error instanceof EngineError) throw error;
-    problems.push({ file, offset: undefined, what: errorMessage(error) });
+    if (isEngineError(error) && error.code !== "CORRUPTION") throw error;
+    const place = isEngineError(error) ? error.place : undefined;
+    problems.push({ file: place?.file ?? file, offset: place?.offset, what: errorMessage(error) });
     return undefined;
   }
-}
-
-function buildReport(
-  problems: readonly VerifyProblem[],
-  tables: number,
-  tableEntries: number,
-  replay: ReplayResult | undefined,
-): VerifyReport {
-  return {
-    ok: problems.length === 0,
-    tables,
-    tableEntries,
-    logs: replay?.logs.length ?? 0,
-    logEntries: replay?.logs.reduce((sum, log) => sum + log.operations, 0) ?? 0,
-    droppedBytes: replay?.droppedBytes ?? 0,
-    droppedAt: replay?.stoppedAt,
-    problems,
-  };
 }

@@ -1,7 +1,6 @@
 /** Creates, seals and releases segments. A segment is a memtable and its WAL file. */
 
 import { logName } from "../base/file-names.ts";
-import type { Workers } from "../compaction/workers.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { Disk } from "../env/disk.ts";
 import type { DiskSpaceMonitor } from "../env/disk-space.ts";
@@ -30,7 +29,7 @@ export interface SegmentManagerDeps {
   /** Called after each group of writes is appended to the WAL. */
   readonly onWritten: () => void;
   readonly diskSpace: DiskSpaceMonitor;
-  readonly workers: Workers;
+  readonly workers: { prepare(): void };
 }
 
 /** Rotates the memtable and its WAL file (together a segment), and frees both after a flush. */

@@ -52,7 +52,7 @@ test("a limit truncates lists but does not change counts", async () => {
   for (const { file, kind } of filesOf(disk)) {
     const path = `${directory}/${file}`;
     const whole = await describeFileOn(disk, path);
-    const short = await describeFileOn(disk, path, { limit: 2 });
+    const short = await describeFileOn(disk, path, 2);
     expect(entriesOf(short).length).toBeLessThanOrEqual(2);
     if (kind === "log") expect(short).toHaveProperty("operationCount", countOf(whole));
     if (kind === "table") expect(short).toMatchObject({ entryCount: countOf(whole) });
