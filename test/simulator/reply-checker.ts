@@ -2,7 +2,7 @@
  * Checks client replies against store activity:
  * - A causal context covers the values returned with it, and includes the request's context.
  * - A strict read sees every strict write that was acknowledged before the read began.
- * - No store applies a write that was reported as not applied.
+ * - No store keeps, and no read returns, a write that was reported as not applied.
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -18,7 +18,11 @@ interface Attempts {
   sent: number;
   /** Number of attempts that the cluster refused with `applied: "no"`. */
   refused: number;
+  /** The latest node that applied the write, and the number of times that a node did. */
   appliedBy: NodeId | undefined;
+  applied: number;
+  /** How many of those the node rolled back, because its disk refused the write. */
+  rolledBack: number;
 }
 
 type OperationId = { readonly at: number; readonly nonce: number };
@@ -28,6 +32,9 @@ export class ReplyChecker {
   readonly violations: string[] = [];
   readonly #durability: DurabilityChecker;
   readonly #attempts = new Map<string, Attempts>();
+  readonly #written = new WeakSet<StoreWork>();
+  /** The operations that a read has returned to a client. */
+  readonly #visible = new Set<string>();
   /** For each acknowledged strict write, the node that the client sent it to. */
   readonly #strictWrites = new Map<string, NodeId>();
   readonly #isCrossDc: (from: NodeId, to: NodeId) => boolean;
@@ -45,8 +52,14 @@ export class ReplyChecker {
   }
 
   onStoreResult(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
-    if (work.kind !== "write" || outcome.kind !== "written" || outcome.isDuplicate) return;
-    this.#attemptsOf(work.change.operation).appliedBy = node;
+    if (work.kind !== "write") return;
+    const attempts = this.#attemptsOf(work.change.operation);
+    if (outcome.kind === "written" && !outcome.isDuplicate) {
+      attempts.appliedBy = node;
+      attempts.applied += 1;
+      this.#written.add(work);
+    } else if (outcome.kind === "failed" && outcome.applied === "no" && this.#written.has(work))
+      attempts.rolledBack += 1;
   }
 
   /** Records a client request. Returns a callback that checks the reply. */
@@ -82,16 +95,18 @@ export class ReplyChecker {
    * Check this at the end of a run, because a node may apply a write after the reply.
    */
   get falseRejections(): readonly string[] {
-    return [...this.#attempts].flatMap(([name, { sent, refused, appliedBy }]) =>
-      sent > 0 && refused === sent && appliedBy !== undefined
-        ? [`operation ${name} was reported as not applied, but node ${appliedBy} applied it`]
-        : [],
+    return [...this.#attempts].flatMap(
+      ([name, { sent, refused, appliedBy, applied, rolledBack }]) =>
+        sent > 0 && refused === sent && (applied > rolledBack || this.#visible.has(name))
+          ? [`operation ${name} was reported as not applied, but node ${appliedBy} applied it`]
+          : [],
     );
   }
 
   #checkRead(key: Key, result: Result, before: readonly TrackedWrite[]): void {
     if (result.kind !== "found") return;
     const { context } = result;
+    for (const operation of context.operations) this.#visible.add(formatOperationId(operation));
     for (const value of result.values.map((bytes) => Buffer.from(bytes).toString())) {
       const dots = this.#durability.dotsOf(key, value);
       if (dots.length > 0 && !dots.some((dot) => includesDot(context, dot))) {
@@ -164,7 +179,13 @@ export class ReplyChecker {
 
   #attemptsOf(operation: OperationId): Attempts {
     const name = formatOperationId(operation);
-    const known = this.#attempts.get(name) ?? { sent: 0, refused: 0, appliedBy: undefined };
+    const known = this.#attempts.get(name) ?? {
+      sent: 0,
+      refused: 0,
+      appliedBy: undefined,
+      applied: 0,
+      rolledBack: 0,
+    };
     this.#attempts.set(name, known);
     return known;
   }

@@ -151,7 +151,9 @@ export class CallOrder implements Workload {
     );
     // A call that times out, and a merge that does, may still be applied afterwards.
     const isAcknowledged = (await update) !== undefined && later !== undefined;
-    if (isAcknowledged && cluster.timeline.now - startedAt < timeoutMs / 2)
+    // The client may retry in another data centre, whose quorums do not overlap with the first's.
+    const hasOneDc = new Set(cluster.ring.members.map(({ dc }) => dc)).size === 1;
+    if (isAcknowledged && hasOneDc && cluster.timeline.now - startedAt < timeoutMs / 2)
       if (cluster.monitor.replies.checksStrictReads) this.#finished.push(key);
   }
 
