@@ -13,26 +13,19 @@ const unitMs: Readonly<Record<string, number>> = {
 
 /** Parses a TTL such as "90s", "1.5h" or "7d" to whole milliseconds. The unit is required. */
 export function parseDuration(text: string): number {
-  const ms = tryParseDuration(text);
-  if (ms !== undefined) return ms;
-  throw new CommandError("TTL_INVALID", `invalid TTL: ${JSON.stringify(text)}`, {
-    hint: "use a positive number with a unit: 500ms, 30s, 5m, 1h, 7d or 2w",
-  });
+  return parseMs(text, "TTL_INVALID", "TTL", "500ms, 30s, 5m, 1h, 7d or 2w");
 }
 
-/** Like `parseDuration`, but throws DEADLINE_INVALID. */
 export function parseTimeout(text: string): number {
-  const ms = tryParseDuration(text);
-  if (ms !== undefined) return ms;
-  throw new CommandError("DEADLINE_INVALID", `invalid timeout: ${JSON.stringify(text)}`, {
-    hint: "use a positive number with a unit: 500ms, 5s or 1m",
-  });
+  return parseMs(text, "DEADLINE_INVALID", "timeout", "500ms, 5s or 1m");
 }
 
-function tryParseDuration(text: string): number | undefined {
+function parseMs(text: string, code: string, noun: string, examples: string): number {
   const match = /^(\d+(?:\.\d+)?)(ms|s|m|h|d|w)$/.exec(text.trim());
   const ms = match === null ? Number.NaN : Math.round(Number(match[1]) * unitMs[match[2]!]!);
-  return ms > 0 && Number.isSafeInteger(ms) ? ms : undefined;
+  if (ms > 0 && Number.isSafeInteger(ms)) return ms;
+  const hint = `use a positive number with a unit: ${examples}`;
+  throw new CommandError(code, `invalid ${noun}: ${JSON.stringify(text)}`, { hint });
 }
 
 /** Formats an integer with thousands separators: "171,075". */

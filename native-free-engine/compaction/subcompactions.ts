@@ -69,22 +69,20 @@ export async function runSubcompactions(
     }
   }
   await Promise.all(running);
-  let succeeded = false;
+  let combined: JobResult | undefined;
   try {
     if (failures.length > 0) throw failures[0];
-    if (next < jobs.length) return undefined;
-    const combined = combineResults(results);
-    checkEntryCount(jobs[0]!, combined.entriesIn);
-    succeeded = true;
+    if (next === jobs.length) combined = combineResults(jobs[0]!, results);
     return combined;
   } finally {
-    if (!succeeded) for (const result of results) discard(result);
+    if (combined === undefined) for (const result of results) discard(result);
   }
 }
 
-function combineResults(results: readonly JobResult[]): JobResult {
+function combineResults(job: CompactionJob, results: readonly JobResult[]): JobResult {
   const sum = (field: "entriesIn" | "entriesOut" | "bytesRead" | "bytesWritten") =>
     results.reduce((total, result) => total + result[field], 0);
+  checkEntryCount(job, sum("entriesIn"));
   return {
     tables: results.flatMap(({ tables }) => tables),
     metadataByTable: new Map(results.flatMap(({ metadataByTable }) => [...metadataByTable])),

@@ -125,10 +125,6 @@ export class ManifestWriter {
     return this.#failure;
   }
 
-  get fileBytes(): number {
-    return this.#fileBytes;
-  }
-
   /** True if the file exceeds both `limitBytes` and 5 times its initial size. */
   shouldRoll(limitBytes: number): boolean {
     return this.#fileBytes > Math.max(limitBytes, 5 * this.#initialFileBytes);

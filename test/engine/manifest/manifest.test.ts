@@ -48,7 +48,6 @@ describe("writing", () => {
     await writer.append({ added: [], removed: [], sealedLogs: [{ number: 9, end: 4096 }] });
     const sealedLogs = [{ number: 9, end: 4096 }];
     expect(readTestManifest(disk)).toMatchObject({ state: { ...stateAfter(edits), sealedLogs } });
-    expect(disk.bytesOf(path)).toHaveLength(writer.fileBytes);
   });
 
   test("concurrent appends are stored in call order", async () => {
@@ -83,10 +82,11 @@ describe("writing", () => {
   });
 
   test("the manifest rolls over when it is much larger than its initial state", async () => {
-    const writer = await createTestManifest(await newManifestDisk());
+    const disk = await newManifestDisk();
+    const writer = await createTestManifest(disk);
     expect(writer.shouldRoll(1)).toBe(false);
     for (let k = 1; !writer.shouldRoll(1); k++) await writer.append(numberedEdit(k));
-    expect(writer.fileBytes).toBeGreaterThan(5 * 512);
+    expect(disk.bytesOf(path).length).toBeGreaterThan(5 * 512);
     expect(writer.shouldRoll(1 << 20)).toBe(false);
   });
 });
