@@ -3,9 +3,10 @@
  * them.
  */
 import { describe, expect, test } from "vitest";
+import { failed } from "../../src/core/base/failure.ts";
 import { partitionOf } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
-import type { StoreWork } from "../../src/core/events.ts";
+import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import {
   applyWrite,
@@ -42,6 +43,7 @@ function reportWrite(
   node: number,
   value: string,
   counter = 1,
+  outcome: StoreOutcome = { kind: "durable" },
 ): Versions {
   const versions = versionsOf(value, counter);
   const operation = { at: 1, nonce: counter, retried: false };
@@ -54,7 +56,7 @@ function reportWrite(
   const context = contextOf(versions);
   const written = { kind: "written", versions, context, isDuplicate: false, round: 0 } as const;
   monitor.onStoreResult(node, work, written);
-  monitor.onStoreResult(node, work, { kind: "durable" });
+  monitor.onStoreResult(node, work, outcome);
   return versions;
 }
 
@@ -335,6 +337,26 @@ describe("the reply checker", () => {
     expect(monitor.violations).toEqual([]);
     reportWrite(monitor, 2, "milk");
     expect(monitor.violations.join()).toMatch(/reported as not applied, but node 2 applied it/);
+  });
+
+  test("accepts a rejected write that a full disk rolled back, unless a read returns it", () => {
+    const monitor = createMonitor();
+    const refused = failed("DISK_FULL", "");
+    const { operation } = putOf("milk");
+    reportWrite(monitor, 2, "milk", 1, refused);
+    reportReply(monitor, putOf("milk"), refused);
+    expect(monitor.violations).toEqual([]);
+    const context = { ...emptyContext, operations: [operation] };
+    const get = {
+      kind: "get",
+      key: cart,
+      r: 1,
+      strict: false,
+      deadlineMs: 1,
+      trace: false,
+    } as const;
+    reportReply(monitor, get, { kind: "found", values: [], context } as unknown as Result);
+    expect(monitor.violations.join()).toMatch(/reported as not applied/);
   });
 });
 
