@@ -36,52 +36,18 @@ export {
   isEngineError,
 } from "../native-free-engine/errors.ts";
 export type { EngineStats } from "../native-free-engine/index.ts";
-export type {
-  Bucket,
-  BucketProperties,
-  BuiltInResolver,
-  BytesInput,
-  CallOptions,
-  ClearOptions,
-  Client,
-  ConnectOptions,
-  DeleteOptions,
-  DroppedBucket,
-  EncodingFor,
-  EncodingOption,
-  Endpoint,
-  EntryScanOptions,
-  ExportedEntry,
-  ExportedSibling,
-  ExportOptions,
-  Found,
-  GetOptions,
-  KeyOf,
-  KeyScanOptions,
-  NamedBucket,
-  PutOptions,
-  PutSiblingsOptions,
-  ReadOptions,
-  ReadWriteOptions,
-  ResumableScan,
-  ScanOptions,
-  Session,
-  SetOptions,
-  SiblingInput,
-  Stored,
-  TlsOptions,
-  UpdateFunction,
-  ValueOf,
-  WriteEntry,
-  WriteResult,
-} from "./client/api.ts";
+export type * from "./client/api.ts";
 export { Context } from "./client/context.ts";
 export { type Crdt, fromSiblings } from "./client/crdt/crdt.ts";
 export { type GSet, gSet } from "./client/crdt/g-set.ts";
 export { type OrSet, orSet } from "./client/crdt/or-set.ts";
 export { type PnCounter, pnCounter } from "./client/crdt/pn-counter.ts";
-export type { Resolver, WrittenValue } from "./client/resolvers.ts";
-export { type ResolverName, resolvers } from "./client/resolvers.ts";
+export {
+  type Resolver,
+  type ResolverName,
+  resolvers,
+  type WrittenValue,
+} from "./client/resolvers.ts";
 export type { DescribedVersions } from "./core/admin/describe.ts";
 export type { Plan } from "./core/admin/plan.ts";
 export type { NodeStatus, Status } from "./core/admin/status.ts";

@@ -1,5 +1,5 @@
 /**
- * Public types of the cluster client.
+ * Public types of the cluster client. The package exports every type of this file.
  *
  * Keys and values are bytes, and strings are encoded as UTF-8. A key has 1 to 1,024 bytes and a
  * value at most 1 MiB. A failed call rejects with a `ClusterError`. Its `applied` field says

@@ -112,7 +112,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   async delete(key: BytesInput, rawOptions: DeleteOptions = {}): Promise<Stored> {
     const options = lenientOptions("delete", rawOptions);
     if (options.context !== undefined && options.context !== null)
-      return this.#requests.delete(key, options);
+      return this.#requests.put(this.#keyOf(key), undefined, options);
     return this.#overwrite(this.#keyOf(key), undefined, { ...options });
   }
 

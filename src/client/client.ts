@@ -68,16 +68,8 @@ export function connectWithOutageRetries(
   return openClient(endpoints, options, new OutageRetries(attemptMs));
 }
 
-/** Connects a client that opens its sockets with `dial`. Internal to the simulator. */
-export function connectWith(
-  dial: ConnectionPoolOptions["dial"],
-  endpoints: readonly Endpoint[],
-  options: ConnectOptions,
-): Promise<Client> {
-  return openClient(endpoints, options, undefined, dial);
-}
-
-async function openClient(
+/** The simulator passes `dial` to replace the WebSocket transport. */
+export async function openClient(
   endpoints: Endpoint | readonly Endpoint[],
   rawOptions: ConnectOptions & Partial<EncodingOption>,
   outageRetries?: OutageRetries,

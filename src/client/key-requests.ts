@@ -6,8 +6,6 @@ import { clusterProtocolOf } from "../core/ring/ring-state.ts";
 import { ClusterError } from "../errors.ts";
 import type {
   BytesInput,
-  CallOptions,
-  DeleteOptions,
   Found,
   GetOptions,
   PutOptions,
@@ -49,10 +47,11 @@ export interface ReadWriter {
   /** Whether a put may use `readFirst`, which leaves the read of the context to the node. */
   readonly supportsReadFirst: boolean;
   get(key: BytesInput, options: ReadOptions): Promise<Found>;
-  /** Takes a validated key and value, and does not copy them. May throw synchronously. */
-  put(key: Key, value: Uint8Array, options: WriteOptions): Promise<Stored>;
-  /** Deletes the values that `options.context` covers. */
-  delete(key: BytesInput, options: DeleteOptions): Promise<Stored>;
+  /**
+   * Takes a validated key and value, and does not copy them. An undefined value deletes the values
+   * that `options.context` covers. May throw synchronously.
+   */
+  put(key: Key, value: Uint8Array | undefined, options: WriteOptions): Promise<Stored>;
   putSiblings(
     key: BytesInput,
     siblings: readonly SiblingInput[],
@@ -93,13 +92,8 @@ export class KeyRequests implements ReadWriter {
     return applyResolver(found, builtInResolver(resolve));
   }
 
-  put(key: Key, value: Uint8Array, options: WriteOptions): Promise<Stored> {
+  put(key: Key, value: Uint8Array | undefined, options: WriteOptions): Promise<Stored> {
     return this.#deps.calls.run(this.#writeRequest(key, value, options)).then(storedFromReply);
-  }
-
-  async delete(key: BytesInput, options: DeleteOptions): Promise<Stored> {
-    const request = this.#writeRequest(checkedKey(this.#name, key), undefined, options);
-    return storedFromReply(await this.#deps.calls.run(request));
   }
 
   async putSiblings(
@@ -128,7 +122,7 @@ export class KeyRequests implements ReadWriter {
       position: key,
       signedContext: undefined,
       preferred: 0,
-      timeoutMs: this.#timeoutMsOf(options),
+      timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
       signal: checkedSignal(options.signal),
     };
   }
@@ -160,7 +154,7 @@ export class KeyRequests implements ReadWriter {
       position: key,
       signedContext: context?.bytes,
       preferred: context?.fastest ?? 0,
-      timeoutMs: this.#timeoutMsOf(options),
+      timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
       signal: checkedSignal(options.signal),
     };
   }
@@ -172,9 +166,5 @@ export class KeyRequests implements ReadWriter {
     if (ring !== undefined && clusterProtocolOf(ring) >= 2) return toWireExpiry(expiresAt);
     const problem = "expiresAt and putSiblings need cluster protocol 2";
     throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use ttlMs`);
-  }
-
-  #timeoutMsOf({ timeoutMs }: CallOptions): number {
-    return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
   }
 }

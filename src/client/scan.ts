@@ -4,7 +4,7 @@ import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import { decodeUtf8Key, type KeyEncoding } from "../../native-free-engine/base/value-encoding.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { partitionsDefault } from "../core/base/limits.ts";
-import type { Command, Result } from "../core/commands.ts";
+import type { Command, ResultOf } from "../core/commands.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Entry } from "../core/versions/versions.ts";
@@ -38,7 +38,7 @@ const prefetchPartitions = 8;
  */
 const exportRetries = 2;
 
-type Page = Result & { readonly kind: "page" };
+type Page = ResultOf<"page">;
 
 export interface ClientDeps {
   readonly calls: CallDispatcher;

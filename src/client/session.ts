@@ -15,8 +15,6 @@ import { hasWatermark } from "../core/versions/watermark-context.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type {
   BytesInput,
-  CallOptions,
-  DeleteOptions,
   Found,
   GetOptions,
   PutOptions,
@@ -58,7 +56,7 @@ export class ClusterSession implements ReadWriter {
   async get(key: BytesInput, options: GetOptions = {}): Promise<Found> {
     const bytes = copyInputBytes(key, "key");
     const hexKey = toHex(bytes);
-    const remainingMs = deadlineAfter(this.#timeoutMsOf(options));
+    const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
     const withWatermark = this.#seenContexts(hexKey).some(hasWatermark);
     let found = await this.#deps.bucket.get(bytes, { ...options, withWatermark });
     const readAgain = (r: number | undefined): Promise<Found> =>
@@ -77,13 +75,8 @@ export class ClusterSession implements ReadWriter {
     return this.#recordContext(hexKey, found);
   }
 
-  async put(key: Key, value: Uint8Array, options: PutOptions): Promise<Stored> {
+  async put(key: Key, value: Uint8Array | undefined, options: PutOptions): Promise<Stored> {
     return this.#recordContext(toHex(key.bytes), await this.#deps.bucket.put(key, value, options));
-  }
-
-  async delete(key: BytesInput, options: DeleteOptions): Promise<Stored> {
-    const bytes = copyInputBytes(key, "key");
-    return this.#recordContext(toHex(bytes), await this.#deps.bucket.delete(bytes, options));
   }
 
   async putSiblings(
@@ -94,10 +87,6 @@ export class ClusterSession implements ReadWriter {
     const bytes = copyInputBytes(key, "key");
     const stored = await this.#deps.bucket.putSiblings(bytes, siblings, options);
     return this.#recordContext(toHex(bytes), stored);
-  }
-
-  #timeoutMsOf({ timeoutMs }: CallOptions): number {
-    return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
   }
 
   #seenContexts(hexKey: string): CausalContext[] {

@@ -261,20 +261,16 @@ export class Update {
   }
 
   #read(): Promise<Found> {
-    const { resolve } = this.#options;
-    const options = { ...readOptions(this.#options), resolve, timeoutMs: this.#remainingMs() };
+    const { signal, strict, r, resolve } = this.#options;
+    const options = { signal, strict, r, resolve, timeoutMs: this.#remainingMs() };
     return this.#bucketOrSession.get(this.#key.bytes, options);
   }
 
   /** Replaces the values in `found`. The default expiry is that of the options, or else the key's. */
   async #write(value: Uint8Array | undefined, found: Found, expiry?: Expiry): Promise<Stored> {
-    const { bytes } = this.#key;
-    if (value === undefined)
-      return withDegraded(
-        await this.#bucketOrSession.delete(bytes, this.#writeOptions(found)),
-        found,
-      );
-    const { ttlMs, expiresAt } = expiry ?? (await this.#defaultExpiry(found));
+    // A delete has no expiry.
+    const { ttlMs, expiresAt } =
+      value === undefined ? {} : (expiry ?? (await this.#defaultExpiry(found)));
     const options = { ...this.#writeOptions(found), ttlMs, expiresAt };
     return withDegraded(await this.#bucketOrSession.put(this.#key, value, options), found);
   }
@@ -357,9 +353,4 @@ function throwExpiryLookupError(cause: unknown): never {
   if (!isClusterError(cause)) throw cause;
   const problem = `cannot read the key's expiry from a 0.1.0 node: ${cause.message}`;
   throw new ClusterError(cause.code, `${problem}; pass ttlMs`, { applied: "no", cause });
-}
-
-/** Picks the options that apply to the read before a write. */
-function readOptions({ timeoutMs, signal, strict, r }: GetOptions): GetOptions {
-  return { timeoutMs, signal, strict, r };
 }

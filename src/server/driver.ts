@@ -229,10 +229,8 @@ export class Driver {
       // A "forgotten" notice means that the node's data directory was replaced by an older copy.
       case "forgotten":
       case "moves-stuck":
-        log.warn(`node.${kind}`, fields);
-        break;
       case "clock-stepped":
-        log.warn("node.clock-stepped", fields);
+        log.warn(`node.${kind}`, fields);
         break;
       case "clock-skew":
         log.error("peer.clock-skew", fields);

@@ -1,15 +1,14 @@
-/** The server's file access: settings, console files and the open-file limit. */
+/** The server's file access: settings and console files. */
 
 import { readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { isObject } from "../core/admin/handler.ts";
 import { ClusterError, messageOf } from "../errors.ts";
 import { decodeSettings } from "../settings-text.ts";
 import { hasInsecureMode } from "../volumes.ts";
 import { invalidConfig, parseSettingsJson } from "./config/config.ts";
 
-/** The lowest open-file limit accepted: enough for the SSTables and a few hundred connections. */
-const openFilesMin = 1024;
 /** Secret files must not be world-readable. Group read is allowed for Kubernetes (mode 0440). */
 const worldRead = 0o004;
 const groupAndWorldWrite = 0o022;
@@ -23,9 +22,7 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
     groupAndWorldWrite,
     "other users must not be able to change node settings",
   );
-  if (typeof value === "object" && value !== null && !Array.isArray(value)) {
-    return value as Readonly<Record<string, unknown>>;
-  }
+  if (isObject(value)) return value;
   throw invalidConfig([`${path} must contain one JSON object`]);
 }
 
@@ -78,23 +75,6 @@ function checkPermissions(path: string, forbiddenBits: number, reason: string): 
   const octal = (stats.mode & 0o777).toString(8).padStart(4, "0");
   const message = `${path} is mode ${octal}, but ${reason}; run "chmod 600 ${path}"`;
   throw new ClusterError("INSECURE_PERMISSIONS", message);
-}
-
-/** Throws if the open-file limit is too low for the node's SSTables and connections. */
-export function checkOpenFileLimit(): void {
-  let limits: string;
-  try {
-    limits = readFileSync("/proc/self/limits", "utf8");
-  } catch {
-    return;
-  }
-  const softLimit = Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Number.NaN);
-  if (softLimit < openFilesMin) {
-    throw new ClusterError(
-      "RESOURCE_EXHAUSTED",
-      `the open-file limit is ${softLimit}; raise it to at least ${openFilesMin} with "ulimit -n ${openFilesMin}"`,
-    );
-  }
 }
 
 /** Reads a file from dist/console. Throws ROUTE_UNKNOWN if it is missing, as in a bundled app. */

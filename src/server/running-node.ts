@@ -150,7 +150,10 @@ export class NodeServer implements RunningNode {
     });
     this.#ring = ring;
     this.#deps = deps;
-    this.#diskMonitor = new DiskMonitor(engine, settings.data, log, {
+    this.#diskMonitor = new DiskMonitor({
+      engine,
+      directory: settings.data,
+      log,
       onSpaceAvailable: () => membership.retryIdentitySave?.(),
       onFatal: (error) => this.#onEngineFailed(error),
     });

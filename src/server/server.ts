@@ -22,7 +22,7 @@ import { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import type { Identity } from "./membership/identity.ts";
 import { readInitialMembers } from "./membership/initial-members.ts";
 import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
-import { bootstrapCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
+import { createCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
 import { RequestService } from "./requests/request-service.ts";
 import { NodeServer } from "./running-node.ts";
@@ -73,7 +73,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const deps = { engine, settings, address, log, auth, listener, now: clock.wall };
     const contactSeeds =
       settings.bootstrapExpect === undefined ? joinAsNewNode : bootstrapWithSeeds;
-    const initialize = settings.join.length === 0 ? bootstrapCluster : contactSeeds;
+    const initialize = settings.join.length === 0 ? createCluster : contactSeeds;
     const membership =
       identity === undefined ? await initialize(deps) : await resumeMembership(deps, identity);
     if (identity !== undefined) warnAboutIgnoredSettings(config, membership, log);

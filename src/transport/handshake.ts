@@ -27,8 +27,6 @@ export interface Hello {
 /** The header for the sender's advertised address. The peer secret proof does not cover it. */
 export const addressHeader = "everwrite-address";
 
-export { skewMsMax } from "../core/base/limits.ts";
-
 /** The traffic classes. A node opens one connection per class to each peer. */
 export const lanes: readonly Lane[] = ["control", "data", "bulk"];
 const unassignedNodeId = 0;

@@ -20,16 +20,18 @@ const refusalBytesMax = 4096;
 export function sendRefusal(socket: Duplex, { status, code, message, clock }: Refusal): void {
   const body = JSON.stringify({ code, message, clock });
   socket.once("finish", () => socket.destroy());
-  socket.end(
-    [
-      `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? "Refused"}`,
-      "Connection: close",
-      "Content-Type: application/json",
-      `Content-Length: ${Buffer.byteLength(body)}`,
-      "",
-      body,
-    ].join("\r\n"),
-  );
+  socket.end(closingResponse(status, "application/json", body));
+}
+
+/** Formats a response for a socket that has no `ServerResponse`, and that closes afterwards. */
+export function closingResponse(status: number, type: string, body: string): string {
+  const head = [
+    `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? "Refused"}`,
+    `Content-Type: ${type}`,
+    `Content-Length: ${Buffer.byteLength(body)}`,
+    "Connection: close",
+  ];
+  return `${head.join("\r\n")}\r\n\r\n${body}`;
 }
 
 /** Reads the error from a refused upgrade. The response may come from an unrelated HTTP server. */

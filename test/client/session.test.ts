@@ -37,8 +37,7 @@ class FakeReplicas {
     const unused = (): never => expect.unreachable("not used by these tests");
     return {
       get: async (_key, options) => this.#get(options),
-      put: async (_key, object, options) => this.put(2, text(object), options),
-      delete: async (_key, options) => this.put(2, undefined, options),
+      put: async (_key, object, options) => this.put(2, object && text(object), options),
       update: unused,
       getMany: unused,
       scan: unused,

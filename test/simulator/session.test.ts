@@ -62,7 +62,6 @@ function createSimBucket(cluster: SimCluster, random: Random): ReadWriter {
       return { values, context: sign(key, found.context) } as unknown as Found;
     },
     put: (key, value, options) => write(textOf(key.bytes), value, options.context),
-    delete: (name, options) => write(textOf(name as Uint8Array), undefined, options?.context),
     putSiblings: unsupported,
     supportsReadFirst: false,
   };

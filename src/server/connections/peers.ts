@@ -7,6 +7,7 @@
  */
 
 import type { NodeId } from "../../core/base/ids.ts";
+import { skewMsMax } from "../../core/base/limits.ts";
 import type { Lane, Message } from "../../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { laneOf } from "../../core/protocol/kinds.ts";
@@ -22,7 +23,6 @@ import {
   encodeHello,
   type Hello,
   lanes,
-  skewMsMax,
 } from "../../transport/handshake.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
@@ -285,6 +285,7 @@ export class Peers {
   #dial(id: NodeId, address: string): void {
     const { flusher, keepAlive, log, auth, now } = this.#deps;
     const logRefusal = throttleLog((fields: object) => log.warn("peer.refuses-us", fields));
+    const frameHeader = () => ({ clusterTag: this.#clusterTag, epoch: this.#ring.epoch });
     const link = (lane: Lane): PeerConnection =>
       new PeerConnection({
         address,
@@ -296,7 +297,7 @@ export class Peers {
         hello: () => this.#helloHeaders(id, lane),
         now,
         versionMin: () => clusterProtocolOf(this.#ring),
-        newFrame: (version) => new FrameWriter(version, () => this.#frameHeader()),
+        newFrame: (version) => new FrameWriter(version, frameHeader),
         onUp: (headers) => {
           const hello = decodeHello(headers);
           if (hello !== undefined) this.#checkClockSkew(id, hello.clock);
@@ -342,10 +343,6 @@ export class Peers {
     const { clusterId, epoch } = this.#ring;
     const clock = Math.floor(now());
     return encodeHello({ clusterId, node: self, to, started, epoch, lane, clock });
-  }
-
-  #frameHeader() {
-    return { clusterTag: this.#clusterTag, epoch: this.#ring.epoch };
   }
 
   /** Logs excessive clock skew. Skew affects last-write-wins and expiry, but not causal order. */

@@ -2,10 +2,12 @@
  * Tracks the connections that carry plain HTTP. Runs pipelined requests in order, and answers
  * requests that are malformed or arrive too slowly.
  */
-import { IncomingMessage, type Server, type ServerResponse, STATUS_CODES } from "node:http";
+
+import { IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
+import { closingResponse } from "../../transport/refusal.ts";
 import { handshakeMsMax } from "../../transport/sockets.ts";
 import type { TrackedConnection } from "./port.ts";
 
@@ -134,13 +136,7 @@ export class HttpConnections {
     if (refusal !== undefined && socket.writable && canRefuseAfter(last)) {
       const { status, detail } = refusal;
       const body = `${JSON.stringify({ status, code: "INVALID_ARGUMENT", detail, applied: "no" })}\n`;
-      const head = [
-        `HTTP/1.1 ${status} ${STATUS_CODES[status]}`,
-        "Content-Type: application/problem+json",
-        `Content-Length: ${Buffer.byteLength(body)}`,
-        "Connection: close",
-      ];
-      socket.write(`${head.join("\r\n")}\r\n\r\n${body}`);
+      socket.write(closingResponse(status, "application/problem+json", body));
     }
     socket.destroy();
   }

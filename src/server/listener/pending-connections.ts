@@ -38,8 +38,8 @@ export class PendingConnections {
     const groupMax = this.#knownAddressGroups.has(group)
       ? pendingPerKnownAddressMax
       : pendingPerAddressMax;
-    if (group.size >= groupMax && !this.#evictOldest(group)) return false;
-    if (this.#byId.size >= pendingTotalMax && !this.#evictOldest(this.#byId)) return false;
+    if (group.size >= groupMax && !this.evictOldest(group)) return false;
+    if (this.#byId.size >= pendingTotalMax && !this.evictOldest()) return false;
     const timer = setTimeout(() => this.#evict(id), authTimeoutMs).unref();
     const pending = { address, socket, evictableAt: performance.now() + evictionAgeMsMin, timer };
     this.#byId.set(id, pending);
@@ -80,16 +80,12 @@ export class PendingConnections {
     if (group?.size === 0) this.#byAddress.delete(pending.address);
   }
 
-  /** Closes the oldest connection. Returns false if none is old enough. */
-  evictOldest(): boolean {
-    return this.#evictOldest(this.#byId);
-  }
-
   close(): void {
     for (const id of this.#byId.keys()) this.#evict(id);
   }
 
-  #evictOldest([oldest]: ConnectionsById): boolean {
+  /** Closes the oldest connection, by default of any address. Returns false if none is old enough. */
+  evictOldest([oldest]: ConnectionsById = this.#byId): boolean {
     if (oldest === undefined) return false;
     const [id, { evictableAt }] = oldest;
     if (performance.now() < evictableAt) return false;

@@ -5,20 +5,19 @@
 
 import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
-import { createBootstrapRing } from "../../core/ring/membership-changes.ts";
 import { ClusterError } from "../../errors.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { MainListener } from "../listener/listener.ts";
 import { bootstrapKey, decideBootstrap, type WaitingNode } from "./bootstrap-decision.ts";
 import { admitPoll, pollSeed } from "./bootstrap-poll.ts";
-import { newClusterId, newMacKey } from "./identity.ts";
 import { addressConflictRetryMsMax, joinThroughSeeds } from "./join.ts";
 import {
   checkFixedSettings,
+  createCluster,
   type Membership,
   prepareJoin,
   type StartupDeps,
-  saveMembership,
+  saveJoin,
 } from "./startup.ts";
 
 interface BootstrapDeps extends StartupDeps {
@@ -46,7 +45,14 @@ export async function bootstrapWithSeeds(deps: BootstrapDeps): Promise<Membershi
     const states = await Promise.all(seeds.map((seed) => pollSeed(seed, auth)));
     const decision = decideBootstrap(self, states);
     self = { ...self, proposal: decision.kind === "wait" ? decision.proposal : [] };
-    if (decision.kind === "create") return createCluster(deps, self, decision.nodes);
+    if (decision.kind === "create") {
+      const candidates = decision.nodes.map((node) => node.candidate);
+      return createCluster(
+        deps,
+        candidates,
+        decision.nodes.map((node) => node.key),
+      );
+    }
     // Fail now, before the other nodes create a cluster that this node could not join.
     if (self.proposal.length > 0) checkFixedSettings(settings, self);
     const now = performance.now();
@@ -55,10 +61,7 @@ export async function bootstrapWithSeeds(deps: BootstrapDeps): Promise<Membershi
     else {
       const isConflictFatal = now - (conflictSince ?? now) > addressConflictRetryMsMax;
       const outcome = await joinThroughSeeds(decision.seeds, joinOptions, isConflictFatal);
-      if ("id" in outcome) {
-        log.info("cluster.joined", { clusterId: outcome.ring.clusterId, id: outcome.id });
-        return saveMembership(deps, outcome);
-      }
+      if ("id" in outcome) return saveJoin(deps, outcome);
       const hasConflict = outcome.some(({ code }) => code === "NODE_ID_IN_USE");
       conflictSince = hasConflict ? (conflictSince ?? now) : undefined;
       why = `cannot join the cluster yet: ${outcome.map((one) => one.description).join("; ")}`;
@@ -73,23 +76,4 @@ export async function bootstrapWithSeeds(deps: BootstrapDeps): Promise<Membershi
     }
     await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
-}
-
-/** Saves a first ring that lists all `nodes`. This node is the first of them. */
-async function createCluster(
-  deps: BootstrapDeps,
-  { n, partitions }: WaitingNode,
-  nodes: readonly WaitingNode[],
-): Promise<Membership> {
-  checkFixedSettings(deps.settings, { n, partitions });
-  const clusterId = newClusterId();
-  const candidates = nodes.map(({ candidate }) => candidate);
-  const membership = await saveMembership(deps, {
-    id: 1,
-    ring: createBootstrapRing({ clusterId, n, partitions }, candidates),
-    contextKeys: [newMacKey()],
-    initialMembers: nodes.map(({ key }) => key),
-  });
-  deps.log.info("cluster.founded", { clusterId, n, partitions });
-  return { ...membership, isFounder: true };
 }

@@ -4,6 +4,7 @@
  */
 
 import { clearTimeout, dateNow, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import { tryParseJson } from "../../core/admin/handler.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { encodeHello, joiningHello } from "../../transport/handshake.ts";
@@ -85,15 +86,10 @@ function decodeResponse(bytes: Uint8Array, version: number): SeedResponse {
     if (message.kind !== "result") continue;
     const { result } = message;
     if (result.kind === "failed") return result;
-    if (result.kind === "answer") return parseResponseJson(result.json);
-  }
-  return failed("FRAME_INVALID", "the response contains no result");
-}
-
-function parseResponseJson(json: string): SeedResponse {
-  try {
-    return { kind: "answer", json: JSON.parse(json) };
-  } catch {
+    if (result.kind !== "answer") continue;
+    const json = tryParseJson(result.json);
+    if (json !== undefined) return { kind: "answer", json };
     return failed("FRAME_INVALID", "the response is not valid JSON");
   }
+  return failed("FRAME_INVALID", "the response contains no result");
 }

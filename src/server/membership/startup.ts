@@ -9,7 +9,7 @@ import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
 import { protocolVersionMax, savedRingVersion } from "../../core/base/protocol-version.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
-import { createInitialRing } from "../../core/ring/membership-changes.ts";
+import { createBootstrapRing } from "../../core/ring/membership-changes.ts";
 import type { JoinCandidate, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
@@ -56,23 +56,28 @@ export interface StartupDeps {
 
 /** Name of the metadata record that stores the ring. Later ring changes overwrite this record. */
 const ringRecordName = "ring";
-const firstNodeId = 1;
 
-export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {
-  const { settings, log } = deps;
+/** Saves a first ring that lists all `candidates`. This node is the first of them. */
+export async function createCluster(
+  deps: StartupDeps,
+  candidates = [describeJoiningNode(deps)],
+  initialMembers?: readonly string[],
+): Promise<Membership> {
+  const { n = nDefault, partitions = partitionsDefault } = deps.settings;
+  checkFixedSettings(deps.settings, { n, partitions });
   const clusterId = newClusterId();
-  const { n = nDefault, partitions = partitionsDefault } = settings;
-  checkFixedSettings(settings, { n, partitions });
-  const member = { id: firstNodeId, ...describeJoiningNode(deps), state: "member" } as const;
-  const ring = createInitialRing({ clusterId, member, n, partitions });
-  log.info("cluster.founded", { clusterId, n, partitions });
+  const ring = createBootstrapRing({ clusterId, n, partitions }, candidates);
   const contextKeys = [newMacKey()] as const;
-  const membership = await saveMembership(deps, { id: firstNodeId, ring, contextKeys });
+  const membership = await saveMembership(deps, { id: 1, ring, contextKeys, initialMembers });
+  deps.log.info("cluster.founded", { clusterId, n, partitions });
   return { ...membership, isFounder: true };
 }
 
 export async function joinAsNewNode(deps: StartupDeps): Promise<Membership> {
-  const joined = await joinCluster(await prepareJoin(deps));
+  return saveJoin(deps, await joinCluster(await prepareJoin(deps)));
+}
+
+export function saveJoin(deps: StartupDeps, joined: JoinResult): Promise<Membership> {
   deps.log.info("cluster.joined", { clusterId: joined.ring.clusterId, id: joined.id });
   return saveMembership(deps, joined);
 }
@@ -146,7 +151,7 @@ function identitySaver({ engine, settings }: StartupDeps, identity: Identity): (
   };
 }
 
-export async function saveMembership(deps: StartupDeps, joined: JoinResult): Promise<Membership> {
+async function saveMembership(deps: StartupDeps, joined: JoinResult): Promise<Membership> {
   const { engine, address, now } = deps;
   const { id, ring, contextKeys } = joined;
   const { clusterId } = ring;

@@ -9,7 +9,7 @@ import { releaseVersion } from "../../core/base/protocol-version.ts";
 import { type NodePhase, readinessFailure } from "./health.ts";
 import { counter, gauge, type Metric } from "./metric.ts";
 import { processMetrics } from "./process-metrics.ts";
-import { createRegistry, type MetricsRegistry } from "./registry.ts";
+import { createRegistry } from "./registry.ts";
 import { createProtocolStats, type ProtocolStats, requestMetrics } from "./request-metrics.ts";
 
 interface NodeSnapshot extends LocalStatus {
@@ -40,7 +40,7 @@ export class NodeMonitor {
   #node: MonitoredNode | undefined;
   /** Taken once per scrape, because it visits every partition. */
   #snapshot: NodeSnapshot | undefined;
-  #registry: Promise<MetricsRegistry> | undefined;
+  #registry: ReturnType<typeof createRegistry> | undefined;
 
   readonly nativeStats = this.addProtocol("native", () => this.#snapshot?.nativeConnections ?? 0);
 

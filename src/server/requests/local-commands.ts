@@ -1,4 +1,5 @@
 /** Handlers of the admin commands that the server receives instead of the core. */
+
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { adminCommandEntry, type ServerCommandName } from "../../core/admin/command-table.ts";
 import { type AdminCommand, toResult } from "../../core/admin/handler.ts";
@@ -10,6 +11,7 @@ import type { ContextKeys } from "../auth/context-keys.ts";
 import type { JobAudit } from "../logging/job-audit.ts";
 import type { Log } from "../logging/log.ts";
 import { droppedLogLines } from "../logging/log-sink.ts";
+import type { JoinHandler } from "../membership/join-handler.ts";
 import type { NodeCounters } from "../metrics/counters.ts";
 
 interface LocalNode {
@@ -18,10 +20,7 @@ interface LocalNode {
   readonly counters: NodeCounters;
   readonly contextKeys: ContextKeys;
   readonly jobAudit: JobAudit;
-  readonly joinHandler: {
-    join(command: AdminCommand, reply: ResultCallback): void;
-    replyWithRing(reply: ResultCallback): void;
-  };
+  readonly joinHandler: JoinHandler;
   readonly log: Log;
 }
 

@@ -11,7 +11,6 @@ import type { Healer } from "../../store/healing/healer.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { ensureStoreFormat } from "../../store/store-format.ts";
 import type { Settings } from "../config/config.ts";
-import { checkOpenFileLimit } from "../files.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import { openFileLimit } from "../metrics/process-metrics.ts";
 import { descriptorBudget } from "../resource-limits.ts";
@@ -31,6 +30,9 @@ const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   OPTION_INVALID: "CONFIG_INVALID",
 };
 
+/** The lowest open-file limit accepted: enough for the SSTables and a few hundred connections. */
+const openFilesMin = 1024;
+
 const nodeTuning = {
   // Delays idle compaction by 2 s (20 × 100 ms), so that a brief pause in writes cannot start it.
   idlePeriods: 20,
@@ -38,7 +40,12 @@ const nodeTuning = {
 };
 
 export async function openNodeEngine(settings: Settings, healer?: Healer): Promise<Engine> {
-  checkOpenFileLimit();
+  const openFilesMax = openFileLimit();
+  if (openFilesMax < openFilesMin) {
+    const remedy = `raise it to at least ${openFilesMin} with "ulimit -n ${openFilesMin}"`;
+    const message = `the open-file limit is ${openFilesMax}; ${remedy}`;
+    throw new ClusterError("RESOURCE_EXHAUSTED", message);
+  }
   const directory = prepareDirectory(settings.data);
   if (hasUnfinishedRestore(directory)) {
     const message = `a restore into ${settings.data} has not finished; run "kvctl restore" again`;
@@ -49,7 +56,7 @@ export async function openNodeEngine(settings: Settings, healer?: Healer): Promi
     const options: EngineOptions = {
       durability,
       groupCommit: "turn",
-      maxOpenFiles: descriptorBudget(openFileLimit()).engineFiles,
+      maxOpenFiles: descriptorBudget(openFilesMax).engineFiles,
       ...(memtableBytes === undefined ? {} : { memtableBytes }),
       ...(cacheBytes === undefined ? {} : { cacheBytes }),
     };

@@ -18,7 +18,10 @@ const checkIntervalMs = 1_000;
 /** Minimum time between full compactions, which are I/O-intensive. */
 const compactionIntervalMsMin = 30_000;
 
-export interface DiskEvents {
+export interface DiskMonitorDeps {
+  readonly engine: Pick<Engine, "stats" | "compact">;
+  readonly directory: string;
+  readonly log: Log;
   /** Called at each check that finds free space. */
   onSpaceAvailable(): void;
   /** Called at each check once the engine can no longer write. */
@@ -26,29 +29,16 @@ export interface DiskEvents {
 }
 
 export class DiskMonitor {
-  readonly #events: DiskEvents;
-  readonly #engine: Pick<Engine, "stats" | "compact">;
-  readonly #directory: string;
-  readonly #log: Log;
-  readonly #timer: NodeJS.Timeout;
+  readonly #deps: DiskMonitorDeps;
+  readonly #timer = setInterval(() => this.#check(), checkIntervalMs).unref();
   #wasFull = false;
   #userBytesAtLastCompaction = 0;
   #nextCompactionAt = 0;
   /** Suppresses repeated warnings while compactions keep failing. */
   #isFailureLogged = false;
 
-  constructor(
-    engine: Pick<Engine, "stats" | "compact">,
-    directory: string,
-    log: Log,
-    events: DiskEvents,
-  ) {
-    this.#events = events;
-    this.#engine = engine;
-    this.#directory = directory;
-    this.#log = log;
-    this.#timer = setInterval(() => this.#check(), checkIntervalMs);
-    this.#timer.unref();
+  constructor(deps: DiskMonitorDeps) {
+    this.#deps = deps;
   }
 
   stop(): void {
@@ -56,14 +46,16 @@ export class DiskMonitor {
   }
 
   #check(): void {
-    const { diskFull, userBytes, backgroundError: error } = this.#engine.stats();
+    const { diskFull, userBytes, backgroundError: error } = this.#deps.engine.stats();
     if (error !== undefined && isFatal(error) && !isTableDamage(error)) {
-      this.#events.onFatal(error);
+      this.#deps.onFatal(error);
       return;
     }
-    if (!diskFull) this.#events.onSpaceAvailable();
+    if (!diskFull) this.#deps.onSpaceAvailable();
     if (diskFull !== this.#wasFull) {
-      this.#log.warn(diskFull ? "disk.full" : "disk.has-room", { directory: this.#directory });
+      this.#deps.log.warn(diskFull ? "disk.full" : "disk.has-room", {
+        directory: this.#deps.directory,
+      });
     }
     this.#wasFull = diskFull;
     const isDue =
@@ -74,9 +66,9 @@ export class DiskMonitor {
   async #compact(userBytes: number): Promise<void> {
     this.#nextCompactionAt = Number.POSITIVE_INFINITY;
     this.#userBytesAtLastCompaction = userBytes;
-    const why = await this.#engine.compact().then(() => undefined, String);
+    const why = await this.#deps.engine.compact().then(() => undefined, String);
     if (why !== undefined && !this.#isFailureLogged) {
-      this.#log.warn("disk.not-merged", { directory: this.#directory, why });
+      this.#deps.log.warn("disk.not-merged", { directory: this.#deps.directory, why });
     }
     this.#isFailureLogged = why !== undefined;
     this.#nextCompactionAt = performance.now() + compactionIntervalMsMin;

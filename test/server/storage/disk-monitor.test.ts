@@ -14,15 +14,13 @@ test("logs a full disk, failed compaction and recovery once each", async () => {
   });
   const warn = vi.fn();
   const engine = { compact, stats: () => stats as unknown as EngineStats };
-  const monitor = new DiskMonitor(
+  const monitor = new DiskMonitor({
     engine,
-    "n1",
-    { ...silentLog, warn },
-    {
-      onSpaceAvailable: vi.fn(),
-      onFatal: vi.fn(),
-    },
-  );
+    directory: "n1",
+    log: { ...silentLog, warn },
+    onSpaceAvailable: vi.fn(),
+    onFatal: vi.fn(),
+  });
   const advance = (ms: number) => vi.advanceTimersByTimeAsync(ms);
   await advance(100_000);
   expect(warn).not.toHaveBeenCalled();

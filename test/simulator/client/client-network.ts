@@ -3,7 +3,7 @@
  * take the same path as on a real node: framing, context signatures and admission.
  */
 import type { Client, ConnectOptions } from "../../../src/client/api.ts";
-import { connectWith } from "../../../src/client/client.ts";
+import { openClient } from "../../../src/client/client.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { signContext, verifyContext } from "../../../src/core/protocol/signed-context.ts";
@@ -68,7 +68,9 @@ export class ClientNetwork {
   async connect(options: ConnectOptions = {}, nodes = this.cluster.ids): Promise<Client> {
     const members = this.cluster.ring.members.filter(({ id }) => nodes.includes(id));
     const endpoints = members.map(({ address }) => address);
-    const client = await this.settle(connectWith((to) => this.#dial(to), endpoints, options));
+    const client = await this.settle(
+      openClient(endpoints, options, undefined, (to) => this.#dial(to)),
+    );
     this.#openClients.push(client);
     await this.cluster.run(10 * latencyMsMax);
     return client;
