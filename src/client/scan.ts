@@ -18,6 +18,7 @@ import type {
   ResumableScan,
   ScanOptions,
 } from "./api.ts";
+import type { CallRequest } from "./call.ts";
 import type { CallDispatcher } from "./call-dispatcher.ts";
 import {
   checkBucket,
@@ -149,6 +150,16 @@ function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: K
   return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };
 }
 
+async function requestPage(
+  calls: CallDispatcher,
+  { command, position, timeoutMs, signal }: Omit<CallRequest, "signedContext" | "preferred">,
+): Promise<Page> {
+  const request = { command, position, signedContext: undefined, preferred: 0, timeoutMs, signal };
+  const { result } = await calls.run(request).catch(rethrowPageError);
+  if (result.kind !== "page") throw unexpectedReplyError(result);
+  return result;
+}
+
 /** Rethrows a scan error. Throws PROTOCOL_UNSUPPORTED if the node does not know `scan-buckets`. */
 function rethrowPageError(cause: unknown): never {
   if (!isClusterError(cause, "INVALID_ARGUMENT")) throw cause;
@@ -179,18 +190,9 @@ async function* scanEntries<T>(
   let nextToFetch = firstPartition;
   const fetchPage = async (partition: number, after: Key | undefined): Promise<Page> => {
     const limit = Math.min(remaining, keysPerPage);
-    const { result } = await calls
-      .run({
-        command: pageCommand(scan, partition, limit, after),
-        position: { high: partition * (0x100000000 / partitions) },
-        signedContext: undefined,
-        preferred: 0,
-        timeoutMs,
-        signal,
-      })
-      .catch(rethrowPageError);
-    if (result.kind !== "page") throw unexpectedReplyError(result);
-    return result;
+    const command = pageCommand(scan, partition, limit, after);
+    const position = { high: partition * (0x100000000 / partitions) };
+    return requestPage(calls, { command, position, timeoutMs, signal });
   };
   // Reads a page, retrying on timeout. Retries run one at a time, because a page can time out when
   // concurrent pages overflow the replica's send queue.
@@ -240,15 +242,17 @@ export async function scanForKey(
   const limit = keysPerPage;
   let after: Key | undefined;
   do {
-    const { result } = await calls.run({
-      command: { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs: 0 },
-      position: key,
-      signedContext: undefined,
-      preferred: 0,
-      timeoutMs: remainingMs(),
-      signal,
-    });
-    if (result.kind !== "page") throw unexpectedReplyError(result);
+    const timeoutMs = remainingMs();
+    const command: Command = {
+      kind: "scan",
+      partition,
+      after,
+      limit,
+      bucket,
+      prefix,
+      deadlineMs: 0,
+    };
+    const result = await requestPage(calls, { command, position: key, timeoutMs, signal });
     const entry = result.entries.find((one) => one.key.bytes.length === prefix.length);
     if (entry !== undefined) return foundFromScan(entry.versions);
     after = result.next;

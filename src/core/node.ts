@@ -142,7 +142,7 @@ export class Node implements EffectSink {
     this.#startupContact = new StartupContact(this.#liveness, this.#gossip);
     this.#incarnations = new Incarnations({
       heartbeat: () => this.#gossip.heartbeat,
-      isRebuilt: () => replicaState.rebuildingCount() === 0 && this.#epochs.isRecoveryStateSaved,
+      isRebuilt: () => replicaState.rebuildingCount() === 0 && this.#epochs.recovery.isSaved,
       onRollback: (now) => this.#onRollbackDetected(now),
       ...context,
     });
@@ -165,7 +165,7 @@ export class Node implements EffectSink {
     });
     this.#antiEntropy = new Exchanges({
       replicaState: this.#rebalancer.rebuildView,
-      onRoundMismatch: (now, peer, theirs) => this.#tombstoneGc.onRoundMismatch(now, peer, theirs),
+      onRoundMismatch: (now, peer, theirs) => watermarks.reconcile(now, peer, theirs),
       ...context,
     });
     this.#tombstoneGc = new TombstoneGc({
@@ -175,6 +175,7 @@ export class Node implements EffectSink {
       replicaState,
       ...context,
     });
+    const { watermarks } = this.#tombstoneGc;
     this.#coordinator = new Coordinator({
       replicaState,
       r,
@@ -182,8 +183,7 @@ export class Node implements EffectSink {
       hasOlderPeers: () => this.#gossip.hasOlderPeers(),
       ...context,
     });
-    const tombstoneGc = this.#tombstoneGc;
-    this.#replicaHandler = new ReplicaHandler({ tombstoneGc, replicaState, ...context });
+    this.#replicaHandler = new ReplicaHandler({ watermarks, replicaState, ...context });
     this.#admin = new Admin({
       r,
       w,
@@ -193,8 +193,8 @@ export class Node implements EffectSink {
       certificateExpiry,
       clockSkews: () => this.#gossip.clockSkew.fromMedian(),
       isConnected: (node) => this.#liveness.isConnected(node),
-      hasForgottenVotes: () => this.#epochs.hasForgottenVotes,
-      expectForcedGeneration: (generation) => this.#epochs.expectForcedGeneration(generation),
+      hasForgottenVotes: () => !this.#epochs.recovery.isDone,
+      expectForcedGeneration: (generation) => this.#epochs.recovery.expectGeneration(generation),
       transfers: () => this.#rebalancer.transfers.report(),
       gcReport: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
@@ -283,7 +283,7 @@ export class Node implements EffectSink {
         break;
       case "link":
         this.#liveness.linkChanged(event.peer, event.up, now);
-        if (event.up) this.#tombstoneGc.onPeerConnected(event.peer);
+        if (event.up) this.#tombstoneGc.watermarks.onPeerConnected(event.peer);
         break;
       default:
         unreachable(event);

@@ -30,7 +30,7 @@ function repliesToHint(state: Member["state"], moves: readonly Move[]): readonly
     },
     ring: () => ring,
     replicaState: { of: () => "current" },
-    tombstoneGc: { isWatermarkCurrent: () => true },
+    watermarks: { isCurrent: () => true },
   });
   replica.receive(0, 1, replicaWrite({ hintFor: [2] }));
   for (const complete of completions) complete();

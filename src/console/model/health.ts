@@ -1,6 +1,6 @@
 /** Derives cluster and partition health from the status and the ring. */
 
-import type { RingState } from "../../core/ring/ring-state.ts";
+import { findUnderReplicated, type RingState } from "../../core/ring/ring-state.ts";
 import type { Status } from "./api.ts";
 import { plural } from "./format.ts";
 
@@ -40,13 +40,6 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
 
 /** Returns the partitions that have fewer than n live owners in some data centre. */
 export function underReplicatedPartitions({ status, ring }: Cluster): number[] {
-  const dcOf = new Map(ring.members.map(({ id, dc }) => [id, dc]));
   const live = new Set(status.nodes.filter((node) => node.live).map(({ id }) => id));
-  const dcs = [...new Set(ring.owners.flat().map((id) => dcOf.get(id)))];
-  return ring.owners.flatMap((owners, partition) => {
-    const counts = dcs.map(
-      (dc) => owners.filter((id) => live.has(id) && dcOf.get(id) === dc).length,
-    );
-    return Math.min(...counts) < ring.n ? [partition] : [];
-  });
+  return findUnderReplicated(ring, (node) => live.has(node));
 }

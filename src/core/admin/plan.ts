@@ -13,6 +13,7 @@ import { findRackConflicts, type Owners } from "../ring/planner.ts";
 import { normalizeRing } from "../ring/reassign.ts";
 import type { RingView } from "../ring/ring.ts";
 import {
+  countPartitionsByNode,
   currentMemberIds,
   type Member,
   type RingState,
@@ -146,12 +147,6 @@ function nodePartitionCounts(
       before: before.get(id) ?? 0,
       after: after.get(id) ?? 0,
     }));
-}
-
-export function countPartitionsByNode(owners: Owners): ReadonlyMap<NodeId, number> {
-  const counts = new Map<NodeId, number>();
-  for (const row of owners) for (const node of row) counts.set(node, (counts.get(node) ?? 0) + 1);
-  return counts;
 }
 
 function estimateBytes(moves: readonly PlannedMove[], { replicaBytes }: PlanInput): number | null {

@@ -7,9 +7,14 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
 import type { NodeContext } from "../node-context.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
-import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
+import {
+  clusterProtocolOf,
+  countPartitionsByNode,
+  findUnderReplicated,
+  type Member,
+  type RingState,
+} from "../ring/ring-state.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
-import { countPartitionsByNode } from "./plan.ts";
 import { type CertificateExpiry, estimateRebalanceTime, type StateReport } from "./report.ts";
 
 export interface NodeStatus extends CertificateExpiry {
@@ -132,7 +137,7 @@ export function buildStatus(deps: StatusDeps, reports: Reports, earlier?: Previo
     timeLeftMs: estimateRebalanceTime(state, estimates),
     membershipLock: diagnoseQuorumLoss({ state, reports, isLive }),
     staged: state.staged.length,
-    underReplicated: underReplicated(state, isLive),
+    underReplicated: findUnderReplicated(state, isLive).length,
     rebuilding: [...reports.values()].reduce((sum, { rebuilding }) => sum + rebuilding, 0),
     addressChangePending: [...reports.values()].some((report) => report.addressChangePending),
     missingLinks: [...reports].flatMap(([from, { unreachable = [] }]) =>
@@ -164,7 +169,7 @@ export function buildLocalStatus(
   return {
     epoch: state.epoch,
     transfers: state.moves.length,
-    underReplicated: underReplicated(state, isLive),
+    underReplicated: findUnderReplicated(state, isLive).length,
     liveMembers,
     unreachableMembers: present.length - liveMembers,
     hintsPending,
@@ -180,15 +185,6 @@ function releaseAndProtocolOf(report?: StateReport): Pick<NodeStatus, "version" 
 function certificateExpiryOf(report?: StateReport): CertificateExpiry {
   const { certificateExpiresAt, caExpiresAt } = report ?? {};
   return certificateExpiresAt === undefined ? {} : { certificateExpiresAt, caExpiresAt };
-}
-
-/** Counts the partitions with fewer than n live owners in some data centre that holds data. */
-function underReplicated(state: RingState, isLive: (node: NodeId) => boolean): number {
-  const dcs = new Map(state.members.map(({ id, dc }) => [id, dc]));
-  const usedDcs = new Set(state.owners.flatMap((row) => row.map((node) => dcs.get(node))));
-  const hasTooFewOwners = (row: readonly NodeId[], dc: string | undefined): boolean =>
-    row.filter((node) => dcs.get(node) === dc && isLive(node)).length < state.n;
-  return state.owners.filter((row) => [...usedDcs].some((dc) => hasTooFewOwners(row, dc))).length;
 }
 
 /**

@@ -43,7 +43,7 @@ const resendIntervalMs = 200;
 export class Epochs {
   readonly #deps: EpochDeps;
   readonly #acceptor: Acceptor;
-  readonly #recovery: VoteRecovery;
+  readonly recovery: VoteRecovery;
   readonly #proposer: Proposer;
   /** The newest ring that is being written to disk. */
   #ringBeingSaved: RingState | undefined;
@@ -52,9 +52,9 @@ export class Epochs {
 
   constructor(deps: EpochDeps) {
     this.#deps = deps;
-    const onVotesLost = (epoch: number): void => this.#recovery.begin(epoch);
+    const onVotesLost = (epoch: number): void => this.recovery.begin(epoch);
     this.#acceptor = new Acceptor({ onVotesLost, ...deps });
-    this.#recovery = new VoteRecovery(deps, this.#acceptor);
+    this.recovery = new VoteRecovery(deps, this.#acceptor);
     this.#proposer = new Proposer({
       acceptor: this.#acceptor,
       mayVote: () => this.#mayVote(),
@@ -66,7 +66,7 @@ export class Epochs {
   /** Loads the saved votes. The node neither votes nor proposes until they are loaded. */
   start(): void {
     this.#acceptor.start();
-    this.#recovery.start();
+    this.recovery.start();
   }
 
   /**
@@ -74,30 +74,12 @@ export class Epochs {
    * abstains until every other voter has reported its vote.
    */
   startVoteRecovery(): void {
-    this.#recovery.begin(Number.POSITIVE_INFINITY);
+    this.recovery.begin(Number.POSITIVE_INFINITY);
     this.#proposer.onVotesLost();
   }
 
-  /** True while this node must not vote because it may have lost its saved Paxos votes. */
-  get hasForgottenVotes(): boolean {
-    return !this.#recovery.isDone;
-  }
-
-  /** True if vote recovery would resume after a restart, or is not needed. */
-  get isRecoveryStateSaved(): boolean {
-    return this.#recovery.isSaved;
-  }
-
-  /**
-   * Records the ring generation that `ring force` is about to create. This node may vote in that
-   * generation even if it lost its earlier Paxos votes.
-   */
-  expectForcedGeneration(generation: number): void {
-    this.#recovery.expectGeneration(generation);
-  }
-
   tick(now: Millis): void {
-    this.#recovery.tick(now);
+    this.recovery.tick(now);
     this.#proposer.tick(now);
   }
 
@@ -112,7 +94,7 @@ export class Epochs {
     const problem = "kind" in next ? undefined : checkRing(next)[0];
     if ("kind" in next) done(next);
     else if (problem === undefined) {
-      this.#recovery.expectGeneration(next.generation);
+      this.recovery.expectGeneration(next.generation);
       this.#saveAndInstallRing(next, "decided", done);
     } else done(failed("INTERNAL", `the forced ring would be invalid: ${problem}`));
   }
@@ -131,11 +113,11 @@ export class Epochs {
         if (this.#admitVoteRequest(now, from, message)) this.#handleVoteRequest(now, from, message);
         return;
       case "promise":
-        this.#recovery.onPromise(from, message);
+        this.recovery.onPromise(from, message);
         this.#proposer.receive(now, from, message);
         return;
       case "rejected":
-        this.#recovery.onRejected(message);
+        this.recovery.onRejected(message);
         this.#proposer.receive(now, from, message);
         return;
       case "accepted":
@@ -166,7 +148,7 @@ export class Epochs {
   }
 
   #mayVote(): boolean {
-    return this.#acceptor.isLoaded && this.#recovery.isDone && this.#deps.isRollbackChecked();
+    return this.#acceptor.isLoaded && this.recovery.isDone && this.#deps.isRollbackChecked();
   }
 
   #handleVoteRequest(now: Millis, from: NodeId, message: VoteRequest): void {
@@ -246,7 +228,7 @@ export class Epochs {
     for (const node of currentMemberIds(state)) departing.delete(node);
     if (origin === "decided") for (const node of departing) this.#sendRing(node, state);
     this.#deps.onDecided(state, now);
-    this.#recovery.onGenerationInstalled(state.generation);
+    this.recovery.onGenerationInstalled(state.generation);
     this.#ringSentAt.clear();
     this.#ringRequestedAt.clear();
     // Peers that miss the broadcast catch up through gossip.

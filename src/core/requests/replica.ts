@@ -43,7 +43,7 @@ type Write = MessageOf<"write">;
 
 export interface ReplicaDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
-  readonly tombstoneGc: { isWatermarkCurrent(partition: Partition): boolean };
+  readonly watermarks: { isCurrent(partition: Partition): boolean };
 }
 
 export class ReplicaHandler {
@@ -77,7 +77,7 @@ export class ReplicaHandler {
 
   /** Serves a batch of reads: from data for this node's partitions, and otherwise from hints. */
   #read(now: Millis, from: NodeId, batch: readonly Read[]): void {
-    const { effects, self, tombstoneGc } = this.#deps;
+    const { effects, self, watermarks } = this.#deps;
     const ring = this.#deps.ring();
     const reads: AcceptedRead[] = [];
     for (const message of batch) {
@@ -86,7 +86,7 @@ export class ReplicaHandler {
       const partition = ring.partitionOf(key);
       const replicas = ring.replicas(partition);
       const isReplica = replicas.includes(self);
-      if (isReplica && !tombstoneGc.isWatermarkCurrent(partition)) {
+      if (isReplica && !watermarks.isCurrent(partition)) {
         effects.send(from, { ...notReadyReply, request });
       } else reads.push({ key, targets: isReplica ? noNodes : replicas, message, partition });
     }
@@ -193,7 +193,7 @@ export class ReplicaHandler {
     from: NodeId,
     { request, partition, after, limit: requested }: MessageOf<"list">,
   ): void {
-    const { effects, ring, replicaState, tombstoneGc } = this.#deps;
+    const { effects, ring, replicaState, watermarks } = this.#deps;
     const reply = (failure?: string, entries: readonly Entry[] = [], isEnd = true): void => {
       const state = ring().holds(partition) ? replicaState.of(partition) : "rebuilding";
       effects.send(from, {
@@ -206,7 +206,7 @@ export class ReplicaHandler {
       });
     };
     if (!ring().holds(partition)) reply("not-owner");
-    else if (!tombstoneGc.isWatermarkCurrent(partition)) reply("NOT_READY");
+    else if (!watermarks.isCurrent(partition)) reply("NOT_READY");
     else {
       const limit = Math.min(Math.max(1, requested), scanPageKeysMax);
       const bytes = pageBytesTarget;

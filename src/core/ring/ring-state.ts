@@ -104,6 +104,21 @@ export function currentMemberIds({ members }: RingState): readonly NodeId[] {
   return members.filter(({ state }) => state !== "left").map(({ id }) => id);
 }
 
+export function countPartitionsByNode(owners: RingState["owners"]): ReadonlyMap<NodeId, number> {
+  const counts = new Map<NodeId, number>();
+  for (const row of owners) for (const node of row) counts.set(node, (counts.get(node) ?? 0) + 1);
+  return counts;
+}
+
+/** Returns the partitions with fewer than n live owners in some data centre that holds data. */
+export function findUnderReplicated(state: RingState, isLive: (node: NodeId) => boolean): number[] {
+  const dcs = new Map(state.members.map(({ id, dc }) => [id, dc]));
+  const usedDcs = [...new Set(state.owners.flat().map((node) => dcs.get(node)))];
+  const hasTooFewOwners = (row: readonly NodeId[]): boolean =>
+    usedDcs.some((dc) => row.filter((id) => dcs.get(id) === dc && isLive(id)).length < state.n);
+  return state.owners.flatMap((row, partition) => (hasTooFewOwners(row) ? [partition] : []));
+}
+
 export function withoutCertificates(state: RingState): RingState {
   if (!state.members.some(({ certificate }) => certificate)) return state;
   return { ...state, members: state.members.map(({ certificate: _, ...member }) => member) };

@@ -7,7 +7,7 @@ import type { NodeId, Partition } from "../base/ids.ts";
 import { type Key, partitionOf } from "../base/key.ts";
 import { selectActiveMoves } from "./active-moves.ts";
 import { isSameSet, unionOf } from "./check-ring.ts";
-import type { Member, Move, RingState } from "./ring-state.ts";
+import { countPartitionsByNode, type Member, type Move, type RingState } from "./ring-state.ts";
 
 const noNodes: readonly NodeId[] = [];
 const noRemoteReplicas: readonly (readonly NodeId[])[] = [];
@@ -135,7 +135,9 @@ export class Ring {
 
   /** Returns the number of partitions of which the node is an owner or a pending owner. */
   countHeldBy(node: NodeId): number {
-    this.#partitionCountByNode ??= this.#countPartitionsByNode();
+    this.#partitionCountByNode ??= countPartitionsByNode(
+      this.state.owners.map((_owners, partition) => this.replicas(partition)),
+    );
     return this.#partitionCountByNode.get(node) ?? 0;
   }
 
@@ -218,14 +220,6 @@ export class Ring {
     const distinctPrimaries = new Set(primaries.filter((primary) => primary !== undefined));
     const staying = this.#stayingNodes.filter(isEligible);
     return { staying, leaving, primaries, distinctPrimaries };
-  }
-
-  #countPartitionsByNode(): ReadonlyMap<NodeId, number> {
-    const counts = new Map<NodeId, number>();
-    for (let partition = 0; partition < this.partitions; partition++) {
-      for (const node of this.replicas(partition)) counts.set(node, (counts.get(node) ?? 0) + 1);
-    }
-    return counts;
   }
 
   #isInLocalDc(node: NodeId): boolean {

@@ -10,7 +10,7 @@
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { PartitionGcState } from "../events.ts";
-import type { GcMessage, MessageOf, PartitionRound } from "../messages.ts";
+import type { GcMessage, MessageOf } from "../messages.ts";
 import { dataBearingMembers, GcRound, type GcRoundResult, type GcRoundTuning } from "./round.ts";
 import { WatermarkSync, type WatermarkSyncDeps } from "./watermark-sync.ts";
 
@@ -69,7 +69,7 @@ export interface GcReport {
 
 export class TombstoneGc {
   readonly #deps: TombstoneGcDeps;
-  readonly #watermarks: WatermarkSync;
+  readonly watermarks: WatermarkSync;
   readonly #runningRounds = new Map<Partition, GcRound>();
   /**
    * Per partition, the last GC round that this node joined, which is the only round it may confirm.
@@ -93,7 +93,7 @@ export class TombstoneGc {
   constructor(deps: TombstoneGcDeps) {
     this.#deps = deps;
     this.#lastAttemptId = deps.random.below(2 ** 30);
-    this.#watermarks = new WatermarkSync(deps);
+    this.watermarks = new WatermarkSync(deps);
   }
 
   receive(now: Millis, from: NodeId, message: GcMessage): void {
@@ -109,7 +109,7 @@ export class TombstoneGc {
         return;
       case "floor":
       case "rounds":
-        this.#watermarks.receive(now, from, message);
+        this.watermarks.receive(now, from, message);
         return;
       default: {
         const round = this.#runningRounds.get(message.partition);
@@ -126,12 +126,7 @@ export class TombstoneGc {
   ): void {
     if (round === 0) return;
     const partition = this.#deps.ring().partitionOf(key);
-    this.#watermarks.onPeerRound(now, peer, { partition, round });
-  }
-
-  /** Called when anti-entropy finds that a peer is in a different GC round. */
-  onRoundMismatch(now: Millis, peer: NodeId, theirs: PartitionRound): void {
-    this.#watermarks.reconcile(now, peer, theirs);
+    this.watermarks.onPeerRound(now, peer, { partition, round });
   }
 
   /**
@@ -141,15 +136,6 @@ export class TombstoneGc {
   onDataLost(now: Millis, partition: Partition): void {
     this.#runningRounds.get(partition)?.onLocalDataLost(now);
     this.#lastCounterRequests.delete(partition);
-  }
-
-  onPeerConnected(peer: NodeId): void {
-    this.#watermarks.onPeerConnected(peer);
-  }
-
-  /** True if this node has checked with its peers that the partition's GC watermark is current. */
-  isWatermarkCurrent(partition: Partition): boolean {
-    return this.#watermarks.isCurrent(partition);
   }
 
   report(): GcReport {
@@ -167,7 +153,7 @@ export class TombstoneGc {
 
   tick(now: Millis): void {
     const { tuning } = this.#deps;
-    this.#watermarks.tick(now);
+    this.watermarks.tick(now);
     let busy = [...this.#runningRounds.values()].filter(({ isBusy }) => isBusy).length;
     for (const attempt of [...this.#runningRounds.values()]) {
       const wasBusy = attempt.isBusy;
@@ -184,7 +170,7 @@ export class TombstoneGc {
       this.#isPolling = false;
       if (outcome.kind !== "rounds") return;
       this.#partitionStates = outcome.rounds;
-      this.#watermarks.onStorePolled(later, outcome.rounds);
+      this.watermarks.onStorePolled(later, outcome.rounds);
       for (const state of outcome.rounds) {
         if (this.#runningRounds.size >= this.#deps.tuning.attemptsMax) break;
         if (this.#isRoundDue(later, state)) this.#startRound(later, state.partition);
@@ -226,7 +212,7 @@ export class TombstoneGc {
   #isPartitionStable(partition: Partition): boolean {
     const ring = this.#deps.ring();
     if (partition >= ring.partitions || !ring.owners(partition).includes(ring.self)) return false;
-    if (ring.pendingOwners(partition) !== undefined || this.#watermarks.hasMissedRound(partition))
+    if (ring.pendingOwners(partition) !== undefined || this.watermarks.hasMissedRound(partition))
       return false;
     return this.#deps.replicaState.of(partition) === "current";
   }
@@ -244,7 +230,7 @@ export class TombstoneGc {
       ...this.#deps,
       compare: (done) => this.#syncWithOwners(partition, done),
       onRoundMismatch: (at, peer, round) =>
-        this.#watermarks.reconcile(at, peer, { partition, round }),
+        this.watermarks.reconcile(at, peer, { partition, round }),
       onEnd: (at, end) => this.#onRoundEnd(at, partition, end),
     });
     this.#runningRounds.set(partition, attempt);
@@ -263,7 +249,7 @@ export class TombstoneGc {
     // The clock may have been corrected during the round.
     const expiredBefore = Math.min(end.watermark.expiredBefore, this.#expiryCutoff(now));
     const watermark = { ...end.watermark, expiredBefore };
-    this.#watermarks.install(partition, watermark);
+    this.watermarks.install(partition, watermark);
     for (const owner of this.#deps.ring().owners(partition)) {
       if (owner !== self) effects.send(owner, { kind: "floor", partition, watermark });
     }
@@ -284,7 +270,7 @@ export class TombstoneGc {
     const isCutoffPast = expiredBefore <= wallTime(now);
     const canTakePart = isSameEpoch && this.#isPartitionStable(partition) && isCutoffPast;
     const header = { kind: "cut", partition, attempt } as const;
-    const round = this.#watermarks.roundOf(partition);
+    const round = this.watermarks.roundOf(partition);
     if (!canTakePart) {
       effects.send(from, { ...header, isReady: false, round, promised: 0, events: [] });
       return;

@@ -9,15 +9,10 @@ import type { NodeId } from "../../core/base/ids.ts";
 import type { Member } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
-import type { Settings } from "../config/config.ts";
-import type { Log } from "../logging/log.ts";
 import { bootstrappingRecordName } from "./initial-members.ts";
+import type { StartupDeps } from "./startup.ts";
 
-interface BarrierDeps {
-  readonly engine: Engine;
-  readonly settings: Settings;
-  readonly log: Log;
-}
+type BarrierDeps = Pick<StartupDeps, "engine" | "settings" | "log">;
 
 interface StartingNode {
   peers(): readonly Member[];

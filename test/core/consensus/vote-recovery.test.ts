@@ -91,10 +91,10 @@ describe("a voter with a rolled-back disk", () => {
     cluster.node(3).store.failing.add("save-meta");
     epochs.startVoteRecovery();
     cluster.run(500);
-    expect(epochs.isRecoveryStateSaved).toBe(false);
+    expect(epochs.recovery.isSaved).toBe(false);
     cluster.node(3).store.failing.clear();
     cluster.run(500);
-    expect(epochs.isRecoveryStateSaved).toBe(true);
+    expect(epochs.recovery.isSaved).toBe(true);
     cluster.crash(3);
     cluster.start(3);
     cluster.propose(2, weightChange(1, 9));

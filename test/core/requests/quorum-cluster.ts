@@ -88,7 +88,7 @@ export class QuorumNode {
       r,
       w,
       replicaState: { of: () => this.replicaState },
-      tombstoneGc: { isWatermarkCurrent: () => !this.isStarting },
+      watermarks: { isCurrent: () => !this.isStarting },
       random: seededRandom(id),
       started: cluster.started,
       startedOf: (node: NodeId) =>

@@ -23,7 +23,7 @@ function repliesToWrite(rejected: readonly RejectedWrite[]): readonly Message[] 
     effects: stubEffects(sent, () => ({ kind: "replicated", rejected })),
     ring: () => ring,
     replicaState: { of: () => "current" },
-    tombstoneGc: { isWatermarkCurrent: () => true },
+    watermarks: { isCurrent: () => true },
   });
   replica.receive(0, 2, replicaWrite());
   return sent;

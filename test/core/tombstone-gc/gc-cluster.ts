@@ -198,7 +198,7 @@ export class GcCluster extends Network<ModelNode> {
     if (!this.canReach(one, other)) return false;
     const { round } = this.node(one).watermark;
     if (round === this.node(other).watermark.round) return true;
-    this.collectors.get(other)?.onRoundMismatch(this.now, one, { partition: 0, round });
+    this.collectors.get(other)?.watermarks.reconcile(this.now, one, { partition: 0, round });
     return false;
   }
 
