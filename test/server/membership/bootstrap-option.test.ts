@@ -1,4 +1,5 @@
 /** Tests the `bootstrapExpect` option of `startNode` over TLS. */
+
 import { rmSync } from "node:fs";
 import { join as joinPath } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
@@ -7,6 +8,7 @@ import {
   mergeConfigSources,
   type NodeConfig,
 } from "../../../src/server/config/config.ts";
+import type { Membership, StartupDeps } from "../../../src/server/membership/startup.ts";
 import { freePorts } from "../../compat/ports.mjs";
 import { SecureCluster } from "../secure-cluster.ts";
 
@@ -15,13 +17,16 @@ const crashes = vi.hoisted(() => new Map<string, "before" | "after">());
 
 vi.mock(import("../../../src/server/membership/startup.ts"), async (importOriginal) => {
   const original = await importOriginal();
-  const saveMembership: typeof original.saveMembership = async (deps, joined) => {
-    if (!crashes.has(deps.address)) return original.saveMembership(deps, joined);
-    if (crashes.get(deps.address) === "after") await original.saveMembership(deps, joined);
-    crashes.delete(deps.address);
-    throw new Error("injected crash");
-  };
-  return { ...original, saveMembership };
+  const withCrash =
+    <Args extends unknown[]>(save: (deps: StartupDeps, ...args: Args) => Promise<Membership>) =>
+    async (deps: StartupDeps, ...args: Args) => {
+      if (!crashes.has(deps.address)) return save(deps, ...args);
+      if (crashes.get(deps.address) === "after") await save(deps, ...args);
+      crashes.delete(deps.address);
+      throw new Error("injected crash");
+    };
+  const { createCluster, saveJoin } = original;
+  return { ...original, createCluster: withCrash(createCluster), saveJoin: withCrash(saveJoin) };
 });
 
 async function prepare(hasSecret = true) {
