@@ -15,6 +15,7 @@ const isolated = [
   "test/package.test.ts",
   "test/{bench,crash,fuzz,mutants}/**/*.test.ts",
   "test/nemesis/nemesis.test.ts",
+  "test/cli/versions.test.ts",
   "test/**/{bootstrap-option,commit,data-directory,disk-faults,hash,mixed-versions}.test.ts",
   "test/server/storage/checkpoint-files.test.ts",
   // These replace the clock. A timer that outlives its client or engine would call the replacement.

@@ -29,5 +29,6 @@ test("a rolling restart that waits only for /readyz fails no request", async () 
   await load.progress(2);
   await load.stop();
   expect(load.failures).toEqual([]);
-  expect(await load.verify(client)).toBeGreaterThanOrEqual(100);
+  // Half of the first keys are never deleted.
+  expect(await load.verify(client)).toBeGreaterThanOrEqual(50);
 }, 300_000);

@@ -55,8 +55,8 @@ test("a drop also deletes a value that an expired last write hid", async () => {
 test("dropped keys do not return from a node that was down", async () => {
   await client.createBucket("old", { ttlMs: 3_600_000 });
   await client.bucket("old").set("k", "v", { w: 3 });
-  const { address, end } = cluster.nodes[2]!;
-  await end("SIGTERM");
+  const { address } = cluster.nodes[2]!;
+  await cluster.nodes[2]!.end("SIGTERM");
   expect(await client.dropBucket("old")).toEqual({ deleted: 1, existed: true, complete: false });
   expect(await cluster.run("stats")).toMatchObject({
     code: 9,

@@ -35,7 +35,7 @@ test("a plaintext cluster turns on TLS, renews a certificate and revokes another
       ...tls(`db${i + 1}`),
     );
   const recorded = (node: ServeProcess, name: string) =>
-    expect.poll(node.stderr, { timeout: 60_000 }).toContain(`"certificate":{"name":"${name}"`);
+    node.prints(`"certificate":{"name":"${name}"`);
 
   await cluster.run("put", "greeting", "hello");
   await cert("create-ca");
