@@ -226,7 +226,7 @@ export class NodeServer implements RunningNode {
     const { id: self, started } = identity;
     const random = seededRandom(randomBytes(4).readUInt32LE());
     const gcTuning = extractTuning("cleanup", gcDefaults, settings.tuning);
-    const certificateExpiry = () => auth.certificateExpiry;
+    const certificateExpiry = () => auth.files.certificateExpiry;
     const core = new Node({ self, started, ring, random, r, w, gcTuning, certificateExpiry });
     this.#core = core;
     this.#driver = new Driver({
@@ -279,7 +279,7 @@ export class NodeServer implements RunningNode {
   }
 
   reload(): void {
-    this.#deps.auth.reload();
+    this.#deps.auth.files.reloadChanged();
   }
 
   close(): Promise<void> {
@@ -316,7 +316,7 @@ export class NodeServer implements RunningNode {
       log,
       request: (command, reply) => this.#deps.requests.submit(command, "a node", reply),
     });
-    auth.onFilesChecked((changed) => {
+    auth.files.onChecked((changed) => {
       certificateRecorder.update(this.#ring, auth.nodeCertificate);
       if (changed.has("authority") || changed.has("secrets")) this.#peers.revalidate();
       this.#clients.revalidate(changed.has("authority") ? "ca-changed" : undefined);
@@ -380,7 +380,7 @@ export class NodeServer implements RunningNode {
 
   async #shutDown(): Promise<void> {
     const { listeners, requests, engine, log, auth } = this.#deps;
-    auth.close();
+    auth.files.close();
     this.#discovery.stop();
     this.#contextKeys.close();
     listeners.drain();

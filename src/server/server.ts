@@ -42,7 +42,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const openResources: { close(): Promise<void> }[] = [];
   try {
     const auth = new Authenticator(settings, { log, now: clock.wall });
-    openResources.push({ close: async () => auth.close() });
+    openResources.push({ close: async () => auth.files.close() });
     const healer = new Healer(log);
     const engine = await openNodeEngine(settings, healer);
     openResources.push(engine);
@@ -51,7 +51,10 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const advertisedName = (parseAddress(settings.advertise ?? "") ?? bindAddress).host;
     const requests = new RequestService(log);
     openResources.push({ close: async () => requests.close() });
-    const monitor = new NodeMonitor({ engine, certificateExpiry: () => auth.certificateExpiry });
+    const monitor = new NodeMonitor({
+      engine,
+      certificateExpiry: () => auth.files.certificateExpiry,
+    });
     const stats = monitor.addProtocol("http", (): number => listener.httpConnectionCount());
     const { insecure } = settings;
     const router = new Router({ auth, requests, stats, insecure, advertisedName });

@@ -30,10 +30,6 @@ export class ActorTable implements ActorIndex {
     return table;
   }
 
-  get size(): number {
-    return this.#actors.length;
-  }
-
   /** Returns the actor's index in the table, assigning the next index if the actor is new. */
   indexOf(actor: Actor): number {
     let index = this.#indices.get(actor);

@@ -50,7 +50,7 @@ export interface Announcement {
 /** Fraction of the command's timeout after which the announcement is no longer resent. */
 const announcementTimeFraction = 0.8;
 
-type Reports = ReadonlyMap<NodeId, StateReport>;
+export type Reports = ReadonlyMap<NodeId, StateReport>;
 
 interface ClusterView {
   readonly state: RingState;

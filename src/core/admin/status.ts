@@ -14,7 +14,7 @@ import {
   type Member,
   type RingState,
 } from "../ring/ring-state.ts";
-import { diagnoseQuorumLoss } from "./force.ts";
+import { diagnoseQuorumLoss, type Reports } from "./force.ts";
 import { type CertificateExpiry, estimateRebalanceTime, type StateReport } from "./report.ts";
 
 export interface NodeStatus extends CertificateExpiry {
@@ -84,8 +84,6 @@ export interface Status {
 
 /** The result of an earlier status call. Only its differing partitions are compared again. */
 export type PreviousStatus = Pick<Status, "epoch" | "differing">;
-
-type Reports = ReadonlyMap<NodeId, StateReport>;
 
 export interface StatusDeps extends NodeContext {
   /** The node's default read quorum `r` and write quorum `w`. */

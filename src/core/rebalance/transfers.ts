@@ -243,10 +243,8 @@ export class Transfers {
         task.isStreamed = owners.every((id) => id === this.#deps.self || task.refusedBy.has(id));
         break;
       case "timeout":
-        this.#deps.liveness.recordTimeout(source, now);
-        this.#backoffUntil.set(source, now + pause);
-        break;
       case "busy":
+        if (end === "timeout") this.#deps.liveness.recordTimeout(source, now);
         this.#backoffUntil.set(source, now + pause);
         break;
       case "store":

@@ -9,7 +9,6 @@
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
-import type { CertificateExpiry } from "../../core/admin/report.ts";
 import { setBounded } from "../../core/base/bounded-map.ts";
 import type { ClusterCode } from "../../errors.ts";
 import { rateLimitKey } from "../../transport/rate-limit-key.ts";
@@ -22,12 +21,7 @@ import {
   parseCertificateIdentity,
   type VerifiedIdentity,
 } from "./certificates.ts";
-import {
-  CredentialFiles,
-  type CredentialKind,
-  type CredentialPaths,
-  type NodeTls,
-} from "./credential-files.ts";
+import { CredentialFiles, type CredentialPaths, type NodeTls } from "./credential-files.ts";
 import { type NodeCertificate, parseNodeCertificate } from "./member-certificates.ts";
 import { type Proof, ProofVerifier, prove } from "./peer-proof.ts";
 import type { TokenEntry } from "./tokens.ts";
@@ -90,11 +84,11 @@ const emptyProof: Proof = { headers: {}, verifyResponse: () => true };
 export const noOutboundAuth: OutboundAuth = { tls: () => undefined, prove: () => emptyProof };
 
 export class Authenticator implements OutboundAuth {
+  /** Its owner must close it. */
+  readonly files: CredentialFiles;
   readonly #deps: AuthenticatorDeps;
-  readonly #credentialFiles: CredentialFiles;
   readonly #backoff = new AuthBackoff();
   readonly #proofVerifier: ProofVerifier;
-  readonly #filesCheckedListeners: ((changed: ReadonlySet<CredentialKind>) => void)[] = [];
   readonly #logRefusal: (fields: object) => void;
 
   /** Throws if a credential file is unreadable, invalid or has insecure permissions. */
@@ -104,48 +98,26 @@ export class Authenticator implements OutboundAuth {
     this.#logRefusal = throttleLog((fields, suppressed) =>
       deps.log.audit("auth.refused", { ...fields, suppressed }),
     );
-    this.#credentialFiles = new CredentialFiles(paths, deps.log, (changed) => {
-      for (const listener of this.#filesCheckedListeners) listener(changed);
-    });
+    this.files = new CredentialFiles(paths, deps.log);
   }
 
   get requiresClientAuth(): boolean {
-    const { tls, tokens } = this.#credentialFiles.current;
+    const { tls, tokens } = this.files.current;
     return tokens !== undefined || tls?.ca !== undefined;
   }
 
   /** This node's certificate, if nodes authenticate each other by certificate. */
   get nodeCertificate(): NodeCertificate | undefined {
-    const { certificate } = this.#credentialFiles;
+    const { certificate } = this.files;
     return certificate && this.tls()?.cert ? parseNodeCertificate(certificate) : undefined;
   }
 
-  get certificateExpiry(): CertificateExpiry | undefined {
-    return this.#credentialFiles.certificateExpiry;
-  }
-
   get nodeTls(): NodeTls | undefined {
-    return this.#credentialFiles.current.tls;
-  }
-
-  /**
-   * Calls `listener` after every poll of the credential files. The call happens even if no file
-   * changed, because a credential may have expired.
-   */
-  onFilesChecked(listener: (changed: ReadonlySet<CredentialKind>) => void): void {
-    this.#filesCheckedListeners.push(listener);
-  }
-
-  reload(): void {
-    this.#credentialFiles.reloadChanged();
-  }
-
-  close(): void {
-    this.#credentialFiles.close();
+    return this.files.current.tls;
   }
 
   tls(): DialTls | undefined {
-    const { tls, secrets } = this.#credentialFiles.current;
+    const { tls, secrets } = this.files.current;
     if (tls === undefined) return undefined;
     const { ca, cert, key } = tls;
     // Send a client certificate only if peers authenticate by certificate. With a peer secret, this
@@ -154,13 +126,13 @@ export class Authenticator implements OutboundAuth {
   }
 
   prove(claims: Headers, clockOffsetMs: number): Proof {
-    const { secrets } = this.#credentialFiles.current;
+    const { secrets } = this.files.current;
     if (secrets === undefined) return emptyProof;
     return prove(claims, secrets, this.#deps.now() + clockOffsetMs);
   }
 
   authenticatePeer(request: ConnectionRequest, claims: Headers): PeerAuthResult {
-    const { tls, secrets, tokens } = this.#credentialFiles.current;
+    const { tls, secrets, tokens } = this.files.current;
     const hasCa = tls?.ca !== undefined;
     const { identity, problem } = checkCertificate(hasCa ? request.presented : undefined, "node");
     if (problem !== undefined) return this.#refuse(request, "PEER_AUTH_FAILED", problem);
@@ -189,13 +161,13 @@ export class Authenticator implements OutboundAuth {
   }
 
   isPeerCredentialValid(credential: PeerCredential): boolean {
-    const { tls, secrets } = this.#credentialFiles.current;
+    const { tls, secrets } = this.files.current;
     if (secrets === undefined) return credential === tls?.ca;
     return Buffer.isBuffer(credential) && secrets.some((secret) => secret.equals(credential));
   }
 
   authenticateClient(source: ConnectionSource, token: string | undefined): ClientAuthResult {
-    const { tls, tokens } = this.#credentialFiles.current;
+    const { tls, tokens } = this.files.current;
     const hasCa = tls?.ca !== undefined;
     const { identity, problem } = checkCertificate(hasCa ? source.presented : undefined, "client");
     if (problem !== undefined) return this.#refuse(source, "AUTH_FAILED", problem);
@@ -221,7 +193,7 @@ export class Authenticator implements OutboundAuth {
   revalidateClient({ principal, entry, identity }: ClientGrant): ClientGrant | undefined {
     if (identity !== undefined) return this.#grantFor({ identity });
     if (entry === undefined) return { principal };
-    return this.#grantFor({ entry: this.#credentialFiles.current.tokens?.findCurrent(entry) });
+    return this.#grantFor({ entry: this.files.current.tokens?.findCurrent(entry) });
   }
 
   /** Returns the permissions of a token or certificate, or undefined if it is not valid. */
@@ -230,7 +202,7 @@ export class Authenticator implements OutboundAuth {
     if (identity !== undefined) {
       if (identity.kind !== "client" || identity.expiresAt <= now) return undefined;
       // An entry in the token file overrides the certificate's role and can revoke the certificate.
-      const fileEntry = this.#credentialFiles.current.tokens?.findByCertificate(identity.name);
+      const fileEntry = this.files.current.tokens?.findByCertificate(identity.name);
       const role = fileEntry?.role ?? identity.role;
       if (role === undefined || (fileEntry !== undefined && fileEntry.expires <= now))
         return undefined;

@@ -76,18 +76,17 @@ class NotValidNowError extends Error {}
 export class CredentialFiles {
   readonly #log: Log;
   readonly #watchedFiles: readonly WatchedFiles[];
-  readonly #onChecked: FilesCheckedListener;
+  readonly #listeners: FilesCheckedListener[] = [];
   readonly #pollTimer: NodeJS.Timeout;
   readonly #paths: CredentialPaths;
   #chain: CertificateChain | undefined;
   #expiryCheckedAt = 0;
   #current: NodeCredentials = { tls: undefined, secrets: undefined, tokens: undefined };
 
-  /** Loads the files or throws. Then polls for changes and calls `onChecked` after each poll. */
-  constructor(paths: CredentialPaths, log: Log, onChecked: FilesCheckedListener) {
+  /** Loads the files or throws. Then polls for changes. */
+  constructor(paths: CredentialPaths, log: Log) {
     this.#paths = paths;
     this.#log = log;
-    this.#onChecked = onChecked;
     this.#watchedFiles = this.#watch(paths);
     for (const watched of this.#watchedFiles) {
       watched.fingerprint = fingerprintFiles(watched.paths);
@@ -109,6 +108,11 @@ export class CredentialFiles {
     return this.#chain && chainExpiry(this.#chain);
   }
 
+  /** Calls `listener` after every poll, even if no file changed: a credential may have expired. */
+  onChecked(listener: FilesCheckedListener): void {
+    this.#listeners.push(listener);
+  }
+
   reloadChanged(): void {
     const changed = new Set<CredentialKind>();
     for (const watched of this.#watchedFiles) {
@@ -122,7 +126,7 @@ export class CredentialFiles {
     }
     if (Math.abs(dateNow() - this.#expiryCheckedAt) >= expiryCheckIntervalMs)
       this.#warnIfExpiring();
-    this.#onChecked(changed);
+    for (const listener of this.#listeners) listener(changed);
   }
 
   close(): void {

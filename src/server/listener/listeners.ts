@@ -55,7 +55,7 @@ export class Listeners {
       connectionLimit: this.#connectionLimit,
     });
     this.#started.push(listener);
-    auth.onFilesChecked((changed) => {
+    auth.files.onChecked((changed) => {
       if (changed.has("tls") && auth.nodeTls !== undefined) listener.setTls(auth.nodeTls);
     });
     const lacking = missingSecurityFlags(formatAddress(listener.address), this.#security);

@@ -23,7 +23,7 @@ import {
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
-import { ClusterError, invalidType, messageOf } from "../../errors.ts";
+import { ClusterError, invalidArgument, invalidType, messageOf } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { markIncomplete } from "../../store/mark-incomplete.ts";
 import { parseAddress } from "../../transport/address.ts";
@@ -70,7 +70,7 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   for (const [id, address] of options.addresses ?? []) {
     if (parseAddress(address) !== undefined) continue;
     const message = `the address of node ${id} must be HOST:PORT, got ${JSON.stringify(address)}`;
-    throw new ClusterError("INVALID_ARGUMENT", message);
+    throw invalidArgument(message);
   }
   const data = resolve(options.data);
   requireEmptyTarget(data);
@@ -160,9 +160,7 @@ async function assignNewCluster(
     throw invalidCheckpoint(checkpoint, "the saved ring does not list the node");
   // The saved ring was valid, so any problem comes from the new addresses.
   const [problem] = checkRing(next);
-  if (problem !== undefined) {
-    throw new ClusterError("INVALID_ARGUMENT", `invalid node addresses: ${problem}`);
-  }
+  if (problem !== undefined) throw invalidArgument(`invalid node addresses: ${problem}`);
   const unknown = [...addresses.keys()].find((id) => !ring.members.some((one) => one.id === id));
   if (unknown !== undefined) {
     throw new ClusterError("NODE_UNKNOWN", `node ${unknown} is not a member of the cluster`);

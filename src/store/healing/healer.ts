@@ -98,10 +98,6 @@ export class Healer {
     else this.#queuedWork.push([work, done]);
   }
 
-  ready(): Promise<void> {
-    return this.#state.store.ready();
-  }
-
   statistics() {
     const { bytes, passes } = this.#state.scrubber.totals;
     return {

@@ -104,7 +104,7 @@ function watch(paths: CredentialPaths) {
   const events: object[] = [];
   const record = (event: string, fields?: object): void => void events.push({ event, ...fields });
   const log = { ...silentLog, info: record, warn: record, error: record };
-  const files = new CredentialFiles(paths, log, () => {});
+  const files = new CredentialFiles(paths, log);
   files.close();
   const reload = (): object[] => {
     files.reloadChanged();

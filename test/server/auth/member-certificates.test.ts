@@ -56,7 +56,7 @@ test("the expiry warning starts without a reload and repeats hourly", async () =
   const events: string[] = [];
   const record = (event: string): void => void events.push(event);
   const log = { ...silentLog, warn: record, error: record };
-  const files = new CredentialFiles(await fixture.tls(), log, () => {});
+  const files = new CredentialFiles(await fixture.tls(), log);
   files.close();
   const start = Date.now();
   const clock = vi.spyOn(Date, "now");

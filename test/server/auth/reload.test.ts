@@ -164,8 +164,8 @@ test("a removed secret is invalid for new and existing connections", () => {
   const deps = { log: silentLog, now: Date.now };
   const auth = new Authenticator({ peerSecretFile }, deps);
   const other = new Authenticator({ peerSecretFile: cluster.secret("t", old) }, deps);
-  cluster.defer(() => auth.close());
-  cluster.defer(() => other.close());
+  cluster.defer(() => auth.files.close());
+  cluster.defer(() => other.files.close());
   const claims = encodeHello(joiningHello(Date.now()));
   const request = () => ({
     headers: other.prove(claims, 0).headers,
@@ -182,7 +182,7 @@ test("a removed secret is invalid for new and existing connections", () => {
   for (const [content, isAccepted] of steps) {
     cluster.secret("s", content);
     touch(peerSecretFile);
-    auth.reload();
+    auth.files.reloadChanged();
     expect(auth.isPeerCredentialValid(result.credential)).toBe(isAccepted);
     expect(auth.authenticatePeer(request(), claims).kind).toBe(isAccepted ? "proved" : "refused");
   }

@@ -9,7 +9,7 @@ import { silentLog } from "../../../src/server/logging/log.ts";
 
 test("a TCP listener gets the bind policy, and is drained and closed with the node", async () => {
   const auth = new Authenticator({}, { log: silentLog, now: Date.now });
-  onTestFinished(() => auth.close());
+  onTestFinished(() => auth.files.close());
   const listeners = new Listeners({ insecure: false }, auth, silentLog);
   const refused = listeners.start({ host: "0.0.0.0", port: 0 }, () => expect.unreachable());
   await expect(refused).rejects.toMatchObject({ code: "INSECURE_BIND" });
