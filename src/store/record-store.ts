@@ -99,7 +99,9 @@ export class RecordStore {
   }
 
   #encode(versions: Versions): Uint8Array {
-    const { actors, keepTimes } = this.#deps;
+    const { actors } = this.#deps;
+    // Under last-write-wins, the time of a delete decides whether it supersedes an unseen value.
+    const keepTimes = this.#deps.keepTimes || versions.siblings.length === 0;
     const record = encodeRecord(versions, actors, { keepTimes });
     if (record.length <= valueBytesMax) return record;
     throw new ClusterError(

@@ -126,6 +126,18 @@ describe.each(["final", undefined])("in an lww bucket, the last write (%s) wins 
       await s.cluster.run(5_000);
       expect(await s.valueIn(other)).toBe(last);
     }));
+
+  test("a put that only a disconnected node stored", () =>
+    run({}, async (s) => {
+      const [first, other] = [await s.lww([1], { timeoutMs: 50 }), await s.lww([2])];
+      s.cluster.network.partition([1], s.cluster.ids.slice(1));
+      await expect(s.settle(first.put("k", "old"))).rejects.toMatchObject({ applied: "maybe" });
+      await s.settle(writeLast(other));
+      await s.cluster.run(10_000);
+      s.cluster.network.heal();
+      await s.cluster.run(30_000);
+      expect(await s.valueIn(other)).toBe(last);
+    }));
 });
 
 test("a late delete does not remove a later value", () =>
