@@ -107,7 +107,11 @@ export class ReplyChecker {
     if (result.kind !== "found") return;
     const { context } = result;
     for (const operation of context.operations) this.#visible.add(formatOperationId(operation));
-    for (const value of result.values.map((bytes) => Buffer.from(bytes).toString())) {
+    // The dot of a value is no longer tracked after GC, although those of its other attempts may be.
+    const isCollected = context.dots.some((dot) => this.#durability.isBelowWatermark(key, dot));
+    for (const value of isCollected
+      ? []
+      : result.values.map((one) => Buffer.from(one).toString())) {
       const dots = this.#durability.dotsOf(key, value);
       if (dots.length > 0 && !dots.some((dot) => includesDot(context, dot))) {
         this.violations.push(
