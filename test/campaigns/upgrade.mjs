@@ -199,7 +199,10 @@ async function checkOldKvctl() {
   const run = (...args) => kvctl("old", ...args, "--bucket", "after");
   await run("put", "key", "value", "--w", "3");
   assert.equal(await run("get", "key"), "value");
-  assert.deepEqual(JSON.parse(await run("export")), { key: "key", value: "value" });
+  const { expiresAt, ...exported } = JSON.parse(await run("export"));
+  assert.deepEqual(exported, { key: "key", value: "value" });
+  // Release 0.1.0 exports no expiry time.
+  assert.equal(expiresAt > Date.now(), protocols.old > 1);
   for (const command of ["locate", "versions"]) await run(command, "key");
   await run("del", "key", "--w", "3");
   assert.equal(await run("scan", "--count"), "0\n");
