@@ -56,6 +56,10 @@ const chunkPatterns = {
 const commonJsPackages = ["abstract-level", "pino", "prom-client", "ws"];
 const loaderPath = (name) => `cjs/load-${name}.cjs`;
 
+/** Next.js's webpack build replaces ws's optional add-on with an empty module, which ws would call. */
+const withoutBufferUtil =
+  'if (typeof __webpack_require__ === "function") process.env.WS_NO_BUFFER_UTIL ??= "1";\n';
+
 function loaderSource(name) {
   const names = Object.keys(createRequire(import.meta.url)(name)).filter(
     (key) => key !== "default",
@@ -67,7 +71,7 @@ function requireBuiltin(id) {
   if (builtin !== undefined) return builtin;
   throw Object.assign(new Error("Cannot find module " + id), { code: "MODULE_NOT_FOUND" });
 }
-const isDefinedHere = !("require" in globalThis) && Reflect.set(globalThis, "require", requireBuiltin);
+${name === "ws" ? withoutBufferUtil : ""}const isDefinedHere = !("require" in globalThis) && Reflect.set(globalThis, "require", requireBuiltin);
 let loaded;
 try {
   loaded = require("${name}");
