@@ -2,20 +2,12 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach } from "vitest";
+import { onTestFinished } from "vitest";
 import { type DatabaseOptions, EverwriteLevel } from "../../../native-free-engine/level.ts";
-
-const directories: string[] = [];
-const opened: EverwriteLevel<never, never>[] = [];
-
-afterEach(async () => {
-  for (const db of opened.splice(0)) await db.close();
-  for (const directory of directories.splice(0)) rmSync(directory, { recursive: true });
-});
 
 export function createLevelDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), "everwrite-level-"));
-  directories.push(directory);
+  onTestFinished(() => rmSync(directory, { recursive: true }));
   return directory;
 }
 
@@ -25,7 +17,7 @@ export async function openLevel<K = string, V = string>(
   location = join(createLevelDirectory(), "db"),
 ): Promise<EverwriteLevel<K, V>> {
   const db = new EverwriteLevel<K, V>(location, options);
-  opened.push(db as unknown as EverwriteLevel<never, never>);
+  onTestFinished(() => db.close());
   await db.open();
   return db;
 }
