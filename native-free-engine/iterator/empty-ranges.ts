@@ -56,13 +56,6 @@ export class EmptyRangeSet {
     return range;
   }
 
-  /** Whether any range overlaps [low, high). An undefined bound is unlimited. */
-  overlaps(low: Uint8Array | undefined, high: Uint8Array | undefined): boolean {
-    const index = low === undefined ? 0 : this.#firstEndingAfter(low, 0, low.length);
-    if (index === this.#ranges.length) return false;
-    return high === undefined || compare(this.#ranges[index]!.low, high) < 0;
-  }
-
   /**
    * Adds a range that is empty at `time`, and merges it with the ranges that it overlaps. It replaces
    * those that are not empty yet: after the clock is set back, their expiry would disable it too.

@@ -16,9 +16,6 @@ import type { MergingIterator } from "./merging-iterator.ts";
 
 /** CPU cost of starting a batch, as a multiple of one get(). Used to decide when to yield. */
 const workUnitsPerBatch = 8;
-/** The same cost for a scan with `limit: 1`, which adds one unit per 4 KiB of its value. */
-const workUnitsPerSeek = 2;
-const bytesPerWorkUnit = 4 << 10;
 /** Passing this many work units to `shouldYield` forces it to check the elapsed time. */
 const unitsPerClockCheck = 16;
 const entriesPerClockCheck = 64;
@@ -42,8 +39,6 @@ export interface ScanSettings {
 
 /** The data that a scan reads. */
 export interface ScanSource {
-  /** Returns the range's first entry, if any. Returns undefined if that needs an iterator. */
-  findFirstEntry(): Pair[] | undefined;
   /** Returns undefined while a memtable is still being sorted. Call again to continue. */
   createIterator(): MergingIterator | undefined;
   /** Releases the scan's memtables and tables. Called once. */
@@ -92,11 +87,9 @@ export class EngineScan implements Scan {
       // Yield to the event loop before reading, so that waiting scans hold no results in memory.
       // With 128 concurrent scans, yielding after the read caused enough garbage collection to slow
       // a 50-entry scan from 25 to 60 µs.
-      const { budget, isLowPriority, limit } = this.#options;
-      if (budget.shouldYield(limit === 1 ? workUnitsPerSeek : workUnitsPerBatch))
-        await budget.waitForBudget();
-      const result = this.#readWithoutIterator();
-      if (result !== undefined) return result;
+      const { budget, isLowPriority } = this.#options;
+      if (budget.shouldYield(workUnitsPerBatch)) await budget.waitForBudget();
+      if (this.#remainingEntryCount === 0 && !this.#closed) return [];
       this.#iterator ??= this.#source.createIterator();
       while (this.#iterator === undefined && !this.#closed) {
         if (isLowPriority) await budget.throttle();
@@ -126,21 +119,6 @@ export class EngineScan implements Scan {
       this.#isReading = false;
       if (this.#closed) this.#source.close();
     }
-  }
-
-  /**
-   * Answers a scan with a `limit` of 0 or 1 without the cost of creating an iterator. Returns
-   * undefined if the scan needs one.
-   */
-  #readWithoutIterator(): Pair[] | undefined {
-    if (this.#closed || this.#iterator !== undefined) return undefined;
-    if (this.#remainingEntryCount === 0) return [];
-    if (this.#remainingEntryCount > 1 || this.#pendingSeekKey !== undefined) return undefined;
-    const pairs = this.#source.findFirstEntry();
-    if (pairs === undefined || pairs.length === 0) return pairs;
-    this.#remainingEntryCount = 0;
-    this.#options.budget.shouldYield(Math.floor(pairs[0]![1].length / bytesPerWorkUnit));
-    return pairs;
   }
 
   seek(key: string | Uint8Array): void {

@@ -142,21 +142,6 @@ export class MemtableOrder {
     return this.#nextBucketKeys(index + step, step);
   }
 
-  /** Returns false only if no key lies in [low, high]. Unlike a seek, rarely reads the arena. */
-  mayHaveKeyBetween(low: Uint8Array, high: Uint8Array): boolean {
-    const index = this.#findAndSortBucket(low, 0, low.length);
-    if (index < 0) return false;
-    const bucket = this.#buckets[index]!;
-    const next = this.#countBelow(bucket, low, 0, low.length, 0);
-    if (next === bucket.sortedOffsets.length || this.#compareWithPrefix(high, 0, high.length) !== 0)
-      return true;
-    // `next` is the first key at or after `low`. An uncached key head is 0, which returns true.
-    return (
-      (bucket.keyHeads?.[next] ?? 0) <=
-      keyHead(high, this.#prefixLength, high.length - this.#prefixLength)
-    );
-  }
-
   /** Counts the keys less than `key` across all buckets. */
   rank(key: Uint8Array): number {
     const index = this.#findAndSortBucket(key, 0, key.length);

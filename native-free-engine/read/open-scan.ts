@@ -1,11 +1,12 @@
 /** Opens a scan by merging cursors over the memtables and SSTables that overlap its range. */
 
-import type { Pair, Range, Scan, ScanOptions } from "../api.ts";
+import type { Range, Scan, ScanOptions } from "../api.ts";
 import { commonPrefixLength, compare } from "../base/bytes.ts";
 import type { Cursor } from "../base/cursor.ts";
 import { describeType } from "../base/text.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
+import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { argumentError } from "../errors.ts";
 import type { EmptyRangeSet } from "../iterator/empty-ranges.ts";
 import { LevelIterator } from "../iterator/level-iterator.ts";
@@ -29,11 +30,11 @@ import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import { SeekArena } from "../sstable/seek-arena.ts";
 import type { EmptyRangeCache } from "./empty-range-cache.ts";
-import { type FirstEntryDeps, FirstEntrySearch } from "./first-entry.ts";
 import type { ScanRegistry } from "./scan-registry.ts";
 import { type LsmTree, type ReadView, visibleEndOffset } from "./tree.ts";
 
-interface OpenScanDeps extends FirstEntryDeps {
+interface OpenScanDeps {
+  readonly readLatency: ReadLatencyMonitor;
   readonly tree: LsmTree;
   readonly emptyRanges: EmptyRangeCache;
   readonly clock: Clock;
@@ -77,16 +78,6 @@ class TreeScanSource implements ScanSource {
     this.#view = deps.tree.acquireView();
     this.#readPoint = mark ?? { sequence: this.#view.sequence - 1, time: deps.clock.now() };
     this.#emptyRanges = deps.emptyRanges.rangesFor(mark);
-  }
-
-  findFirstEntry(): Pair[] | undefined {
-    const { reverse, bounds } = this.#settings;
-    const start = reverse ? bounds.high : bounds.low;
-    if (start === undefined) return undefined;
-    // A range with known runs of tombstones, such as a queue, probably starts with a tombstone.
-    // Only an iterator can skip those.
-    if (this.#emptyRanges.overlaps(bounds.low, bounds.high)) return undefined;
-    return new FirstEntrySearch(this.#deps, this.#settings, this.#readPoint, start).run(this.#view);
   }
 
   createIterator(): MergingIterator | undefined {

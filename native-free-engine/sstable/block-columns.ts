@@ -4,7 +4,6 @@
  */
 import { compareBytes, keyHead, readU16, readU32 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
-import type { LookupResult } from "../base/lookup-result.ts";
 import {
   bodyHeaderBytes,
   emptyEntryView,
@@ -101,18 +100,6 @@ export class BlockColumns {
     return isNew || i < this.from
       ? this.#decode(0, this.entryCount)
       : this.#decode(this.to, this.entryCount);
-  }
-
-  /** Decodes only entry `i`, and stores it in `found`. Returns an error message if it is invalid. */
-  decodeEntry(i: number, found: LookupResult): string | undefined {
-    const problem = this.#decode(i, i + 1);
-    found.bytes = this.bytes;
-    found.at = scratchEntry.valueAt;
-    found.length = scratchEntry.valueLength;
-    found.kind = scratchEntry.kind;
-    found.expiry = scratchEntry.expiry;
-    found.sequence = scratchEntry.sequence;
-    return problem;
   }
 
   /**

@@ -23,7 +23,6 @@ import {
   type TableMetadata,
   tableReadError,
 } from "./metadata.ts";
-import { findNearestInBlock, type SeekKey } from "./nearest-key.ts";
 import { unpackLookupResult } from "./packed-block.ts";
 import { sampleTable } from "./sample.ts";
 import { TableCursor, type TableCursorOptions } from "./table-cursor.ts";
@@ -162,25 +161,6 @@ export class Table {
       found.at = 0;
     }
     return status;
-  }
-
-  /**
-   * Returns the table's key that is nearest to `start`, and fills `found` with its entry (see
-   * `findNearestInBlock`). The table must have such a key. Returns undefined if a block is not
-   * cached and `mayRead` is false.
-   */
-  findNearest(start: SeekKey, found: LookupResult, mayRead: boolean): Uint8Array | undefined {
-    const reader = this.#reader;
-    let block = Math.max(0, this.#metadata.index.floor(start.key, 0, start.key.length));
-    for (; block >= 0 && block < reader.blockCount; block += start.reverse ? -1 : 1) {
-      if (!reader.fetchSync(block, mayRead)) return undefined;
-      const key = findNearestInBlock(reader, start, found);
-      if (key === undefined) continue;
-      if (typeof key === "string") throw reader.corruptionError(block, key);
-      if (found.kind > kindExpiring) this.#decompressValue(found, reader, block);
-      return key;
-    }
-    throw reader.corruptionError(0, "the table's key range does not match the manifest");
   }
 
   #decompressValue(found: LookupResult, { bytes, at }: BlockBody, block: number): void {

@@ -1,4 +1,4 @@
-/** Tests that a scan with `limit: 1` returns the same first entry as the merging iterator. */
+/** Tests that a scan with `limit: 1` returns the same first entry as a longer scan. */
 import { expect, test } from "vitest";
 import type { Engine, Pair, ScanOptions } from "../../../native-free-engine/api.ts";
 import { collect, openMemoryEngine } from "../memory-engine.ts";
