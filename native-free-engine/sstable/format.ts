@@ -9,6 +9,7 @@
 import { readU32, readU64, writeU32, writeU64 } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
 import { checksum, locationSeed } from "../base/hash.ts";
+import { packableBytesMax } from "../base/value-compression.ts";
 import { corruptionError, EngineError } from "../errors.ts";
 
 export const tableMagic = "EVRWTSST";
@@ -24,8 +25,6 @@ export const codecValues = 2;
 
 /** Maximum size of an uncompressed block. Offsets within a block must fit in an int32. */
 export const rawBytesMax = 2 ** 31 - 1;
-/** Maximum block size for per-value compression, which requires u16 offsets. */
-export const packableBytesMax = 64 << 10;
 /** Deflate's maximum compression ratio. Used to reject impossible uncompressed lengths. */
 const deflateRatioMax = 1032;
 /** Maximum total size of a table's data blocks, because the index stores offsets as u32. */

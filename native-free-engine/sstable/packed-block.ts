@@ -10,6 +10,17 @@ import { readU16, readU32, readVarint, varintBytes, writeU16, writeVarint } from
 import { kindExpiring } from "../base/cursor.ts";
 import type { LookupResult } from "../base/lookup-result.ts";
 import {
+  compressValue,
+  copyToPacked,
+  copyToRaw,
+  type Dictionary,
+  decompressValue,
+  indexDictionary,
+  packableBytesMax,
+  packedBuffer,
+  rawBuffer,
+} from "../base/value-compression.ts";
+import {
   bodyHeaderBytes,
   emptyEntryView,
   entryAt,
@@ -23,17 +34,6 @@ import {
   readEntry,
   usesReferenceBit,
 } from "./block.ts";
-import { packableBytesMax } from "./format.ts";
-import {
-  compressValue,
-  copyToPacked,
-  copyToRaw,
-  type Dictionary,
-  decompressValue,
-  indexDictionary,
-  packedBuffer,
-  rawBuffer,
-} from "./value-compression.ts";
 
 /**
  * Limit on (bytes saved / compressed size) for a value that compaction copies without

@@ -6,9 +6,10 @@
  * All work happens in two module-level buffers. V8 embeds the address of a constant array, which
  * makes loops three times faster and a 4-byte access as cheap as a 1-byte one.
  */
-import { readVarint, skipVarint, varintBytes, writeVarint } from "../base/bytes.ts";
-import { packableBytesMax } from "./format.ts";
+import { readVarint, skipVarint, varintBytes, writeVarint } from "./bytes.ts";
 
+/** Maximum uncompressed size of a block or value. Offsets within a block must fit in a u16. */
+export const packableBytesMax = 64 << 10;
 /** Padding for copy loops, which move up to 8 bytes at a time and may overrun their end. */
 const overrunBytes = 16;
 /** Uncompressed data: a block, or one value and its compression dictionary. */

@@ -5,7 +5,7 @@ import {
   decompressValue,
   indexDictionary,
   rawBuffer,
-} from "../../../native-free-engine/sstable/value-compression.ts";
+} from "../../../native-free-engine/base/value-compression.ts";
 
 test.each([
   ["a signalling NaN", "010203040506f17f"],
