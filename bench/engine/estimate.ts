@@ -3,12 +3,15 @@
  * machine. `BenchProgress` corrects the duration as steps complete.
  */
 import { keyBytes } from "../lib/keys.ts";
+import type { ShapeName } from "../lib/shapes.ts";
 import type { Workload, WorkloadOperation } from "../lib/workloads.ts";
 
 export interface DatasetSize {
   /** Number of keys in the data set. */
   readonly n: number;
   readonly valueBytes: number;
+  /** Set for a data set of lib/shapes.ts. */
+  readonly shape?: ShapeName;
 }
 
 /** Operations per second of a typical engine. For batches and scans, entries per second. */

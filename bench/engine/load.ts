@@ -21,19 +21,24 @@ export function firstReadPauseMs(n: number): number {
 }
 
 /** Writes `n` entries and waits for flushes and compactions. Returns the completion timestamp. */
-export async function loadDatabase({
+export async function loadDatabase(request: DatabaseLoadOptions): Promise<number> {
+  await writeDataset(request);
+  return drainBackgroundWork(request.target, performance.now());
+}
+
+/** Writes `n` entries, without waiting for flushes and compactions. */
+export async function writeDataset({
   target,
   n,
   values,
   onBatch,
-}: DatabaseLoadOptions): Promise<number> {
+}: DatabaseLoadOptions): Promise<void> {
   const shuffle = new Permutation(n, 1);
   for (let from = 0; from < n; from += entriesPerBatch) {
     const count = Math.min(entriesPerBatch, n - from);
     await target.batch(buildEntries(from, count, (i) => shuffle.at(i), values));
     onBatch?.(from + count);
   }
-  return drainBackgroundWork(target, performance.now());
 }
 
 export async function loadAndQuiesce(

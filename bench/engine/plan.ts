@@ -11,6 +11,8 @@ export interface EnginePlan {
   readonly n: number;
   readonly valueBytes: number;
   readonly secondsMax: number;
+  /** If set, workloads start this long after the load, even if compactions are still running. */
+  readonly pauseSeconds: number | undefined;
   /** An empty directory for the database. The parent removes it. */
   readonly directory: string;
   /** Workloads in execution order. A plan that fills an empty database has only one workload. */

@@ -30,6 +30,7 @@ export interface StagesOptions {
   /** Number of times to repeat each measurement. */
   readonly rounds: number;
   readonly secondsMax: number;
+  readonly pauseSeconds: number | undefined;
   readonly directory: string;
   readonly log: (line: string) => void;
   readonly progress: BenchProgress;
@@ -66,14 +67,17 @@ export function estimateStagesSeconds(
 }
 
 async function runStage(request: StagesOptions, stage: Stage, title: string): Promise<ReportRow[]> {
-  const { targets, unavailable, rounds, progress, secondsMax } = request;
+  const { targets, unavailable, rounds, progress, secondsMax, pauseSeconds } = request;
   const resultsByEngine = new Map<string, RowResult[]>();
   for (let round = 1; round <= rounds; round++) {
     for (const { name, relativeSpeed } of targets) {
       if (unavailable.has(name)) continue;
       progress.beginStep(`${title}, round ${round} of ${rounds}: ${name}`);
       const done = await withTempDirectory(request.directory, (directory) =>
-        runPlan({ ...stage, secondsMax, directory, engine: name, round }, request.log),
+        runPlan(
+          { ...stage, secondsMax, pauseSeconds, directory, engine: name, round },
+          request.log,
+        ),
       );
       progress.endStep(estimateStageSeconds(stage, secondsMax, relativeSpeed));
       resultsByEngine.set(name, [...(resultsByEngine.get(name) ?? []), ...done]);
@@ -96,7 +100,8 @@ type StageSelection = Pick<StagesOptions, "selectedWorkloads" | "callers" | "siz
  * Groups the workloads into stages, each of which uses a new database. For each data set:
  * - Each fill workload gets one stage per concurrency level.
  * - The db_bench workloads on preloaded data share one stage.
- * - The YCSB workloads share one stage per concurrency level.
+ * - The YCSB workloads share two stages per concurrency level. D and E have their own, because
+ *   compactions of the other workloads' updates would slow them.
  */
 function planStages({ selectedWorkloads, callers, sizes }: StageSelection): Stage[] {
   const selected = workloads.filter(
@@ -113,14 +118,22 @@ function planStages({ selectedWorkloads, callers, sizes }: StageSelection): Stag
     const stages: Stage[] = [
       ...rowsOfKind("fill").map((row) => ({ ...dataset, kind: "fill" as const, rows: [row] })),
       { ...dataset, kind: "stored", rows: rowsOfKind("stored") },
-      ...callers.map((count) => ({
-        ...dataset,
-        kind: "ycsb" as const,
-        rows: rowsOfKind("ycsb").filter((row) => row.callers === count),
-      })),
+      ...callers.flatMap((count) =>
+        [false, true].map((inserts) => ({
+          ...dataset,
+          kind: "ycsb" as const,
+          rows: rowsOfKind("ycsb").filter(
+            (row) => row.callers === count && hasInserts(row.workload) === inserts,
+          ),
+        })),
+      ),
     ];
     return stages.filter(({ rows }) => rows.length > 0);
   });
+}
+
+function hasInserts(workload: string): boolean {
+  return (getWorkload(workload).mix?.insert ?? 0) > 0;
 }
 
 function stageTitle({ kind, rows, n, valueBytes }: Stage): string {
@@ -149,7 +162,7 @@ function estimateStageSeconds(stage: Stage, secondsMax: number, relativeSpeed = 
 async function runPlan(plan: EnginePlan, log: (line: string) => void): Promise<RowResult[]> {
   const done: RowResult[] = [];
   const perRowMs = plan.secondsMax * 3000;
-  const loadMs = (plan.n / loadRateMin) * 1000;
+  const loadMs = (plan.n / loadRateMin + (plan.pauseSeconds ?? 0)) * 1000;
   const exitStatus = await runChild<RowResult>({
     script: "child",
     argument: JSON.stringify(plan),

@@ -5,8 +5,10 @@ import { loadHistograms } from "../lib/latency.ts";
 import type { BenchMetric, ScenarioInput, ScenarioPhase } from "../lib/scenario.ts";
 import { cold } from "./scenarios/cold.ts";
 import { growthLarge, growthSmall } from "./scenarios/growth.ts";
+import { capacityLoad, capacityRead, large } from "./scenarios/large.ts";
 import { loop } from "./scenarios/loop.ts";
 import { memory } from "./scenarios/memory.ts";
+import { mixed } from "./scenarios/mixed.ts";
 import { paced } from "./scenarios/paced.ts";
 import { openClean, openKilled, replayLog, writeAll, writeLog } from "./scenarios/recovery.ts";
 
@@ -22,6 +24,10 @@ const phases: Readonly<Record<string, ScenarioPhase>> = {
   writeAll,
   openClean,
   openKilled,
+  large,
+  mixed,
+  capacityLoad,
+  capacityRead,
 };
 /** Phases that end with SIGKILL to simulate a crash. */
 const crashingPhases = ["writeLog", "openClean"];

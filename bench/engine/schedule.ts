@@ -5,8 +5,8 @@ import { estimateMicroSeconds, microSuiteNames } from "./micro/runner.ts";
 import type { BenchOptions } from "./options.ts";
 import { estimateStagesSeconds } from "./rounds.ts";
 import {
+  dbBenchScenarioNames,
   type EngineScenarioName,
-  engineScenarioNames,
   estimateScenarioSeconds,
 } from "./scenario-runner.ts";
 import type { TargetAdapter } from "./target.ts";
@@ -27,7 +27,7 @@ export function buildSchedule({ command, operands, sizes }: BenchOptions): Bench
       return {
         suites: microSuiteNames,
         sizes: [...[100, 1024, 4096].map((valueBytes) => ({ n, valueBytes })), large],
-        scenarios: engineScenarioNames.map((scene) => ({ scene, ...large })),
+        scenarios: dbBenchScenarioNames.map((scene) => ({ scene, ...large })),
       };
     }
     case "micro":
@@ -47,11 +47,11 @@ export function estimateScheduleSeconds(
   options: BenchOptions,
   targets: readonly TargetAdapter[],
 ): number {
-  const { rounds } = options;
+  const { rounds, secondsMax, pauseSeconds } = options;
   const engines = targets.map(({ name }) => name);
   const speeds = targets.map(({ relativeSpeed = 1 }) => relativeSpeed);
   const durations = scenarios.map((scene) =>
-    estimateScenarioSeconds(scene.scene, { ...scene, engines, rounds }),
+    estimateScenarioSeconds(scene.scene, { ...scene, engines, rounds, secondsMax, pauseSeconds }),
   );
   return (
     estimateMicroSeconds(suites) +

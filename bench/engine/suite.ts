@@ -14,6 +14,7 @@ import {
   watchStealTime,
 } from "../report/environment.ts";
 import { type BenchReport, ReportWriter } from "../report/report.ts";
+import { shapeTables } from "../report/shape-tables.ts";
 import {
   costsTable,
   everwriteName,
@@ -30,7 +31,7 @@ import { runEngineScenario } from "./scenario-runner.ts";
 import { type BenchSchedule, buildSchedule, estimateScheduleSeconds } from "./schedule.ts";
 import type { TargetAdapter } from "./target.ts";
 import { allTargets } from "./targets/all.ts";
-import { baseline, useBaseline } from "./targets/baseline.ts";
+import { useBaselines } from "./targets/baseline.ts";
 
 interface Engines {
   readonly targets: readonly TargetAdapter[];
@@ -50,7 +51,7 @@ export async function runEngineSuite(
   const { json, peersDirectory, directory = tmpdir() } = options;
   const { note, print, command } = output;
   if (peersDirectory !== undefined) usePeersDirectory(peersDirectory);
-  if (options.baselineDirectory !== undefined) useBaseline(options.baselineDirectory);
+  useBaselines(options.baselineDirectories);
   const schedule = buildSchedule(options);
   const engines = installDependencies(schedule, options, note);
   const seconds = estimateScheduleSeconds(schedule, options, engines.available);
@@ -112,19 +113,19 @@ async function runSchedule(
     for (const line of report.notes) print(`- ${line}`);
   }
   for (const scene of scenarios) {
-    const { rounds, selectedWorkloads, secondsMax } = options;
     const names = engines.available.map(({ name }) => name);
-    const context = { rounds, selectedWorkloads, secondsMax, directory, progress, engines: names };
-    const result = await runEngineScenario({ ...scene, ...context });
+    const context = { directory, progress, engines: names };
+    const result = await runEngineScenario({ ...options, ...scene, ...context });
     results.add({ scenes: [result] });
-    print(`\n${metricsTable(result).trimEnd()}`);
+    const table = result.shape === undefined ? metricsTable(result) : shapeTables(result);
+    print(`\n${table.trimEnd()}`);
   }
 }
 
 /** Installs the measurement tools, and any other engines that the run compares with Everwrite. */
 function installDependencies(
   { suites, sizes, scenarios }: BenchSchedule,
-  { peers, baselineDirectory }: BenchOptions,
+  { peers }: BenchOptions,
   note: (line: string) => void,
 ): Engines {
   const runsEngines = sizes.length > 0 || scenarios.length > 0;
@@ -133,10 +134,9 @@ function installDependencies(
     ...(runsEngines ? [histogramPackage] : []),
   ];
   installTools(tools, note);
-  const targets = allTargets.filter(({ name, package: packageName }) =>
-    name === baseline.name
-      ? baselineDirectory !== undefined
-      : packageName === undefined || (runsEngines && peers.includes(name)),
+  const targets = allTargets().filter(
+    ({ name, package: packageName }) =>
+      packageName === undefined || (runsEngines && peers.includes(name)),
   );
   const failures = installPeers(
     targets.flatMap(({ package: packageName }) => packageName ?? []),

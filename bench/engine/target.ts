@@ -20,6 +20,8 @@ export interface TargetScanOptions {
   readonly reverse?: boolean;
   /** Maximum number of entries. Unlimited by default. */
   readonly count?: number;
+  /** Receives each entry, for verification. */
+  readonly onEntry?: (key: Uint8Array, value: Uint8Array) => void;
 }
 
 /** An open database of the engine being benchmarked. */

@@ -14,9 +14,11 @@ import {
   alignColumns,
   everwriteName,
   formatFigure,
+  higherIsBetterUnits,
   isBaseline,
   isEverwrite,
   metricLabel,
+  scenarioTitle,
 } from "./table.ts";
 
 export interface ResultChange extends SamplePair {
@@ -25,8 +27,6 @@ export interface ResultChange extends SamplePair {
   readonly verdict: ChangeVerdict;
 }
 
-/** Units in which a higher value is better. For all other units, lower is better. */
-const higherIsBetterUnits = ["/s", "%"];
 /** Warn of machine noise if more than this fraction of the other databases' results changed. */
 const peerChangeTolerance = 0.1;
 
@@ -123,7 +123,7 @@ function metricPairs(before: BenchReport, after: BenchReport): LabeledPair[] {
       };
       // Skip metrics without a unit. They are informational counts, neither better nor worse.
       if (values.after.length === 0 || unit === "") return [];
-      const label = `${scene.scene}: ${metricLabel(name)}, ${unit}`;
+      const label = `${scenarioTitle(scene)}: ${metricLabel(name)}, ${unit}`;
       return [
         {
           ...pairLabels(label, engine),

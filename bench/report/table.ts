@@ -12,6 +12,11 @@ import type { BenchReport } from "./report.ts";
 
 export const everwriteName = "everwrite";
 export const baselineName = "(driver)";
+/** The name, or the start of the name, of a build given with `--baseline`. */
+export const otherBuildName = "baseline";
+
+/** Units in which a higher value is better. For all other units, lower is better. */
+export const higherIsBetterUnits = ["/s", "%"];
 
 /** True for `everwrite` and for variants such as `everwrite-sync`. */
 export function isEverwrite(engine: string): boolean {
@@ -21,6 +26,15 @@ export function isEverwrite(engine: string): boolean {
 /** Names in parentheses are no-op baselines, which measure the harness overhead. */
 export function isBaseline(engine: string): boolean {
   return engine.startsWith("(");
+}
+
+function isOtherBuild(engine: string): boolean {
+  return engine.startsWith(otherBuildName);
+}
+
+/** True for a database other than Everwrite. */
+export function isPeer(engine: string): boolean {
+  return !isEverwrite(engine) && !isBaseline(engine) && !isOtherBuild(engine);
 }
 
 /** Aligns the first column left and the others right. */
@@ -43,13 +57,21 @@ export function alignColumns(lines: readonly (readonly string[])[]): string {
 export function ratesTable({ rows }: BenchReport): string {
   const engines = rows[0]?.engines.map(({ engine }) => engine) ?? [];
   const parts = groupByDataset(rows).map(([title, members]) => {
-    const head = ["operations/s", "survives", ...engines, "vs best peer"];
-    const lines = members.map((row) => [
-      rowLabel(row),
-      row.durability === "read" ? "" : row.durability === "os" ? "kill -9" : row.durability,
-      ...row.engines.map(rateCell),
-      ratioCell(row),
-    ]);
+    const hasBuilds = engines.some(isOtherBuild);
+    const ratioHeads = ["vs best peer", ...(hasBuilds ? ["vs best baseline"] : [])];
+    const head = ["operations/s", "survives", ...engines, ...ratioHeads];
+    const lines = members.flatMap((row) => {
+      const rates = [
+        rowLabel(row),
+        row.durability === "read" ? "" : row.durability === "os" ? "kill -9" : row.durability,
+        ...row.engines.map(rateCell),
+        ratioCell(row, isPeer),
+        ...(hasBuilds ? [ratioCell(row, isOtherBuild)] : []),
+      ];
+      // The disk's sync latency varies between rounds far more than the CPU time does.
+      if (row.durability !== "power cut") return [rates];
+      return [rates, [`${rowLabel(row)}, CPU µs per put`, "", ...row.engines.map(cpuCell)]];
+    });
     return `${title}\n${alignColumns([head, ...lines])}`;
   });
   return parts.join("\n");
@@ -73,13 +95,14 @@ export function rateSummary({ rounds }: EngineRow): MedianAndRange | undefined {
   return medianAndRange(rounds.map(({ rate }) => rate));
 }
 
-/** Returns the fastest engine other than Everwrite and the baselines. */
+/** Returns the fastest of the engines that `isCandidate` accepts. */
 export function fastestOtherEngine(
   row: ReportRow,
+  isCandidate = isPeer,
 ): { readonly engine: string; readonly rate: MedianAndRange } | undefined {
   let best: { readonly engine: string; readonly rate: MedianAndRange } | undefined;
   for (const engine of row.engines) {
-    if (isEverwrite(engine.engine) || isBaseline(engine.engine)) continue;
+    if (!isCandidate(engine.engine)) continue;
     const rate = rateSummary(engine);
     if (rate === undefined || (best !== undefined && best.rate.median >= rate.median)) continue;
     best = { engine: engine.engine, rate };
@@ -125,9 +148,18 @@ export function rateCell(engine: EngineRow): string {
   return `${formatFigure(rate.median)}${timeLimitMarker} (${range})`;
 }
 
-function ratioCell(row: ReportRow): string {
+function cpuCell({ rounds }: EngineRow): string {
+  const cpu = medianAndRange(rounds.map(cpuMicrosecondsPerOperation));
+  return cpu === undefined ? "—" : formatFigure(cpu.median);
+}
+
+function cpuMicrosecondsPerOperation({ cpuSeconds, operations }: Measurement): number {
+  return (cpuSeconds / operations) * 1e6;
+}
+
+function ratioCell(row: ReportRow, isCandidate: (engine: string) => boolean): string {
   const everwrite = row.engines.find(({ engine }) => engine === everwriteName);
-  const best = fastestOtherEngine(row);
+  const best = fastestOtherEngine(row, isCandidate);
   const rate = everwrite === undefined ? undefined : rateSummary(everwrite);
   if (everwrite === undefined || everwrite.absent !== undefined) return "—";
   if (rate === undefined || best === undefined) return "—";
@@ -167,10 +199,7 @@ function costLine(row: ReportRow, engine: EngineRow): string[] {
       median(({ cpuSeconds }) => cpuSeconds),
       fixed,
     ),
-    show(
-      median(({ cpuSeconds, operations }) => (cpuSeconds / operations) * 1e6),
-      fixed,
-    ),
+    show(median(cpuMicrosecondsPerOperation), fixed),
     show(
       median(({ peakBytes }) => peakBytes),
       formatSize,
@@ -202,6 +231,10 @@ function abbreviateRate(rate: number): string {
   if (rate >= 999_500) return `${(rate / 1e6).toFixed(2)}M`;
   if (rate >= 9_950) return `${Math.round(rate / 1000)}k`;
   return rate >= 1000 ? `${(rate / 1000).toFixed(1)}k` : String(Math.round(rate));
+}
+
+export function scenarioTitle({ scene, shape }: ScenarioReport): string {
+  return shape === undefined ? scene : `${scene} ${shape}`;
 }
 
 export function metricsTable({ scene, n, valueBytes, facts, failures }: ScenarioReport): string {

@@ -25,7 +25,7 @@ export function putAll(level: PeerLevel, entries: readonly BatchEntry[]): Promis
 }
 
 export async function scanLevel(level: PeerLevel, request: TargetScanOptions): Promise<number> {
-  const { from, reverse = false, count } = request;
+  const { from, reverse = false, count, onEntry } = request;
   const options: Record<string, unknown> = { reverse, limit: count ?? -1 };
   if (from !== undefined) options[reverse ? "lte" : "gte"] = from;
   const iterator = level.iterator(options);
@@ -33,6 +33,7 @@ export async function scanLevel(level: PeerLevel, request: TargetScanOptions): P
   for (;;) {
     const pairs = await iterator.nextv(Math.min(1000, count ?? 1000));
     entries += pairs.length;
+    if (onEntry !== undefined) for (const pair of pairs) onEntry(pair[0], pair[1]);
     if (pairs.length === 0 || entries === count) break;
   }
   await iterator.close();

@@ -1,6 +1,6 @@
 /** The engines that can be compared, in the order of the tables. */
 import type { TargetAdapter } from "../target.ts";
-import { baseline } from "./baseline.ts";
+import { baselineTargets } from "./baseline.ts";
 import { classicLevel } from "./classic-level.ts";
 import { everwrite } from "./everwrite.ts";
 import { lmdb } from "./lmdb.ts";
@@ -8,18 +8,14 @@ import { noopTarget } from "./noop.ts";
 import { rocksdb } from "./rocksdb.ts";
 import { sqlite } from "./sqlite.ts";
 
-export const allTargets: readonly TargetAdapter[] = [
-  everwrite,
-  baseline,
-  classicLevel,
-  lmdb,
-  rocksdb,
-  sqlite,
-  noopTarget,
-];
+export const peerTargets: readonly TargetAdapter[] = [classicLevel, lmdb, rocksdb, sqlite];
+
+export function allTargets(): TargetAdapter[] {
+  return [everwrite, ...baselineTargets(), ...peerTargets, noopTarget];
+}
 
 export function getTarget(name: string): TargetAdapter {
-  const found = allTargets.find((target) => target.name === name);
+  const found = allTargets().find((target) => target.name === name);
   if (found === undefined) throw new Error(`unknown engine ${name}`);
   return found;
 }

@@ -21,7 +21,7 @@ export function engineTarget(engine: Engine): BenchTarget {
     get: (key) => engine.get(key),
     getSync: (key) => engine.getSync(key),
     getMany: (keys) => engine.getMany(keys),
-    scan: async ({ from, reverse = false, count }: TargetScanOptions) => {
+    scan: async ({ from, reverse = false, count, onEntry }: TargetScanOptions) => {
       const scan = engine.scan(
         reverse ? { lte: from, limit: count, reverse } : { gte: from, limit: count },
       );
@@ -29,6 +29,7 @@ export function engineTarget(engine: Engine): BenchTarget {
       for (;;) {
         const pairs = await scan.nextMany(Math.min(1000, count ?? 1000));
         entries += pairs.length;
+        if (onEntry !== undefined) for (const pair of pairs) onEntry(pair[0], pair[1]);
         if (pairs.length === 0 || entries === count) break;
       }
       await scan.close();
@@ -42,7 +43,11 @@ export function engineTarget(engine: Engine): BenchTarget {
     engineStats: () => {
       const stats = engine.stats();
       const levels = stats.levels.filter(({ tables }) => tables > 0);
+      const level0Tables = levels.find(({ level }) => level === 0)?.tables ?? 0;
       return {
+        level0Tables,
+        tables: levels.reduce((sum, { tables }) => sum + tables, 0),
+        sortedRuns: level0Tables + levels.filter(({ level }) => level > 0).length,
         levels: levels.map(({ level, bytes }) => `L${level} ${bytes >> 20} MiB`).join(", "),
         writeAmplification: stats.writeAmplification,
         flushes: stats.flushes,

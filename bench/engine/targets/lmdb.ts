@@ -51,7 +51,7 @@ export const lmdb: TargetAdapter = {
       get: (key) => database.get(key),
       getSync: (key) => database.get(key),
       getMany: (keys) => database.getMany(keys),
-      scan: async ({ from, reverse = false, count }: TargetScanOptions) => {
+      scan: async ({ from, reverse = false, count, onEntry }: TargetScanOptions) => {
         // Do not build the options with object spread, which halves lmdb's seek rate on Node 20.
         const options =
           from === undefined ? { limit: count, reverse } : { start: from, limit: count, reverse };
@@ -60,6 +60,7 @@ export const lmdb: TargetAdapter = {
         for (const { key, value } of database.getRange(options)) {
           bytes += key.length + value.length;
           entries += 1;
+          onEntry?.(key, value);
         }
         return bytes > 0 ? entries : 0;
       },

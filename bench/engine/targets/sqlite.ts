@@ -59,13 +59,14 @@ function createTarget(database: Sqlite): BenchTarget {
     get: find,
     getSync: find,
     getMany: (keys) => keys.map(find),
-    scan: async ({ from, reverse = false, count = -1 }: TargetScanOptions) => {
+    scan: async ({ from, reverse = false, count = -1, onEntry }: TargetScanOptions) => {
       const statement = reverse ? scanReverse : scanForward;
       let entries = 0;
       let bytes = 0;
       for (const { key, value } of statement.iterate(from ?? (reverse ? highest : lowest), count)) {
         bytes += key.length + value.length;
         entries += 1;
+        onEntry?.(key, value);
       }
       return bytes > 0 ? entries : 0;
     },

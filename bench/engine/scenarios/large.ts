@@ -1,0 +1,148 @@
+/**
+ * Measures data sets that are larger than the cache. `large` runs in one process. `capacity` loads
+ * in one process and reads in another, to measure the time to open the database.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { latencySampleInterval } from "../../lib/latency.ts";
+import { diskBytes, peakBytes, sampleResources } from "../../lib/resources.ts";
+import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
+import { baselineName } from "../../report/table.ts";
+import { runOperations } from "../drive.ts";
+import { drainBackgroundWork } from "../row-runner.ts";
+import { entriesPerScan, ShapeDriver, type ShapeOperation } from "../shape-driver.ts";
+import type { BenchTarget } from "../target.ts";
+import { getTarget } from "../targets/all.ts";
+
+const mebibyte = 2 ** 20;
+const overwriteCallers = 128;
+const warmUpSeconds = 0.3;
+/** The no-op baseline has no background work or cache, so a short measurement is enough. */
+const noopSeconds = 0.2;
+
+type Row = readonly [name: string, value: number | undefined, unit: string];
+
+export async function large(request: ScenarioInput): Promise<BenchMetric[]> {
+  const { engine, directory, n } = request;
+  const isNoop = engine === baselineName;
+  const seconds = isNoop ? noopSeconds : request.secondsMax;
+  const driver = createShapeDriver(request);
+  const target = await getTarget(engine).open({ directory, durable: false });
+  const before = sampleResources();
+  const dataBytes = await driver.load(target);
+  const load: Row = ["load", (1000 * n) / (performance.now() - before.sampledAt), "/s"];
+  if (!isNoop) await sleep(1000 * request.pauseSeconds);
+  const diskAtFirstRead = diskBytes(directory);
+  const reads = await measureReads(driver, target, seconds);
+  const wait = await measureDrain(target);
+  const written = writtenBytesSince(before.writtenBytes);
+  const diskAfterDrain = diskBytes(directory);
+  const overwrites = { operate: () => driver.overwrite(target), onResult: ignore };
+  const overwriteRate = await measureRate(overwrites, overwriteCallers, seconds);
+  const rates: Row[] = [load, ...reads, [`overwrite ×${overwriteCallers}`, overwriteRate, "/s"]];
+  const costs: Row[] = [
+    ["disk / data", diskAtFirstRead / dataBytes, "×"],
+    ["disk / data, after compactions", diskAfterDrain / dataBytes, "×"],
+    ["bytes written / data", written === undefined ? undefined : written / dataBytes, "×"],
+    ["compaction wait after the reads", wait, "s"],
+    ["peak memory", peakBytes() / mebibyte, "MiB"],
+  ];
+  await target.close();
+  return toMetrics(engine, isNoop ? rates : [...rates, ...costs]);
+}
+
+/** Loads the data set, waits for compactions and closes the database. */
+export async function capacityLoad(request: ScenarioInput): Promise<BenchMetric[]> {
+  const { engine, directory, n } = request;
+  const driver = createShapeDriver(request);
+  const target = await getTarget(engine).open({ directory, durable: false });
+  const before = sampleResources();
+  const dataBytes = await driver.load(target);
+  const rate = (1000 * n) / (performance.now() - before.sampledAt);
+  const wait = await measureDrain(target);
+  await target.close();
+  const written = writtenBytesSince(before.writtenBytes);
+  return toMetrics(engine, [
+    ["load", rate, "/s"],
+    ["compaction wait after the load", wait, "s"],
+    ["disk / data", diskBytes(directory) / dataBytes, "×"],
+    ["bytes written / data", written === undefined ? undefined : written / dataBytes, "×"],
+    ["peak memory while loading", peakBytes() / mebibyte, "MiB"],
+  ]);
+}
+
+/** Opens the database that `capacityLoad` left, and reads from it. */
+export async function capacityRead(request: ScenarioInput): Promise<BenchMetric[]> {
+  const { engine, directory, secondsMax } = request;
+  const driver = createShapeDriver(request);
+  const startedAt = performance.now();
+  const target = await getTarget(engine).open({ directory, durable: false });
+  const openMs = performance.now() - startedAt;
+  await driver.get(target);
+  const firstGetMs = performance.now() - startedAt;
+  const reads = await measureReads(driver, target, secondsMax);
+  await target.close();
+  return toMetrics(engine, [
+    ["open", openMs, "ms"],
+    ["open and first get", firstGetMs, "ms"],
+    ...reads,
+    ["peak memory while reading", peakBytes() / mebibyte, "MiB"],
+  ]);
+}
+
+export function createShapeDriver({ engine, shape, n }: ScenarioInput): ShapeDriver {
+  if (shape === undefined) throw new Error("the scenario needs a shape");
+  return new ShapeDriver({ shape, n, skipVerification: engine === baselineName });
+}
+
+async function measureReads(
+  driver: ShapeDriver,
+  target: BenchTarget,
+  seconds: number,
+): Promise<Row[]> {
+  const operations: [string, ShapeOperation][] = [
+    ["uniform get", driver.gets(target, "uniform")],
+    ["skewed get", driver.gets(target, "skewed")],
+    [`scan of ${entriesPerScan} entries`, { operate: () => driver.scan(target), onResult: ignore }],
+  ];
+  const rows: Row[] = [];
+  for (const [name, operation] of operations) {
+    await measureRate(operation, 1, Math.min(seconds, warmUpSeconds));
+    rows.push([name, await measureRate(operation, 1, seconds), "/s"]);
+  }
+  return rows;
+}
+
+async function measureRate(
+  operation: ShapeOperation,
+  callers: number,
+  secondsMax: number,
+): Promise<number> {
+  const startedAt = performance.now();
+  const { operations, endedAt } = await runOperations({
+    ...operation,
+    operations: Number.POSITIVE_INFINITY,
+    secondsMax,
+    callers,
+    sampleEvery: latencySampleInterval,
+  });
+  return (1000 * operations) / (endedAt - startedAt);
+}
+
+/** Waits for flushes and compactions, and returns the duration in seconds. */
+async function measureDrain(target: BenchTarget): Promise<number> {
+  const startedAt = performance.now();
+  return ((await drainBackgroundWork(target, startedAt)) - startedAt) / 1000;
+}
+
+function writtenBytesSince(before: number | undefined): number | undefined {
+  const { writtenBytes } = sampleResources();
+  return before === undefined || writtenBytes === undefined ? undefined : writtenBytes - before;
+}
+
+function toMetrics(engine: string, rows: readonly Row[]): BenchMetric[] {
+  return rows.flatMap(([name, value, unit]) =>
+    value === undefined ? [] : [{ engine, name, value, unit }],
+  );
+}
+
+function ignore(): void {}
