@@ -18,6 +18,8 @@ const unitsPerChunk = 1 << log2UnitsPerChunk;
 const unitIndexMask = unitsPerChunk - 1;
 /** Block size used to estimate how many blocks the cache holds; see `shouldAdmit`. */
 const typicalBlockBytes = 4 << 10;
+/** A cache that was full has room again once its usage falls to this fraction. */
+const refillBelowFraction = 7 / 8;
 
 /** The first two memory chunks are only 512 KiB and 2 MiB, to keep small databases cheap. */
 const firstChunkUnits = [(512 << 10) >>> log2UnitBytes, (2 << 20) >>> log2UnitBytes];
@@ -130,9 +132,9 @@ export class BlockCache {
       const chunk = this.#chunks[(slot - 1) >>> log2UnitsPerChunk]!;
       this.#evict(chunk, (slot - 1) & unitIndexMask);
     }
-    if (this.#usedBytes > 0) return;
-    // A compaction has replaced every cached table. Refill the cache from its start, so that
-    // prefetching resumes and allocated chunks are reused before new ones are added.
+    if (this.#usedBytes > refillBelowFraction * this.bytesMax) return;
+    // Compactions have freed much of the cache. Refill it from its start, so that prefetching
+    // resumes and allocated chunks are reused before new ones are added.
     this.#clockHandChunk = 0;
     this.#clockHandUnit = 0;
     this.#hasFilledOnce = false;
@@ -140,19 +142,21 @@ export class BlockCache {
 
   /**
    * Frees `need` contiguous 512-byte units by CLOCK eviction and returns the index of the first.
-   * The loop ends because its first pass over the cache clears every referenced bit.
+   * Until the hand wraps around, only free extents are used. The loop ends because the next pass
+   * over the cache clears every referenced bit.
    */
   #allocate(need: number): number {
     for (;;) {
       if (this.#clockHandChunk === this.#chunks.length) this.#addChunk();
       const chunk = this.#chunks[this.#clockHandChunk]!;
+      const { hasRoom } = this;
       let from = this.#clockHandUnit;
       let to = from;
       while (to < chunk.unitCount && to - from < need) {
         const state = chunk.extentStates[to]!;
         const next = to + bytesToUnits(state >>> 1);
-        if ((state & 1) !== 0 && chunk.ownerSlotArrays[to] !== undefined) {
-          chunk.extentStates[to] = state & ~1;
+        if (((state & 1) !== 0 || hasRoom) && chunk.ownerSlotArrays[to] !== undefined) {
+          if (!hasRoom) chunk.extentStates[to] = state & ~1;
           from = next;
         }
         to = next;

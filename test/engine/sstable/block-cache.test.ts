@@ -87,6 +87,20 @@ test("hasRoom is true until the clock hand first wraps around", () => {
   expect(new BlockCache(0).hasRoom).toBe(false);
 });
 
+test("the space of a deleted table is refilled without evicting other blocks", () => {
+  const cache = new BlockCache(32 << 10);
+  const [kept, deleted, added] = [new Int32Array(5), new Int32Array(5), new Int32Array(5)];
+  for (let block = 0; block < 5; block++)
+    for (const slots of [kept, deleted]) put(cache, slots, block, 4096);
+  expect(cache.hasRoom).toBe(false);
+  const keptBefore = [...kept];
+  cache.evictTable(deleted);
+  for (let block = 0; block < 4; block++) put(cache, added, block, 4096);
+  expect(cache.hasRoom).toBe(true);
+  expect([...kept]).toEqual(keptBefore);
+  expect(cache.usedBytes).toBe(32 << 10);
+});
+
 test("a full cache admits a block on its second recent miss", () => {
   const cache = new BlockCache(32 << 10);
   const slots = new Int32Array(100);
