@@ -12,4 +12,9 @@ export interface Clock {
    * periodic background work.
    */
   setBackgroundTimer?(ms: number, task: () => Promise<void>): () => void;
+  /**
+   * Resolves once the thread pool has run a task that does no I/O, and never rejects. A test clock
+   * omits this method, because its disk does not use the pool.
+   */
+  runEmptyPoolTask?(): Promise<void>;
 }

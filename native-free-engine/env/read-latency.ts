@@ -1,33 +1,44 @@
 /**
- * Chooses between synchronous and asynchronous reads. A read from the page cache takes about 1 µs
- * synchronously and 40 µs asynchronously. A read from the disk takes milliseconds. The engine
- * switches to asynchronous mode after one slow read, and back after several consecutive fast reads.
+ * Chooses between synchronous and asynchronous reads. A read from the page cache takes a few
+ * microseconds synchronously and 40 µs asynchronously. A read from the disk takes milliseconds.
+ *
+ * A busy CPU also delays reads by milliseconds, and must not be mistaken for a slow disk:
+ * - The OS may preempt one synchronous read in a few hundred, so an isolated slow read is ignored.
+ * - An asynchronous read waits for a pool thread and then for the event loop. An empty task that is
+ *   queued just before the read has the same waits, so the read is timed from the end of that task.
  */
 import type { Clock } from "./clock.ts";
 
-/** If a synchronous read takes longer than this, later reads are asynchronous. */
-export const slowReadMs = 2;
+/** A synchronous read counts as slow above this latency. */
+const slowReadMs = 2;
+/** Fast synchronous reads needed to ignore one slow read. */
+const fastReadsPerIgnoredRead = 32;
+/** Limits how many more reads block the event loop when a fast disk becomes slow. */
+const ignoredReadsMax = 2;
 /** An asynchronous read counts as fast below this latency, excluding queueing. */
-export const fastReadMs = 1;
-/** Consecutive fast reads needed to return to synchronous mode. */
-export const fastReadsNeeded = 3;
-/** Default size of Node's thread pool. Used to estimate how long a read waited for a thread. */
+const fastReadMs = 1;
+/** Consecutive fast samples needed to return to synchronous mode. */
+const fastSamplesNeeded = 3;
+/** Default size of Node's thread pool. Used to estimate how long a read waited for other reads. */
 const poolThreads = 4;
 
 export class ReadLatencyMonitor {
   readonly #clock: Clock;
-  #allowsSyncReads: boolean;
-  #fastReadsUntilSyncMode = 1;
+  /** Reads are synchronous while this is 0. */
+  #fastSamplesUntilSyncMode: number;
+  /** Each fast synchronous read adds 1. Each ignored read costs `fastReadsPerIgnoredRead`. */
+  #fastReadCredit = 0;
   #readsInFlight = 0;
+  #isSampling = false;
 
-  /** If `startsSlow` is set, reads are asynchronous until one takes less than `fastReadMs`. */
+  /** If `startsSlow` is set, reads are asynchronous until one is fast. */
   constructor(clock: Clock, options: { readonly startsSlow: boolean } = { startsSlow: false }) {
     this.#clock = clock;
-    this.#allowsSyncReads = !options.startsSlow;
+    this.#fastSamplesUntilSyncMode = options.startsSlow ? 1 : 0;
   }
 
   allowsSyncReads(): boolean {
-    return this.#allowsSyncReads;
+    return this.#fastSamplesUntilSyncMode === 0;
   }
 
   /** Returns the start time to pass to `endSyncRead`. */
@@ -37,28 +48,47 @@ export class ReadLatencyMonitor {
 
   /** Records the latency of a synchronous read. Call this even if the read failed. */
   endSyncRead(startedAt: number): void {
-    if (this.#clock.elapsed() - startedAt <= slowReadMs) return;
-    this.#allowsSyncReads = false;
-    this.#fastReadsUntilSyncMode = fastReadsNeeded;
+    if (this.#clock.elapsed() - startedAt <= slowReadMs) {
+      if (this.#fastReadCredit < ignoredReadsMax * fastReadsPerIgnoredRead) this.#fastReadCredit++;
+    } else if (this.#fastReadCredit >= fastReadsPerIgnoredRead) {
+      this.#fastReadCredit -= fastReadsPerIgnoredRead;
+    } else {
+      this.#fastReadCredit = 0;
+      this.#fastSamplesUntilSyncMode = fastSamplesNeeded;
+    }
   }
 
-  /** Runs an asynchronous read, and records its latency if it succeeds. */
+  /**
+   * Runs an asynchronous read. In asynchronous mode, one read at a time is sampled. Concurrent
+   * samples would all seem fast after a single pause of the event loop.
+   */
   async timeAsyncRead<T>(read: () => Promise<T>): Promise<T> {
-    const startedAt = this.#clock.elapsed();
-    const queueFactor = 1 + Math.floor(this.#readsInFlight / poolThreads);
-    this.#readsInFlight++;
+    const earlierReads = this.#readsInFlight++;
     try {
-      const result = await read();
-      this.#recordAsyncRead(this.#clock.elapsed() - startedAt < fastReadMs * queueFactor);
-      return result;
+      if (this.#isSampling || this.allowsSyncReads()) return await read();
+      return await this.#sample(read, earlierReads);
     } finally {
       this.#readsInFlight--;
     }
   }
 
-  #recordAsyncRead(isFast: boolean): void {
-    if (this.#allowsSyncReads) return;
-    this.#fastReadsUntilSyncMode = isFast ? this.#fastReadsUntilSyncMode - 1 : fastReadsNeeded;
-    if (this.#fastReadsUntilSyncMode <= 0) this.#allowsSyncReads = true;
+  async #sample<T>(read: () => Promise<T>, earlierReads: number): Promise<T> {
+    const clock = this.#clock;
+    // The estimate of queueing also covers the descriptor cache, which the empty task bypasses.
+    let fastUntil = clock.elapsed() + fastReadMs * (1 + Math.floor(earlierReads / poolThreads));
+    const emptyTask = clock.runEmptyPoolTask?.().then(() => {
+      fastUntil = Math.max(fastUntil, clock.elapsed() + fastReadMs);
+    });
+    this.#isSampling = true;
+    try {
+      const result = await read();
+      const endedAt = clock.elapsed();
+      await emptyTask;
+      this.#fastSamplesUntilSyncMode =
+        endedAt < fastUntil ? this.#fastSamplesUntilSyncMode - 1 : fastSamplesNeeded;
+      return result;
+    } finally {
+      this.#isSampling = false;
+    }
   }
 }

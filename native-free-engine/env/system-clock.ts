@@ -3,6 +3,7 @@
  * Call `sleep` only while work is pending, or the process cannot exit.
  */
 
+import { randomBytes } from "node:crypto";
 import { clearTimeout, performance, setImmediate, setTimeout } from "../base/real-timers.ts";
 import type { Clock } from "./clock.ts";
 
@@ -15,6 +16,8 @@ export const systemClock: Clock = {
     const timer = setTimeout(task, ms).unref();
     return () => clearTimeout(timer);
   },
+  // Node has no empty pool task. Generating one random byte is the cheapest without I/O.
+  runEmptyPoolTask: () => new Promise((resolve) => randomBytes(1, () => resolve())),
 };
 
 function nextTurn(): Promise<void> {

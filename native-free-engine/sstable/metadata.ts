@@ -8,6 +8,7 @@ import { readU32, writeU32 } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
 import { checksum, locationSeed } from "../base/hash.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
+import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { corruptionError, EngineError, errorMessage, hasCode, isEngineError } from "../errors.ts";
 import { filterHeaderBytes, readFilter, type TableFilter, writeFilter } from "./bloom-filter.ts";
 import { type Footer, footerBytes, readFooter, trailerBytes, writeFooter } from "./format.ts";
@@ -129,24 +130,41 @@ export function decodeMetadata(
   return { index, offsets, filter, properties, hashSeed, footerAt: metadataAt + footerAt, bytes };
 }
 
-/** Reads and verifies a table's metadata. Throws CORRUPTION or the disk's error. */
-export function readMetadata(file: DiskFile, number: number): TableMetadata {
+/**
+ * Reads and verifies a table's metadata. Throws CORRUPTION or the disk's error. `readLatency` times
+ * only the reads, because decoding can take as long as a slow read.
+ */
+export function readMetadata(
+  file: DiskFile,
+  number: number,
+  readLatency?: ReadLatencyMonitor,
+): TableMetadata {
   const steps = readMetadataSteps(file.bytesSync(), number);
   for (let bytesRead = 0; ; ) {
     const step = steps.next(bytesRead);
     if (step.done === true) return step.value;
     const { target, at } = step.value;
-    bytesRead = readFullySync(file, target, 0, target.length, at);
+    const startedAt = readLatency?.beginSyncRead() ?? 0;
+    try {
+      bytesRead = readFullySync(file, target, 0, target.length, at);
+    } finally {
+      readLatency?.endSyncRead(startedAt);
+    }
   }
 }
 
-export async function readMetadataAsync(file: DiskFile, number: number): Promise<TableMetadata> {
+export async function readMetadataAsync(
+  file: DiskFile,
+  number: number,
+  readLatency?: ReadLatencyMonitor,
+): Promise<TableMetadata> {
   const steps = readMetadataSteps(file.bytesSync(), number);
   for (let bytesRead = 0; ; ) {
     const step = steps.next(bytesRead);
     if (step.done === true) return step.value;
     const { target, at } = step.value;
-    bytesRead = await readFully(file, target, target.length, at);
+    const read = () => readFully(file, target, target.length, at);
+    bytesRead = await (readLatency?.timeAsyncRead(read) ?? read());
   }
 }
 

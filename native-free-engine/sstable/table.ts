@@ -68,14 +68,11 @@ export class Table {
   static open(options: TableOptions): Table {
     const { disk, path, info, readLatency } = options;
     const file = openTableFile(disk, path, info.number);
-    const startTime = readLatency?.beginSyncRead() ?? 0;
     try {
-      return new Table(options, readMetadata(file, info.number), file);
+      return new Table(options, readMetadata(file, info.number, readLatency), file);
     } catch (cause) {
       file.closeSync();
       throw tableReadError(info.number, 0, cause);
-    } finally {
-      readLatency?.endSyncRead(startTime);
     }
   }
 
@@ -83,8 +80,7 @@ export class Table {
     const { disk, path, info, readLatency } = options;
     const file = openTableFile(disk, path, info.number);
     try {
-      const read = () => readMetadataAsync(file, info.number);
-      return new Table(options, await (readLatency?.timeAsyncRead(read) ?? read()), file);
+      return new Table(options, await readMetadataAsync(file, info.number, readLatency), file);
     } catch (cause) {
       file.closeSync();
       throw tableReadError(info.number, 0, cause);

@@ -5,6 +5,7 @@ import { ReadLatencyMonitor } from "../../../native-free-engine/env/read-latency
 
 class FakeClock implements Clock {
   #time = 0;
+  runEmptyPoolTask?: () => Promise<void>;
   now(): number {
     return this.#time;
   }
@@ -62,18 +63,45 @@ test("a cold open starts asynchronous and turns synchronous if the first read is
   expect(warm.monitor.allowsSyncReads()).toBe(true);
 });
 
-test("time queued in the thread pool does not count as disk latency", async () => {
+test("isolated slow reads, as caused by preemption, leave reads synchronous", () => {
+  const { monitor, readSync } = createMonitor();
+  for (let i = 1; i <= 1000; i++) readSync(i % 100 === 0 ? 12 : 0.005);
+  expect(monitor.allowsSyncReads()).toBe(true);
+});
+
+test("a disk that becomes slow after many fast reads blocks the event loop three times", () => {
+  const { monitor, readSync } = createMonitor();
+  for (let i = 0; i < 1000; i++) readSync(0.005);
+  let slowReads = 0;
+  for (; monitor.allowsSyncReads(); slowReads++) readSync(5);
+  expect(slowReads).toBe(3);
+});
+
+test.each([
+  { diskMs: 0.1, allowsSyncReads: true },
+  { diskMs: 5, allowsSyncReads: false },
+])("waiting for a busy CPU does not count as disk latency: %o", async (expected) => {
   const { clock, monitor, readSync } = createMonitor();
   readSync(5);
+  clock.runEmptyPoolTask = async () => clock.advance(8);
+  for (let i = 0; i < 3; i++) {
+    await monitor.timeAsyncRead(async () => {
+      await new Promise(setImmediate);
+      clock.advance(expected.diskMs);
+    });
+  }
+  expect(monitor.allowsSyncReads()).toBe(expected.allowsSyncReads);
+});
+
+test("time queued behind other reads does not count as disk latency", async () => {
+  const { monitor, readSync, read } = createMonitor();
   const releases: (() => void)[] = [];
-  const reads = Array.from({ length: 12 }, () =>
+  const reads = Array.from({ length: 4 }, () =>
     monitor.timeAsyncRead(() => new Promise<void>((resolve) => releases.push(resolve))),
   );
-  // The thread pool runs four reads at once, so reads 4 to 7 queue behind reads 0 to 3. The monitor
-  // allows them 1 ms of queueing, so 1.5 ms in total still counts as fast.
-  clock.advance(1.5);
-  for (const release of releases.slice(4, 7)) release();
-  await Promise.all(reads.slice(4, 7));
+  readSync(5);
+  // Four reads occupy the thread pool, so a fifth is allowed 1 ms of queueing.
+  for (let i = 0; i < 3; i++) await read(1.5);
   expect(monitor.allowsSyncReads()).toBe(true);
   for (const release of releases) release();
   await Promise.all(reads);
