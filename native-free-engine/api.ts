@@ -215,6 +215,11 @@ export interface LevelStats {
 /** Current sizes, and counters since the engine was opened. */
 export interface EngineStats {
   readonly levels: readonly LevelStats[];
+  /**
+   * Read amplification: the number of level 0 sublevels and other non-empty levels. A get searches
+   * at most this many tables, and a scan merges at most this many.
+   */
+  readonly sortedRuns: number;
   /** Bytes in the active memtable. */
   readonly memtableBytes: number;
   /** Bytes in the memtables waiting to be flushed. */

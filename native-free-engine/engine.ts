@@ -468,6 +468,7 @@ function collectEngineStats(components: EngineComponents): EngineStats {
   const written = segments.logBytes + counters.flushBytesWritten + counters.compactionBytesWritten;
   return {
     levels: tree.tableSet.version.levels.map(levelStats),
+    sortedRuns: tree.tableSet.runs.length,
     memtableBytes: tree.activeSegment.memtable.end,
     flushQueueBytes: tree.sealedBytes,
     logBytes: [tree.activeSegment, ...tree.sealedSegments].reduce(

@@ -9,7 +9,7 @@ import { KeyIndex } from "../sstable/key-index.ts";
 import type { CloneableMetadata, MetadataByTable } from "../sstable/metadata.ts";
 import { Table, type TableOptions } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
-import type { Version } from "./version.ts";
+import { sortedRunsOf, type Version } from "./version.ts";
 
 type TableCacheDeps = Omit<TableOptions, "path" | "info"> & { readonly directory: string };
 
@@ -152,7 +152,7 @@ export class TableCache {
   }
 }
 
-/** The tables of one level other than level 0: disjoint and in key order. */
+/** The tables of one level, or of one sublevel of level 0: disjoint and in key order. */
 export interface SortedRun {
   readonly index: KeyIndex;
   readonly infos: readonly TableInfo[];
@@ -161,9 +161,7 @@ export interface SortedRun {
 
 export class TableSet {
   readonly version: Version;
-  /** The level 0 tables, newest first. */
-  readonly level0: readonly TableHandle[];
-  /** One sorted run for each non-empty level, except level 0. */
+  /** Newest data first. A read searches at most one table of each run. */
   readonly runs: readonly SortedRun[];
   readonly #handles: ReadonlyMap<number, TableHandle>;
   readonly #cache: TableCache;
@@ -186,16 +184,11 @@ export class TableSet {
     this.version = version;
     this.#cache = cache;
     this.#handles = handles;
-    const of = (tables: readonly TableInfo[]) => tables.map((info) => handles.get(info.number)!);
-    this.level0 = of(version.levels[0] ?? []);
-    this.runs = version.levels
-      .slice(1)
-      .filter((tables) => tables.length > 0)
-      .map((tables) => ({
-        index: KeyIndex.of(tables.map((table) => table.smallest)),
-        infos: tables,
-        tables: of(tables),
-      }));
+    this.runs = sortedRunsOf(version).map((infos) => ({
+      index: KeyIndex.of(infos.map((info) => info.smallest)),
+      infos,
+      tables: infos.map((info) => handles.get(info.number)!),
+    }));
     for (const handle of handles.values()) handle.refCount += 1;
   }
 

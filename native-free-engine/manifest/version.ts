@@ -87,6 +87,27 @@ export function tryApplyEdit(version: Version, edit: VersionEdit): Version | str
   return { levels };
 }
 
+/**
+ * Groups level 0 tables, given newest first, into sublevels: sorted runs of disjoint tables. Each
+ * table is in a newer sublevel than every older table that it overlaps. Returns the newest sublevel
+ * first. Sublevels are derived from the file numbers and key ranges, and are not stored.
+ */
+export function sublevelsOf(level0: readonly TableInfo[]): TableInfo[][] {
+  const sublevels: TableInfo[][] = [];
+  for (const table of level0.toReversed()) {
+    const below = sublevels.findLastIndex((run) => overlappingTables(run, table).length > 0);
+    if (below === sublevels.length - 1) sublevels.push([]);
+    const run = sublevels[below + 1]!;
+    run.splice(overlapIndexRange(run, table)[0], 0, table);
+  }
+  return sublevels.reverse();
+}
+
+/** Returns the level 0 sublevels and the other non-empty levels, newest data first. */
+export function sortedRunsOf({ levels }: Version): (readonly TableInfo[])[] {
+  return [...sublevelsOf(levels[0]!), ...levels.slice(1).filter((tables) => tables.length > 0)];
+}
+
 export function totalTableBytes(tables: readonly TableInfo[]): number {
   let bytes = 0;
   for (const table of tables) bytes += table.bytes;

@@ -24,7 +24,6 @@ import {
 } from "../iterator/scan.ts";
 import { TombstoneSkipper } from "../iterator/tombstone-skipper.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
-import type { TableHandle } from "../manifest/table-set.ts";
 import { overlapIndexRange, overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
@@ -150,8 +149,7 @@ function sortMemtablesOneStep(memtables: readonly Memtable[], sequence: number):
 }
 
 /**
- * Creates a scan's cursors, newest data first. Each memtable and each level 0 table gets its own
- * cursor. Each deeper level gets one cursor for all its tables.
+ * Creates a scan's cursors, newest data first. Each memtable and each sorted run gets one cursor.
  */
 function createCursors(
   deps: OpenScanDeps,
@@ -161,20 +159,17 @@ function createCursors(
   arena: SeekArena,
 ): Cursor[] {
   const keyRange = { smallest: bounds.low, largest: bounds.high };
-  const inRange = (handle: TableHandle) =>
-    handle.info.minSequence <= sequence && overlaps(handle.info, keyRange);
-  const level0 = view.tableSet.level0.filter(inRange);
   const runs = view.tableSet.runs
     .map(({ infos, tables }) => tables.slice(...overlapIndexRange(infos, keyRange)))
-    .filter((tables) => tables.length > 0);
+    .filter((tables) => tables.some(({ info }) => info.minSequence <= sequence));
+  if (runs.length > 1) deps.tree.extraScanSeeks += runs.length - 1;
   const orderOf = (memtable: Memtable) => memtable.order(visibleEndOffset(memtable, sequence));
   const memtables = view.memtables.filter(
     (memtable) => memtable.firstSequence <= sequence && orderOf(memtable).size > 0,
   );
   // Use plain loops: flatMap took 7 % of the time of a one-entry scan.
   const keys = memtables.map((memtable) => orderOf(memtable).commonPrefix());
-  for (const { info } of level0) keys.push(info.smallest, info.largest);
-  // The first and last keys of a level are enough to determine the level's common prefix.
+  // The first and last keys of a run are enough to determine the run's common prefix.
   for (const run of runs) keys.push(run[0]!.info.smallest, run.at(-1)!.info.largest);
   const skip = commonPrefixLength(keys);
   const allowsSyncRead = () => deps.readLatency.allowsSyncReads();
@@ -184,7 +179,6 @@ function createCursors(
     cursors.push(
       new MemtableCursor(memtable, { limit: visibleEndOffset(memtable, sequence), skip }),
     );
-  for (const handle of level0) cursors.push(new LevelIterator([handle], options));
   for (const run of runs) cursors.push(new LevelIterator(run, options));
   return cursors;
 }

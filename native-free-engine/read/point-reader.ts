@@ -1,6 +1,6 @@
 /**
- * Point reads. A lookup searches the active memtable, the sealed memtables, level 0 (newest table
- * first), then one table per deeper level. It stops at the first value or tombstone for the key.
+ * Point reads. A lookup searches the active memtable, the sealed memtables, then one table of each
+ * sorted run, newest run first. It stops at the first value or tombstone for the key.
  * Lookups are synchronous, except for cache misses on a slow disk.
  */
 
@@ -216,11 +216,6 @@ function findInTables(
   sequence: number,
   readLatency: ReadLatencyMonitor | undefined,
 ): number {
-  const level0 = set.level0;
-  for (let i = 0; i < level0.length; i++) {
-    const outcome = findInTable(level0[i]!, length, hash, sequence, readLatency);
-    if (outcome !== absent) return outcome;
-  }
   const runs = set.runs;
   for (let i = 0; i < runs.length; i++) {
     const handle = findTableInRun(runs[i]!, keyBuffer, 0, length);
@@ -246,6 +241,5 @@ function findInTable(
 }
 
 function candidateTables(set: TableSet, key: Uint8Array): TableHandle[] {
-  const deeper = set.runs.map((run) => findTableInRun(run, key, 0, key.length));
-  return [...set.level0, ...deeper.filter((handle) => handle !== undefined)];
+  return set.runs.flatMap((run) => findTableInRun(run, key, 0, key.length) ?? []);
 }

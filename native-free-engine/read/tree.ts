@@ -42,6 +42,8 @@ export class LsmTree {
   tableSet: TableSet;
   /** Operations below this sequence number are in the WAL and visible to reads. */
   sequence: number;
+  /** Sorted runs that scans have opened, not counting the first run of each scan. */
+  extraScanSeeks = 0;
 
   constructor(
     activeSegment: Segment,

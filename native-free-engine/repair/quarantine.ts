@@ -90,7 +90,7 @@ async function renumberLevel0(
   damaged: ReadonlySet<number>,
   pause: (ms: number) => Promise<void>,
 ): Promise<ReadonlyMap<number, number>> {
-  const oldestFirst = () => tree.tableSet.level0.map(({ info }) => info.number).reverse();
+  const oldestFirst = () => tree.tableSet.version.levels[0]!.map(({ number }) => number).reverse();
   if (!oldestFirst().some((number) => damaged.has(number))) return new Map();
   // A running flush already has its file number. Reserve one more number, and wait for its table.
   const reserved = Array.from({ length: oldestFirst().length + 1 }, allocateFileNumber);

@@ -7,6 +7,7 @@ import {
   emptyVersion,
   overlappingTables,
   overlaps,
+  sortedRunsOf,
   totalTableBytes,
   tryApplyEdit,
   type VersionEdit,
@@ -180,3 +181,16 @@ test("a version keeps its invariants and matches a model through random edits", 
 function digits(value: number): string {
   return String(value).padStart(4, "0");
 }
+
+test("a level 0 table is in a newer sorted run than each older table that it overlaps", () => {
+  const level0 = [
+    fakeTable(2, "n", "z"),
+    fakeTable(3, "a", "f"),
+    fakeTable(4, "f", "h"),
+    fakeTable(5, "h", "n"),
+    fakeTable(6, "x", "y"),
+    fakeTable(7, "g", "g"),
+  ];
+  const runs = sortedRunsOf(versionOf(level0, [], [fakeTable(1, "a", "z")]));
+  expect(runs.map(fileNumbers)).toEqual([[7, 5], [4, 6], [3, 2], [1]]);
+});
