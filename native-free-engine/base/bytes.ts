@@ -173,3 +173,16 @@ export function successorKey(key: Uint8Array): Uint8Array {
   successor.set(key);
   return successor;
 }
+
+/** Shortest copy for which `Buffer.fill` saves more time than its call costs. */
+const nativeCopyBytesMin = 256;
+
+/**
+ * Copies `source` to `target` at offset `at`, where either is in shared memory. They must not
+ * overlap. `set` copies shared memory byte by byte unless both sides are equally aligned, which
+ * takes four times as long for 4 KiB. `Buffer.fill` with a pattern of the full length uses memcpy.
+ */
+export function copySharedBytes(source: Uint8Array, target: Buffer, at: number): void {
+  if (source.length < nativeCopyBytesMin) target.set(source, at);
+  else target.fill(source, at, at + source.length);
+}

@@ -4,6 +4,7 @@
  */
 import xxhash, { type XXHashAPI } from "xxhash-wasm";
 import { assert } from "./assert.ts";
+import { copySharedBytes } from "./bytes.ts";
 
 /**
  * Longest input for XXH32 checksums. Longer inputs use truncated XXH64. Part of the file format.
@@ -27,6 +28,7 @@ const prime4 = 0x27d4eb2f;
 const prime5 = 0x165667b1;
 
 let wasm: XXHashAPI | undefined;
+let unsharedBuffer: Buffer | undefined;
 
 /** Loads the WebAssembly hash. Each thread must await this before it checksums more than 1 KiB. */
 export async function loadHash(): Promise<void> {
@@ -82,12 +84,23 @@ export function checksum(bytes: Uint8Array, at: number, length: number, seed: nu
 }
 
 function hash64(wasm: XXHashAPI, bytes: Uint8Array, seed: bigint): bigint {
-  if (bytes.length <= wasmInputBytesMax) return wasm.h64Raw(bytes, seed);
+  if (bytes.length <= wasmInputBytesMax) return wasm.h64Raw(toWasmInput(bytes), seed);
   const hash = wasm.create64(seed);
   for (let at = 0; at < bytes.length; at += wasmInputBytesMax) {
-    hash.update(bytes.subarray(at, at + wasmInputBytesMax));
+    hash.update(toWasmInput(bytes.subarray(at, at + wasmInputBytesMax)));
   }
   return hash.digest();
+}
+
+/**
+ * xxhash-wasm copies its input with `set`, which is slow for unaligned shared memory, such as a WAL
+ * record. Two fast copies take less time. The result is valid until the next call.
+ */
+function toWasmInput(bytes: Uint8Array): Uint8Array {
+  if (bytes.byteOffset % 8 === 0 || !(bytes.buffer instanceof SharedArrayBuffer)) return bytes;
+  unsharedBuffer ??= Buffer.allocUnsafeSlow(wasmInputBytesMax);
+  copySharedBytes(bytes, unsharedBuffer, 0);
+  return new Uint8Array(unsharedBuffer.buffer, 0, bytes.length);
 }
 
 /** Derives a checksum seed from a file number and an offset. */

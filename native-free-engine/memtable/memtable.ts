@@ -8,7 +8,7 @@
 
 import type { BytesInput } from "../api.ts";
 import { assert } from "../base/assert.ts";
-import { readU64, writeU64 } from "../base/bytes.ts";
+import { copySharedBytes, readU64, writeU64 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import type { LookupResult } from "../base/lookup-result.ts";
@@ -64,7 +64,7 @@ export class Memtable {
   readonly #hashSeed: number;
   readonly #bytesMax: number;
   #arena: Uint8Array;
-  /** Views of `#arena`: 32-bit words for headers, and a Buffer for encoding strings. */
+  /** Views of `#arena`: 32-bit words for headers, and a Buffer for keys and values. */
   #arenaWords: Int32Array;
   #nodeBuffer: Buffer;
   /** Offset of the next operation or record. */
@@ -367,7 +367,7 @@ export class Memtable {
       const arena = this.#arena;
       for (let i = 0; i < length; i++) arena[at + i] = input[i]!;
     } else {
-      this.#arena.set(input, at);
+      copySharedBytes(input, this.#nodeBuffer, at);
     }
     return length;
   }

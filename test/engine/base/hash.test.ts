@@ -43,6 +43,9 @@ test.each([
   [3 * checksumChunkBytes, 3353484697],
 ])("the checksum of %i bytes matches the released on-disk value", (length, expected) => {
   expect(checksum(bytes, 0, length, 7)).toBe(expected);
+  const shared = new Uint8Array(new SharedArrayBuffer(4 + length));
+  shared.set(bytes.subarray(0, length), 4);
+  expect(checksum(shared, 4, length, 7), "in unaligned shared memory").toBe(expected);
 });
 
 test("checksums do not grow WebAssembly memory, which would deoptimize compiled code", () => {

@@ -56,6 +56,16 @@ function read(memtable: Memtable, key: Uint8Array, limit = memtable.end) {
 }
 
 describe("a memtable", () => {
+  test.each([255, 256, 4097])("stores a value of %i bytes at every alignment", (length) => {
+    const memtable = createMemtable(1 << 20);
+    const source = Uint8Array.from({ length: length + 8 }, (_, i) => i % 251);
+    for (let shift = 0; shift < 8; shift++) {
+      const value = source.subarray(shift, shift + length);
+      write(memtable, kindValue, "key", value);
+      expect(read(memtable, Buffer.from("key"))?.value).toEqual(value);
+    }
+  });
+
   test("returns the newest version below the offset limit", () => {
     const memtable = createMemtable(1 << 20);
     const key = new TextEncoder().encode("k");
