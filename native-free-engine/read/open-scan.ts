@@ -27,7 +27,6 @@ import type { SnapshotMark } from "../iterator/visibility.ts";
 import { overlapIndexRange, overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
-import { SeekArena } from "../sstable/seek-arena.ts";
 import type { EmptyRangeCache } from "./empty-range-cache.ts";
 import type { ScanRegistry } from "./scan-registry.ts";
 import { type LsmTree, type ReadView, visibleEndOffset } from "./tree.ts";
@@ -69,7 +68,8 @@ class TreeScanSource implements ScanSource {
   readonly #view: ReadView;
   readonly #readPoint: SnapshotMark;
   readonly #emptyRanges: EmptyRangeSet;
-  #closeIterator: (() => void) | undefined;
+  #skipper: TombstoneSkipper | undefined;
+  #cursors: readonly Cursor[] | undefined;
 
   constructor(deps: OpenScanDeps, settings: ScanSettings, mark: SnapshotMark | undefined) {
     this.#deps = deps;
@@ -91,20 +91,17 @@ class TreeScanSource implements ScanSource {
       endKey: reverse ? bounds.low : bounds.high,
       onEmptyRange: (range, cost) => deps.emptyRanges.add(range, readPoint, cost),
     });
-    const arena = new SeekArena();
-    const cursors = createCursors(deps, this.#view, bounds, readPoint.sequence, arena);
-    this.#closeIterator = () => {
-      skipper.endRun();
-      for (const cursor of cursors) cursor.close();
-      arena.release();
-    };
+    const cursors = createCursors(deps, this.#view, bounds, readPoint.sequence);
+    this.#skipper = skipper;
+    this.#cursors = cursors;
     return reverse
       ? new ReverseMergingIterator(cursors, readPoint, skipper)
       : new ForwardMergingIterator(cursors, readPoint, skipper);
   }
 
   close(): void {
-    this.#closeIterator?.();
+    this.#skipper?.endRun();
+    for (const cursor of this.#cursors ?? []) cursor.close();
     this.#view.release();
     this.#deps.scans.remove(this.registrySlot);
   }
@@ -156,7 +153,6 @@ function createCursors(
   view: ReadView,
   bounds: ScanBounds,
   sequence: number,
-  arena: SeekArena,
 ): Cursor[] {
   const keyRange = { smallest: bounds.low, largest: bounds.high };
   const runs = view.tableSet.runs
@@ -173,7 +169,7 @@ function createCursors(
   for (const run of runs) keys.push(run[0]!.info.smallest, run.at(-1)!.info.largest);
   const skip = commonPrefixLength(keys);
   const allowsSyncRead = () => deps.readLatency.allowsSyncReads();
-  const options = { commonPrefixLength: skip, allowsSyncRead, arena };
+  const options = { commonPrefixLength: skip, allowsSyncRead };
   const cursors: Cursor[] = [];
   for (const memtable of memtables)
     cursors.push(

@@ -2,6 +2,7 @@
  * Allocates memory for data blocks. Compactions use pooled read buffers. Cursors use copies in
  * shared 64 KiB buffers (slabs), because allocating a buffer per block costs more than the copy.
  */
+import { markAsUntransferable } from "node:worker_threads";
 
 /** A data block without its trailer: `bytes[at, end)`. Its values may still be compressed. */
 export interface BlockBody {
@@ -14,31 +15,23 @@ const slabBytes = 64 << 10;
 let slab: Uint8Array = new Uint8Array(0);
 let slabUsedBytes = 0;
 
-/**
- * Appends `length` bytes to `target`, a shared buffer (slab) returned by `copyBody`. Returns their
- * offset, or -1 if `target` is full or has been replaced by a newer slab.
- */
-export function appendToSlab(
-  target: Uint8Array,
-  bytes: Uint8Array,
-  at: number,
-  length: number,
-): number {
-  if (target !== slab || slabUsedBytes + length > slab.length) return -1;
-  return copyBody(bytes, at, at + length).at;
-}
-
-/** Copies `bytes[at, end)` to memory that is never overwritten. */
-export function copyBody(bytes: Uint8Array, at: number, end: number): BlockBody {
-  const length = end - at;
-  if (slabUsedBytes + length > slab.length) {
+/** Reserves `length` uninitialized bytes of memory that is never reused. */
+export function allocateBody(length: number): BlockBody {
+  // Replace the slab if it is full or detached. A detached buffer has length 0.
+  if (slabUsedBytes + length >= slab.length) {
     slab = allocateUninitialized(Math.max(length, slabBytes));
     slabUsedBytes = 0;
   }
-  const to = slabUsedBytes;
-  slab.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length), to);
-  slabUsedBytes = to + length;
-  return { bytes: slab, at: to, end: to + length };
+  const at = slabUsedBytes;
+  slabUsedBytes += length;
+  return { bytes: slab, at, end: at + length };
+}
+
+/** Copies `bytes[at, end)` to memory that is never reused. */
+export function copyBody(bytes: Uint8Array, at: number, end: number): BlockBody {
+  const copy = allocateBody(end - at);
+  copy.bytes.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, end - at), copy.at);
+  return copy;
 }
 
 /** Size of one compaction read. */
@@ -75,7 +68,12 @@ export class ReadBufferPool {
   }
 }
 
-/** Allocates an uninitialized buffer outside Node's shared pool. */
+/**
+ * Allocates an uninitialized buffer outside Node's shared pool. It is untransferable, because scans
+ * return views of it, and transferring one value would detach all of them.
+ */
 export function allocateUninitialized(length: number): Uint8Array {
-  return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
+  const { buffer } = Buffer.allocUnsafeSlow(length);
+  markAsUntransferable(buffer);
+  return new Uint8Array(buffer);
 }

@@ -1,27 +1,22 @@
 /**
- * Decodes a block into one typed array per entry field, so that advancing a cursor takes only a few
+ * Decodes a whole block into one typed array per entry field, so that a merge step takes only a few
  * array reads. Decoding checks that the entries are contiguous and fill the block exactly.
  */
-import { compareBytes, keyHead, readU16, readU32 } from "../base/bytes.ts";
-import { kindExpiring } from "../base/cursor.ts";
+import { keyHead, readU16, readU32 } from "../base/bytes.ts";
 import {
   bodyHeaderBytes,
   emptyEntryView,
   entryAt,
   firstEntryOffset,
-  flagPacked,
-  kindMask,
+  isValidKind,
+  lowerBound,
   malformed,
-  packedBit,
   prefixHead,
   readEntry,
 } from "./block.ts";
 
 const scratchEntry = emptyEntryView();
 const noBytes = new Uint8Array(0);
-/** A `BlockColumns` with capacity for more entries than this (about 10 KiB) is not pooled. */
-const reusableCapacityMax = 256;
-const entriesDecodedPerSeek = 4;
 
 /** The key range [low, high). Omit a bound to leave that side unlimited. */
 export interface KeySpan {
@@ -32,7 +27,7 @@ export interface KeySpan {
 /** A decoded data block, with one array (column) per entry field. */
 export class BlockColumns {
   entryCount = 0;
-  /** The index range [from, to) of the entries that have been decoded. */
+  /** The index range [from, to) of the entries to read. See `restrictTo`. */
   from = 0;
   to = 0;
   bytes: Uint8Array = noBytes;
@@ -48,78 +43,33 @@ export class BlockColumns {
   kind = new Uint8Array(64);
   sequence = new Float64Array(64);
   expiry = new Float64Array(64);
-  /** Each key's six bytes after `#commonPrefixLength`, as a number for fast comparison. */
+  /** Each key's six bytes after the first `skip`, as a number for fast comparison. */
   keyHeads = new Float64Array(64);
   #bodyOffset = 0;
-  #commonPrefixLength = 0;
-
-  clear(): void {
-    this.entryCount = 0;
-    this.from = 0;
-    this.to = 0;
-    this.bytes = noBytes;
-  }
-
-  /** Whether the arrays are small enough to keep in a pool. */
-  get isReusable(): boolean {
-    return this.kind.length <= reusableCapacityMax;
-  }
 
   /** Decodes the body `bytes[at, end)`. Returns an error message if it is malformed. */
   decode(bytes: Uint8Array, at: number, end: number, skip: number): string | undefined {
-    const problem = this.open(bytes, at, end, skip) ?? this.#decode(0, this.entryCount);
-    if (problem !== undefined) this.clear();
-    return problem;
-  }
-
-  /** Reads the block header without decoding entries. Returns an error message if it is invalid. */
-  open(bytes: Uint8Array, at: number, end: number, skip: number): string | undefined {
-    this.clear();
+    this.entryCount = 0;
+    this.from = 0;
+    this.to = 0;
     const first = firstEntryOffset(bytes, at, end);
     if (first === malformed) return "invalid block header";
-    this.entryCount = readU32(bytes, at);
+    const entryCount = readU32(bytes, at);
+    const prefixLength = readU16(bytes, at + 4);
     this.bytes = bytes;
-    this.prefixLength = readU16(bytes, at + 4);
-    this.prefixAt = first - this.prefixLength;
+    this.prefixLength = prefixLength;
+    this.prefixAt = first - prefixLength;
     this.#bodyOffset = at;
     this.end = end;
-    this.#commonPrefixLength = skip;
-    this.#ensureCapacity(this.entryCount);
-    return undefined;
-  }
-
-  /**
-   * Ensures that entry `i` is decoded, or returns an error message. A seek into a new block decodes
-   * only 4 entries, because decoding all of them took an eighth of the time of a one-entry scan.
-   * Any other call decodes to the end of the block.
-   */
-  decodeFrom(i: number, isSeek: boolean): string | undefined {
-    const isNew = this.from === this.to;
-    if (isNew && isSeek)
-      return this.#decode(i, Math.min(this.entryCount, i + entriesDecodedPerSeek));
-    return isNew || i < this.from
-      ? this.#decode(0, this.entryCount)
-      : this.#decode(this.to, this.entryCount);
-  }
-
-  /**
-   * Decodes entries [from, to). Extends the decoded range if it ends at `from`, else replaces it.
-   */
-  #decode(from: number, to: number): string | undefined {
-    const { bytes, entryCount, prefixLength } = this;
-    const at = this.#bodyOffset;
-    const end = this.end;
-    const skip = this.#commonPrefixLength;
+    this.#ensureCapacity(entryCount);
     const flags = bytes[at + 6]!;
     const headStartsInPrefix = skip < prefixLength;
     const { base, scale } = headStartsInPrefix
       ? prefixHead(bytes, this.prefixAt, prefixLength, skip)
       : { base: 0, scale: 1 };
     const suffixSkip = headStartsInPrefix ? 0 : skip - prefixLength;
-    const first = this.prefixAt + prefixLength;
-    let next = from === 0 ? first : entryAt(bytes, at, entryCount, from);
-    if (next < first) return `entry ${from} has an invalid offset`;
-    for (let i = from; i < to; i++) {
+    let next = first;
+    for (let i = 0; i < entryCount; i++) {
       if (next >= end || entryAt(bytes, at, entryCount, i) !== next)
         return `entry ${i} has an invalid offset`;
       next = readEntry(bytes, next, flags, scratchEntry);
@@ -137,10 +87,9 @@ export class BlockColumns {
       const keyHeads = keyHead(bytes, suffixAt + suffixSkip, suffixLength - suffixSkip);
       this.keyHeads[i] = headStartsInPrefix ? base + Math.floor(keyHeads / scale) : keyHeads;
     }
-    if (to === entryCount && next !== end)
-      return "unexpected bytes after the last entry of a block";
-    if (from !== this.to) this.from = from;
-    this.to = to;
+    if (next !== end) return "unexpected bytes after the last entry of a block";
+    this.entryCount = entryCount;
+    this.to = entryCount;
     return undefined;
   }
 
@@ -149,13 +98,12 @@ export class BlockColumns {
     return this.bytes[at + bodyHeaderBytes + i]!;
   }
 
-  /**
-   * Sets `from` and `to` to the entries with keys in [low, high). Requires a fully decoded block.
-   */
+  /** Sets `from` and `to` to the entries with keys in [low, high). */
   restrictTo({ low, high }: KeySpan): void {
+    const body = { bytes: this.bytes, at: this.#bodyOffset, end: this.end };
     // `lowerBound` cannot fail here, because decoding has validated every entry.
-    if (low !== undefined) this.from = this.lowerBound(low, 0, low.length, 0);
-    if (high !== undefined) this.to = this.lowerBound(high, 0, high.length, 0);
+    if (low !== undefined) this.from = lowerBound(body, low, 0, low.length, 0);
+    if (high !== undefined) this.to = lowerBound(body, high, 0, high.length, 0);
   }
 
   /** Compares key `i` with key `j` of `other`, skipping the first `equalBytes` bytes. */
@@ -191,36 +139,6 @@ export class BlockColumns {
     return prefixLength + suffixLength;
   }
 
-  /**
-   * Returns the index of the first key >= `key`. If `order` is 1, finds the first key > `key`
-   * instead. Returns `malformed` if the block is invalid.
-   */
-  lowerBound(key: Uint8Array, at: number, length: number, order: 0 | 1): number {
-    const { bytes, prefixAt, prefixLength } = this;
-    const shared = length < prefixLength ? length : prefixLength;
-    const prefixOrder = compareBytes(bytes, prefixAt, shared, key, at, shared);
-    if (prefixOrder !== 0) return prefixOrder < 0 ? this.entryCount : 0;
-    if (length < prefixLength) return 0;
-    const flags = bytes[this.#bodyOffset + 6]!;
-    const rest = at + prefixLength;
-    const restLength = length - prefixLength;
-    let low = 0;
-    let high = this.entryCount;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const offset = entryAt(bytes, this.#bodyOffset, this.entryCount, middle);
-      if (offset >= this.end || readEntry(bytes, offset, flags, scratchEntry) > this.end)
-        return malformed;
-      const { suffixAt, suffixLength } = scratchEntry;
-      if (compareBytes(bytes, suffixAt, suffixLength, key, rest, restLength) < order) {
-        low = middle + 1;
-      } else {
-        high = middle;
-      }
-    }
-    return low;
-  }
-
   #ensureCapacity(entryCount: number): void {
     if (entryCount <= this.kind.length) return;
     const size = Math.max(entryCount, 2 * this.kind.length);
@@ -233,9 +151,4 @@ export class BlockColumns {
     this.expiry = new Float64Array(size);
     this.keyHeads = new Float64Array(size);
   }
-}
-
-function isValidKind(kind: number, flags: number): boolean {
-  if (kind <= kindExpiring) return true;
-  return kind >= packedBit && (flags & flagPacked) !== 0 && (kind & kindMask) <= kindExpiring;
 }

@@ -1,5 +1,5 @@
 /**
- * Layout of a data block's body, and point lookup within it.
+ * Layout of a data block's body, and searches within it.
  *
  *   0 u32 n | 4 u16 prefixLength | 6 u8 flags | 7 u8 0
  *   8 n tags (top byte of each key's hash) | n offsets (u16, or u32 by flag) | prefix | entries
@@ -10,6 +10,7 @@
  * 263 ns with a cold CPU cache and 51 ns with a warm one; binary search took 478 and 76 ns.
  */
 import {
+  compareBytes,
   keyHead,
   readLongVarint,
   readU16,
@@ -19,6 +20,7 @@ import {
 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import { absent, type LookupResult, present } from "../base/lookup-result.ts";
+import type { BlockBody } from "./block-body.ts";
 
 export const bodyHeaderBytes = 8;
 /** Block flag: entry offsets are u32 instead of u16. */
@@ -118,6 +120,12 @@ export function readEntry(bytes: Uint8Array, at: number, flags: number, entry: E
   return next + suffixLength + valueLength;
 }
 
+/** Whether an entry's kind byte is valid in a block with `flags`. */
+export function isValidKind(kind: number, flags: number): boolean {
+  if (kind <= kindExpiring) return true;
+  return kind >= packedBit && (flags & flagPacked) !== 0 && (kind & kindMask) <= kindExpiring;
+}
+
 const candidate = emptyEntryView();
 
 /**
@@ -164,6 +172,40 @@ export function searchBlock(
     return present;
   }
   return absent;
+}
+
+/**
+ * Returns the index of the first key >= `key`, or of the first key > `key` if `order` is 1. Returns
+ * `malformed` if an entry is invalid. The caller must first validate the block header.
+ */
+export function lowerBound(
+  { bytes, at, end }: BlockBody,
+  key: Uint8Array,
+  keyAt: number,
+  keyLength: number,
+  order: 0 | 1,
+): number {
+  const n = readU32(bytes, at);
+  const prefixLength = readU16(bytes, at + 4);
+  const prefixAt = firstEntryOffset(bytes, at, end) - prefixLength;
+  const shared = keyLength < prefixLength ? keyLength : prefixLength;
+  const prefixOrder = compareBytes(bytes, prefixAt, prefixLength, key, keyAt, shared);
+  if (prefixOrder !== 0) return prefixOrder < 0 ? n : 0;
+  const flags = bytes[at + 6]!;
+  const restAt = keyAt + prefixLength;
+  const restLength = keyLength - prefixLength;
+  let low = 0;
+  let high = n;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    const offset = entryAt(bytes, at, n, middle);
+    if (offset >= end || readEntry(bytes, offset, flags, candidate) > end) return malformed;
+    const { suffixAt, suffixLength } = candidate;
+    if (compareBytes(bytes, suffixAt, suffixLength, key, restAt, restLength) < order)
+      low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 /** Precomputed, because exponentiation took 1% of the time of a one-entry scan. */

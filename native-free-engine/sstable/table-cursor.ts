@@ -1,46 +1,46 @@
 /**
- * Scan cursor over one table. After a seek it reads one block through the cache, then reads ahead
- * 2, 4, ... blocks, up to 128 KiB, bypassing the cache. It works on private copies of blocks, which
- * stay valid until the scan closes. Copies outside the `SeekArena` are never reused, so the
- * application may keep views of their values.
+ * Scan cursor over one table. A short scan needs only a few entries from most tables, so after a
+ * seek the cursor searches the cached block in place and copies single entries. It then copies whole
+ * blocks. It reads the first blocks through the cache, then reads ahead 4, 8, ... blocks, up to 128
+ * KiB, bypassing the cache. Copies are never reused, so the application may keep views of values.
  */
-import { markAsUntransferable } from "node:worker_threads";
+import { keyHead, readU16, readU32 } from "../base/bytes.ts";
 import { checkAttached } from "../base/copy-out.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
-import type { EngineError } from "../errors.ts";
-import { malformed, packedBit } from "./block.ts";
-import { appendToSlab, type BlockBody, copyBody } from "./block-body.ts";
-import { BlockColumns } from "./block-columns.ts";
+import {
+  emptyEntryView,
+  entryAt,
+  firstEntryOffset,
+  isValidKind,
+  lowerBound,
+  malformed,
+  packedBit,
+  prefixHead,
+  readEntry,
+} from "./block.ts";
+import { allocateBody, type BlockBody, copyBody } from "./block-body.ts";
 import type { BlockRange, BlockReader } from "./block-reader.ts";
 import type { KeyIndex } from "./key-index.ts";
 import { hasCompressedValues, unpackLookupResult } from "./packed-block.ts";
-import type { SeekArena } from "./seek-arena.ts";
 
+/** Entries that are copied singly after a seek. Copying a block costs as much as five entries. */
+const singleEntriesMax = 3;
+/** Disk reads of one block each after a seek, before read-ahead starts. */
+const singleBlockReads = 3;
 const readAheadBytes = 128 << 10;
-/**
- * Block decoders from closed cursors, kept for reuse. Together with the shared buffers in
- * block-body.ts, this pool cuts a 10-entry scan from 20 to 14 µs.
- */
-const decoderPool: BlockColumns[] = [];
-const pooledDecodersMax = 256;
-/** Placeholder until a cursor decodes its first block. */
-const noDecodedBlock = new BlockColumns();
 const noBytes = new Uint8Array(0);
-/** Reused when decompressing a single value. */
+const scratchEntry = emptyEntryView();
 const scratchValue = newLookupResult();
-const readAheadBlocksMax = 1 << 16;
 
-/** How to position the cursor within a block. */
-type SeekTarget = "first" | "last" | "seek" | "below" | "belowOrEqual";
+/** Where to position the cursor within a block. "index" is the entry at `#entryIndex`. */
+type SeekTarget = "first" | "last" | "index" | "seek" | "below" | "belowOrEqual";
 
 export interface TableCursorOptions {
   /** All keys that will be compared share this many leading bytes. */
   readonly commonPrefixLength: number;
   /** Whether a read may block the event loop now. */
   readonly allowsSyncRead: () => boolean;
-  /** Holds the blocks that seeks copy from the cache. Without it, they use new memory. */
-  readonly arena?: SeekArena;
 }
 
 export class TableCursor implements Cursor {
@@ -63,17 +63,21 @@ export class TableCursor implements Cursor {
   readonly #index: KeyIndex;
   readonly #commonPrefixLength: number;
   readonly #allowsSyncRead: () => boolean;
-  readonly #arena: SeekArena | undefined;
-  #decodedBlock = noDecodedBlock;
-  #entryIndex = 0;
-  /** Index of the current block within the table, or -1 if no block is loaded. */
+  /** The current block, or the block that a blocked move is waiting for. */
   #blockIndex = -1;
-  /** Offset of the current block in the buffer, or -1 if the block has no compressed values. */
-  #compressedBodyOffset = -1;
+  /** A private copy of the current block. Undefined while the block is read in the cache. */
+  #body: BlockBody | undefined;
+  /** Whether the cursor's fields point into `#body`, and not to a copy of one entry. */
+  #isInBody = false;
+  #entryIndex = 0;
+  #entryCount = 0;
+  /** See `prefixHead`. Used if key heads start within the block's common prefix. */
+  #headBase = 0;
+  #headScale = 1;
   #readAheadBuffer: BlockRange | undefined;
-  #readAheadBlocks = 1;
-  /** The block that the current seek goes to, saved so that `load` can resume the seek. */
-  #targetBlock = 0;
+  #singleEntriesSinceSeek = 0;
+  #readsSinceSeek = 0;
+  /** The target of the current move, saved so that `load` can resume it. */
   #seekTarget: SeekTarget = "first";
   #seekKey: Uint8Array = noBytes;
   #seekKeyOffset = 0;
@@ -85,7 +89,6 @@ export class TableCursor implements Cursor {
     this.#index = index;
     this.#commonPrefixLength = options.commonPrefixLength;
     this.#allowsSyncRead = options.allowsSyncRead;
-    this.#arena = options.arena;
     reader.retain();
   }
 
@@ -109,39 +112,28 @@ export class TableCursor implements Cursor {
 
   next(): void {
     if (this.state !== atEntry) return;
-    const i = this.#entryIndex + 1;
-    if (i < this.#decodedBlock.entryCount) {
-      if (this.#compressedBodyOffset >= 0) this.#decompressCurrentBlock();
-      this.#setCurrentEntry(i);
-    } else {
-      this.#moveTo(this.#blockIndex + 1, "first");
-    }
+    if (this.#entryIndex + 1 === this.#entryCount) this.#moveTo(this.#blockIndex + 1, "first");
+    else this.#stepTo(this.#entryIndex + 1);
   }
 
   previous(): void {
     if (this.state !== atEntry) return;
-    const i = this.#entryIndex - 1;
-    if (i >= 0) {
-      if (this.#compressedBodyOffset >= 0) this.#decompressCurrentBlock();
-      this.#setCurrentEntry(i);
-    } else {
-      this.#moveTo(this.#blockIndex - 1, "last");
-    }
+    if (this.#entryIndex === 0) this.#moveTo(this.#blockIndex - 1, "last");
+    else this.#stepTo(this.#entryIndex - 1);
   }
 
   /** Does the disk reads that the last move is waiting for, then completes the move. */
   async load(): Promise<void> {
     while (this.state === blocked && !this.#closed) {
-      const block = this.#targetBlock;
-      if (this.#readAheadBlocks === 1) {
-        const body = await this.#reader.fetchAsync(block);
-        if (!this.#closed) this.#decode(block, this.#ensureDecompressed(body, block));
+      const block = this.#blockIndex;
+      if (this.#readsSinceSeek++ < singleBlockReads) {
+        const { bytes, at, end } = await this.#reader.fetchAsync(block);
+        if (!this.#closed) this.#body = copyBody(bytes, at, end);
       } else {
         const { first, end } = this.#readAheadRange(block);
         const range = await this.#reader.readRangeAsync(first, end);
         if (!this.#closed) this.#readAheadBuffer = range;
       }
-      this.#readAheadBlocks = Math.min(2 * this.#readAheadBlocks, readAheadBlocksMax);
       this.#moveTo(block, this.#seekTarget);
     }
   }
@@ -151,7 +143,7 @@ export class TableCursor implements Cursor {
     this.#closed = true;
     this.state = atEnd;
     this.#readAheadBuffer = undefined;
-    this.#releaseDecodedBlock();
+    this.#body = undefined;
     this.#reader.release();
   }
 
@@ -161,29 +153,43 @@ export class TableCursor implements Cursor {
     this.#seekKeyLength = length;
   }
 
-  /** Jumps to `block` and resets read-ahead to one block. */
   #seekToBlock(block: number, target: SeekTarget): void {
     // The application may have modified values that it received, so do not read them again.
-    if (this.viewableBuffer !== undefined) this.#blockIndex = -1;
+    this.#body = undefined;
     this.#readAheadBuffer = undefined;
-    this.#readAheadBlocks = 1;
+    this.#singleEntriesSinceSeek = 0;
+    this.#readsSinceSeek = 0;
     this.#moveTo(block, target);
+  }
+
+  /** Moves to entry `i` of the current block. */
+  #stepTo(i: number): void {
+    this.#entryIndex = i;
+    if (this.#isInBody) this.#pointToEntry(this.#body!);
+    else this.#moveTo(this.#blockIndex, "index");
   }
 
   #moveTo(from: number, to: SeekTarget): void {
     let block = from;
     let target = to;
+    this.#isInBody = false;
     while (!this.#closed && block >= 0 && block < this.#reader.blockCount) {
-      this.#targetBlock = block;
+      if (block !== this.#blockIndex) this.#body = undefined;
+      this.#blockIndex = block;
       this.#seekTarget = target;
-      if (!this.#tryLoadBlock(block)) {
+      const body = this.#body ?? this.#fetchBlock(block);
+      if (body === undefined) {
         this.#suspendSeek();
         return;
       }
-      const i = this.#findEntryIndex(target);
-      if (i >= 0 && i < this.#decodedBlock.entryCount) {
-        this.#setCurrentEntry(i);
-        if (this.kind >= packedBit) this.#decompressCurrentValue(i);
+      checkAttached(body.bytes, 1);
+      this.#entryCount = readU32(body.bytes, body.at);
+      const i = this.#findEntryIndex(body, target);
+      if (i >= 0 && i < this.#entryCount) {
+        this.#entryIndex = i;
+        if (this.#singleEntriesSinceSeek++ < singleEntriesMax) this.#copyEntry(body);
+        else this.#enterBlock(body);
+        this.state = atEntry;
         return;
       }
       block += i < 0 ? -1 : 1;
@@ -197,7 +203,8 @@ export class TableCursor implements Cursor {
    */
   #suspendSeek(): void {
     this.state = blocked;
-    if (this.#seekTarget === "first" || this.#seekTarget === "last") return;
+    const target = this.#seekTarget;
+    if (target === "first" || target === "last" || target === "index") return;
     const at = this.#seekKeyOffset;
     this.#setSeekKey(this.#seekKey.slice(at, at + this.#seekKeyLength), 0, this.#seekKeyLength);
   }
@@ -206,184 +213,160 @@ export class TableCursor implements Cursor {
    * Returns the index of the entry that the seek should stop at. Returns -1 if the target is before
    * this block, or the entry count if the target is after this block.
    */
-  #findEntryIndex(target: SeekTarget): number {
-    const columns = this.#decodedBlock;
+  #findEntryIndex(body: BlockBody, target: SeekTarget): number {
+    if (target === "index") return this.#entryIndex;
     if (target === "first") return 0;
-    if (target === "last") return columns.entryCount - 1;
+    if (target === "last") return this.#entryCount - 1;
     const order = target === "belowOrEqual" ? 1 : 0;
-    const bound = columns.lowerBound(
-      this.#seekKey,
-      this.#seekKeyOffset,
-      this.#seekKeyLength,
-      order,
-    );
-    if (bound === malformed)
-      throw this.#corruptionError("an entry extends past the end of its block");
+    const bound = lowerBound(body, this.#seekKey, this.#seekKeyOffset, this.#seekKeyLength, order);
+    if (bound === malformed) this.#throwCorruption("an entry extends past the end of its block");
     return target === "seek" ? bound : bound - 1;
   }
 
-  /** Makes `block` the current block. Returns false if that needs an asynchronous read. */
-  #tryLoadBlock(block: number): boolean {
-    if (block === this.#blockIndex) return true;
+  /**
+   * Returns a block, or undefined if that needs an asynchronous read. Unless the result is `#body`,
+   * it is in the cache, and the next read from any table may overwrite it.
+   */
+  #fetchBlock(block: number): BlockBody | undefined {
     const reader = this.#reader;
-    const range = this.#readAheadBuffer;
-    if (range !== undefined && block >= range.first && block < range.end) {
-      checkAttached(range.bytes, 1);
-      this.#decode(block, reader.decompressBlock(range, block));
-      return true;
-    }
-    if (reader.fetchSync(block, false)) {
-      this.#decode(block, this.#copyFromCache(reader, block));
-      return true;
-    }
-    if (!this.#allowsSyncRead()) return false;
-    if (this.#readAheadBlocks === 1) {
-      reader.fetchSync(block, true);
-      this.#decode(block, this.#copyFromCache(reader, block));
-    } else {
+    let range = this.#readAheadBuffer;
+    if (range === undefined || block < range.first || block >= range.end) {
+      if (reader.fetchSync(block, false))
+        return { bytes: reader.bytes, at: reader.at, end: reader.end };
+      if (!this.#allowsSyncRead()) return undefined;
+      if (this.#readsSinceSeek++ < singleBlockReads) {
+        reader.fetchSync(block, true);
+        this.#body = copyBody(reader.bytes, reader.at, reader.end);
+        return this.#body;
+      }
       const { first, end } = this.#readAheadRange(block);
-      const read = reader.readRange(first, end);
-      this.#readAheadBuffer = read;
-      this.#decode(block, reader.decompressBlock(read, block));
+      range = reader.readRange(first, end);
+      this.#readAheadBuffer = range;
     }
-    this.#readAheadBlocks = Math.min(2 * this.#readAheadBlocks, readAheadBlocksMax);
-    return true;
+    checkAttached(range.bytes, 1);
+    const body = reader.decodeBody(range, block);
+    // An inflated block may be in Node's shared pool, which the application must not see.
+    this.#body = body.bytes === range.bytes ? body : copyBody(body.bytes, body.at, body.end);
+    return this.#body;
   }
 
-  #decode(block: number, body: BlockBody): void {
-    this.#blockIndex = -1;
-    if (this.#decodedBlock === noDecodedBlock)
-      this.#decodedBlock = decoderPool.pop() ?? new BlockColumns();
-    const problem = this.#decodedBlock.open(
-      body.bytes,
-      body.at,
-      body.end,
-      this.#commonPrefixLength,
+  /** Makes a copy of entry `#entryIndex`, with its value decompressed, the current entry. */
+  #copyEntry(body: BlockBody): void {
+    const { bytes, at, end } = body;
+    this.#decodeEntry(body);
+    const prefixLength = readU16(bytes, at + 4);
+    const prefixAt = firstEntryOffset(bytes, at, end) - prefixLength;
+    const { suffixAt, suffixLength } = scratchEntry;
+    const value = scratchValue;
+    value.bytes = bytes;
+    value.kind = scratchEntry.kind;
+    value.at = scratchEntry.valueAt;
+    value.length = scratchEntry.valueLength;
+    if (value.kind >= packedBit && !unpackLookupResult(value, bytes, at))
+      this.#throwCorruption("cannot decompress value");
+    const keyLength = prefixLength + suffixLength;
+    const { bytes: copy, at: keyAt } = allocateBody(keyLength + value.length);
+    for (let i = 0; i < prefixLength; i++) copy[keyAt + i] = bytes[prefixAt + i]!;
+    for (let i = 0; i < suffixLength; i++) copy[keyAt + prefixLength + i] = bytes[suffixAt + i]!;
+    const source = new Uint8Array(
+      value.bytes.buffer,
+      value.bytes.byteOffset + value.at,
+      value.length,
     );
-    if (problem !== undefined) throw this.#reader.corruptionError(block, problem);
-    this.#blockIndex = block;
-    this.#compressedBodyOffset = hasCompressedValues(body.bytes, body.at) ? body.at : -1;
-    if (body.bytes !== this.bytes) this.#setBytes(body.bytes);
+    copy.set(source, keyAt + keyLength);
+    value.bytes = noBytes;
+    this.#setBytes(copy);
+    this.prefixLength = 0;
+    this.suffixAt = keyAt;
+    this.suffixLength = keyLength;
+    this.valueAt = keyAt + keyLength;
+    this.valueLength = value.length;
+    this.kind = value.kind;
+    const skip = this.#commonPrefixLength;
+    this.head = keyHead(copy, keyAt + skip, keyLength - skip);
+  }
+
+  /** Makes `#body` a private, decompressed copy of the block, and points to the current entry. */
+  #enterBlock(source: BlockBody): void {
+    const body = hasCompressedValues(source.bytes, source.at)
+      ? this.#reader.decompressValues(source, this.#blockIndex)
+      : (this.#body ?? copyBody(source.bytes, source.at, source.end));
+    const { bytes, at, end } = body;
+    this.#body = body;
+    this.#isInBody = true;
+    this.#setBytes(bytes);
+    this.prefixLength = readU16(bytes, at + 4);
+    this.prefixAt = firstEntryOffset(bytes, at, end) - this.prefixLength;
+    if (this.#commonPrefixLength < this.prefixLength) {
+      const head = prefixHead(bytes, this.prefixAt, this.prefixLength, this.#commonPrefixLength);
+      this.#headBase = head.base;
+      this.#headScale = head.scale;
+    }
+    this.#pointToEntry(body);
+  }
+
+  #pointToEntry(body: BlockBody): void {
+    checkAttached(body.bytes, 1);
+    this.#decodeEntry(body);
+    const { suffixAt, suffixLength } = scratchEntry;
+    this.suffixAt = suffixAt;
+    this.suffixLength = suffixLength;
+    this.valueAt = scratchEntry.valueAt;
+    this.valueLength = scratchEntry.valueLength;
+    this.kind = scratchEntry.kind;
+    const skip = Math.max(0, this.#commonPrefixLength - this.prefixLength);
+    const head = keyHead(body.bytes, suffixAt + skip, suffixLength - skip);
+    this.head =
+      this.#commonPrefixLength < this.prefixLength
+        ? this.#headBase + Math.floor(head / this.#headScale)
+        : head;
+  }
+
+  /** Decodes entry `#entryIndex` into `scratchEntry`, and sets `sequence` and `expiry`. */
+  #decodeEntry({ bytes, at, end }: BlockBody): void {
+    const i = this.#entryIndex;
+    const count = this.#entryCount;
+    const flags = bytes[at + 6]!;
+    const offset = entryAt(bytes, at, count, i);
+    const nextOffset = i + 1 < count ? entryAt(bytes, at, count, i + 1) : end;
+    if (nextOffset > end || readEntry(bytes, offset, flags, scratchEntry) !== nextOffset)
+      this.#throwCorruption(`entry ${i} has an invalid offset or length`);
+    if (!isValidKind(scratchEntry.kind, flags))
+      this.#throwCorruption(`entry ${i} has unknown kind ${scratchEntry.kind}`);
+    this.sequence = scratchEntry.sequence;
+    this.expiry = scratchEntry.expiry;
   }
 
   #setBytes(bytes: Uint8Array): void {
+    if (bytes === this.bytes) return;
     this.bytes = bytes;
-    this.viewableBuffer = undefined;
-    if (this.#arena?.owns(bytes) || bytes.byteOffset !== 0) return;
     this.viewableBuffer = bytes.buffer;
-    markAsUntransferable(this.viewableBuffer);
   }
 
-  #decodeFrom(i: number): void {
-    checkAttached(this.bytes, 1);
-    const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";
-    const problem = this.#decodedBlock.decodeFrom(i, isSeek);
-    if (problem !== undefined) throw this.#corruptionError(problem);
-  }
-
-  #corruptionError(problem: string): EngineError {
-    return this.#reader.corruptionError(this.#blockIndex, problem);
-  }
-
-  /**
-   * Copies a cached block. A seek leaves the values compressed, as it often reads only one value.
-   */
-  #copyFromCache(body: BlockBody, block: number): BlockBody {
-    const { bytes, at, end } = body;
-    const isSeek = this.#seekTarget !== "first" && this.#seekTarget !== "last";
-    if (isSeek) return this.#arena?.copy(bytes, at, end) ?? copyBody(bytes, at, end);
-    return hasCompressedValues(bytes, at)
-      ? this.#reader.decompressValues(body, block)
-      : copyBody(bytes, at, end);
-  }
-
-  #decompressCurrentValue(i: number): void {
-    const { bytes } = this;
-    scratchValue.kind = this.kind;
-    scratchValue.at = this.valueAt;
-    scratchValue.length = this.valueLength;
-    if (!unpackLookupResult(scratchValue, bytes, this.#compressedBodyOffset))
-      throw this.#corruptionError("cannot decompress value");
-    const { bytes: value, at: from, length } = scratchValue;
-    const at = this.#arena?.owns(bytes)
-      ? (this.#arena.copy(value, from, from + length)?.at ?? -1)
-      : appendToSlab(bytes, value, from, length);
-    if (at === -1) {
-      this.#decompressCurrentBlock();
-      this.#setCurrentEntry(i);
-      return;
-    }
-    this.kind = scratchValue.kind;
-    this.valueAt = at;
-    this.valueLength = scratchValue.length;
-  }
-
-  #decompressCurrentBlock(): void {
-    const { bytes } = this.#decodedBlock;
-    checkAttached(bytes, 1);
-    const at = this.#compressedBodyOffset;
-    const block = this.#blockIndex;
-    this.#decode(
-      block,
-      this.#reader.decompressValues({ bytes, at, end: this.#decodedBlock.end }, block),
-    );
-  }
-
-  #ensureDecompressed(body: BlockBody, block: number): BlockBody {
-    return hasCompressedValues(body.bytes, body.at)
-      ? this.#reader.decompressValues(body, block)
-      : body;
-  }
-
-  #releaseDecodedBlock(): void {
-    const columns = this.#decodedBlock;
-    if (columns === noDecodedBlock) return;
-    this.#decodedBlock = noDecodedBlock;
-    this.#blockIndex = -1;
-    columns.clear();
-    if (columns.isReusable && decoderPool.length < pooledDecodersMax) decoderPool.push(columns);
+  #throwCorruption(problem: string): never {
+    throw this.#reader.corruptionError(this.#blockIndex, problem);
   }
 
   /** Returns the block range to read ahead from `block`, in the direction of iteration. */
   #readAheadRange(block: number): { readonly first: number; readonly end: number } {
     const reader = this.#reader;
     const { blockOffsets } = reader;
+    const blocksMax = 2 ** (1 + this.#readsSinceSeek - singleBlockReads);
     let first = block;
     let end = block + 1;
     if (this.#seekTarget === "last") {
       const from = blockOffsets[end]! - readAheadBytes;
-      while (end - first < this.#readAheadBlocks && first > 0 && blockOffsets[first - 1]! >= from) {
+      while (end - first < blocksMax && first > 0 && blockOffsets[first - 1]! >= from) {
         if (reader.isCached(first - 1)) break;
         first--;
       }
     } else {
       const to = blockOffsets[first]! + readAheadBytes;
-      while (
-        end - first < this.#readAheadBlocks &&
-        end < reader.blockCount &&
-        blockOffsets[end + 1]! <= to
-      ) {
+      while (end - first < blocksMax && end < reader.blockCount && blockOffsets[end + 1]! <= to) {
         if (reader.isCached(end)) break;
         end++;
       }
     }
     return { first, end };
-  }
-
-  #setCurrentEntry(i: number): void {
-    const columns = this.#decodedBlock;
-    if (i < columns.from || i >= columns.to) this.#decodeFrom(i);
-    this.#entryIndex = i;
-    this.prefixAt = columns.prefixAt;
-    this.prefixLength = columns.prefixLength;
-    this.suffixAt = columns.suffixAt[i]!;
-    this.suffixLength = columns.suffixLength[i]!;
-    this.valueAt = columns.valueAt[i]!;
-    this.valueLength = columns.valueLength[i]!;
-    this.kind = columns.kind[i]!;
-    this.sequence = columns.sequence[i]!;
-    this.expiry = columns.expiry[i]!;
-    this.head = columns.keyHeads[i]!;
-    this.state = atEntry;
   }
 }
