@@ -80,7 +80,7 @@ export class WalWriter {
       try {
         const file = this.#open();
         let at = this.#writtenBytes;
-        while (at < end) at += await file.write(arena, at, Math.min(end - at, 1 << 20), at);
+        while (at < end) at += await file.write(arena, at, end - at, at);
       } catch (cause) {
         this.#throwUnlessWritten(cause, arena.subarray(this.#writtenBytes, end));
       }
