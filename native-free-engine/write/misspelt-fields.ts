@@ -10,13 +10,15 @@ const typosMax = 2;
 const checkedNamesMax = 1_024;
 
 /** Each field name is checked once per process, so a loop of batches causes one warning. */
-const checkedNames = new Set(["type", "key", "value", ...optionNames]);
+const checkedNames = new Set(optionNames);
 
 export function warnAboutMisspeltFields(operations: readonly unknown[]): void {
   let misspelt: string[] | undefined;
   for (const operation of operations) {
     if (typeof operation !== "object") continue;
     for (const name in operation) {
+      // These comparisons save three set lookups for a typical operation.
+      if (name === "type" || name === "key" || name === "value") continue;
       if (checkedNames.has(name) || checkedNames.size >= checkedNamesMax) continue;
       checkedNames.add(name);
       if (resemblesOption(name)) misspelt = [...(misspelt ?? []), JSON.stringify(name)];
