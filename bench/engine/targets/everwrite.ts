@@ -47,7 +47,9 @@ export function engineTarget(engine: Engine): BenchTarget {
       return {
         level0Tables,
         tables: levels.reduce((sum, { tables }) => sum + tables, 0),
-        sortedRuns: level0Tables + levels.filter(({ level }) => level > 0).length,
+        // Builds before 0.3.0 lack this statistic, and read each level 0 table separately.
+        sortedRuns:
+          stats.sortedRuns ?? level0Tables + levels.filter(({ level }) => level > 0).length,
         levels: levels.map(({ level, bytes }) => `L${level} ${bytes >> 20} MiB`).join(", "),
         writeAmplification: stats.writeAmplification,
         flushes: stats.flushes,
