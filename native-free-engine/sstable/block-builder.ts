@@ -22,19 +22,21 @@ import {
   prefixLengthMax,
 } from "./block.ts";
 import { rawBytesMax } from "./format.ts";
-
-/** Up to this length, a byte loop is faster than creating a view and calling `set`. */
-const copyLoopBytesMax = 24;
+import { copyWords, ViewCache } from "./word-copy.ts";
 
 export class BlockBuilder {
   entryCount = 0;
   readonly #bytesMax: number;
   #keyBuffer = new Uint8Array(16 << 10);
+  #keyView = new DataView(this.#keyBuffer.buffer);
   #keyBufferEnd = 0;
+  readonly #keySources = new ViewCache();
+  readonly #valueSources = new ViewCache();
+  readonly #targets = new ViewCache();
   #keyHashTopBytes = new Uint8Array(128);
   #kinds = new Uint8Array(128);
   #keyLengths = new Int32Array(128);
-  readonly #valueBuffers: Uint8Array[] = [];
+  readonly #valueBuffers: DataView[] = [];
   #valueOffsets = new Int32Array(128);
   #valueLengths = new Int32Array(128);
   #sequences = new Float64Array(128);
@@ -106,9 +108,8 @@ export class BlockBuilder {
     this.#keyBufferEnd = at + keyLength;
     if (this.#keyBufferEnd > this.#keyBuffer.length) this.#growKeyBuffer();
     this.#prefixLength = entryCount === 0 ? keyLength : Math.min(this.#prefixLength, shared);
-    const keyBuffer = this.#keyBuffer;
-    for (let i = 0; i < keyLength; i++) keyBuffer[at + i] = key[keyAt + i]!;
-    this.#valueBuffers[entryCount] = value;
+    copyWords(this.#keySources.viewOf(key), keyAt, this.#keyView, at, keyLength);
+    this.#valueBuffers[entryCount] = this.#valueSources.viewOf(value);
     this.#valueOffsets[entryCount] = valueAt;
     this.#keyHashTopBytes[entryCount] = tag;
     this.#kinds[entryCount] = kind;
@@ -159,10 +160,11 @@ export class BlockBuilder {
     let next = offsetsAt + entryCount * (wide ? 4 : 2);
     for (let i = 0; i < prefixLength; i++) target[next + i] = this.#keyBuffer[i]!;
     next += prefixLength;
+    const view = this.#targets.viewOf(target);
     for (let i = 0, from = 0; i < entryCount; i++) {
       if (wide) writeU32(target, offsetsAt + 4 * i, next - at);
       else writeU16(target, offsetsAt + 2 * i, next - at);
-      next = this.#encodeEntry(target, next, i, from, prefixLength);
+      next = this.#encodeEntry(target, view, next, i, from, prefixLength);
       from += this.#keyLengths[i]!;
     }
     this.#reset();
@@ -171,6 +173,7 @@ export class BlockBuilder {
 
   #encodeEntry(
     target: Uint8Array,
+    view: DataView,
     at: number,
     i: number,
     from: number,
@@ -190,24 +193,15 @@ export class BlockBuilder {
       writeU48(target, next, this.#expiries[i]!);
       next += 6;
     }
-    const keyBuffer = this.#keyBuffer;
-    const suffixAt = from + prefixLength;
-    for (let k = 0; k < suffixLength; k++) target[next + k] = keyBuffer[suffixAt + k]!;
+    copyWords(this.#keyView, from + prefixLength, view, next, suffixLength);
     next += suffixLength;
-    const value = this.#valueBuffers[i]!;
-    const valueAt = this.#valueOffsets[i]!;
-    if (valueLength <= copyLoopBytesMax) {
-      for (let k = 0; k < valueLength; k++) target[next + k] = value[valueAt + k]!;
-    } else {
-      target.set(new Uint8Array(value.buffer, value.byteOffset + valueAt, valueLength), next);
-    }
+    copyWords(this.#valueBuffers[i]!, this.#valueOffsets[i]!, view, next, valueLength);
     return next + valueLength;
   }
 
   #reset(): void {
     this.entryCount = 0;
     this.#keyBufferEnd = 0;
-    this.#valueBuffers.length = 0;
     this.#entryBytes = 0;
     this.#hasSequenceNumbers = false;
     // Keep the last key, to compare it with the first key of the next block.
@@ -219,6 +213,7 @@ export class BlockBuilder {
   #growKeyBuffer(): void {
     const larger = new Uint8Array(Math.max(this.#keyBufferEnd, 2 * this.#keyBuffer.length));
     this.#keyBuffer = copyInto(this.#keyBuffer, larger);
+    this.#keyView = new DataView(larger.buffer);
   }
 
   #growEntryArrays(): void {

@@ -24,8 +24,39 @@ export interface StoredBody {
   readonly rawBytes: number;
 }
 
+/** Blocks in a row that must fail to compress before any is skipped, and the most to skip. */
+const failuresBeforeSkipping = 8;
+const skippedBlocksMax = 32;
+
+/**
+ * Compresses the blocks of one table. Tries only some of the blocks while they do not shrink,
+ * because the attempts took a third of the time to merge incompressible values.
+ */
+export class BlockCompressor {
+  readonly #codec: Codec;
+  #consecutiveFailures = 0;
+  #blocksToSkip = 0;
+
+  constructor(codec: Codec) {
+    this.#codec = codec;
+  }
+
+  /** Compresses a block in place. A block that has packed values is never skipped. */
+  compress(bytes: Uint8Array, at: number, length: number, isPacked: boolean): StoredBody {
+    if (this.#blocksToSkip > 0 && !isPacked) {
+      this.#blocksToSkip -= 1;
+      return compress(bytes, at, length, "none");
+    }
+    const body = compress(bytes, at, length, this.#codec);
+    this.#consecutiveFailures = body.codec === codecNone ? this.#consecutiveFailures + 1 : 0;
+    const excess = this.#consecutiveFailures - failuresBeforeSkipping;
+    this.#blocksToSkip = excess < 0 ? 0 : Math.min(skippedBlocksMax, 2 ** excess);
+    return body;
+  }
+}
+
 /** Compresses a block in place, unless compression would save less than an eighth of its size. */
-export function compress(bytes: Uint8Array, at: number, length: number, choice: Codec): StoredBody {
+function compress(bytes: Uint8Array, at: number, length: number, choice: Codec): StoredBody {
   const encode = choice === "values" ? packBody : deflate;
   const body = choice === "none" ? undefined : encode(bytes, at, length);
   if (body === undefined) return { codec: codecNone, storedBytes: length, rawBytes: length };

@@ -17,3 +17,11 @@ export interface TableInfo {
   /** Earliest expiry among the entries, 0 when none expires. */
   readonly firstExpiry: number;
 }
+
+/**
+ * A table's size as compaction work. A table that is compressed to under a half counts as half of
+ * its uncompressed size, because merge time depends on that size.
+ */
+export function mergeBytes({ bytes, rawBytes = 0 }: Pick<TableInfo, "bytes" | "rawBytes">): number {
+  return Math.max(bytes, rawBytes / 2);
+}

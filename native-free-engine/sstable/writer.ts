@@ -12,7 +12,7 @@ import { type Disk, type DiskFile, tryRemove, writeFullySync } from "../env/disk
 import { kindMask, packedBit } from "./block.ts";
 import { BlockBuilder } from "./block-builder.ts";
 import { buildFilter } from "./bloom-filter.ts";
-import { compress } from "./compression.ts";
+import { BlockCompressor } from "./compression.ts";
 import {
   codecDeflate,
   codecValues,
@@ -44,6 +44,7 @@ export class TableWriter {
   readonly #format: TableFormat;
   readonly #file: DiskFile;
   readonly #blockBuilder: BlockBuilder;
+  readonly #compressor: BlockCompressor;
   #buffer = new Uint8Array(writeBufferBytes);
   #bufferEnd = 0;
   /** Bytes written to the file, excluding those still in `#buffer`. */
@@ -70,6 +71,7 @@ export class TableWriter {
     this.#fileNumber = options.number;
     this.#format = options.format;
     this.#blockBuilder = new BlockBuilder(options.format.blockBytes - trailerBytes);
+    this.#compressor = new BlockCompressor(options.format.compression);
     this.#file = options.disk.openSync(options.path, "create");
   }
 
@@ -77,6 +79,11 @@ export class TableWriter {
   get estimatedBytes(): number {
     const data = this.#writtenBytes + this.#bufferEnd + this.#blockBuilder.sizeBound;
     return data + metadataBytesPerKey * this.#counts.keys + footerBytes;
+  }
+
+  /** Estimated `mergeBytes` (table-info.ts) if the table were finished now. */
+  get estimatedMergeBytes(): number {
+    return Math.max(this.estimatedBytes, this.#counts.rawBytes / 2);
   }
 
   get blockCount(): number {
@@ -195,8 +202,8 @@ export class TableWriter {
     this.#counts.blocks++;
     this.#firstKeys.push(builder.firstKey());
     const length = builder.encode(this.#buffer, at) - at;
-    const { compression } = this.#format;
-    const { codec, storedBytes, rawBytes } = compress(this.#buffer, at, length, compression);
+    const body = this.#compressor.compress(this.#buffer, at, length, this.#hasCompressedValues);
+    const { codec, storedBytes, rawBytes } = body;
     this.#counts.rawBytes += rawBytes;
     assert(
       !this.#hasCompressedValues || codec === codecValues,
