@@ -29,7 +29,7 @@ import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
 import { describeType } from "./base/text.ts";
 import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encoding.ts";
 import { createCheckpoint } from "./checkpoint.ts";
-import { pickRangeCompaction } from "./compaction/picker.ts";
+import { RangeCompaction } from "./compaction/range-compaction.ts";
 import { type EngineComponents, flushMemtables } from "./components.ts";
 import { argumentError, EngineError, wrapSystemError } from "./errors.ts";
 import { toScanBounds } from "./iterator/scan.ts";
@@ -383,18 +383,23 @@ export class LsmEngine implements Engine {
 
   async #compact(range: Range): Promise<void> {
     rejectUnknownOptions(range, rangeOptionNames);
-    const bounds = toScanBounds(range);
+    const { low, high } = toScanBounds(range);
+    const bounds = { smallest: low, largest: high };
     await this.#flush();
-    const { scheduler, tree, snapshots, clock, allocateFileNumber } = this.#components;
-    const before = allocateFileNumber();
-    await this.#preloadTableProperties({ smallest: bounds.low, largest: bounds.high });
+    const { scheduler, tree, snapshots, clock, settings, allocateFileNumber } = this.#components;
+    const compaction = new RangeCompaction({
+      bounds,
+      limits: settings.tuning.limits,
+      fileNumberEnd: allocateFileNumber(),
+      sequenceEnd: tree.activeSegment.memtable.firstSequence,
+      hasShadowedVersions: ({ number }) =>
+        snapshots.count === 0 && tree.tableSet.handle(number)?.hasShadowedVersions === true,
+    });
+    await this.#preloadTableProperties(bounds);
     await scheduler.runManualCompaction(() => {
       // A full compaction can take minutes, so let close() stop it between steps.
       this.#checkOpen();
-      const hasShadowedVersions = ({ number }: TableInfo) =>
-        snapshots.count === 0 && tree.tableSet.handle(number)?.hasShadowedVersions === true;
-      const state = { before, now: clock.now(), hasShadowedVersions };
-      return pickRangeCompaction(tree.tableSet.version, bounds, state);
+      return compaction.next(tree.tableSet.version, clock.now());
     });
     if (scheduler.failure !== undefined) throw scheduler.failure;
   }

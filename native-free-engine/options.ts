@@ -32,11 +32,11 @@ import {
 import { argumentError, EngineError } from "./errors.ts";
 
 export interface LevelLimits {
-  /** Level 0 table counts that start a compaction, slow writes, and almost stop writes. */
+  /** Numbers of flushes in level 0 that start a compaction, slow writes, and stop flushes. */
   readonly l0Trigger: number;
   readonly l0SlowAt: number;
   readonly l0StopAt: number;
-  /** Target size of level 1. Each deeper level is `growth` times larger. */
+  /** Largest target size of the base level. Each deeper level is `growth` times larger. */
   readonly baseBytes: number;
   readonly growth: number;
   /** Target size of a compaction's output tables. */
@@ -54,7 +54,7 @@ export interface EngineTuning {
   readonly limits: LevelLimits;
   /** Maximum number of memtables waiting for a flush before writes stall. */
   readonly sealedMax: number;
-  /** After this much idle time, level 0 is compacted even with fewer than `l0Trigger` tables. */
+  /** After this much idle time, level 0 is compacted even with fewer than `l0Trigger` flushes. */
   readonly idleMs: number;
   /** Consecutive periods of `idleMs` that must pass before the database counts as idle. */
   readonly idlePeriods: number;
@@ -98,10 +98,9 @@ function defaultTuning(memtableBytes: number): EngineTuning {
       l0Trigger: 8,
       l0SlowAt: 16,
       l0StopAt: 32,
-      // Level 1 is 16 times the memtable size. In simulations of 3 to 20 million random puts,
-      // compactions rewrote 2.8 entries per put, compared with 3.1 for a factor of 8. The final
-      // compaction backlog was a third smaller.
-      baseBytes: 16 * memtableBytes,
+      // Merging 8 flushes into a base level of 64 writes each entry 9 times. An additional level
+      // costs about as much, and adds a sorted run.
+      baseBytes: Math.min(64 * memtableBytes, 1 << 30),
       growth: 10,
       tableBytes: 32 << 20,
     },

@@ -3,20 +3,20 @@
  * reader can still see (iterator/visibility.ts). The caller adds the new tables to the manifest. If
  * the process crashes first, recovery deletes the new tables.
  */
-import { assert } from "../base/assert.ts";
 import { compareBytes } from "../base/bytes.ts";
 import { kindTombstone, kindValue } from "../base/cursor.ts";
-import { tableName, tablePath } from "../base/file-names.ts";
+import { tableName } from "../base/file-names.ts";
 import { keyBytesMax } from "../base/limits.ts";
-import { type Disk, tryRemove } from "../env/disk.ts";
+import type { Disk } from "../env/disk.ts";
 import { corruptionError, type EngineError } from "../errors.ts";
 import { VersionRetention } from "../iterator/visibility.ts";
 import { totalTableBytes } from "../manifest/version.ts";
 import { kindMask } from "../sstable/block.ts";
-import type { BuiltTable } from "../sstable/metadata.ts";
-import { TableWriter } from "../sstable/writer.ts";
+import type { TableWriter } from "../sstable/writer.ts";
 import { CompactionInputs } from "./inputs.ts";
 import { type CompactionJob, type JobResult, type KeyRange, toJobOutputs } from "./job.ts";
+import { JobOutputs } from "./outputs.ts";
+import { totalMergeBytes } from "./split-keys.ts";
 
 const entriesPerYield = 1000;
 const emptyValue = new Uint8Array(0);
@@ -26,7 +26,7 @@ const tableSizeTolerance = 1 / 16;
 /** Runs a compaction, yielding between steps. The caller must sync the directory afterwards. */
 export function* compact(disk: Disk, job: CompactionJob): Generator<void, JobResult> {
   const inputs = new CompactionInputs(disk, job);
-  const outputs = new CompactionOutputs(disk, job);
+  const outputs = createOutputs(disk, job);
   try {
     const counts = yield* mergeAll(job, inputs, outputs);
     const built = toJobOutputs(outputs.finish());
@@ -43,7 +43,7 @@ export function* compact(disk: Disk, job: CompactionJob): Generator<void, JobRes
 function* mergeAll(
   job: CompactionJob,
   inputs: CompactionInputs,
-  outputs: CompactionOutputs,
+  outputs: JobOutputs,
 ): Generator<void, { entriesIn: number; entriesOut: number }> {
   const merge = inputs.startMerge();
   const { buffers } = inputs;
@@ -55,6 +55,7 @@ function* mergeAll(
   let entriesIn = 0;
   let entriesOut = 0;
   let blocks = 0;
+  let writer: TableWriter | undefined;
   for (; !merge.isAtEnd; merge.next()) {
     if (entriesIn++ % entriesPerYield === 0) yield;
     const { columns, entryIndex } = merge;
@@ -63,7 +64,10 @@ function* mergeAll(
     const order =
       previousLength === -1 ? 1 : compareBytes(key, 0, length, previous, 0, previousLength);
     if (order < 0) throw corruptInputError(job, "entries are out of order");
-    if (order > 0) retention.startKey();
+    if (order > 0) {
+      retention.startKey();
+      writer = undefined;
+    }
     const storedKind = columns.kind[entryIndex]!;
     const kind = storedKind & kindMask;
     const sequence = columns.sequence[entryIndex]!;
@@ -72,7 +76,7 @@ function* mergeAll(
     const action = retention.decide(kind, sequence, columns.expiry[entryIndex]!, mayExistDeeper);
     if (action !== "drop") {
       entriesOut += 1;
-      const writer = outputs.writerFor(order > 0);
+      writer ??= outputs.writerFor(key, 0, length);
       const outSequence = retention.storedSequence(sequence);
       if (action === "tombstone") {
         writer.add(key, 0, length, emptyValue, 0, 0, kindTombstone, outSequence, 0);
@@ -113,75 +117,17 @@ function corruptInputError(job: CompactionJob, problem: string): EngineError {
   return corruptionError(place, `${problem} in one of ${tables.join(", ")}`);
 }
 
-/** Writes the output tables. When a table reaches the target size, the next key starts another. */
-class CompactionOutputs {
-  readonly #disk: Disk;
-  readonly #job: CompactionJob;
-  readonly #sequenceRange: { readonly min: number; readonly max: number };
-  readonly #targetTableBytes: number;
-  readonly #finishedTables: BuiltTable[] = [];
-  #writer: TableWriter | undefined;
-  #tablesStarted = 0;
-  #finishedBlockCount = 0;
-
-  constructor(disk: Disk, job: CompactionJob) {
-    this.#disk = disk;
-    this.#job = job;
-    const inputs = job.runs.flat();
-    const inputBytes = totalTableBytes(inputs) / (job.part?.count ?? 1);
-    this.#targetTableBytes = balancedTableBytes(inputBytes, job.tableBytes);
-    this.#sequenceRange = {
+function createOutputs(disk: Disk, job: CompactionJob): JobOutputs {
+  const inputs = job.runs.flat();
+  const inputBytes = totalMergeBytes(inputs) / (job.part?.count ?? 1);
+  return new JobOutputs(disk, job, {
+    numbers: job.numbers,
+    tableBytes: balancedTableBytes(inputBytes, job.tableBytes),
+    sequences: {
       min: Math.min(...inputs.map((table) => table.minSequence)),
       max: Math.max(...inputs.map((table) => table.maxSequence)),
-    };
-  }
-
-  get blockCount(): number {
-    return this.#finishedBlockCount + (this.#writer?.blockCount ?? 0);
-  }
-
-  finish(): readonly BuiltTable[] {
-    this.#finishTable();
-    return this.#finishedTables;
-  }
-
-  /** Deletes the output files. Never throws. */
-  abandon(): void {
-    this.#writer?.abandon();
-    for (const { info } of this.#finishedTables) {
-      tryRemove(this.#disk, tablePath(this.#job.directory, info.number));
-    }
-  }
-
-  /**
-   * Returns the writer for the next entry, starting a new table if the current table is full. Once
-   * the job has used all its file numbers, the last table grows past the target size.
-   */
-  writerFor(isNewKey: boolean): TableWriter {
-    if (
-      isNewKey &&
-      this.#writer !== undefined &&
-      this.#writer.estimatedBytes >= this.#targetTableBytes
-    ) {
-      if (this.#tablesStarted < this.#job.numbers.length) this.#finishTable();
-    }
-    if (this.#writer === undefined) {
-      const { directory, numbers, format } = this.#job;
-      const number = numbers[this.#tablesStarted++];
-      assert(number !== undefined, "compaction job must have an output file number");
-      const path = tablePath(directory, number);
-      this.#writer = new TableWriter({ disk: this.#disk, path, number, format });
-    }
-    return this.#writer;
-  }
-
-  #finishTable(): void {
-    if (this.#writer !== undefined) {
-      this.#finishedTables.push(this.#writer.finish(this.#sequenceRange));
-      this.#finishedBlockCount += this.#writer.blockCount;
-    }
-    this.#writer = undefined;
-  }
+    },
+  });
 }
 
 /**

@@ -1,14 +1,14 @@
 /**
- * Flush job: sorts the operations of one memtable and writes them as a table. A memtable's arena
+ * Flush job: sorts the operations of one memtable and writes them as tables. A memtable's arena
  * has the same bytes as its WAL file, so recovery uses this code to flush WAL files too.
  */
 import { readU64 } from "../base/bytes.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
-import { tablePath } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
 import { VersionRetention } from "../iterator/visibility.ts";
+import { totalTableBytes } from "../manifest/version.ts";
 import { compareKeys, sortOperations, wordView } from "../memtable/sort-operations.ts";
-import { TableWriter } from "../sstable/writer.ts";
+import type { TableWriter } from "../sstable/writer.ts";
 import {
   forEachOperation,
   keyLengthMask,
@@ -16,9 +16,13 @@ import {
   operationHeaderBytes,
 } from "../wal/operation.ts";
 import { type FlushJob, type JobResult, toJobOutputs } from "./job.ts";
+import { JobOutputs } from "./outputs.ts";
 
 /** A flush yields after this many entries, which is about 0.5 ms of work. */
 const entriesPerYield = 1000;
+const entriesPerPrefetch = 64;
+/** Receives the words that `prefetch` loads, so that the compiler keeps the loads. */
+const prefetchSink = new Int32Array(1);
 const emptyValue = new Uint8Array(0);
 
 /** Runs a flush, yielding between steps. The caller must sync the directory afterwards. */
@@ -29,20 +33,19 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
   yield;
   sortOperations(arena, offsets);
   yield;
-  const path = tablePath(job.directory, job.number);
-  const writer = new TableWriter({ disk, path, number: job.number, format: job.format });
+  const outputs = new JobOutputs(disk, job, {
+    numbers: Array.from({ length: 1 + (job.splitKeys?.length ?? 0) }, (_, i) => job.number + i),
+    tableBytes: Number.POSITIVE_INFINITY,
+    sequences: { min: job.firstSequence, max: job.firstSequence + job.end },
+  });
   try {
-    yield* writeEntries(writer, job, offsets);
-    if (writer.entryCount === 0) {
-      writer.abandon();
-      return { ...toJobOutputs([]), entriesIn, entriesOut: 0, bytesRead: 0, bytesWritten: 0 };
-    }
-    const entriesOut = writer.entryCount;
-    const built = writer.finish({ min: job.firstSequence, max: job.firstSequence + job.end });
-    const bytesWritten = built.info.bytes;
-    return { ...toJobOutputs([built]), entriesIn, entriesOut, bytesRead: 0, bytesWritten };
+    yield* writeEntries(outputs, job, offsets);
+    const built = toJobOutputs(outputs.finish());
+    const entriesOut = built.tables.reduce((sum, table) => sum + table.entries, 0);
+    const bytesWritten = totalTableBytes(built.tables);
+    return { ...built, entriesIn, entriesOut, bytesRead: 0, bytesWritten };
   } catch (error) {
-    writer.abandon();
+    outputs.abandon();
     throw error;
   }
 }
@@ -58,15 +61,18 @@ function operationOffsets(arena: Uint8Array, end: number): Int32Array {
   return offsets;
 }
 
-function* writeEntries(writer: TableWriter, job: FlushJob, offsets: Int32Array): Generator<void> {
+function* writeEntries(outputs: JobOutputs, job: FlushJob, offsets: Int32Array): Generator<void> {
   const { arena } = job;
   const words = wordView(arena);
   const retention = new VersionRetention(job.snapshots, job.now);
+  let writer: TableWriter | undefined;
   for (let i = 0; i < offsets.length; i++) {
     if (i % entriesPerYield === 0) yield;
+    if (i % entriesPerPrefetch === 0) prefetch(words, offsets, i);
     const operation = offsets[i]!;
     if (i === 0 || compareKeys(arena, words, offsets[i - 1]!, operation) !== 0) {
       retention.startKey();
+      writer = undefined;
     }
     const kindAndKey = words[(operation >>> 2) + 1]!;
     const kind = kindAndKey >>> 24;
@@ -76,6 +82,7 @@ function* writeEntries(writer: TableWriter, job: FlushJob, offsets: Int32Array):
     const sequence = job.firstSequence + operation;
     const action = retention.decide(kind, sequence, expiry, true);
     if (action === "drop") continue;
+    writer ??= outputs.writerFor(arena, keyAt, keyLength);
     const storedSequence = retention.storedSequence(sequence);
     if (action === "tombstone") {
       writer.add(arena, keyAt, keyLength, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
@@ -85,4 +92,19 @@ function* writeEntries(writer: TableWriter, job: FlushJob, offsets: Int32Array):
     const valueLength = words[(operation >>> 2) + 2]!;
     writer.add(arena, keyAt, keyLength, arena, valueAt, valueLength, kind, storedSequence, expiry);
   }
+}
+
+/**
+ * Loads the first three cache lines of the next operations. In key order they are scattered over the
+ * arena. These loads are independent of each other, so the CPU overlaps their cache misses.
+ */
+function prefetch(words: Int32Array, offsets: Int32Array, from: number): void {
+  const end = Math.min(offsets.length, from + entriesPerPrefetch);
+  const lastWord = words.length - 1;
+  let bits = 0;
+  for (let i = from; i < end; i++) {
+    const at = offsets[i]! >>> 2;
+    bits ^= words[at]! ^ words[Math.min(at + 16, lastWord)]! ^ words[Math.min(at + 32, lastWord)]!;
+  }
+  prefetchSink[0] = bits;
 }

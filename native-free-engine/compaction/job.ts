@@ -22,12 +22,14 @@ interface JobBase {
   readonly snapshots: readonly SnapshotMark[];
   /** Time in milliseconds since the epoch, used to decide which entries have expired. */
   readonly now: number;
+  /** Ascending keys at which the job starts a new table (split-keys.ts). */
+  readonly splitKeys?: readonly Uint8Array[];
 }
 
-/** Writes a memtable as one table. Writes no table if every entry is dropped. */
+/** Writes a memtable as one table per range between split keys. Writes no empty table. */
 export interface FlushJob extends JobBase {
   readonly kind: "flush";
-  /** File number of the output table. */
+  /** File number of the first table. Each split key reserves one of the numbers after it. */
   readonly number: number;
   /** The memtable's bytes, in shared memory so that a worker thread reads them without a copy. */
   readonly arena: Uint8Array;
@@ -50,6 +52,8 @@ export interface CompactionJob extends JobBase {
   readonly deeper: readonly KeyRange[];
   /** Restricts the job to a part of the key range (subcompactions.ts). */
   readonly part?: Subcompaction;
+  /** Whether writes are stalled for this job, so that it should not share a thread with flushes. */
+  readonly isUrgent?: boolean;
 }
 
 /** Selects one of `count` key ranges of similar size. `index` starts at 0. */

@@ -1,9 +1,10 @@
 /**
- * Picks the next leveled compaction. Level 0 is compacted when it has enough tables. A deeper level
- * is compacted when it exceeds its target size, which grows tenfold per level. Invariants:
+ * Plans leveled compactions. Invariants:
  * - Among overlapping level 0 tables, an older table leaves level 0 no later than a newer one.
  * - A compaction includes every output-level table that overlaps its inputs.
  * - A trivial move (no rewrite) requires that the table overlaps nothing in the output level.
+ * - A compaction reads at most `inputBytesMax` from each level. A table that overlaps more than
+ *   that is first split into narrower tables.
  */
 
 import { compare } from "../base/bytes.ts";
@@ -13,12 +14,29 @@ import {
   overlappingTables,
   overlaps,
   type RemovedTable,
-  totalTableBytes,
+  sortedRunsOf,
+  sublevelsOf,
   type Version,
+  type VersionEdit,
 } from "../manifest/version.ts";
 import type { LevelLimits } from "../options.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { KeyRange } from "./job.ts";
+import {
+  baseLevel,
+  canAddLevel,
+  compactionScores,
+  deepestLevel,
+  isTombstoneHeavy,
+  tombstoneWeightedBytes,
+} from "./level-sizes.ts";
+import {
+  inputBytesMax,
+  keysInside,
+  level0InputBytesMax,
+  partitionKeys,
+  totalMergeBytes,
+} from "./split-keys.ts";
 
 /** Disjoint tables in key order. */
 type SortedTables = readonly TableInfo[];
@@ -36,40 +54,31 @@ export type CompactionPlan =
       /** The sorted runs to merge, newest first. */
       readonly runs: readonly SortedTables[];
       readonly removed: readonly RemovedTable[];
+      /** The key range of all inputs. */
+      readonly range: KeyRange;
       /** Key ranges of the tables below the output level. Tombstones in these ranges are kept. */
       readonly deeper: readonly KeyRange[];
+      /** Keys that limit the overlap of each output table with the next level. */
+      readonly splitKeys: readonly Uint8Array[];
     }
   | {
+      /** Changes the level of tables without rewriting them. */
       readonly kind: "move";
       readonly from: number;
       readonly to: number;
-      readonly table: TableInfo;
+      readonly edit: VersionEdit;
     };
 
-/**
- * If more than this fraction of a table's entries are tombstones, the picker counts the table as
- * twice its size, so that the table is compacted sooner.
- */
-const heavyTombstoneRatio = 0.3;
-/** Maximum input bytes for one step of a manual compaction. A single table may exceed the limit. */
-const manualStepBytesMax = 256 << 20;
-/**
- * Compaction debt is the number of bytes by which the levels exceed their target sizes. Write
- * stalls start when the debt is 8 times the target size of level 1, and peak at 32 times.
- */
-const debtSlowdownMultiple = 8;
-const debtMaxStallMultiple = 32;
+/** Whether to rewrite `table` to drop obsolete entries, instead of moving it to the next level. */
+type RewritePredicate = (table: TableInfo) => boolean;
 
-export interface ManualCompactionState {
-  readonly now: number;
-  /** Tables with a file number below this value existed when the manual compaction began. */
-  readonly before: number;
-  /** Whether a table contains overwritten versions that were kept for snapshots. */
-  readonly hasShadowedVersions?: (table: TableInfo) => boolean;
+interface Level0Options {
+  /** The tables that may be compacted, newest first. Must include every table older than one. */
+  readonly candidates?: readonly TableInfo[];
+  /** Tables to include even if they do not overlap the other inputs. */
+  readonly batch?: ReadonlySet<TableInfo>;
+  readonly shouldRewrite?: RewritePredicate;
 }
-
-/** Whether to rewrite `table` to drop obsolete entries, instead of moving it to level `to`. */
-type RewritePredicate = (version: Version, to: number, table: TableInfo) => boolean;
 
 /** Plans a compaction of the highest-scoring level, if its score is 1 or more. Updates `state`. */
 export function pickCompaction(
@@ -77,163 +86,135 @@ export function pickCompaction(
   limits: LevelLimits,
   state: PickState,
 ): CompactionPlan | undefined {
-  let bestLevel = -1;
-  let highest = 0;
-  for (let level = 0; level < levelCount - 1; level++) {
-    const score = compactionScore(version, level, limits);
-    if (score < 1 || score <= highest) continue;
-    bestLevel = level;
-    highest = score;
-  }
-  if (bestLevel === -1) return undefined;
-  return bestLevel === 0
-    ? pickLevel0(version, version.levels[0]!)
-    : pickMinOverlap(version, bestLevel, state);
-}
-
-/** A level's size relative to its target. A score of 1 or more triggers compaction. */
-export function compactionScore(version: Version, level: number, limits: LevelLimits): number {
-  const tables = version.levels[level]!;
-  if (level === 0) return tables.length / limits.l0Trigger;
-  let bytes = 0;
-  for (const table of tables) bytes += tombstoneWeightedBytes(table);
-  return bytes / targetLevelBytes(level, limits);
+  const scores = compactionScores(version, limits);
+  const highest = Math.max(...scores);
+  return highest < 1 ? undefined : pickFromLevel(version, limits, scores.indexOf(highest), state);
 }
 
 /**
- * Plans a compaction for an idle database. Empties level 0 first, because each of its tables slows
- * every read, then merges tombstone-heavy tables into the tables below them.
+ * Plans a step towards fewer sorted runs: a compaction of the first non-empty level. Returns
+ * undefined if one level below level 0 holds all tables.
  */
-export function pickIdleCompaction(version: Version): CompactionPlan | undefined {
-  const level0 = version.levels[0]!;
-  if (level0.length > 0) return pickLevel0(version, level0);
+export function pickNewestRun(version: Version, limits: LevelLimits): CompactionPlan | undefined {
+  const level = version.levels.findIndex((tables) => tables.length > 0);
+  if (level !== 0 && sortedRunsOf(version).length <= 1) return undefined;
+  return pickFromLevel(version, limits, level, { cursors: [] });
+}
+
+/** Plans a merge of a tombstone-heavy table into the tables below it. */
+export function pickTombstoneCompaction(
+  version: Version,
+  limits: LevelLimits,
+): CompactionPlan | undefined {
   for (let level = 1; level < levelCount - 1; level++) {
     const below = version.levels[level + 1]!;
     const candidate = version.levels[level]!.find(
       (table) => isTombstoneHeavy(table) && overlappingTables(below, table).length > 0,
     );
-    if (candidate !== undefined) return planIntoNextLevel(version, level, [[candidate]]);
+    if (candidate !== undefined) return planIntoNextLevel(version, limits, level, [candidate]);
   }
   return undefined;
 }
 
 /**
- * Plans the next step of a manual range compaction, or returns undefined if no step remains. Tables
- * in the range move down level by level. A bottom-level table is rewritten once if the rewrite may
- * drop entries. Level 0 and bottom-level tables are ignored if they were created after the
- * compaction began, so concurrent writes cannot keep it running forever.
+ * Plans the next step in compacting `table` into the next level. Returns undefined once the table,
+ * and any tables that it was split into, have left `level`.
  */
-export function pickRangeCompaction(
-  version: Version,
-  bounds: { readonly low: Uint8Array | undefined; readonly high: Uint8Array | undefined },
-  state: ManualCompactionState,
-): CompactionPlan | undefined {
-  const mayDropEntries: RewritePredicate = (_version, _to, table) =>
-    table.tombstones > 0 || table.firstExpiry > 0 || state.hasShadowedVersions?.(table) === true;
-  const within = { smallest: bounds.low, largest: bounds.high };
-  const level0 = version.levels[0]!.filter((table) => table.number < state.before);
-  const oldest = level0.findLast((table) => overlaps(table, within));
-  if (oldest !== undefined) return pickLevel0(version, level0, oldest, mayDropEntries);
-  const touched = version.levels.map((tables, level) =>
-    level === 0 ? [] : overlappingTables(tables, within),
-  );
-  const highest = touched.findIndex((tables) => tables.length > 0);
-  const lowest = touched.findLastIndex((tables) => tables.length > 0);
-  if (highest === -1) return undefined;
-  if (highest < lowest) {
-    const step = nextManualStepInputs(touched[highest]!, version.levels[highest + 1]!);
-    return planIntoNextLevel(version, highest, [step], mayDropEntries);
-  }
-  const stale = touched[lowest]!.find(
-    (table) =>
-      table.number < state.before &&
-      (table.tombstones > 0 ||
-        (table.firstExpiry > 0 && table.firstExpiry <= state.now) ||
-        state.hasShadowedVersions?.(table) === true),
-  );
-  return stale === undefined ? undefined : planMerge(version, lowest, lowest, [[stale]], []);
-}
-
-/** Plans a compaction of `table` into the next level, unless the table has left `level`. */
 export function planPushDown(
   version: Version,
+  limits: LevelLimits,
   level: number,
   table: TableInfo,
 ): CompactionPlan | undefined {
   const tables = version.levels[level]!;
-  if (!tables.includes(table)) return undefined;
-  return level === 0
-    ? pickLevel0(version, tables, table)
-    : planIntoNextLevel(version, level, [[table]]);
+  if (level === 0) return tables.includes(table) ? planLevel0(version, limits, table) : undefined;
+  if (level >= deepestLevel(version)) return undefined;
+  const part = overlappingTables(tables, table).find(
+    ({ maxSequence }) => maxSequence === table.maxSequence,
+  );
+  return part && planIntoNextLevel(version, limits, level, [part]);
 }
 
 /**
- * Plans a rewrite of `table` to drop obsolete entries, unless the table has been removed. Includes
- * the tables of `batch` that follow it in its level, to share the fixed cost of a compaction. Level
- * 0 tables go to level 1, because new file numbers would make them the newest tables of level 0.
+ * Plans the next step in rewriting `table` to drop obsolete entries, unless the table has been
+ * removed. Includes tables of `batch` from its level, to share the fixed cost of a compaction. Level
+ * 0 tables go to the base level, because new file numbers would make them the newest of level 0.
  */
 export function planRewrite(
   version: Version,
+  limits: LevelLimits,
   table: TableInfo,
   batch: ReadonlySet<TableInfo>,
 ): CompactionPlan | undefined {
   const level = version.levels.findIndex((tables) => tables.includes(table));
   if (level === -1) return undefined;
+  if (level === 0) return planLevel0(version, limits, table, { batch, shouldRewrite: () => true });
   const tables = version.levels[level]!;
   const inputs = [table];
-  let bytes = table.bytes;
   for (const next of tables.slice(tables.indexOf(table) + 1)) {
-    bytes += next.bytes;
-    if (!batch.has(next) || bytes > manualStepBytesMax) break;
+    if (!batch.has(next) || totalMergeBytes([...inputs, next]) > inputBytesMax(limits)) break;
     inputs.push(next);
   }
-  if (level > 0) return planMerge(version, level, level, [inputs], []);
-  const runs = transitiveOverlaps(tables, inputs).map((each) => [each]);
-  return planIntoNextLevel(version, 0, runs, () => true);
+  return planInPlace(version, limits, level, inputs);
 }
 
 /**
- * Returns the write stall intensity, from 0 (none) to 1 (maximum), based on the level 0 table count
- * (including pending flushes) and on the compaction debt of deeper levels.
+ * Plans the next step in moving `target` out of level 0. If older tables overlap it, the step may
+ * compact only those.
  */
-export function writePressure(
+export function planLevel0(
   version: Version,
   limits: LevelLimits,
-  waitingFlushes: number,
-): number {
-  const level0 = version.levels[0]!.length;
-  const excess = level0 < limits.l0SlowAt ? 0 : level0 + waitingFlushes - limits.l0SlowAt;
-  const level0Pressure = excess / (limits.l0StopAt - limits.l0SlowAt);
-  let debtBytes = 0;
-  for (let level = 1; level < levelCount - 1; level++) {
-    debtBytes += Math.max(
-      0,
-      totalTableBytes(version.levels[level]!) - targetLevelBytes(level, limits),
-    );
-  }
-  const debt =
-    (debtBytes / limits.baseBytes - debtSlowdownMultiple) /
-    (debtMaxStallMultiple - debtSlowdownMultiple);
-  return Math.min(1, Math.max(0, level0Pressure, debt));
+  target: TableInfo,
+  { candidates = version.levels[0]!, batch, shouldRewrite }: Level0Options = {},
+): CompactionPlan {
+  const first = withOlderOverlaps(candidates, target).at(-1)!;
+  let to = baseLevel(version, limits);
+  // A table that was flushed without split keys cannot be split within level 0, because that would
+  // change its age. It goes to an empty level above the base level, which splits it.
+  if (to > 0 && needsSplit(first, version.levels[to]!, limits)) to -= 1;
+  if (to === 0 && canAddLevel(version)) return planAddLevel(version);
+  to = Math.max(1, to);
+  const inputs = growLevel0Inputs(candidates, first, version.levels[to]!, limits, batch);
+  return planMoveOrMerge(version, limits, 0, to, sublevelsOf(inputs), shouldRewrite);
 }
 
-/**
- * Plans a compaction of `first` (default: the oldest table) and all level 0 tables that overlap it
- * transitively. `level0` lists the candidates, newest first. It must include every table older than
- * a candidate, or newer data could move below older data.
- */
-function pickLevel0(
+/** Plans a compaction of adjacent `tables` into the next level, or a split that must precede it. */
+export function planIntoNextLevel(
   version: Version,
-  level0: readonly TableInfo[],
-  first = level0.at(-1)!,
-  shouldRewrite: RewritePredicate = wouldDropTombstones,
+  limits: LevelLimits,
+  level: number,
+  tables: SortedTables,
+  shouldRewrite?: RewritePredicate,
 ): CompactionPlan {
-  const runs = transitiveOverlaps(level0, [first]).map((table) => [table]);
-  return planIntoNextLevel(version, 0, runs, shouldRewrite);
+  return needsSplit(boundingRange(tables), version.levels[level + 1]!, limits)
+    ? planInPlace(version, limits, level, tables)
+    : planMoveOrMerge(version, limits, level, level + 1, [tables], shouldRewrite);
+}
+
+/** Plans a rewrite of adjacent `tables` within their level. */
+export function planInPlace(
+  version: Version,
+  limits: LevelLimits,
+  level: number,
+  tables: SortedTables,
+): CompactionPlan {
+  return planMerge(version, limits, level, level, [tables], []);
+}
+
+function pickFromLevel(
+  version: Version,
+  limits: LevelLimits,
+  level: number,
+  state: PickState,
+): CompactionPlan {
+  return level === 0
+    ? planLevel0(version, limits, version.levels[0]!.at(-1)!)
+    : planIntoNextLevel(version, limits, level, [pickMinOverlap(version, level, state)]);
 }
 
 /** Picks the table with the lowest ratio of next-level overlap to size. Ties go round-robin. */
-function pickMinOverlap(version: Version, level: number, state: PickState): CompactionPlan {
+function pickMinOverlap(version: Version, level: number, state: PickState): TableInfo {
   const tables = version.levels[level]!;
   const overlapBytes = nextLevelOverlapBytes(tables, version.levels[level + 1]!);
   const [start] = overlapIndexRange(tables, { smallest: state.cursors[level] });
@@ -246,35 +227,95 @@ function pickMinOverlap(version: Version, level: number, state: PickState): Comp
     bestRatio = ratio;
     best = at;
   }
-  const table = tables[best]!;
   state.cursors[level] = tables[(best + 1) % tables.length]!.smallest;
-  return planIntoNextLevel(version, level, [[table]]);
+  return tables[best]!;
 }
 
-/** Plans a trivial move to the next level if possible, or else a merge. */
-function planIntoNextLevel(
+/**
+ * Starts with `first`, which must overlap no older table. Adds overlapping tables, oldest first,
+ * while the compaction stays within its limits. Returns the tables newest first.
+ */
+function growLevel0Inputs(
+  candidates: readonly TableInfo[],
+  first: TableInfo,
+  base: SortedTables,
+  limits: LevelLimits,
+  batch: ReadonlySet<TableInfo> | undefined,
+): TableInfo[] {
+  const overlapBytes = (range: KeyRange) => totalMergeBytes(overlappingTables(base, range));
+  const overlapBytesMax = Math.max(inputBytesMax(limits), overlapBytes(first));
+  let inputs = new Set([first]);
+  let range: KeyRange = first;
+  for (const table of candidates.toReversed()) {
+    if (inputs.has(table) || !(overlaps(table, range) || batch?.has(table) === true)) continue;
+    const grown = [...new Set([...inputs, ...withOlderOverlaps(candidates, table)])];
+    const grownRange = boundingRange(grown);
+    const grownOverlap = overlapBytes(grownRange);
+    if (grownOverlap > overlapBytesMax) continue;
+    if (totalMergeBytes(grown) > level0InputBytesMax(grownOverlap, limits)) continue;
+    inputs = new Set(grown);
+    range = grownRange;
+  }
+  return candidates.filter((table) => inputs.has(table));
+}
+
+/** Returns `newest` and the older tables that overlap it transitively, newest first. */
+function withOlderOverlaps(level0: readonly TableInfo[], newest: TableInfo): TableInfo[] {
+  const group = [newest];
+  let range: KeyRange = newest;
+  for (const table of level0.slice(level0.indexOf(newest) + 1)) {
+    if (!overlaps(table, range)) continue;
+    group.push(table);
+    range = boundingRange([range, table]);
+  }
+  return group;
+}
+
+/** Whether `range` overlaps too much of `below`, and split keys can divide it. */
+function needsSplit(range: KeyRange, below: SortedTables, limits: LevelLimits): boolean {
+  const overlapped = overlappingTables(below, range);
+  return overlapped.length > 1 && totalMergeBytes(overlapped) > inputBytesMax(limits);
+}
+
+/** Plans a move of every level but level 0 to the next one, which makes level 1 empty. */
+function planAddLevel({ levels }: Version): CompactionPlan {
+  const tables = levels.flatMap((each, level) =>
+    level === 0 ? [] : each.map((table) => ({ level, table })),
+  );
+  const added = tables.map(({ level, table }) => ({ level: level + 1, table }));
+  const removed = tables.map(({ level, table }) => ({ level, number: table.number }));
+  return { kind: "move", from: 1, to: 2, edit: { added, removed } };
+}
+
+/** Plans a trivial move if possible, or else a merge. */
+function planMoveOrMerge(
   version: Version,
-  level: number,
+  limits: LevelLimits,
+  from: number,
+  to: number,
   runs: readonly SortedTables[],
-  shouldRewrite: RewritePredicate = wouldDropTombstones,
+  shouldRewrite: RewritePredicate = (table) => wouldDropTombstones(version, to, table),
 ): CompactionPlan {
   const tables = runs.flat();
-  const overlapped = overlappingTables(version.levels[level + 1]!, boundingRange(tables));
+  const overlapped = overlappingTables(version.levels[to]!, boundingRange(tables));
   const table = tables[0]!;
-  if (tables.length === 1 && overlapped.length === 0 && !shouldRewrite(version, level + 1, table)) {
-    return { kind: "move", from: level, to: level + 1, table };
-  }
-  return planMerge(version, level, level + 1, runs, overlapped);
+  if (tables.length > 1 || overlapped.length > 0 || shouldRewrite(table))
+    return planMerge(version, limits, from, to, runs, overlapped);
+  const edit = { added: [{ level: to, table }], removed: [{ level: from, number: table.number }] };
+  return { kind: "move", from, to, edit };
 }
 
 function planMerge(
   version: Version,
+  limits: LevelLimits,
   from: number,
   to: number,
   upper: readonly SortedTables[],
   overlapped: readonly TableInfo[],
 ): CompactionPlan {
   const above = upper.flat();
+  const range = boundingRange([...above, ...overlapped]);
+  const grandparents = overlappingTables(version.levels[to + 1] ?? [], range);
   return {
     kind: "merge",
     from,
@@ -284,7 +325,9 @@ function planMerge(
       ...above.map(({ number }) => ({ level: from, number })),
       ...overlapped.map(({ number }) => ({ level: to, number })),
     ],
-    deeper: rangesBelow(version, to, boundingRange([...above, ...overlapped])),
+    range,
+    deeper: rangesBelow(version, to, range),
+    splitKeys: keysInside(partitionKeys(grandparents, limits), range),
   };
 }
 
@@ -294,37 +337,6 @@ function planMerge(
  */
 function wouldDropTombstones(version: Version, to: number, table: TableInfo): boolean {
   return isTombstoneHeavy(table) && rangesBelow(version, to, table).length === 0;
-}
-
-/** Returns `initial` and all tables that overlap its key range transitively, newest first. */
-function transitiveOverlaps(
-  level0: readonly TableInfo[],
-  initial: readonly TableInfo[],
-): readonly TableInfo[] {
-  let group = initial;
-  for (;;) {
-    // The group covers one contiguous key range, so a table that overlaps the range joins the
-    // group.
-    const groupRange = boundingRange(group);
-    const wider = level0.filter((table) => overlaps(table, groupRange));
-    if (wider.length === group.length) return wider;
-    group = wider;
-  }
-}
-
-/** Selects tables for one manual compaction step, which reads up to `manualStepBytesMax`. */
-function nextManualStepInputs(tables: SortedTables, below: SortedTables): readonly TableInfo[] {
-  const overlapBytes = nextLevelOverlapBytes(tables, below);
-  // If the first table overlaps nothing in the next level, select it alone for a trivial move.
-  if (overlapBytes[0] === 0) return tables.slice(0, 1);
-  let bytes = 0;
-  let end = 0;
-  while (end < tables.length && overlapBytes[end]! > 0) {
-    bytes += tables[end]!.bytes + overlapBytes[end]!;
-    if (end > 0 && bytes > manualStepBytesMax) break;
-    end += 1;
-  }
-  return tables.slice(0, end);
 }
 
 /** For each table, the total size of the tables that it overlaps in the next level. */
@@ -362,23 +374,11 @@ function rangesBelow(version: Version, level: number, bounds: KeyRange): readonl
   return joined;
 }
 
-function boundingRange(tables: readonly TableInfo[]): KeyRange {
+function boundingRange(tables: readonly KeyRange[]): KeyRange {
   let { smallest, largest } = tables[0]!;
   for (const table of tables) {
     if (compare(table.smallest, smallest) < 0) smallest = table.smallest;
     if (compare(table.largest, largest) > 0) largest = table.largest;
   }
   return { smallest, largest };
-}
-
-function isTombstoneHeavy(table: TableInfo): boolean {
-  return table.tombstones > heavyTombstoneRatio * table.entries;
-}
-
-function tombstoneWeightedBytes(table: TableInfo): number {
-  return isTombstoneHeavy(table) ? 2 * table.bytes : table.bytes;
-}
-
-function targetLevelBytes(level: number, limits: LevelLimits): number {
-  return limits.baseBytes * limits.growth ** (level - 1);
 }

@@ -118,7 +118,8 @@ export class SpaceReclaimer {
   }
 
   async #check(): Promise<void> {
-    const { tree, clock, settings } = this.#deps;
+    const { tree, clock, settings, scheduler } = this.#deps;
+    scheduler.checkReadCost();
     const writtenBytes = tree.sequence - this.#lastCheckSequence;
     this.#lastCheckSequence = tree.sequence;
     const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
@@ -172,15 +173,17 @@ export class SpaceReclaimer {
 
   /** Merges the shadowing entries down into the targets, then rewrites the remaining targets. */
   async #reclaim(targets: readonly GarbageEstimate[]): Promise<void> {
+    const { limits } = this.#deps.settings.tuning;
     if (this.#isActive && targets.some(({ needsFlush }) => needsFlush)) await this.#deps.flush();
     for (let level = 0; level < levelCount - 1; level++) {
       for (const table of await this.#findShadowingTables(targets, level)) {
-        await this.#compact((version) => planPushDown(version, level, table));
+        await this.#compact((version) => planPushDown(version, limits, level, table));
       }
     }
     const batch = new Set(targets.flatMap(({ table }) => table ?? []));
     for (const table of this.#deps.tree.tableSet.version.levels.flat()) {
-      if (batch.has(table)) await this.#compact((version) => planRewrite(version, table, batch));
+      if (batch.has(table))
+        await this.#compact((version) => planRewrite(version, limits, table, batch));
     }
   }
 
@@ -203,11 +206,11 @@ export class SpaceReclaimer {
     if (budget.shouldYield(sampleCount)) await budget.resolveNextTurn(undefined);
   }
 
-  /** Runs a single compaction, so that size-triggered compactions can run before the next one. */
+  /** Compacts a single table, so that size-triggered compactions can run before the next one. */
   async #compact(plan: (version: Version) => CompactionPlan | undefined): Promise<void> {
     const { scheduler, tree } = this.#deps;
     const next = () => (this.#isActive ? plan(tree.tableSet.version) : undefined);
-    // The plan removes its table from its level, so `next` returns undefined after it has run.
+    // `next` returns undefined once the table has left its level.
     if (next() !== undefined) await scheduler.runManualCompaction(next);
   }
 }

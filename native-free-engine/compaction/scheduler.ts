@@ -36,15 +36,12 @@ import type { LsmTree } from "../read/tree.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { GroupCommit } from "../write/group-commit.ts";
+import { createDeferred, type Deferred } from "../write/wal-syncer.ts";
 import { withoutExpiredTables } from "./expired-inputs.ts";
 import type { Job, JobResult } from "./job.ts";
-import {
-  type CompactionPlan,
-  type PickState,
-  pickCompaction,
-  pickIdleCompaction,
-  writePressure,
-} from "./picker.ts";
+import { level0Backlog, writePressure } from "./level-sizes.ts";
+import type { CompactionPlan } from "./picker.ts";
+import { CompactionPolicy, type PickedCompaction } from "./policy.ts";
 import { runSubcompactions, splitCompaction } from "./subcompactions.ts";
 import type { Workers } from "./workers.ts";
 
@@ -52,6 +49,8 @@ const diskFullRetryMs = 500;
 /** Initial value and sample weight for the moving average of flush and compaction throughput. */
 const initialBytesPerMs = 100_000;
 const throughputSampleWeight = 0.3;
+/** In a steady state, writers wait for half of the time at this write stall intensity. */
+const parallelStallIntensityMin = 0.25;
 /** Attempts per flush or compaction. Retrying is safe because a failed job keeps its inputs. */
 const attemptsMax = 2;
 /** Minimum delay before restarting a job that ran out of file descriptors or threads. */
@@ -68,6 +67,7 @@ export interface JobSchedulerDeps {
   readonly diskSpace: DiskSpaceMonitor;
   readonly getGroupCommit: () => GroupCommit;
   readonly tableCache: TableCache;
+  readonly cache: { readonly filterSkips: number };
   readonly descriptorCache: DescriptorCache;
   /** Undefined in read-only mode, where no background jobs run. */
   readonly manifest: RollingManifest | undefined;
@@ -98,9 +98,11 @@ export class JobScheduler {
   isCompactionPaused = false;
   readonly #idleDetector: IdleDetector;
   readonly #diskSpaceLimiter: CompactionSpaceLimiter;
-  readonly #pickState: PickState = { cursors: [] };
+  readonly #policy: CompactionPolicy;
   #runningFlush: Promise<void> | undefined;
   #runningCompaction: Promise<void> | undefined;
+  /** Defined while compactions make progress. Resolves when the next starts, or none follows. */
+  #compactionStep: Deferred | undefined;
   #manifestEditQueue: Promise<void> = Promise.resolve();
   #manualCompactionCount = 0;
   #stopping = false;
@@ -121,6 +123,8 @@ export class JobScheduler {
   /** Throughput of flushes and of level 0 compactions, in bytes per millisecond. */
   #flushBytesPerMs = initialBytesPerMs;
   #compactionBytesPerMs = initialBytesPerMs;
+  /** Time spent on deeper levels since the last level 0 compaction, which had to wait for them. */
+  #deeperCompactionMs = 0;
 
   constructor(deps: JobSchedulerDeps) {
     this.#deps = deps;
@@ -128,6 +132,11 @@ export class JobScheduler {
       flush: new ShortageRetries(deps.clock),
       compaction: new ShortageRetries(deps.clock),
     };
+    const { settings, tree, cache } = deps;
+    this.#policy = new CompactionPolicy(settings.tuning.limits, tree.tableSet.version, () => ({
+      filterSkips: cache.filterSkips,
+      extraScanSeeks: tree.extraScanSeeks,
+    }));
     this.#idleDetector = new IdleDetector(deps);
     this.#diskSpaceLimiter = new CompactionSpaceLimiter(deps.diskSpace);
   }
@@ -172,6 +181,11 @@ export class JobScheduler {
     this.scheduleCompaction();
   }
 
+  /** Called periodically. Starts a compaction if reads search too many sorted runs. */
+  checkReadCost(): void {
+    if (this.#policy.hasReadBudget) this.scheduleCompaction();
+  }
+
   /** Starts flushing the immutable memtables, unless a flush is already running. */
   scheduleFlush(): void {
     if (this.#runningFlush !== undefined || this.#stopping) return;
@@ -197,18 +211,25 @@ export class JobScheduler {
     this.#pauseErrorByJobKind.delete("compaction");
     this.#runningCompaction = this.#compactAll().finally(() => {
       this.#runningCompaction = undefined;
+      this.#endCompactionStep();
       if (this.#pauseErrorByJobKind.has("compaction")) return;
       this.#scheduleIdleCheck();
       // A flush may have finished after the compaction loop exited.
-      if (this.#nextCompactionPlan() !== undefined) this.scheduleCompaction();
+      if (this.#pickCompaction() !== undefined) this.scheduleCompaction();
     });
   }
 
-  /** Runs each plan that `next` returns. Automatic compaction is suspended in the meantime. */
+  /**
+   * Runs each plan that `next` returns. Automatic compaction is suspended in the meantime, except
+   * that it gets every second turn while writes are stalled.
+   */
   runManualCompaction(next: () => CompactionPlan | undefined): Promise<void> {
     return this.runExclusively(async () => {
       for (let plan = next(); plan !== undefined && !this.#stopping; plan = next()) {
         await this.#executePlan(plan);
+        if (this.#writeStallIntensity === 0 || this.#draining || this.isCompactionPaused) continue;
+        const automatic = this.#policy.pickBySize(this.#deps.tree.tableSet.version);
+        if (automatic !== undefined) await this.#executePlan(automatic);
       }
     });
   }
@@ -224,6 +245,7 @@ export class JobScheduler {
         await running;
       } finally {
         this.#runningCompaction = undefined;
+        this.#endCompactionStep();
       }
     } finally {
       this.#manualCompactionCount -= 1;
@@ -287,6 +309,10 @@ export class JobScheduler {
   async #flushAll(): Promise<void> {
     const { tree } = this.#deps;
     for (let attempts = 1; tree.sealedSegments.length > 0 && !this.#stopping; ) {
+      if (this.#isLevel0Full) {
+        await this.#compactionStep?.promise;
+        continue;
+      }
       const segment = tree.sealedSegments.at(-1)!;
       try {
         await this.#flushSegment(segment);
@@ -299,6 +325,22 @@ export class JobScheduler {
     }
   }
 
+  /**
+   * Whether flushes must wait for compaction, which blocks writes once the memtables are full.
+   * Delayed acknowledgements alone do not limit level 0, because they do not slow down independent
+   * writers. Flushes never wait for a compaction that is paused or failing.
+   */
+  get #isLevel0Full(): boolean {
+    if (this.#compactionStep === undefined || this.#draining) return false;
+    const { tree, settings } = this.#deps;
+    return level0Backlog(tree.tableSet.version) >= settings.tuning.limits.l0StopAt;
+  }
+
+  #endCompactionStep(): void {
+    this.#compactionStep?.resolve();
+    this.#compactionStep = undefined;
+  }
+
   async #flushSegment(segment: Segment): Promise<void> {
     const { tree, getGroupCommit, onFlushed } = this.#deps;
     if (this.#deps.repair !== undefined) await this.#deps.repair.beforeFlush();
@@ -306,10 +348,13 @@ export class JobScheduler {
     const newer =
       tree.sealedSegments[tree.sealedSegments.indexOf(segment) - 1] ?? tree.activeSegment;
     const startMs = this.#deps.clock.elapsed();
+    const splitKeys = this.#policy.nextFlushSplitKeys(tree.tableSet);
+    const numbers = Array.from({ length: 1 + splitKeys.length }, this.#deps.allocateFileNumber);
     const result = await this.#runJobWithRetries({
       kind: "flush",
       ...this.#commonJobFields(0),
-      number: this.#deps.allocateFileNumber(),
+      number: numbers[0]!,
+      splitKeys,
       arena: memtable.arena,
       end: memtable.end,
       firstSequence: memtable.firstSequence,
@@ -319,6 +364,7 @@ export class JobScheduler {
     const edit = { added, removed: [], logNumber, lastSequence: firstSequence };
     await this.installEdit(edit, result.metadataByTable);
     this.#flushBytesPerMs = this.#updatedAverage(this.#flushBytesPerMs, memtable.end, startMs);
+    this.#policy.onFlushed();
     this.counters.flushes += 1;
     this.counters.flushBytesWritten += result.bytesWritten;
     tree.sealedSegments = tree.sealedSegments.filter((other) => other !== segment);
@@ -330,8 +376,8 @@ export class JobScheduler {
 
   async #compactAll(): Promise<void> {
     for (let attempts = 1; !this.#draining && this.#manualCompactionCount === 0; ) {
-      const plan = this.#nextCompactionPlan();
-      if (plan === undefined) {
+      const picked = this.#pickCompaction();
+      if (picked === undefined) {
         if (!this.#idleDetector.isIdle) return;
         // Release the spare memtable buffers to the garbage collector.
         this.#deps.spareBuffers.take();
@@ -339,9 +385,13 @@ export class JobScheduler {
         return;
       }
       try {
-        await this.#executePlan(plan);
+        const startMs = this.#deps.clock.elapsed();
+        await this.#executePlan(picked.plan);
+        this.#policy.onCompacted(picked, this.#deps.tree.tableSet.version);
+        if (picked.reason === "size") this.#updateCompactionRate(picked.plan, startMs);
         attempts = 1;
       } catch (error) {
+        this.#endCompactionStep();
         if (this.#pauseOnResourceShortage("compaction", error)) return;
         if (this.#draining || !(await this.#handleJobError(error, attempts))) return;
         attempts += 1;
@@ -349,19 +399,30 @@ export class JobScheduler {
     }
   }
 
-  #nextCompactionPlan(): CompactionPlan | undefined {
-    const { tree, settings } = this.#deps;
-    const version = tree.tableSet.version;
-    const plan = pickCompaction(version, settings.tuning.limits, this.#pickState);
-    if (plan !== undefined) return plan;
-    return this.#idleDetector.isIdle ? pickIdleCompaction(version) : undefined;
+  #pickCompaction(): PickedCompaction | undefined {
+    return this.#policy.pick(this.#deps.tree.tableSet.version, this.#idleDetector.isIdle);
+  }
+
+  /** Measures how fast data leaves level 0, which is the rate that writes can sustain. */
+  #updateCompactionRate(plan: CompactionPlan, startMs: number): void {
+    if (plan.kind === "move") return;
+    if (plan.from > 0) {
+      this.#deeperCompactionMs += this.#deps.clock.elapsed() - startMs;
+      return;
+    }
+    const level0 = new Set(plan.removed.filter(({ level }) => level === 0).map((t) => t.number));
+    const inputs = plan.runs.flat().filter(({ number }) => level0.has(number));
+    const bytes = inputs.reduce((sum, table) => sum + (table.rawBytes ?? table.bytes), 0);
+    const sinceMs = startMs - this.#deeperCompactionMs;
+    this.#compactionBytesPerMs = this.#updatedAverage(this.#compactionBytesPerMs, bytes, sinceMs);
+    this.#deeperCompactionMs = 0;
   }
 
   async #executePlan(plan: CompactionPlan): Promise<void> {
+    this.#endCompactionStep();
+    this.#compactionStep = createDeferred();
     if (plan.kind === "move") {
-      const { table, from, to } = plan;
-      const added = [{ level: to, table }];
-      await this.installEdit({ added, removed: [{ level: from, number: table.number }] });
+      await this.installEdit(plan.edit);
       this.counters.trivialMoves += 1;
       return;
     }
@@ -383,19 +444,20 @@ export class JobScheduler {
       runs,
       tableBytes,
       deeper,
+      splitKeys: this.#policy.splitKeysFor(plan),
     };
-    const startMs = clock.elapsed();
     const subcompactions = splitCompaction(job, allocateFileNumber, budget.subcompactionBytesMax);
     const result = await runSubcompactions(subcompactions, {
       run: async (part) => {
         await budget.checkFreeSpace(subcompactions.length);
-        return this.#runJobWithRetries(part);
+        return this.#runJobWithRetries({ ...part, isUrgent: this.#writeStallIntensity > 0 });
       },
       shouldContinue: () => !this.#draining,
-      // Use a second core only while writes are stalled or the database is idle, because the main
-      // thread needs little CPU then.
+      // Use a second core only while writers mostly wait or the database is idle, because the main
+      // thread and flushes need little CPU then.
       mayRunInParallel: () =>
-        workers.isParallel && (this.#writeStallIntensity > 0 || this.#idleDetector.isIdle),
+        workers.isParallel &&
+        (this.#writeStallIntensity >= parallelStallIntensityMin || this.#idleDetector.isIdle),
       pause: () => clock.sleep(settings.tuning.idleMs),
       discard: ({ tables }) => {
         for (const { number } of tables) tableCache.removeInBackground(tableName(number));
@@ -404,11 +466,6 @@ export class JobScheduler {
     if (result === undefined) return;
     const added = result.tables.map((table) => ({ level: plan.to, table }));
     await this.installEdit({ added, removed: plan.removed }, result.metadataByTable);
-    if (plan.from === 0) {
-      const level0Bytes = totalTableBytes(plan.runs.slice(0, -1).flat());
-      const average = this.#compactionBytesPerMs;
-      this.#compactionBytesPerMs = this.#updatedAverage(average, level0Bytes, startMs);
-    }
     this.counters.compactions += 1;
     this.counters.compactionBytesRead += result.bytesRead;
     this.counters.compactionBytesWritten += result.bytesWritten;
@@ -509,7 +566,8 @@ export class JobScheduler {
   #scheduleIdleCheck(): void {
     if (this.#isIdleCheckScheduled || this.#draining || this.#failure !== undefined) return;
     const { tree, spareBuffers } = this.#deps;
-    if (spareBuffers.isEmpty && pickIdleCompaction(tree.tableSet.version) === undefined) return;
+    if (spareBuffers.isEmpty && this.#policy.pickWhenIdle(tree.tableSet.version) === undefined)
+      return;
     this.#isIdleCheckScheduled = true;
     void this.#deps.clock.sleep(this.#deps.settings.tuning.idleMs).then(() => {
       this.#isIdleCheckScheduled = false;
@@ -520,7 +578,7 @@ export class JobScheduler {
 
 /**
  * An idle period ends once this fraction of a memtable is written. Keep it small: a steady load that
- * counts as idle rewrites level 1 after every flush, instead of after every eighth.
+ * counts as idle rewrites the base level after every flush, instead of after every eighth.
  */
 const idleWriteFraction = 1 / 1024;
 

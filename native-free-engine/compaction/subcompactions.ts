@@ -6,6 +6,7 @@
 import { totalTableBytes } from "../manifest/version.ts";
 import { checkEntryCount } from "./compact.ts";
 import type { CompactionJob, JobResult } from "./job.ts";
+import { totalMergeBytes } from "./split-keys.ts";
 
 const preferredSubcompactionsMax = 8;
 const parallelSubcompactionsMax = 2;
@@ -21,10 +22,10 @@ export function splitCompaction(
 ): readonly CompactionJob[] {
   const inputs = job.runs.flat();
   const bytes = totalTableBytes(inputs);
-  const tables = bytes / job.tableBytes;
+  const tables = totalMergeBytes(inputs) / job.tableBytes;
   const preferredCount = Math.min(preferredSubcompactionsMax, Math.max(1, Math.floor(tables)));
   const count = Math.max(preferredCount, Math.ceil(bytes / partBytesMax));
-  const outputsMax = 2 * Math.ceil(tables) + inputs.length + 2;
+  const outputsMax = 2 * Math.ceil(tables) + inputs.length + (job.splitKeys?.length ?? 0) + 2;
   return Array.from({ length: count }, (_, index) => {
     const numbers = Array.from({ length: outputsMax }, allocateFileNumber);
     return count === 1 ? { ...job, numbers } : { ...job, numbers, part: { index, count } };

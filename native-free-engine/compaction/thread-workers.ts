@@ -11,7 +11,7 @@ import { assert } from "../base/assert.ts";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../base/real-timers.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError, errorMessage, isEngineError, workerInitFailedCode } from "../errors.ts";
-import type { Job, JobResult } from "./job.ts";
+import type { CompactionJob, Job, JobResult } from "./job.ts";
 import type { WorkerReply, WorkerTask } from "./thread-entry.ts";
 import { unwrap, wrap } from "./thread-envelope.ts";
 import { deserializeError } from "./thread-failure.ts";
@@ -62,7 +62,7 @@ class SharedThread {
 
 /**
  * Flushes and compactions share the primary thread, which leaves a core for the application on a
- * two-core machine. The secondary thread is used only when two compactions run at the same time.
+ * two-core machine. The secondary thread is used only for urgent or parallel compactions.
  */
 const primaryThread = new SharedThread();
 const secondaryThread = new SharedThread();
@@ -105,9 +105,10 @@ export function threadWorkers(): Workers {
   };
 }
 
-async function runCompaction(job: Job): Promise<JobResult> {
+async function runCompaction(job: CompactionJob): Promise<JobResult> {
+  const primaryJobs = primaryThread.activeCompactions + (job.isUrgent === true ? 1 : 0);
   const thread =
-    threadsMax > 1 && primaryThread.activeCompactions > secondaryThread.activeCompactions
+    threadsMax > 1 && primaryJobs > secondaryThread.activeCompactions
       ? secondaryThread
       : primaryThread;
   thread.activeCompactions += 1;

@@ -8,6 +8,7 @@
 import { compare } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
+import { flushTablesMax } from "../compaction/split-keys.ts";
 import type { EngineComponents } from "../components.ts";
 import {
   type AddedTable,
@@ -92,8 +93,11 @@ async function renumberLevel0(
 ): Promise<ReadonlyMap<number, number>> {
   const oldestFirst = () => tree.tableSet.version.levels[0]!.map(({ number }) => number).reverse();
   if (!oldestFirst().some((number) => damaged.has(number))) return new Map();
-  // A running flush already has its file number. Reserve one more number, and wait for its table.
-  const reserved = Array.from({ length: oldestFirst().length + 1 }, allocateFileNumber);
+  // A running flush already has its file numbers. Reserve more for its tables, and wait for them.
+  const reserved = Array.from(
+    { length: oldestFirst().length + flushTablesMax },
+    allocateFileNumber,
+  );
   const flushing = tree.sealedSegments.at(-1);
   while (flushing !== undefined && tree.sealedSegments.includes(flushing)) await pause(flushPollMs);
   const older = oldestFirst().filter((number) => number < reserved[0]!);

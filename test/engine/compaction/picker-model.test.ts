@@ -5,18 +5,24 @@
 
 import { expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
-import { levelCount } from "../../../native-free-engine/base/limits.ts";
 import type { KeyRange } from "../../../native-free-engine/compaction/job.ts";
+import { compactionScores } from "../../../native-free-engine/compaction/level-sizes.ts";
 import {
   type CompactionPlan,
-  compactionScore,
   pickCompaction,
-  pickIdleCompaction,
-  pickRangeCompaction,
+  pickNewestRun,
+  pickTombstoneCompaction,
+  planPushDown,
 } from "../../../native-free-engine/compaction/picker.ts";
+import { RangeCompaction } from "../../../native-free-engine/compaction/range-compaction.ts";
+import {
+  flushSplitKeys,
+  inputBytesMax,
+} from "../../../native-free-engine/compaction/split-keys.ts";
 import {
   applyEdit,
   emptyVersion,
+  type KeyBounds,
   type Version,
   type VersionEdit,
 } from "../../../native-free-engine/manifest/version.ts";
@@ -29,13 +35,18 @@ const limits: LevelLimits = {
   l0Trigger: 3,
   l0SlowAt: 8,
   l0StopAt: 20,
-  baseBytes: 600,
+  baseBytes: 2400,
   growth: 3,
-  tableBytes: 200,
+  tableBytes: 100,
 };
 const entryBytes = 10;
 const tableDefaults = { bytes: 1, tombstones: 0, minSequence: 0, maxSequence: 0, firstExpiry: 0 };
-const unbounded = { low: undefined, high: undefined };
+
+/** In the model, a flush uses its file number as its sequence number. */
+function rangeCompaction(before: number, bounds: KeyBounds = {}): RangeCompaction {
+  const ends = { fileNumberEnd: before, sequenceEnd: before };
+  return new RangeCompaction({ bounds, limits, ...ends, hasShadowedVersions: () => false });
+}
 
 /** The contents of a model table, by key. An `undefined` value is a tombstone. */
 type TableEntries = ReadonlyMap<string, number | undefined>;
@@ -46,13 +57,23 @@ class ModelTree {
   readonly expected = new Map<string, number>();
   readonly #contents = new Map<number, TableEntries>();
 
-  flush(entries: TableEntries): void {
+  #splitKeys: readonly Uint8Array[] = [];
+
+  flush(entries: TableEntries, isSplit = true): void {
     for (const [name, value] of entries) {
       if (value === undefined) this.expected.delete(name);
       else this.expected.set(name, value);
     }
-    const table = this.#createTable([...entries].sort(byName));
-    this.#edit({ added: [{ level: 0, table }], removed: [] });
+    const [level0, ...deeper] = this.version.levels;
+    const base = deeper.find((tables) => tables.length > 0) ?? [];
+    this.#splitKeys = flushSplitKeys(this.#splitKeys, level0!, base, limits);
+    const sequences = { minSequence: this.nextFile, maxSequence: this.nextFile };
+    const added = split(
+      [...entries].sort(byName),
+      isSplit ? this.#splitKeys : [],
+      entries.size,
+    ).map((part) => ({ level: 0, table: { ...this.#createTable(part), ...sequences } }));
+    this.#edit({ added, removed: [] });
   }
 
   /**
@@ -61,9 +82,14 @@ class ModelTree {
    */
   applyPlan(plan: CompactionPlan): void {
     if (plan.kind === "move") {
-      const removed = [{ level: plan.from, number: plan.table.number }];
-      this.#edit({ added: [{ level: plan.to, table: plan.table }], removed });
+      this.#edit(plan.edit);
       return;
+    }
+    const inputs = plan.runs.flat();
+    // Only a tree that has no level left to add may exceed the limit.
+    if (this.version.levels.at(-1)!.length === 0) {
+      const bytes = inputs.reduce((sum, table) => sum + table.bytes, 0);
+      expect(bytes, `seed ${seed}`).toBeLessThanOrEqual(2 * inputBytesMax(limits));
     }
     const merged = new Map<string, number | undefined>();
     for (const run of plan.runs) {
@@ -76,11 +102,14 @@ class ModelTree {
     const kept = [...merged]
       .sort(byName)
       .filter(([name, value]) => value !== undefined || isWithin(name, plan.deeper));
-    const added: { level: number; table: TableInfo }[] = [];
-    for (let at = 0; at < kept.length; at += limits.tableBytes / entryBytes) {
-      const table = this.#createTable(kept.slice(at, at + limits.tableBytes / entryBytes));
-      added.push({ level: plan.to, table });
-    }
+    const sequences = {
+      minSequence: Math.min(...inputs.map((table) => table.minSequence)),
+      maxSequence: Math.max(...inputs.map((table) => table.maxSequence)),
+    };
+    const added = split(kept, plan.splitKeys, limits.tableBytes / entryBytes).map((part) => ({
+      level: plan.to,
+      table: { ...this.#createTable(part), ...sequences },
+    }));
     this.#edit({ added, removed: plan.removed });
   }
 
@@ -155,24 +184,24 @@ test("every kind of compaction terminates and preserves the data", () => {
     const tree = new ModelTree();
     const state = { cursors: [] };
     for (let round = 0; round < 120; round++) {
-      tree.flush(randomEntries(random, round));
+      tree.flush(randomEntries(random, round), pick(random, 8) > 0);
       const choice = pick(random, 12);
       const before = tree.nextFile++;
       const low = key(String(1000 + pick(random, 6000)));
-      const bounds = choice === 0 ? unbounded : { low, high: key(`${1000 + pick(random, 6000)}`) };
+      const bounds =
+        choice === 0 ? {} : { smallest: low, largest: key(`${1000 + pick(random, 6000)}`) };
+      const manual = rangeCompaction(before, bounds);
       compactUntilDone(tree, (version) => {
         let plan = pickCompaction(version, limits, state);
-        if (choice === 1) plan ??= pickIdleCompaction(version);
-        if (choice === 0 || choice === 2)
-          plan ??= pickRangeCompaction(version, bounds, { now: 0, before });
+        if (choice === 1) plan ??= pickTombstoneCompaction(version, limits);
+        if (choice === 3) plan ??= pickNewestRun(version, limits);
+        if (choice === 0 || choice === 2) plan ??= manual.next(version, 0);
         if (plan !== undefined) kinds[plan.kind] += 1;
         return plan;
       });
       const context = `seed ${seed}, trial ${trial}, round ${round}`;
       expect(tree.read(), context).toEqual(tree.expected);
-      for (let level = 0; level < levelCount - 1; level++) {
-        expect(compactionScore(tree.version, level, limits), context).toBeLessThan(1);
-      }
+      expect(Math.max(...compactionScores(tree.version, limits)), context).toBeLessThan(1);
     }
   }
   expect(kinds.merge).toBeGreaterThan(100);
@@ -189,10 +218,8 @@ test("a full compaction leaves one level and no tombstones", () => {
       if (pick(random, 2) === 0)
         compactUntilDone(tree, (version) => pickCompaction(version, limits, state));
     }
-    const before = tree.nextFile++;
-    compactUntilDone(tree, (version) =>
-      pickRangeCompaction(version, unbounded, { now: 0, before }),
-    );
+    const manual = rangeCompaction(tree.nextFile++);
+    compactUntilDone(tree, (version) => manual.next(version, 0));
     expect(tree.version.levels.filter((tables) => tables.length > 0)).toHaveLength(1);
     expect(tree.tombstones, `seed ${seed}, trial ${trial}`).toBe(0);
     expect(tree.read()).toEqual(tree.expected);
@@ -204,22 +231,59 @@ test("a range compaction covers all earlier tables and terminates despite new wr
   const tree = new ModelTree();
   for (let round = 0; round < 40; round++) tree.flush(randomEntries(random, round));
   const before = tree.nextFile++;
+  const manual = rangeCompaction(before);
   let round = 40;
-  compactUntilDone(tree, (version) => {
+  compactUntilDone(tree, () => {
     tree.flush(randomEntries(random, round++));
-    return pickRangeCompaction(version, unbounded, { now: 0, before });
+    return manual.next(tree.version, 0);
   });
   expect(tree.version.levels[0]!.every((table) => table.number > before)).toBe(true);
   expect(tree.version.levels.slice(1).filter((tables) => tables.length > 0)).toHaveLength(1);
   expect(tree.read()).toEqual(tree.expected);
 });
 
+test("a range compaction removes all tombstones while other compactions run between its steps", () => {
+  const random = randomFrom(seed + 3);
+  const tree = new ModelTree();
+  const state = { cursors: [] };
+  for (let round = 0; round < 80; round++) {
+    tree.flush(randomEntries(random, round));
+    compactUntilDone(tree, (version) => pickCompaction(version, limits, state));
+  }
+  const manual = rangeCompaction(tree.nextFile++);
+  let round = 80;
+  compactUntilDone(tree, () => {
+    const puts = [...randomEntries(random, round++).keys()].map((name) => [name, round] as const);
+    tree.flush(new Map(puts));
+    compactUntilDone(tree, (version) => pickCompaction(version, limits, state));
+    return manual.next(tree.version, 0);
+  });
+  expect(tree.tombstones, `seed ${seed}`).toBe(0);
+  expect(tree.read()).toEqual(tree.expected);
+});
+
+test("pushing down a table that overlaps many tables takes several limited steps", () => {
+  const tree = new ModelTree();
+  const names = Array.from({ length: 300 }, (_, i) => `${1000 + i}`);
+  for (let at = 0; at < 300; at += 30)
+    tree.flush(new Map(names.slice(at, at + 30).map((name) => [name, 1])));
+  compactUntilDone(tree, (version) => pickNewestRun(version, limits));
+  tree.flush(new Map(names.filter((_, i) => i % 20 === 0).map((name) => [name, 2])), false);
+  const wide = tree.version.levels[0]![0]!;
+  compactUntilDone(tree, (version) => planPushDown(version, limits, 0, wide));
+  expect(
+    compactUntilDone(tree, (version) => planPushDown(version, limits, 1, wide)),
+  ).toBeGreaterThan(2);
+  expect(tree.version.levels.slice(0, 2)).toEqual([[], []]);
+  expect(tree.read()).toEqual(tree.expected);
+});
+
 test("compacting an empty range does nothing", () => {
   const tree = new ModelTree();
   tree.flush(new Map([["m", 1]]));
-  const bounds = { low: key("a"), high: key("b") };
-  expect(pickRangeCompaction(tree.version, bounds, { now: 0, before: 99 })).toBeUndefined();
-  expect(pickRangeCompaction(emptyVersion, unbounded, { now: 0, before: 99 })).toBeUndefined();
+  const bounds = { smallest: key("a"), largest: key("b") };
+  expect(rangeCompaction(99, bounds).next(tree.version, 0)).toBeUndefined();
+  expect(rangeCompaction(99).next(emptyVersion, 0)).toBeUndefined();
 });
 
 test("a range compaction rewrites, rather than moves, tables with tombstones or expired entries", () => {
@@ -233,7 +297,7 @@ test("a range compaction rewrites, rather than moves, tables with tombstones or 
   const lowest = { ...table, number: 1, smallest: key("x"), largest: key("z") };
   const plan = (fields: Partial<TableInfo>) => {
     const levels = [[], [{ ...table, ...fields }], [lowest], [], [], [], []];
-    return pickRangeCompaction({ levels }, unbounded, { now: 0, before: 99 })?.kind;
+    return rangeCompaction(99).next({ levels }, 0)?.kind;
   };
   expect(plan({})).toBe("move");
   expect(plan({ tombstones: 1 })).toBe("merge");
@@ -243,19 +307,35 @@ test("a range compaction rewrites, rather than moves, tables with tombstones or 
 test("a bottom-level table is rewritten once, and only if it has expired entries", () => {
   const tree = new ModelTree();
   tree.flush(new Map([["m", 1]]));
-  compactUntilDone(tree, (version) =>
-    pickRangeCompaction(version, unbounded, { now: 0, before: 99 }),
-  );
+  compactUntilDone(tree, (version) => rangeCompaction(99).next(version, 0));
   const [table] = tree.version.levels[1]!;
   const at = (firstExpiry: number, before: number) => {
     const expiring = { levels: tree.version.levels.map((tables) => [...tables]) };
     expiring.levels[1] = [{ ...table!, firstExpiry }];
-    return pickRangeCompaction(expiring, unbounded, { now: 50, before });
+    return rangeCompaction(before).next(expiring, 50);
   };
   expect(at(50, 99)).toMatchObject({ kind: "merge", from: 1, to: 1 });
   expect(at(51, 99)).toBeUndefined();
   expect(at(50, table!.number)).toBeUndefined();
 });
+
+/** Splits sorted entries at `splitKeys`, and after every `countMax` entries. */
+function split<Entry extends readonly [string, unknown]>(
+  entries: readonly Entry[],
+  splitKeys: readonly Uint8Array[],
+  countMax: number,
+): Entry[][] {
+  const partitionOf = ([name]: Entry) =>
+    splitKeys.findLastIndex((at) => compare(at, key(name)) <= 0);
+  const parts: Entry[][] = [];
+  for (const entry of entries) {
+    const last = parts.at(-1);
+    if (last && last.length < countMax && partitionOf(last[0]!) === partitionOf(entry))
+      last.push(entry);
+    else parts.push([entry]);
+  }
+  return parts;
+}
 
 function byName(a: readonly [string, unknown], b: readonly [string, unknown]): number {
   return compare(key(a[0]), key(b[0]));

@@ -7,14 +7,18 @@ import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { levelCount } from "../../../native-free-engine/base/limits.ts";
 import {
+  baseLevel,
+  compactionScores,
+  writePressure,
+} from "../../../native-free-engine/compaction/level-sizes.ts";
+import {
   type CompactionPlan,
-  compactionScore,
   type PickState,
   pickCompaction,
-  pickIdleCompaction,
-  pickRangeCompaction,
-  writePressure,
+  pickNewestRun,
+  pickTombstoneCompaction,
 } from "../../../native-free-engine/compaction/picker.ts";
+import { RangeCompaction } from "../../../native-free-engine/compaction/range-compaction.ts";
 import { applyEdit, overlaps, type Version } from "../../../native-free-engine/manifest/version.ts";
 import type { LevelLimits } from "../../../native-free-engine/options.ts";
 import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
@@ -30,12 +34,16 @@ const limits: LevelLimits = {
   tableBytes: 2000,
 };
 
-const unbounded = { low: undefined, high: undefined };
 const newPickState = (): PickState => ({ cursors: [] });
 
 function inputsOf(plan: CompactionPlan): { level: number; number: number }[] {
-  if (plan.kind === "merge") return [...plan.removed];
-  return [{ level: plan.from, number: plan.table.number }];
+  return [...(plan.kind === "merge" ? plan : plan.edit).removed];
+}
+
+/** Whether `plan` moves every level down by one. */
+function addsLevel(version: Version, plan: CompactionPlan): boolean {
+  const tables = version.levels.slice(1).flat();
+  return plan.kind === "move" && plan.from === 1 && plan.edit.added.length === tables.length;
 }
 
 describe("a plan on any tree", () => {
@@ -68,13 +76,17 @@ describe("a plan on any tree", () => {
    */
   function plansFor(version: Version, random: () => number): CompactionPlan[] {
     const low = digits(pick(random, 9000));
-    const bounds = pick(random, 3) === 0 ? unbounded : { low: key(low), high: key(`${low}~`) };
+    const bounds = pick(random, 3) === 0 ? {} : { smallest: key(low), largest: key(`${low}~`) };
     const before = pick(random, 2) === 0 ? Number.MAX_SAFE_INTEGER : 1 + pick(random, 100);
+    const range = { bounds, limits, fileNumberEnd: before, sequenceEnd: 8 * before };
     return [
       pickCompaction(version, limits, { cursors: [] }),
-      pickIdleCompaction(version),
-      pickRangeCompaction(version, bounds, { now: 100, before }),
-    ].filter((plan) => plan !== undefined);
+      pickNewestRun(version, limits),
+      pickTombstoneCompaction(version, limits),
+      new RangeCompaction({ ...range, hasShadowedVersions: () => false }).next(version, 100),
+    ]
+      .filter((plan) => plan !== undefined)
+      .filter((plan) => !addsLevel(version, plan));
   }
 
   /** Checks a property on 300 random trees. A failure reports the seed and round. */
@@ -97,7 +109,7 @@ describe("a plan on any tree", () => {
     expect(kinds.size, "number of plan kinds covered").toBe(4);
   }
 
-  test("uses distinct live tables and targets the same or the next level", () => {
+  test("uses distinct live tables and skips no level that has tables", () => {
     forAllPlans((version, plan) => {
       const inputs = inputsOf(plan);
       expect(new Set(inputs.map(({ number }) => number)).size).toBe(inputs.length);
@@ -105,7 +117,8 @@ describe("a plan on any tree", () => {
         expect(fileNumbers(version.levels[level]!)).toContain(number);
         expect([plan.from, plan.to]).toContain(level);
       }
-      expect(plan.to - plan.from).toBe(plan.from === plan.to ? 0 : 1);
+      expect(plan.to).toBeGreaterThanOrEqual(Math.max(1, plan.from));
+      expect(version.levels.slice(plan.from + 1, plan.to).flat()).toEqual([]);
       if (plan.kind === "merge") {
         expect(fileNumbers(plan.runs.flat()).sort()).toEqual(inputs.map((i) => i.number).sort());
       }
@@ -145,12 +158,13 @@ describe("a plan on any tree", () => {
       }
       const levelOf = (table: TableInfo) =>
         version.levels.findIndex((tables) => tables.includes(table));
-      const ages = plan.runs.map((run) => ({ level: levelOf(run[0]!), number: run[0]!.number }));
-      for (let i = 1; i < ages.length; i++) {
-        const [newer, older] = [ages[i - 1]!, ages[i]!];
-        const ordered =
-          newer.level < older.level || (newer.level === 0 && newer.number > older.number);
-        expect(ordered).toBe(true);
+      const tables = plan.runs.flat();
+      for (const [i, newer] of tables.entries()) {
+        for (const older of tables.slice(i + 1).filter((table) => overlaps(table, newer))) {
+          const isNewer =
+            levelOf(older) === 0 ? newer.number > older.number : levelOf(newer) < levelOf(older);
+          expect(isNewer).toBe(true);
+        }
       }
     });
   });
@@ -180,7 +194,9 @@ describe("a plan on any tree", () => {
   test("moves a table only if it overlaps no table in the target level", () => {
     forAllPlans((version, plan) => {
       if (plan.kind === "merge") return;
-      const overlapping = version.levels[plan.to]!.filter((table) => overlaps(table, plan.table));
+      const overlapping = version.levels[plan.to]!.filter((table) =>
+        overlaps(table, plan.edit.added[0]!.table),
+      );
       expect(fileNumbers(overlapping)).toEqual([]);
     });
   });
@@ -204,22 +220,55 @@ describe("level 0", () => {
       fakeTable(6, "x", "z"),
       fakeTable(7, "h", "l"),
       fakeTable(8, "d", "i"),
+      fakeTable(9, "k", "m"),
     ];
     const plan = pickCompaction(versionOf(tables), limits, newPickState());
-    expect(plan?.kind === "merge" && plan.runs.map(fileNumbers)).toEqual([[8], [7], [5]]);
+    expect(plan?.kind === "merge" && plan.runs.map(fileNumbers)).toEqual([
+      [8, 9],
+      [5, 7],
+    ]);
+  });
+
+  test("counts the tables of one flush once", () => {
+    const split = ["a", "b", "c", "d"].map((name, i) =>
+      fakeTable(i + 1, name, name, { minSequence: 0 }),
+    );
+    expect(compactionScores(versionOf(split), limits)[0]).toBe(0.25);
+  });
+
+  test("leaves its newest tables for the next compaction if all would exceed the limit", () => {
+    const version = versionOf(Array.from({ length: 20 }, (_, i) => wide(i + 1)));
+    const taken = inputsOf(pickCompaction(version, limits, newPickState())!);
+    expect(taken.map(({ number }) => number)).toEqual(Array.from({ length: 16 }, (_, i) => 16 - i));
+  });
+
+  test("splits a table that overlaps too much of the base level in a new level", () => {
+    const roomy = { ...limits, baseBytes: 1e6 };
+    const base = [..."bcdef"].map((name, i) => fakeTable(i + 1, name, name, { bytes: 4000 }));
+    const version = versionOf([11, 12, 13, 14].map(wide), base);
+    const move = pickCompaction(version, roomy, newPickState())!;
+    const moved = move.kind === "move" ? applyEdit(version, move.edit) : version;
+    expect(moved.levels.map((tables) => tables.length)).toEqual([4, 0, 5, 0, 0, 0, 0]);
+    const plan = pickCompaction(moved, roomy, newPickState());
+    expect(plan).toMatchObject({ from: 0, to: 1, splitKeys: [key("d"), key("f")] });
   });
 
   test("uses a trivial move for tables written in key order", () => {
     const tables = ["ab", "cd", "ef", "gh"].map((name, i) => fakeTable(i + 1, name[0]!, name[1]!));
     const plan = pickCompaction(versionOf(tables), limits, newPickState());
-    expect(plan).toMatchObject({ kind: "move", from: 0, to: 1, table: { number: 1 } });
+    expect(plan).toMatchObject({
+      kind: "move",
+      from: 0,
+      to: 1,
+      edit: { removed: [{ number: 1 }] },
+    });
   });
 
   test("is compacted when idle, even with a single table", () => {
     const lower = fakeTable(1, "c", "d");
-    const plan = pickIdleCompaction(versionOf([wide(2)], [lower]));
+    const plan = pickNewestRun(versionOf([wide(2)], [lower]), limits);
     expect(plan).toMatchObject({ kind: "merge", runs: [[{ number: 2 }], [{ number: 1 }]] });
-    expect(pickIdleCompaction(versionOf([], [lower]))).toBeUndefined();
+    expect(pickNewestRun(versionOf([], [lower]), limits)).toBeUndefined();
   });
 });
 
@@ -256,7 +305,7 @@ describe("deeper levels", () => {
     const half = { bytes: 2500 };
     const plain = ["a", "b"].map((name, i) => fakeTable(10 + i, name, `${name}~`, half));
     const dense = fakeTable(12, "c", "c~", { ...half, tombstones: 4 });
-    const lower = [fakeTable(1, "a", "z")];
+    const lower = [fakeTable(1, "a", "z", { bytes: 32_000 })];
     const without = [...plain, { ...dense, tombstones: 3 }];
     expect(pickCompaction(versionOf([], without, lower), limits, newPickState())).toBeUndefined();
     const plan = pickCompaction(versionOf([], [...plain, dense], lower), limits, newPickState());
@@ -265,7 +314,11 @@ describe("deeper levels", () => {
 
   test("rewrite, rather than move, a tombstone-heavy table that overlaps no deeper table", () => {
     const dense = fakeTable(5, "a", "b", { bytes: 9000, tombstones: 10 });
-    const plan = pickCompaction(versionOf([], [dense]), limits, newPickState());
+    const plan = pickCompaction(
+      versionOf([], [dense], [fakeTable(1, "x", "z")]),
+      limits,
+      newPickState(),
+    );
     expect(plan).toMatchObject({ kind: "merge", from: 1, to: 2, runs: [[{ number: 5 }]] });
     expect(plan?.kind === "merge" && plan.deeper).toEqual([]);
     const below = versionOf([], [dense], [], [fakeTable(1, "a", "z")]);
@@ -274,13 +327,15 @@ describe("deeper levels", () => {
 
   test("compact a tombstone-heavy table with overlapping tables when idle", () => {
     const dense = fakeTable(5, "c", "d", { tombstones: 5 });
-    const idle = pickIdleCompaction(versionOf([], [dense], [fakeTable(1, "a", "z")]));
+    const idle = pickTombstoneCompaction(versionOf([], [dense], [fakeTable(1, "a", "z")]), limits);
     expect(idle).toMatchObject({
       kind: "merge",
       from: 1,
       runs: [[{ number: 5 }], [{ number: 1 }]],
     });
-    expect(pickIdleCompaction(versionOf([], [dense], [fakeTable(1, "x", "z")]))).toBeUndefined();
+    expect(
+      pickTombstoneCompaction(versionOf([], [dense], [fakeTable(1, "x", "z")]), limits),
+    ).toBeUndefined();
   });
 
   test("never trigger a compaction out of the last level", () => {
@@ -321,24 +376,30 @@ describe("write pressure", () => {
   });
 
   test("rises when a deeper level far exceeds its target size", () => {
+    const deepest = fakeTable(1, "a", "z", { bytes: 8 * limits.baseBytes });
     const debt = (bytes: number) =>
-      writePressure(versionOf([], [fakeTable(1, "a", "z", { bytes })]), limits, 0);
-    expect(debt(5 * limits.baseBytes)).toBe(0);
-    expect(debt(21 * limits.baseBytes)).toBeCloseTo(0.5);
+      writePressure(versionOf([], [fakeTable(2, "a", "z", { bytes })], [deepest]), limits, 0);
+    expect(debt(3 * limits.baseBytes)).toBe(0);
+    expect(debt(7 * limits.baseBytes)).toBeCloseTo(0.5);
     expect(debt(1000 * limits.baseBytes)).toBe(1);
   });
 });
 
-test("the compaction score is a level's size relative to its limit", () => {
-  const version = versionOf([fakeTable(2, "a", "z")], [fakeTable(1, "a", "z", { bytes: 6000 })]);
-  expect([0, 1, 2].map((level) => compactionScore(version, level, limits))).toEqual([
-    0.25, 0.75, 0,
-  ]);
+test("a level's target size follows from the size of the deepest level", () => {
+  const sized = (number: number, bytes: number) => [fakeTable(number, "a", "z", { bytes })];
+  const version = versionOf(sized(4, 1), sized(3, 3000), sized(2, 8000), sized(1, 64_000));
+  expect(compactionScores(version, limits)).toEqual([0.25, 0.75, 0.5, 0, 0, 0, 0]);
+});
+
+test("the base level is the deepest one with a target within `baseBytes`", () => {
+  const base = (bytes: number) =>
+    baseLevel(versionOf([], [], [], [fakeTable(1, "a", "z", { bytes })]), limits);
+  expect([8000, 8001, 32_001, 128_001].map(base)).toEqual([3, 2, 1, 0]);
 });
 
 /** Returns a table that spans all of the plan's inputs, which is the widest possible output. */
 function widestOutput(plan: CompactionPlan): { readonly table: TableInfo } {
-  const tables = plan.kind === "move" ? [plan.table] : plan.runs.flat();
+  const tables = plan.kind === "move" ? [plan.edit.added[0]!.table] : plan.runs.flat();
   let table = tables[0]!;
   for (const { smallest, largest } of tables) {
     if (compare(smallest, table.smallest) < 0) table = { ...table, smallest };

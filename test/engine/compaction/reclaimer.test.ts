@@ -201,7 +201,7 @@ test("reclamation resumes after the disk was full", async () => {
     throw new EngineError("DISK_FULL", "injected");
   };
   await wait(120);
-  expect(usedBytes()).toBeGreaterThan(100 * value.length);
+  expect(usedBytes()).toBeGreaterThan(50 * value.length);
   hooks.beforeJob = () => {};
   await wait(60);
   expect(usedBytes()).toBeLessThan(value.length);

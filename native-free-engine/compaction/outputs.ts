@@ -1,0 +1,92 @@
+/** Writes the output tables of a flush or compaction, and decides where each table ends. */
+import { compareBytes } from "../base/bytes.ts";
+import { tablePath } from "../base/file-names.ts";
+import { type Disk, tryRemove } from "../env/disk.ts";
+import type { BuiltTable } from "../sstable/metadata.ts";
+import { TableWriter } from "../sstable/writer.ts";
+import type { Job } from "./job.ts";
+
+interface OutputOptions {
+  /** File numbers for the tables. Once all are used, the last table takes the remaining entries. */
+  readonly numbers: readonly number[];
+  /** Size in `mergeBytes` at which a table is full. */
+  readonly tableBytes: number;
+  /** Range of the sequence numbers that the entries had when they were first written. */
+  readonly sequences: { readonly min: number; readonly max: number };
+}
+
+export class JobOutputs {
+  readonly #disk: Disk;
+  readonly #job: Job;
+  readonly #options: OutputOptions;
+  readonly #finishedTables: BuiltTable[] = [];
+  #writer: TableWriter | undefined;
+  #finishedBlockCount = 0;
+  #splitKeyIndex = 0;
+  #nextSplitKey: Uint8Array | undefined;
+
+  constructor(disk: Disk, job: Job, options: OutputOptions) {
+    this.#disk = disk;
+    this.#job = job;
+    this.#options = options;
+    this.#nextSplitKey = job.splitKeys?.[0];
+  }
+
+  get blockCount(): number {
+    return this.#finishedBlockCount + (this.#writer?.blockCount ?? 0);
+  }
+
+  /**
+   * Returns the writer for all versions of a key. Keys must ascend. Starts a new table if the key
+   * is past a split key or the current table is full.
+   */
+  writerFor(key: Uint8Array, at: number, length: number): TableWriter {
+    const isPastSplitKey = this.#passSplitKeys(key, at, length);
+    const writer = this.#writer;
+    if (writer === undefined) return this.#startTable();
+    const { numbers, tableBytes } = this.#options;
+    if (!isPastSplitKey && writer.estimatedMergeBytes < tableBytes) return writer;
+    if (this.#finishedTables.length + 1 === numbers.length) return writer;
+    this.#finishTable();
+    return this.#startTable();
+  }
+
+  finish(): readonly BuiltTable[] {
+    this.#finishTable();
+    return this.#finishedTables;
+  }
+
+  /** Deletes the output files. Never throws. */
+  abandon(): void {
+    this.#writer?.abandon();
+    for (const { info } of this.#finishedTables) {
+      tryRemove(this.#disk, tablePath(this.#job.directory, info.number));
+    }
+  }
+
+  /** Skips the split keys up to and including `key`. Returns whether there were any. */
+  #passSplitKeys(key: Uint8Array, at: number, length: number): boolean {
+    const first = this.#nextSplitKey;
+    let next = first;
+    while (next !== undefined && compareBytes(next, 0, next.length, key, at, length) <= 0) {
+      next = this.#job.splitKeys![++this.#splitKeyIndex];
+      this.#nextSplitKey = next;
+    }
+    return next !== first;
+  }
+
+  #startTable(): TableWriter {
+    const { directory, format } = this.#job;
+    const number = this.#options.numbers[this.#finishedTables.length]!;
+    const path = tablePath(directory, number);
+    this.#writer = new TableWriter({ disk: this.#disk, path, number, format });
+    return this.#writer;
+  }
+
+  #finishTable(): void {
+    if (this.#writer === undefined) return;
+    this.#finishedTables.push(this.#writer.finish(this.#options.sequences));
+    this.#finishedBlockCount += this.#writer.blockCount;
+    this.#writer = undefined;
+  }
+}
