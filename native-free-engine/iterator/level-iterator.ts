@@ -1,27 +1,29 @@
 /**
- * Iterates in key order over a single level 0 table, or over all tables of a deeper level. Opens
- * tables lazily. Getters delegate to the current table's cursor, which is faster than copying a
- * dozen fields on every step.
+ * Iterates in key order over a range of the tables of one sorted run. Opens tables lazily. Getters
+ * delegate to the current table's cursor, which is faster than copying a dozen fields on every step.
  */
-import { compareBytes } from "../base/bytes.ts";
 import { atEnd, blocked, type Cursor } from "../base/cursor.ts";
+import type { KeyIndex } from "../sstable/key-index.ts";
 import type { Table } from "../sstable/table.ts";
 import type { TableCursorOptions } from "../sstable/table-cursor.ts";
-import type { TableInfo } from "../sstable/table-info.ts";
 import { emptyEntry } from "./merging-iterator.ts";
 
-/** A table that is opened on first use. Implemented by `TableHandle`. */
-export interface LazyTable {
-  readonly info: TableInfo;
-  readonly isOpen: boolean;
-  table(): Table;
-  tableAsync(): Promise<Table>;
+/** The parts of a `SortedRun` that the iterator uses. Each table is opened on first use. */
+interface LazyRun {
+  readonly index: KeyIndex;
+  readonly tables: readonly {
+    readonly isOpen: boolean;
+    table(): Table;
+    tableAsync(): Promise<Table>;
+  }[];
 }
 
 type SeekAction = (cursor: Cursor) => void;
 
 export class LevelIterator implements Cursor {
-  readonly #tables: readonly LazyTable[];
+  readonly #run: LazyRun;
+  readonly #firstIndex: number;
+  readonly #lastIndex: number;
   readonly #options: TableCursorOptions;
   #tableCursor = emptyCursor;
   #tableIndex = -1;
@@ -30,8 +32,11 @@ export class LevelIterator implements Cursor {
   /** The seek to apply once `load` has opened the table. */
   #pendingSeek: SeekAction = seekToFirst;
 
-  constructor(tables: readonly LazyTable[], options: TableCursorOptions) {
-    this.#tables = tables;
+  /** Reads the tables of `run` from index `first` to index `last`, inclusive. */
+  constructor(run: LazyRun, first: number, last: number, options: TableCursorOptions) {
+    this.#run = run;
+    this.#firstIndex = first;
+    this.#lastIndex = last;
     this.#options = options;
   }
 
@@ -91,19 +96,19 @@ export class LevelIterator implements Cursor {
 
   first(): void {
     this.#forward = true;
-    this.#seekInTable(0, seekToFirst);
+    this.#seekInTable(this.#firstIndex, seekToFirst);
     this.#skipExhaustedTables();
   }
 
   last(): void {
     this.#forward = false;
-    this.#seekInTable(this.#tables.length - 1, seekToLast);
+    this.#seekInTable(this.#lastIndex, seekToLast);
     this.#skipExhaustedTables();
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
     this.#forward = true;
-    const position = this.#findTable(key, at, length, true);
+    const position = this.#run.index.floor(key, at, length);
     if (this.#selectTable(position)) this.#tableCursor.seek(key, at, length);
     else {
       const copy = key.slice(at, at + length);
@@ -114,8 +119,8 @@ export class LevelIterator implements Cursor {
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
     this.#forward = false;
-    const position = this.#findTable(key, at, length, orEqual);
-    if (position < 0) {
+    const position = this.#run.index.floor(key, at, length);
+    if (position < this.#firstIndex) {
       this.close();
       return;
     }
@@ -158,7 +163,7 @@ export class LevelIterator implements Cursor {
   #skipExhaustedTables(): void {
     while (this.#tableCursor.state === atEnd && this.#tableIndex >= 0) {
       const neighbour = this.#tableIndex + (this.#forward ? 1 : -1);
-      if (neighbour < 0 || neighbour >= this.#tables.length) return;
+      if (neighbour < this.#firstIndex || neighbour > this.#lastIndex) return;
       this.#seekInTable(neighbour, this.#forward ? seekToFirst : seekToLast);
     }
   }
@@ -169,13 +174,12 @@ export class LevelIterator implements Cursor {
   }
 
   /**
-   * Switches to the table at `position`, or to the first table if `position` is negative. Returns
+   * Switches to the table at `position`, or to the nearest table within the range. Returns
    * false if the table must be opened asynchronously. In that case, `load` completes the seek.
    */
   #selectTable(position: number): boolean {
-    const target = Math.max(0, position);
-    const table = this.#tables[target];
-    if (table === undefined) return true;
+    const target = Math.min(Math.max(this.#firstIndex, position), this.#lastIndex);
+    const table = this.#run.tables[target]!;
     const isCurrent = target === this.#tableIndex && this.#tableCursor !== blockedCursor;
     if (isCurrent) return true;
     // Deselect the current table first, so that no table stays selected if the open below throws.
@@ -188,25 +192,11 @@ export class LevelIterator implements Cursor {
 
   async #openAsync(): Promise<void> {
     const position = this.#tableIndex;
-    const table = await this.#tables[position]?.tableAsync();
+    const table = await this.#run.tables[position]?.tableAsync();
     // Stop if the iterator was closed during the await.
     if (table === undefined || this.#tableIndex !== position) return;
     this.#tableCursor = table.cursor(this.#options);
     this.#pendingSeek(this.#tableCursor);
-  }
-
-  /** Index of the last table that starts before the key (or at it, if `orEqual`), or -1. */
-  #findTable(key: Uint8Array, at: number, length: number, orEqual: boolean): number {
-    let low = 0;
-    let high = this.#tables.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const { smallest } = this.#tables[middle]!.info;
-      const order = compareBytes(smallest, 0, smallest.length, key, at, length);
-      if (order < 0 || (orEqual && order === 0)) low = middle + 1;
-      else high = middle;
-    }
-    return low - 1;
   }
 }
 

@@ -24,7 +24,8 @@ import {
 } from "../iterator/scan.ts";
 import { TombstoneSkipper } from "../iterator/tombstone-skipper.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
-import { overlapIndexRange, overlaps } from "../manifest/version.ts";
+import type { SortedRun } from "../manifest/table-set.ts";
+import { overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import type { EmptyRangeCache } from "./empty-range-cache.ts";
@@ -154,19 +155,30 @@ function createCursors(
   bounds: ScanBounds,
   sequence: number,
 ): Cursor[] {
-  const keyRange = { smallest: bounds.low, largest: bounds.high };
-  const runs = view.tableSet.runs
-    .map(({ infos, tables }) => tables.slice(...overlapIndexRange(infos, keyRange)))
-    .filter((tables) => tables.some(({ info }) => info.minSequence <= sequence));
+  const { low, high } = bounds;
+  const memtables: Memtable[] = [];
+  const runs: { readonly run: SortedRun; readonly first: number; readonly last: number }[] = [];
+  // These keys are enough to determine the common prefix of all keys in the scan.
+  const keys: Uint8Array[] = [];
+  for (const memtable of view.memtables) {
+    if (memtable.firstSequence > sequence) continue;
+    const order = memtable.order(visibleEndOffset(memtable, sequence));
+    if (order.size === 0) continue;
+    memtables.push(memtable);
+    keys.push(order.commonPrefix());
+  }
+  for (const run of view.tableSet.runs) {
+    const { index, infos } = run;
+    let first = low === undefined ? 0 : Math.max(0, index.floor(low, 0, low.length));
+    let last = high === undefined ? infos.length - 1 : index.floor(high, 0, high.length);
+    if (low !== undefined && compare(infos[first]!.largest, low) < 0) first++;
+    // Omit trailing tables that are newer than the scan's snapshot.
+    while (last >= first && infos[last]!.minSequence > sequence) last--;
+    if (first > last) continue;
+    runs.push({ run, first, last });
+    keys.push(infos[first]!.smallest, infos[last]!.largest);
+  }
   if (runs.length > 1) deps.tree.extraScanSeeks += runs.length - 1;
-  const orderOf = (memtable: Memtable) => memtable.order(visibleEndOffset(memtable, sequence));
-  const memtables = view.memtables.filter(
-    (memtable) => memtable.firstSequence <= sequence && orderOf(memtable).size > 0,
-  );
-  // Use plain loops: flatMap took 7 % of the time of a one-entry scan.
-  const keys = memtables.map((memtable) => orderOf(memtable).commonPrefix());
-  // The first and last keys of a run are enough to determine the run's common prefix.
-  for (const run of runs) keys.push(run[0]!.info.smallest, run.at(-1)!.info.largest);
   const skip = commonPrefixLength(keys);
   const allowsSyncRead = () => deps.readLatency.allowsSyncReads();
   const options = { commonPrefixLength: skip, allowsSyncRead };
@@ -175,6 +187,7 @@ function createCursors(
     cursors.push(
       new MemtableCursor(memtable, { limit: visibleEndOffset(memtable, sequence), skip }),
     );
-  for (const run of runs) cursors.push(new LevelIterator(run, options));
+  for (const { run, first, last } of runs)
+    cursors.push(new LevelIterator(run, first, last, options));
   return cursors;
 }

@@ -21,6 +21,7 @@ import {
 } from "../../../native-free-engine/iterator/merging-iterator.ts";
 import type { SnapshotMark } from "../../../native-free-engine/iterator/visibility.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
+import { KeyIndex } from "../../../native-free-engine/sstable/key-index.ts";
 import type { Table } from "../../../native-free-engine/sstable/table.ts";
 import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
@@ -60,13 +61,17 @@ function scanRuns(
     opened.push(openTable(disk, info));
     return opened.at(-1)!;
   };
-  const cursors = runs.map((tables) => {
-    const run = tables.map((info) => {
-      const table = () => openOne(info);
-      return { info, isOpen: true, table, tableAsync: async () => table() };
+  const cursors = runs
+    .filter((tables) => tables.length > 0)
+    .map((tables) => {
+      const run = tables.map((info) => {
+        const table = () => openOne(info);
+        return { info, isOpen: true, table, tableAsync: async () => table() };
+      });
+      const index = KeyIndex.of(tables.map((info) => info.smallest));
+      const options = { commonPrefixLength: 0, allowsSyncRead: () => true };
+      return new LevelIterator({ index, tables: run }, 0, run.length - 1, options);
     });
-    return new LevelIterator(run, { commonPrefixLength: 0, allowsSyncRead: () => true });
-  });
   const read = (iterator: ForwardMergingIterator | ReverseMergingIterator): string[] => {
     const entries: string[] = [];
     for (iterator.start(); iterator.state === atEntry; iterator.next()) {
