@@ -60,12 +60,22 @@ export interface EngineOptions<V = Uint8Array> {
   readonly cacheBytes?: number;
   /**
    * Maximum number of open files, at least 14. Default 1000. Ten are reserved for WALs, the
-   * manifest and the lock; the rest are for reading tables. Files opened by worker threads or by a
+   * manifest and the lock; the rest are for reading tables and blob files. Files opened by worker threads or by a
    * running compaction are not counted.
    */
   readonly maxOpenFiles?: number;
   /** Codec for new tables. Existing tables change codec only when compacted. Default `auto`. */
   readonly compression?: Compression;
+  /**
+   * Values of at least this many bytes are stored in blob files, so that compactions move only
+   * references to them. Scans then need one read per such value. Default 1024.
+   */
+  readonly blobValueBytesMin?: number;
+  /**
+   * The newest file format to write. Format 2 adds blob files, which releases before 0.3.0 refuse
+   * to open. With 1, `compact()` converts a database back. Either value reads both. Default 2.
+   */
+  readonly formatVersion?: 1 | 2;
   /**
    * Runs flushes and compactions in worker threads. If false, they run in short time slices on the
    * calling thread. They also do, with a process warning, if the package is bundled. Default true.
@@ -215,6 +225,12 @@ export interface LevelStats {
 /** Current sizes, and counters since the engine was opened. */
 export interface EngineStats {
   readonly levels: readonly LevelStats[];
+  /** Number of blob files, which hold large values. They belong to no level. */
+  readonly blobFiles: number;
+  /** Total size of the blob files. */
+  readonly blobBytes: number;
+  /** The part of `blobBytes` that no table refers to any more. */
+  readonly blobGarbageBytes: number;
   /**
    * Read amplification: the number of level 0 sublevels and other non-empty levels. A get searches
    * at most this many tables, and a scan merges at most this many.
@@ -230,11 +246,11 @@ export interface EngineStats {
   readonly userBytes: number;
   /** Bytes written to the WAL since opening. */
   readonly logBytesWritten: number;
-  /** Table bytes written by flushes since opening. */
+  /** Table and blob bytes written by flushes since opening. */
   readonly flushBytesWritten: number;
   /** Table bytes read by compactions since opening. */
   readonly compactionBytesRead: number;
-  /** Table bytes written by compactions since opening. */
+  /** Table and blob bytes written by compactions since opening. */
   readonly compactionBytesWritten: number;
   /** (WAL + flush + compaction bytes written) / `userBytes`. The value is 0 before any write. */
   readonly writeAmplification: number;

@@ -1,6 +1,6 @@
 /**
  * Creates a checkpoint: a consistent copy of the database, made while writes continue. It seals the
- * active memtable, links or copies the SSTables, and saves the sealed memtables as WAL files.
+ * active memtable, links or copies the SSTables and blob files, and saves the sealed memtables as WAL files.
  */
 
 import {
@@ -8,14 +8,13 @@ import {
   logName,
   manifestName,
   pathIn,
-  tableName,
   temporarySuffix,
 } from "./base/file-names.ts";
 import type { EngineComponents } from "./components.ts";
 import { type Disk, writeFullySync } from "./env/disk.ts";
 import { EngineError } from "./errors.ts";
 import { ManifestWriter, switchCurrent } from "./manifest/manifest.ts";
-import type { Version } from "./manifest/version.ts";
+import { liveFiles, type Version } from "./manifest/version.ts";
 
 /** Copying a WAL yields to the event loop after this many bytes. */
 const copyChunkBytes = 1 << 20;
@@ -65,8 +64,7 @@ async function writeCheckpointFiles(
   const { disk, tree, identity, allocateFileNumber } = components;
   const sealed = [...tree.sealedSegments].reverse().map((segment) => segment.memtable);
   const oldestMemtable = sealed[0] ?? tree.activeSegment.memtable;
-  for (const table of version.levels.flat()) {
-    const name = tableName(table.number);
+  for (const { name } of liveFiles(version)) {
     await disk.link(pathIn(components.directory, name), reservePath(name));
   }
   for (const { logNumber, arena, end } of sealed) {

@@ -107,11 +107,19 @@ export function createComponents(
   const writePath = createWritePath(state, manifest);
   const { hashSeed } = recovered.identity;
   const components: EngineComponents = {
-    reader: new PointReader({ tree, hashSeed, clock, budget, readLatency }),
+    reader: new PointReader({
+      tree,
+      blobs: state.tableCache.blobs,
+      hashSeed,
+      clock,
+      budget,
+      readLatency,
+    }),
     reclaimer: new SpaceReclaimer({
       budget,
       clock,
       settings,
+      diskSpace: state.diskSpace,
       hashSeed,
       tree,
       scheduler: writePath.scheduler,

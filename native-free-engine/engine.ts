@@ -28,7 +28,9 @@ import { absolutePath } from "./base/absolute-path.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
 import { describeType } from "./base/text.ts";
 import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encoding.ts";
+import { blobUsage, garbageBytes } from "./blob/usage.ts";
 import { createCheckpoint } from "./checkpoint.ts";
+import { blobFilesWithGarbage } from "./compaction/blob-relocation.ts";
 import { RangeCompaction } from "./compaction/range-compaction.ts";
 import { type EngineComponents, flushMemtables } from "./components.ts";
 import { argumentError, EngineError, wrapSystemError } from "./errors.ts";
@@ -69,6 +71,8 @@ const emptyValue = new Uint8Array(0);
 const noOptions = {};
 /** Counters are stored as decimal text, which is the JSON form of an integer. */
 const counterCodec = resolveValueCodec("json", viewCodec);
+/** Blob files span all keys, so the compaction of a range rewrites only those with this much garbage. */
+const rangeGarbageFractionMin = 0.1;
 
 export class LsmEngine implements Engine {
   readonly #components: EngineComponents;
@@ -133,8 +137,9 @@ export class LsmEngine implements Engine {
   async ttl(key: BytesInput, options: ReadOptions = noOptions): Promise<number | undefined> {
     const mark = this.#prepareRead(options);
     const now = mark?.time ?? this.#components.clock.now();
-    const entry = await this.#components.reader.getEntry(key, mark);
-    return entry && (entry.expiry === 0 ? Number.POSITIVE_INFINITY : entry.expiry - now);
+    const expiry = await this.#components.reader.getExpiry(key, mark);
+    if (expiry === undefined) return undefined;
+    return expiry === 0 ? Number.POSITIVE_INFINITY : expiry - now;
   }
 
   put(
@@ -401,7 +406,20 @@ export class LsmEngine implements Engine {
       this.#checkOpen();
       return compaction.next(tree.tableSet.version, clock.now());
     });
+    await this.#compactBlobFiles(bounds.smallest === undefined && bounds.largest === undefined);
     if (scheduler.failure !== undefined) throw scheduler.failure;
+  }
+
+  /** Frees the garbage in blob files. In format 1, a full compaction removes every blob file. */
+  async #compactBlobFiles(isFull: boolean): Promise<void> {
+    const { scheduler, reclaimer, tree, settings } = this.#components;
+    const removesAll = isFull && settings.formatVersion === 1;
+    const fraction = removesAll ? -1 : isFull ? 0 : rangeGarbageFractionMin;
+    const files = blobFilesWithGarbage(tree.tableSet.version, fraction);
+    await reclaimer.collectBlobFiles(files);
+    if (files.length > 0) this.#checkOpen();
+    // An older release refuses a manifest if any of its edits has blob files.
+    if (removesAll) await scheduler.rollManifest();
   }
 
   /** Loads table properties in advance, so that the compaction picker does not block on I/O. */
@@ -471,8 +489,12 @@ function collectEngineStats(components: EngineComponents): EngineStats {
   const { counters } = scheduler;
   const userBytes = commit.userBytes;
   const written = segments.logBytes + counters.flushBytesWritten + counters.compactionBytesWritten;
+  const blobFiles = [...blobUsage(tree.tableSet.version.levels.flat()).values()];
   return {
     levels: tree.tableSet.version.levels.map(levelStats),
+    blobFiles: blobFiles.length,
+    blobBytes: blobFiles.reduce((sum, file) => sum + file.bytes, 0),
+    blobGarbageBytes: blobFiles.reduce((sum, file) => sum + garbageBytes(file), 0),
     sortedRuns: tree.tableSet.runs.length,
     memtableBytes: tree.activeSegment.memtable.end,
     flushQueueBytes: tree.sealedBytes,

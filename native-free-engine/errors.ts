@@ -110,11 +110,11 @@ export function isEngineError(error: unknown, code?: EngineCode): error is Engin
   return error instanceof EngineError && (code === undefined || error.code === code);
 }
 
-/** Whether a table read failed because of bad content or a bad sector. */
+/** Whether the read of a table or blob file failed because of bad content or a bad sector. */
 export function isTableDamage(error: unknown): error is EngineError {
   if (!isEngineError(error)) return false;
   if (error.code === "CORRUPTION") return true;
-  return error.place?.file.endsWith(".sst") === true && hasCode(error.cause, "EIO");
+  return /\.(sst|blob)$/.test(error.place?.file ?? "") && hasCode(error.cause, "EIO");
 }
 
 export function errorMessage(error: unknown): string {
@@ -142,6 +142,13 @@ export function ioError(place: FileLocation, operation: string, cause: unknown):
   const applied = operation === "read" ? "no" : "maybe";
   const message = `${operation} of ${place.file} failed: ${errorMessage(cause)}`;
   return new EngineError("IO", message, { cause, applied, place });
+}
+
+/** Wraps the system error of a failed read as an IO error. Returns an engine error unchanged. */
+export function fileReadError(place: Required<FileLocation>, cause: unknown): EngineError {
+  if (isEngineError(cause)) return cause;
+  const problem = `cannot read ${place.file} at byte ${place.offset}: ${errorMessage(cause)}`;
+  return new EngineError("IO", problem, { cause, applied: "no", place });
 }
 
 export function isSystemError(error: unknown): boolean {

@@ -20,7 +20,7 @@ export interface DescribedCurrent {
 
 /** A file that is not a table, WAL, manifest or CURRENT file. */
 export interface DescribedOther {
-  readonly kind: "lock" | "temporary" | "other";
+  readonly kind: "blob" | "lock" | "temporary" | "other";
   readonly file: string;
   readonly bytes: number;
 }

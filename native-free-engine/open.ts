@@ -124,8 +124,12 @@ async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
       const recovered = recoverReadOnly(env);
       const components = createComponents(env, recovered, undefined);
       try {
-        // Open every table now, so that it stays readable if a concurrent writer deletes the file.
-        for (const handle of components.tree.tableSet.handles) handle.table();
+        // Open every file now, so that it stays readable if a concurrent writer deletes it.
+        for (const handle of components.tree.tableSet.handles) {
+          handle.table();
+          for (const { number } of handle.info.blobFiles ?? [])
+            components.tableCache.blobs.open(number);
+        }
       } catch (error) {
         components.tableCache.closeAll();
         throw error;

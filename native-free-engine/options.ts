@@ -1,4 +1,5 @@
 /** Validates engine options and fills in defaults. Tests override `EngineTuning`. */
+
 import type {
   ClearOptions,
   Codec,
@@ -16,10 +17,12 @@ import type {
 } from "./api.ts";
 import {
   cacheBytesMax,
+  levelCount,
   memtableBytesMax,
   memtableBytesMin,
   openFilesMax,
   openFilesMin,
+  valueBytesMax,
 } from "./base/limits.ts";
 import { describeType } from "./base/text.ts";
 import {
@@ -30,6 +33,7 @@ import {
   viewCodec,
 } from "./base/value-encoding.ts";
 import { argumentError, EngineError } from "./errors.ts";
+import type { TableFormat } from "./sstable/writer.ts";
 
 export interface LevelLimits {
   /** Numbers of flushes in level 0 that start a compaction, slow writes, and stop flushes. */
@@ -45,6 +49,8 @@ export interface LevelLimits {
 
 export interface EngineSettings extends Required<EngineOptions<unknown>> {
   readonly compression: "auto" | readonly Codec[];
+  /** A node raises this while the engine is open, once every member can read the new format. */
+  formatVersion: 1 | 2;
   readonly valueCodec: ValueCodec;
   readonly tuning: EngineTuning;
 }
@@ -76,12 +82,15 @@ const engineOptionNames: Readonly<Record<keyof EngineOptions, true>> = {
   cacheBytes: true,
   maxOpenFiles: true,
   compression: true,
+  blobValueBytesMin: true,
+  formatVersion: true,
   workers: true,
   valueEncoding: true,
 };
 const codecs: readonly Codec[] = ["none", "values", "deflate"];
 const defaultOpenFiles = 1000;
 const defaultMemtableBytes = 16 << 20;
+const defaultBlobValueBytesMin = 1024;
 /**
  * Default block cache size. It holds one million entries with 16-byte keys and 100-byte values.
  * With this size, writing and reading ten million entries uses under 400 MiB of memory, including
@@ -141,10 +150,31 @@ export function resolveEngineSettings(
     maxOpenFiles:
       integerOption(options, "maxOpenFiles", openFilesMin, openFilesMax) ?? defaultOpenFiles,
     compression: parseCompression(options.compression ?? "auto"),
+    blobValueBytesMin:
+      integerOption(options, "blobValueBytesMin", 1, valueBytesMax) ?? defaultBlobValueBytesMin,
+    formatVersion: integerOption(options, "formatVersion", 1, 2) === 1 ? 1 : 2,
     workers: booleanOption("workers", options.workers, true),
     valueEncoding: options.valueEncoding ?? "view",
     valueCodec: resolveValueCodec(options.valueEncoding, viewCodec),
     tuning: { ...defaultTuning(memtableBytes), ...tuning },
+  };
+}
+
+/** Returns the format of a new table. A blob is written once, so it gets the last level's codec. */
+export function tableFormatFor(
+  settings: EngineSettings,
+  { hashSeed, level, databaseBytes }: Record<"hashSeed" | "level" | "databaseBytes", number>,
+): TableFormat {
+  const blobs = {
+    valueBytesMin: settings.blobValueBytesMin,
+    compression: codecForLevel(settings, levelCount - 1, databaseBytes),
+  };
+  return {
+    hashSeed,
+    blockBytes: settings.tuning.blockBytes,
+    compression: codecForLevel(settings, level, databaseBytes),
+    level,
+    blobs: settings.formatVersion === 1 ? undefined : blobs,
   };
 }
 
@@ -185,7 +215,7 @@ function parseCompression(choice: Compression): "auto" | readonly Codec[] {
 
 function integerOption(
   options: EngineOptions<unknown>,
-  name: "memtableBytes" | "cacheBytes" | "maxOpenFiles",
+  name: "memtableBytes" | "cacheBytes" | "maxOpenFiles" | "blobValueBytesMin" | "formatVersion",
   min: number,
   max: number,
 ): number | undefined {

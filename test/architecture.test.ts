@@ -58,6 +58,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   "node:zlib": [
     "bin/backup/",
     "bin/import/decoding.ts",
+    "native-free-engine/blob/record.ts",
     "native-free-engine/sstable/compression.ts",
   ],
 };

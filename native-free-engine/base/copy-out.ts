@@ -32,11 +32,15 @@ export class ScanValueCopier {
       this.#sourceBuffer = bytes.buffer;
       this.#sourceOffset = bytes.byteOffset;
     }
-    const copy =
-      length <= sharedScanValueBytesMax ? allocateInSlab(length) : allocateResultBytes(length);
+    const copy = allocateScanValue(length);
     copy.set(new Uint8Array(this.#sourceBuffer, this.#sourceOffset + at, length));
     return copy;
   }
+}
+
+/** Uninitialized memory for one value of a scan. The caller must overwrite every byte. */
+export function allocateScanValue(length: number): Uint8Array {
+  return length <= sharedScanValueBytesMax ? allocateInSlab(length) : allocateResultBytes(length);
 }
 
 export function copyRangeForCaller(bytes: Uint8Array, at: number, length: number): Uint8Array {

@@ -8,6 +8,16 @@ export const kindTombstone = 0;
 export const kindValue = 1;
 /** A value with an expiry time. */
 export const kindExpiring = 2;
+/** Added to the kind of a table entry whose value is a blob reference (blob/reference.ts). */
+export const blobBit = 0x20;
+
+export function isExpiring(kind: number): boolean {
+  return (kind & kindExpiring) !== 0;
+}
+
+export function isBlobReference(kind: number): boolean {
+  return (kind & blobBit) !== 0;
+}
 
 /** Cursor states. A `blocked` cursor needs a disk read to finish its seek or step; call `load`. */
 export const atEnd = 0;

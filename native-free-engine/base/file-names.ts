@@ -4,11 +4,19 @@
  * never mistakes an unrelated file for an obsolete database file and deletes it.
  */
 
-export type FileKind = "table" | "log" | "manifest" | "current" | "lock" | "temporary" | "other";
+export type FileKind =
+  | "table"
+  | "blob"
+  | "log"
+  | "manifest"
+  | "current"
+  | "lock"
+  | "temporary"
+  | "other";
 
 export interface ParsedFileName {
   readonly kind: FileKind;
-  /** File number of a table, WAL or manifest, including temporary ones. Otherwise 0. */
+  /** File number of a table, blob file, WAL or manifest, including temporary ones. Otherwise 0. */
   readonly number: number;
 }
 
@@ -19,6 +27,10 @@ export const temporarySuffix = ".tmp";
 
 export function tableName(number: number): string {
   return `${padFileNumber(number)}.sst`;
+}
+
+export function blobName(number: number): string {
+  return `${padFileNumber(number)}.blob`;
 }
 
 export function logName(number: number): string {
@@ -37,6 +49,10 @@ export function tablePath(directory: string, number: number): string {
   return pathIn(directory, tableName(number));
 }
 
+export function blobPath(directory: string, number: number): string {
+  return pathIn(directory, blobName(number));
+}
+
 /** Returns the numbers of the files of one kind, in ascending order. */
 export function fileNumbers(names: readonly string[], kind: FileKind): number[] {
   const files = names.map(parseFileName).filter((file) => file.kind === kind);
@@ -47,10 +63,11 @@ export function parseFileName(name: string): ParsedFileName {
   if (name === currentFileName) return { kind: "current", number: 0 };
   if (name === lockFileName) return { kind: "lock", number: 0 };
   if (name.endsWith(temporarySuffix)) return parseTemporary(name);
-  const match = /^(?:MANIFEST-)?(\d{6,16})(?:\.sst|\.log)?$/.exec(name);
+  const match = /^(?:MANIFEST-)?(\d{6,16})(?:\.sst|\.blob|\.log)?$/.exec(name);
   const number = Number(match?.[1] ?? 0);
   if (number === 0 || !Number.isSafeInteger(number)) return { kind: "other", number: 0 };
   if (name === tableName(number)) return { kind: "table", number };
+  if (name === blobName(number)) return { kind: "blob", number };
   if (name === logName(number)) return { kind: "log", number };
   if (name === manifestName(number)) return { kind: "manifest", number };
   return { kind: "other", number: 0 };

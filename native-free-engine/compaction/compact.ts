@@ -4,21 +4,26 @@
  * the process crashes first, recovery deletes the new tables.
  */
 import { compareBytes } from "../base/bytes.ts";
-import { kindTombstone, kindValue } from "../base/cursor.ts";
+import { isBlobReference, kindTombstone, kindValue } from "../base/cursor.ts";
 import { tableName } from "../base/file-names.ts";
 import { keyBytesMax } from "../base/limits.ts";
+import { readReference } from "../blob/reference.ts";
 import type { Disk } from "../env/disk.ts";
 import { corruptionError, type EngineError } from "../errors.ts";
 import { VersionRetention } from "../iterator/visibility.ts";
 import { totalTableBytes } from "../manifest/version.ts";
 import { kindMask } from "../sstable/block.ts";
+import { writtenBytes } from "../sstable/table-info.ts";
 import type { TableWriter } from "../sstable/writer.ts";
+import { RelocatedValues } from "./blob-relocation.ts";
 import { CompactionInputs } from "./inputs.ts";
 import { type CompactionJob, type JobResult, type KeyRange, toJobOutputs } from "./job.ts";
 import { JobOutputs } from "./outputs.ts";
 import { totalMergeBytes } from "./split-keys.ts";
 
 const entriesPerYield = 1000;
+/** A job also yields after it has relocated this many bytes of values. */
+const relocatedBytesPerYield = 256 << 10;
 const emptyValue = new Uint8Array(0);
 /** Margin added to the target size of output tables, to avoid a tiny extra table at the end. */
 const tableSizeTolerance = 1 / 16;
@@ -27,16 +32,18 @@ const tableSizeTolerance = 1 / 16;
 export function* compact(disk: Disk, job: CompactionJob): Generator<void, JobResult> {
   const inputs = new CompactionInputs(disk, job);
   const outputs = createOutputs(disk, job);
+  const relocated = new RelocatedValues(disk, job);
   try {
-    const counts = yield* mergeAll(job, inputs, outputs);
+    const counts = yield* mergeAll(job, inputs, outputs, relocated);
     const built = toJobOutputs(outputs.finish());
     const bytesRead = Math.round(totalTableBytes(job.runs.flat()) / (job.part?.count ?? 1));
-    return { ...built, ...counts, bytesRead, bytesWritten: totalTableBytes(built.tables) };
+    return { ...built, ...counts, bytesRead, bytesWritten: writtenBytes(built.tables) };
   } catch (error) {
     outputs.abandon();
     throw error;
   } finally {
     inputs.close();
+    relocated.close();
   }
 }
 
@@ -44,6 +51,7 @@ function* mergeAll(
   job: CompactionJob,
   inputs: CompactionInputs,
   outputs: JobOutputs,
+  relocated: RelocatedValues,
 ): Generator<void, { entriesIn: number; entriesOut: number }> {
   const merge = inputs.startMerge();
   const { buffers } = inputs;
@@ -56,8 +64,12 @@ function* mergeAll(
   let entriesOut = 0;
   let blocks = 0;
   let writer: TableWriter | undefined;
+  let relocatedBytes = 0;
   for (; !merge.isAtEnd; merge.next()) {
-    if (entriesIn++ % entriesPerYield === 0) yield;
+    if (entriesIn++ % entriesPerYield === 0 || relocatedBytes >= relocatedBytesPerYield) {
+      relocatedBytes = 0;
+      yield;
+    }
     const { columns, entryIndex } = merge;
     const length = columns.copyKey(entryIndex, key);
     // The first key always counts as new, even if it is empty.
@@ -85,7 +97,16 @@ function* mergeAll(
         const valueLength = columns.valueLength[entryIndex]!;
         const expiry = columns.expiry[entryIndex]!;
         const { bytes } = columns;
-        writer.add(key, 0, length, bytes, valueAt, valueLength, storedKind, outSequence, expiry);
+        const reference = isBlobReference(storedKind) ? readReference(bytes, valueAt) : undefined;
+        if (reference === undefined || !relocated.includes(reference)) {
+          writer.add(key, 0, length, bytes, valueAt, valueLength, storedKind, outSequence, expiry);
+        } else {
+          const read = relocated.read(reference);
+          // A value that stays in the table must not change until its block is written.
+          const value = writer.separates(read.length) ? read : read.slice();
+          writer.add(key, 0, length, value, 0, value.length, kind, outSequence, expiry);
+          relocatedBytes += value.length;
+        }
       }
       // The writer points into the input buffers until it finishes an output block. Recycle
       // consumed input buffers only after a block has been written.

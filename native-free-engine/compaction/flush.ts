@@ -2,12 +2,13 @@
  * Flush job: sorts the operations of one memtable and writes them as tables. A memtable's arena
  * has the same bytes as its WAL file, so recovery uses this code to flush WAL files too.
  */
+
 import { readU64 } from "../base/bytes.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import type { Disk } from "../env/disk.ts";
 import { VersionRetention } from "../iterator/visibility.ts";
-import { totalTableBytes } from "../manifest/version.ts";
 import { compareKeys, sortOperations, wordView } from "../memtable/sort-operations.ts";
+import { writtenBytes } from "../sstable/table-info.ts";
 import type { TableWriter } from "../sstable/writer.ts";
 import {
   forEachOperation,
@@ -42,7 +43,7 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
     yield* writeEntries(outputs, job, offsets);
     const built = toJobOutputs(outputs.finish());
     const entriesOut = built.tables.reduce((sum, table) => sum + table.entries, 0);
-    const bytesWritten = totalTableBytes(built.tables);
+    const bytesWritten = writtenBytes(built.tables);
     return { ...built, entriesIn, entriesOut, bytesRead: 0, bytesWritten };
   } catch (error) {
     outputs.abandon();

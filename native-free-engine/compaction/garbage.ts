@@ -10,6 +10,7 @@ import { type EntrySample, sampleCount } from "../base/entry-sample.ts";
 import { hash32 } from "../base/hash.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
+import { referencedBlobBytes } from "../blob/usage.ts";
 import { EngineError, isResourceShortage, isTableDamage } from "../errors.ts";
 import type { VersionRetention } from "../iterator/visibility.ts";
 import { overlappingTables, overlaps, type Version } from "../manifest/version.ts";
@@ -22,6 +23,7 @@ export interface GarbageEstimate {
   /** The table that was sampled, or undefined for the active memtable. */
   readonly table: TableInfo | undefined;
   readonly level: number;
+  /** Size of the table or memtable, with the blob records that it refers to. */
   readonly bytes: number;
   garbageBytes: number;
   /** Sampled keys that are garbage because of a version in the memtable or in a newer table. */
@@ -76,7 +78,7 @@ export class GarbageEstimator {
   ): Promise<GarbageEstimate> {
     const samples =
       this.#samplesByTable.get(table) ?? (await this.#read(table, (open) => open.sample()));
-    const estimate = emptyEstimate(table, level, table.bytes);
+    const estimate = emptyEstimate(table, level, table.bytes + referencedBlobBytes(table));
     if (samples === undefined) return estimate;
     this.#samplesByTable.set(table, samples);
     for (const sample of samples) {

@@ -50,6 +50,8 @@ export interface CompactionJob extends JobBase {
    * these ranges, because a deeper table may hold an older value.
    */
   readonly deeper: readonly KeyRange[];
+  /** Blob files whose values the job copies, instead of their references (blob-relocation.ts). */
+  readonly relocations?: readonly number[];
   /** Restricts the job to a part of the key range (subcompactions.ts). */
   readonly part?: Subcompaction;
   /** Whether writes are stalled for this job, so that it should not share a thread with flushes. */

@@ -1,8 +1,11 @@
 /** Writes the output tables of a flush or compaction, and decides where each table ends. */
+
 import { compareBytes } from "../base/bytes.ts";
-import { tablePath } from "../base/file-names.ts";
+import { pathIn, tablePath } from "../base/file-names.ts";
+import { type BlobFileUsage, blobUsage } from "../blob/usage.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
 import type { BuiltTable } from "../sstable/metadata.ts";
+import { writtenFileNames } from "../sstable/table-info.ts";
 import { TableWriter } from "../sstable/writer.ts";
 import type { Job } from "./job.ts";
 
@@ -19,6 +22,7 @@ export class JobOutputs {
   readonly #disk: Disk;
   readonly #job: Job;
   readonly #options: OutputOptions;
+  readonly #inputBlobFiles: ReadonlyMap<number, BlobFileUsage>;
   readonly #finishedTables: BuiltTable[] = [];
   #writer: TableWriter | undefined;
   #finishedBlockCount = 0;
@@ -29,6 +33,7 @@ export class JobOutputs {
     this.#disk = disk;
     this.#job = job;
     this.#options = options;
+    this.#inputBlobFiles = blobUsage(job.kind === "flush" ? [] : job.runs.flat());
     this.#nextSplitKey = job.splitKeys?.[0];
   }
 
@@ -59,8 +64,8 @@ export class JobOutputs {
   /** Deletes the output files. Never throws. */
   abandon(): void {
     this.#writer?.abandon();
-    for (const { info } of this.#finishedTables) {
-      tryRemove(this.#disk, tablePath(this.#job.directory, info.number));
+    for (const name of this.#finishedTables.flatMap(({ info }) => writtenFileNames(info))) {
+      tryRemove(this.#disk, pathIn(this.#job.directory, name));
     }
   }
 
@@ -79,7 +84,8 @@ export class JobOutputs {
     const { directory, format } = this.#job;
     const number = this.#options.numbers[this.#finishedTables.length]!;
     const path = tablePath(directory, number);
-    this.#writer = new TableWriter({ disk: this.#disk, path, number, format });
+    const blobFileBytes = (file: number) => this.#inputBlobFiles.get(file)?.bytes;
+    this.#writer = new TableWriter({ disk: this.#disk, path, number, format, blobFileBytes });
     return this.#writer;
   }
 

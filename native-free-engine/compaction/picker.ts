@@ -9,6 +9,7 @@
 
 import { compare } from "../base/bytes.ts";
 import { levelCount } from "../base/limits.ts";
+import type { BlobFileUsage } from "../blob/usage.ts";
 import {
   overlapIndexRange,
   overlappingTables,
@@ -60,6 +61,8 @@ export type CompactionPlan =
       readonly deeper: readonly KeyRange[];
       /** Keys that limit the overlap of each output table with the next level. */
       readonly splitKeys: readonly Uint8Array[];
+      /** Blob files whose live values the merge should relocate. */
+      readonly blobTargets?: readonly BlobFileUsage[];
     }
   | {
       /** Changes the level of tables without rewriting them. */

@@ -4,21 +4,31 @@
  * - An expiry check examines only the tables with expired entries. It keeps up with TTL streams.
  * - A full check examines the memtable and all tables, including entries shadowed by newer ones.
  *
+ * A compaction that drops a blob reference leaves the value as garbage in its blob file. That amount
+ * is known exactly, and every check then collects the blob files that have enough of it.
+ *
  * Each compaction either drops entries or moves them down a level, so the work ends after writes do.
  */
 
 import { sampleCount } from "../base/entry-sample.ts";
 import { levelCount } from "../base/limits.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
+import { type BlobFileUsage, garbageBytes } from "../blob/usage.ts";
 import type { Clock } from "../env/clock.ts";
-import { isDiskFullError } from "../env/disk-space.ts";
+import { type DiskSpaceMonitor, isDiskFullError } from "../env/disk-space.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError, isResourceShortage } from "../errors.ts";
 import { type SnapshotMark, VersionRetention } from "../iterator/visibility.ts";
-import { totalTableBytes, type Version } from "../manifest/version.ts";
+import { liveFiles, type Version } from "../manifest/version.ts";
 import type { EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
+import {
+  blobFilesWithGarbage,
+  firstFilesWithin,
+  isWorthRelocating,
+  tablesReferringTo,
+} from "./blob-relocation.ts";
 import { type GarbageEstimate, GarbageEstimator } from "./garbage.ts";
 import { type CompactionPlan, planPushDown, planRewrite } from "./picker.ts";
 import type { JobScheduler } from "./scheduler.ts";
@@ -39,11 +49,22 @@ const fullCheckPauseMsMax = 40_000;
 const retryDelayMs = 30_000;
 /** Garbage fraction at which a table is compacted: one half, less a margin for sampling error. */
 const garbageFractionMin = 0.4;
+/**
+ * A table of blob references is cheap to rewrite, so less garbage justifies it. This fraction of
+ * its bytes, with the blobs, is still well above the false positive rate of the Bloom filters.
+ */
+const referencedGarbageFractionMin = 0.1;
+/**
+ * Garbage fraction at which a blob file is collected under heavy writes. Each freed byte then costs
+ * at most 0.67 copied bytes, compared with 1.5 at `garbageFractionMin`.
+ */
+const busyBlobGarbageFractionMin = 0.6;
 
 interface SpaceReclaimerDeps {
   readonly clock: Clock;
   readonly budget: EventLoopBudget;
   readonly settings: EngineSettings;
+  readonly diskSpace: DiskSpaceMonitor;
   readonly hashSeed: number;
   readonly tree: LsmTree;
   readonly scheduler: JobScheduler;
@@ -64,6 +85,7 @@ export class SpaceReclaimer {
   #lastCheckSequence = 0;
   /** The last full check that found no work. Checks are skipped while its result still holds. */
   #cleanCheck: { version: Version; readState: string; nextExpiry: number } | undefined;
+  #cleanBlobCheck: { version: Version; fraction: number } | undefined;
 
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
@@ -80,6 +102,32 @@ export class SpaceReclaimer {
     this.#isStopped = true;
     this.#cancelTimer?.();
     await this.#runningCheck;
+  }
+
+  /** Frees blob files by relocating their live values, in the given order. Ends early on close. */
+  async collectBlobFiles(files: readonly BlobFileUsage[]): Promise<void> {
+    for (let rest = files; rest.length > 0 && this.#isActive; ) {
+      // A file is deleted only when all of its values have been copied, so those must fit.
+      const freeBytes = await this.#deps.diskSpace.compactionBytesAvailable(true);
+      const blobTargets = firstFilesWithin(rest, freeBytes / 2);
+      rest = rest.slice(blobTargets.length);
+      while (this.#isActive && (await this.#relocateOnce(blobTargets)));
+    }
+  }
+
+  /** Rewrites one table that refers to the files. Returns false if there is none. */
+  async #relocateOnce(blobTargets: readonly BlobFileUsage[]): Promise<boolean> {
+    const { scheduler, tree, settings } = this.#deps;
+    let didRun = false;
+    await scheduler.runManualCompaction(() => {
+      if (didRun || !this.#isActive) return undefined;
+      const { version } = tree.tableSet;
+      const [table] = tablesReferringTo(version, blobTargets);
+      const plan = table && planRewrite(version, settings.tuning.limits, table, new Set());
+      didRun = plan !== undefined;
+      return plan?.kind === "merge" ? { ...plan, blobTargets } : plan;
+    });
+    return didRun;
   }
 
   get #isActive(): boolean {
@@ -118,11 +166,30 @@ export class SpaceReclaimer {
   }
 
   async #check(): Promise<void> {
-    const { tree, clock, settings, scheduler } = this.#deps;
+    const { tree, settings, scheduler } = this.#deps;
     scheduler.checkReadCost();
     const writtenBytes = tree.sequence - this.#lastCheckSequence;
     this.#lastCheckSequence = tree.sequence;
     const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
+    await this.#checkTables(isBusy);
+    await this.#checkBlobFiles(isBusy ? busyBlobGarbageFractionMin : garbageFractionMin);
+  }
+
+  async #checkBlobFiles(fraction: number): Promise<void> {
+    const { tree, settings } = this.#deps;
+    const { version } = tree.tableSet;
+    const clean = this.#cleanBlobCheck;
+    if (clean?.version === version && clean.fraction <= fraction) return;
+    const files = blobFilesWithGarbage(version, fraction);
+    const bytes = files.reduce((sum, file) => sum + garbageBytes(file), 0);
+    const isEnough = bytes > 0 && bytes >= garbageBytesMin(version, settings.memtableBytes);
+    if (isEnough && isWorthRelocating(version, files, garbageFractionMin))
+      await this.collectBlobFiles(files);
+    else this.#cleanBlobCheck = { version, fraction };
+  }
+
+  async #checkTables(isBusy: boolean): Promise<void> {
+    const { tree, clock, settings } = this.#deps;
     const isFull = this.#startFullCheckIfDue(isBusy);
     const { version } = tree.tableSet;
     const now = clock.now();
@@ -215,21 +282,29 @@ export class SpaceReclaimer {
   }
 }
 
-/**
- * Selects the tables and memtable that are mostly garbage, if they hold enough of it together: a
- * tenth of the database, limited to between 1/16 and 4 memtables. Without this minimum, updates of
- * a few hot keys would cause a flush and a rewrite of level 1 at every full check.
- */
+/** Selects the tables and memtable that are mostly garbage, if they hold enough of it together. */
 function selectTargets(
   estimates: readonly GarbageEstimate[],
   version: Version,
   memtableBytes: number,
 ): GarbageEstimate[] {
-  const targets = estimates.filter((each) => each.garbageBytes > garbageFractionMin * each.bytes);
-  const garbageBytes = targets.reduce((sum, target) => sum + target.garbageBytes, 0);
-  const databaseBytes = totalTableBytes(version.levels.flat());
-  const bytesMin = Math.min(Math.max(databaseBytes / 10, memtableBytes / 16), 4 * memtableBytes);
-  return garbageBytes >= bytesMin ? targets : [];
+  const targets = estimates.filter(
+    (each) =>
+      each.garbageBytes > garbageFractionMin * (each.table ?? each).bytes &&
+      each.garbageBytes > referencedGarbageFractionMin * each.bytes,
+  );
+  const bytes = targets.reduce((sum, target) => sum + target.garbageBytes, 0);
+  return bytes > 0 && bytes >= garbageBytesMin(version, memtableBytes) ? targets : [];
+}
+
+/**
+ * The least garbage that is reclaimed: a tenth of the database, limited to between 1/16 and 4
+ * memtables. Without this minimum, updates of a few hot keys would cause a flush and a rewrite of
+ * level 1 at every full check.
+ */
+function garbageBytesMin(version: Version, memtableBytes: number): number {
+  const databaseBytes = liveFiles(version).reduce((sum, { bytes }) => sum + bytes, 0);
+  return Math.min(Math.max(databaseBytes / 10, memtableBytes / 16), 4 * memtableBytes);
 }
 
 function nextExpiryAfter(now: number, estimates: readonly GarbageEstimate[]): number {

@@ -4,8 +4,8 @@
  */
 
 import { assert } from "../base/assert.ts";
-import { tableName } from "../base/file-names.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
+import { totalReferencedBytes } from "../blob/usage.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { DirectoryGuard } from "../env/directory-guard.ts";
@@ -31,12 +31,13 @@ import {
 } from "../manifest/version.ts";
 import type { SpareBuffers } from "../memtable/buffers.ts";
 import type { Segment } from "../memtable/memtable.ts";
-import { codecForLevel, type EngineSettings } from "../options.ts";
+import { type EngineSettings, tableFormatFor } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { GroupCommit } from "../write/group-commit.ts";
 import { createDeferred, type Deferred } from "../write/wal-syncer.ts";
+import { selectRelocations } from "./blob-relocation.ts";
 import { withoutExpiredTables } from "./expired-inputs.ts";
 import type { Job, JobResult } from "./job.ts";
 import { level0Backlog, writePressure } from "./level-sizes.ts";
@@ -296,13 +297,18 @@ export class JobScheduler {
     return done;
   }
 
+  /** Starts a new manifest, which has no record of the files that have been removed. */
+  rollManifest(): Promise<void> {
+    this.#deps.manifest!.isRollDue = true;
+    return this.installEdit({ added: [], removed: [] });
+  }
+
   /** Deletes the new tables of an edit that did not fit on the disk. Its retry writes them again. */
   #onEditFailed({ added }: VersionEdit, error: unknown): void {
     if (!isDiskFullError(error) || this.hasManifestFailed) return;
     const { tree, tableCache } = this.#deps;
     for (const { table } of added) {
-      if (tree.tableSet.handle(table.number) === undefined)
-        tableCache.removeInBackground(tableName(table.number));
+      if (tree.tableSet.handle(table.number) === undefined) tableCache.removeUninstalled(table);
     }
   }
 
@@ -428,14 +434,15 @@ export class JobScheduler {
     }
     const { settings, tableCache, allocateFileNumber, clock, workers, tree } = this.#deps;
     const { tableBytes } = settings.tuning.limits;
-    const { deeper } = plan;
+    const { deeper, blobTargets = [] } = plan;
     const runs = withoutExpiredTables(plan.runs, deeper, (table) => this.#isFullyExpired(table));
     if (runs.length === 0) {
       await this.installEdit({ added: [], removed: plan.removed });
       this.counters.compactions += 1;
       return;
     }
-    const bytes = totalTableBytes(runs.flat());
+    const relocations = selectRelocations(runs.flat(), blobTargets, settings.memtableBytes);
+    const bytes = totalTableBytes(runs.flat()) + totalReferencedBytes(relocations);
     const isManual = this.#manualCompactionCount > 0;
     const budget = await this.#diskSpaceLimiter.budgetFor(bytes, tree.tableSet.version, isManual);
     const job = {
@@ -445,6 +452,7 @@ export class JobScheduler {
       tableBytes,
       deeper,
       splitKeys: this.#policy.splitKeysFor(plan),
+      relocations: relocations.map(({ number }) => number),
     };
     const subcompactions = splitCompaction(job, allocateFileNumber, budget.subcompactionBytesMax);
     const result = await runSubcompactions(subcompactions, {
@@ -460,7 +468,7 @@ export class JobScheduler {
         (this.#writeStallIntensity >= parallelStallIntensityMin || this.#idleDetector.isIdle),
       pause: () => clock.sleep(settings.tuning.idleMs),
       discard: ({ tables }) => {
-        for (const { number } of tables) tableCache.removeInBackground(tableName(number));
+        for (const table of tables) tableCache.removeUninstalled(table);
       },
     });
     if (result === undefined) return;
@@ -512,15 +520,11 @@ export class JobScheduler {
 
   #commonJobFields(level: number) {
     const { directory, settings, hashSeed, clock, snapshots, tree } = this.#deps;
-    const compression = codecForLevel(
-      settings,
-      level,
-      estimateUncompressedBytes(tree.tableSet.version),
-    );
+    const databaseBytes = estimateUncompressedBytes(tree.tableSet.version);
     return {
       directory,
       directoryId: this.#deps.directoryGuard?.directoryId,
-      format: { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level },
+      format: tableFormatFor(settings, { hashSeed, level, databaseBytes }),
       snapshots: snapshots(),
       now: clock.now(),
     };

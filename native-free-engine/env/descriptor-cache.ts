@@ -1,5 +1,5 @@
 /**
- * Limits the number of open SSTable files. The cache closes the least recently used file and
+ * Limits the number of open table and blob files. The cache closes the least recently used file and
  * reopens it on demand. The table's index, filter and cached blocks stay in memory. If an open
  * fails for lack of file descriptors, the cache closes more files and retries.
  */
@@ -24,7 +24,7 @@ interface CachedFile {
 
 export class DescriptorCache {
   readonly #disk: Pick<Disk, "openSync">;
-  readonly #clock: Clock;
+  readonly #clock: Pick<Clock, "elapsed">;
   readonly #capacityMax: number;
   readonly #openEntries = new Set<CachedFile>();
   readonly #waitingReads: { readonly entry: CachedFile; readonly start: () => void }[] = [];
@@ -33,7 +33,7 @@ export class DescriptorCache {
   #busyFileCount = 0;
   #accessCounter = 0;
 
-  constructor(disk: Pick<Disk, "openSync">, clock: Clock, capacity: number) {
+  constructor(disk: Pick<Disk, "openSync">, clock: Pick<Clock, "elapsed">, capacity: number) {
     this.#disk = disk;
     this.#clock = clock;
     this.#capacityMax = Math.max(capacityMin, capacity);

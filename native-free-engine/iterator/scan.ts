@@ -6,9 +6,16 @@
 
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
 import { compare, compareBytes } from "../base/bytes.ts";
-import { allocateResultBytes, checkAttached, ScanValueCopier } from "../base/copy-out.ts";
-import { atEnd, blocked, type CursorEntry, kindExpiring } from "../base/cursor.ts";
+import {
+  allocateResultBytes,
+  allocateScanValue,
+  checkAttached,
+  ScanValueCopier,
+} from "../base/copy-out.ts";
+import { atEnd, blocked, type CursorEntry, isBlobReference, isExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
+import type { BlobReader } from "../blob/reader.ts";
+import { readReference } from "../blob/reference.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { argumentError, EngineError } from "../errors.ts";
 import type { KeySpan } from "../sstable/block-columns.ts";
@@ -19,6 +26,8 @@ const workUnitsPerBatch = 8;
 /** Passing this many work units to `shouldYield` forces it to check the elapsed time. */
 const unitsPerClockCheck = 16;
 const entriesPerClockCheck = 64;
+/** Between clock checks, each 4 KiB of a value counts as one more entry. */
+const log2BytesPerEntry = 12;
 /** Limits on each batch that `for await` fetches. */
 const batchEntriesMax = 1024;
 const batchBytesMax = 1 << 20;
@@ -35,6 +44,7 @@ export interface ScanSettings {
   /** Decides when the scan must yield to the event loop. */
   readonly budget: EventLoopBudget;
   readonly isLowPriority: boolean;
+  readonly blobs: BlobReader;
 }
 
 /** The data that a scan reads. */
@@ -54,6 +64,8 @@ export class EngineScan implements Scan {
   /** The value of every entry in a keys-only scan. Undefined in other scans. */
   readonly #emptyValue: Uint8Array | undefined;
   readonly #valueCopier = new ScanValueCopier();
+  /** Asynchronous reads that are filling values of the current batch. They never reject. */
+  #blobReads: Promise<void>[] | undefined;
   #remainingEntryCount: number;
   #isPositioned = false;
   #isReading = false;
@@ -104,6 +116,7 @@ export class EngineScan implements Scan {
       const countMax = Math.min(count, this.#remainingEntryCount);
       for (let bytes = 0; ; ) {
         bytes += this.#fillBatch(iterator, pairs, countMax, bytesMax - bytes);
+        if (this.#blobReads !== undefined) await this.#waitForBlobReads();
         if (pairs.length === countMax || bytes >= bytesMax || this.#hasReachedEnd) break;
         if (iterator.state === blocked) await iterator.load();
         if (budget.shouldYield(entriesPerClockCheck)) await budget.resolveNextTurn(undefined);
@@ -113,6 +126,9 @@ export class EngineScan implements Scan {
       this.#remainingEntryCount -= pairs.length;
       return pairs;
     } catch (error) {
+      // The scan must hold its blob files until their reads have ended.
+      if (this.#blobReads !== undefined) await Promise.all(this.#blobReads);
+      this.#blobReads = undefined;
       this.#failure = { error };
       throw error;
     } finally {
@@ -190,8 +206,8 @@ export class EngineScan implements Scan {
     }
     let bytes = 0;
     for (let unchecked = 0; pairs.length < countMax && iterator.state !== blocked; unchecked++) {
-      if (unchecked === entriesPerClockCheck) {
-        if (budget.shouldYield(entriesPerClockCheck >> 1)) break;
+      if (unchecked >= entriesPerClockCheck) {
+        if (this.#blobReads !== undefined || budget.shouldYield(entriesPerClockCheck >> 1)) break;
         unchecked = 0;
       }
       if (iterator.state === atEnd || this.#isPastEnd(iterator.current)) {
@@ -199,11 +215,12 @@ export class EngineScan implements Scan {
         break;
       }
       const pair = this.#toPair(iterator.current);
-      if (this.#options.expiries && iterator.current.kind === kindExpiring) {
+      if (this.#options.expiries && isExpiring(iterator.current.kind)) {
         pair.expiresAtMs = iterator.current.expiry;
       }
       pairs.push(pair);
       bytes += pair[1].length;
+      unchecked += pair[1].length >>> log2BytesPerEntry;
       // Do not advance the iterator once the scan has reached its `limit`.
       if (pairs.length < this.#remainingEntryCount) iterator.next();
       if (bytes >= bytesMax) break;
@@ -224,12 +241,36 @@ export class EngineScan implements Scan {
     for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
     for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;
     if (this.#emptyValue !== undefined) return [key, this.#emptyValue];
+    if (isBlobReference(cursor.kind)) return [key, this.#readBlob(cursor)];
     const { viewableBuffer, valueAt, valueLength } = cursor;
     const value =
       viewableBuffer === undefined
         ? this.#valueCopier.copy(bytes, valueAt, valueLength)
         : new Uint8Array(viewableBuffer, valueAt, valueLength);
     return [key, value];
+  }
+
+  /** On a slow disk, the returned value is filled once `#waitForBlobReads` has resolved. */
+  #readBlob({ bytes, valueAt }: CursorEntry): Uint8Array {
+    const { blobs } = this.#options;
+    const reference = readReference(bytes, valueAt);
+    const value = allocateScanValue(reference.valueBytes);
+    if (blobs.allowsSyncReads()) {
+      blobs.readSync(reference, value);
+      return value;
+    }
+    const read = blobs.read(reference, value).catch((error: unknown) => {
+      this.#failure ??= { error };
+    });
+    this.#blobReads ??= [];
+    this.#blobReads.push(read);
+    return value;
+  }
+
+  async #waitForBlobReads(): Promise<void> {
+    await Promise.all(this.#blobReads!);
+    this.#blobReads = undefined;
+    if (this.#failure !== undefined) throw this.#failure.error;
   }
 }
 

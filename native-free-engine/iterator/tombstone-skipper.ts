@@ -5,7 +5,7 @@
 
 import { compare, successorKey } from "../base/bytes.ts";
 import { checkAttached } from "../base/copy-out.ts";
-import { type CursorEntry, kindExpiring } from "../base/cursor.ts";
+import { type CursorEntry, isExpiring } from "../base/cursor.ts";
 import type { EmptyRange, EmptyRangeSet } from "./empty-ranges.ts";
 
 /** Only every fourth key of a run is looked up, so isolated tombstones cost no lookup. */
@@ -45,8 +45,7 @@ export class TombstoneSkipper {
    * key, stop because the scan's range has ended, or seek past the returned range.
    */
   visit(entry: CursorEntry): "step" | "stop" | EmptyRange {
-    if (entry.kind === kindExpiring)
-      this.#latestExpiry = Math.max(this.#latestExpiry, entry.expiry);
+    if (isExpiring(entry.kind)) this.#latestExpiry = Math.max(this.#latestExpiry, entry.expiry);
     if (++this.#keyCount % keysPerLookup !== 0) return "step";
     const { ranges, time, reverse, endKey } = this.#options;
     const key = copyEntryKey(entry);

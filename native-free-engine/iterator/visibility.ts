@@ -7,7 +7,7 @@
  * oldest snapshot) hides all older versions from every reader.
  */
 
-import { kindExpiring, kindTombstone } from "../base/cursor.ts";
+import { isExpiring, kindExpiring, kindTombstone } from "../base/cursor.ts";
 
 /** The highest sequence number that a reader sees, and the time at which it evaluates expiry. */
 export interface SnapshotMark {
@@ -16,7 +16,7 @@ export interface SnapshotMark {
 }
 
 export function isDeletedOrExpired(kind: number, expiry: number, time: number): boolean {
-  return kind === kindTombstone || (kind === kindExpiring && expiry <= time);
+  return kind === kindTombstone || (isExpiring(kind) && expiry <= time);
 }
 
 export type RetentionAction = "keep" | "drop" | "tombstone";

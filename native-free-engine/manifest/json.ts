@@ -3,8 +3,10 @@
  * record's "must" array lists the fields that a reader has to understand. An unknown field in that
  * array makes the record too new to read. Other unknown fields are ignored.
  */
+
 import { compare, toBase64 } from "../base/bytes.ts";
 import { keyBytesMax, levelCount } from "../base/limits.ts";
+import { decodeBlobFiles, encodeBlobFiles } from "../blob/usage.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
 import {
@@ -36,6 +38,7 @@ const knownFields: readonly unknown[] = [
   "sealedLogs",
   "added",
   "removed",
+  "blobFiles",
 ];
 const numericTableFields = [
   "number",
@@ -59,13 +62,19 @@ export function encodeState(state: ManifestState): string {
     lastSequence: state.lastSequence,
     logNumber: state.logNumber,
     sealedLogs: state.sealedLogs,
-    added: added.map(encodeAddedTable),
+    ...encodeAdded(added),
   });
 }
 
 export function encodeEdit(edit: VersionEdit): string {
   const { added, removed, ...numbers } = edit;
-  return JSON.stringify({ ...numbers, added: added.map(encodeAddedTable), removed });
+  return JSON.stringify({ ...numbers, ...encodeAdded(added), removed });
+}
+
+/** A reader of engine format 1 must refuse a record with blob files, instead of deleting them. */
+function encodeAdded(added: readonly AddedTable[]): Record<string, unknown> {
+  const hasBlobFiles = added.some(({ table }) => table.blobFiles !== undefined);
+  return { added: added.map(encodeAddedTable), ...(hasBlobFiles && { must: ["blobFiles"] }) };
 }
 
 export function parsePayload(json: string): ParsedPayload {
@@ -152,9 +161,11 @@ function readAddedTable(item: unknown): AddedTable | string {
     return "smallest or largest key is missing or is not valid base64";
   const rawBytes = fields.get("rawBytes");
   if (rawBytes !== undefined && !isUint(rawBytes)) return "rawBytes is not a non-negative integer";
+  const blobs = decodeBlobFiles(fields.get("blobFiles"));
+  if (typeof blobs === "string") return blobs;
   const { number, bytes, ...totals } = numbers;
   const raw = rawBytes !== undefined && { rawBytes };
-  const table: TableInfo = { number, bytes, ...raw, smallest, largest, ...totals };
+  const table: TableInfo = { number, bytes, ...raw, smallest, largest, ...totals, ...blobs };
   const problem = findInconsistency(table);
   return problem === undefined ? { level, table } : `table ${table.number}: ${problem}`;
 }
@@ -197,11 +208,12 @@ function isUint(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
-function encodeAddedTable({ level, table }: AddedTable): Record<string, string | number> {
-  const fields: Record<string, string | number> = { level };
+function encodeAddedTable({ level, table }: AddedTable): Record<string, unknown> {
+  const fields: Record<string, unknown> = { level };
   for (const name of numericTableFields) fields[name] = table[name];
   if (table.rawBytes !== undefined) fields["rawBytes"] = table.rawBytes;
   fields["smallest"] = toBase64(table.smallest);
   fields["largest"] = toBase64(table.largest);
+  if (table.blobFiles !== undefined) fields["blobFiles"] = encodeBlobFiles(table.blobFiles);
   return fields;
 }

@@ -370,6 +370,8 @@ interface RollingManifestOptions {
 
 /** Appends edits to the manifest. Starts a new manifest when the current one grows too large. */
 export class RollingManifest {
+  /** Makes the next append start a new manifest, whatever the size of the current one. */
+  isRollDue = false;
   readonly #options: RollingManifestOptions;
   #activeWriter: ManifestWriter | undefined;
 
@@ -387,7 +389,7 @@ export class RollingManifest {
   /** Resolves once the edit is durable. Calls must not overlap. */
   async append(edit: VersionEdit): Promise<void> {
     let writer = this.#activeWriter;
-    if (writer === undefined || writer.shouldRoll(this.#options.rollBytes))
+    if (writer === undefined || this.isRollDue || writer.shouldRoll(this.#options.rollBytes))
       writer = await this.#switchToNewManifest();
     await writer.append(edit);
   }
@@ -419,6 +421,7 @@ export class RollingManifest {
       return previous;
     }
     this.#activeWriter = next;
+    this.isRollDue = false;
     previous?.close();
     if (previous !== undefined) tryRemove(disk, pathIn(directory, manifestName(previous.number)));
     return next;

@@ -1,14 +1,16 @@
 /**
  * A `TableSet` holds the table handles of one version. It is immutable and reference counted. A
- * table file is deleted when neither the manifest nor any live `TableSet` refers to the table.
+ * table file is deleted when neither the manifest nor any live `TableSet` refers to the table. A blob
+ * file is deleted with the last table that refers to it.
  */
 
-import { pathIn, tableName, tablePath } from "../base/file-names.ts";
+import { blobName, pathIn, tableName, tablePath } from "../base/file-names.ts";
 import { openTablesMax } from "../base/limits.ts";
+import { BlobReader } from "../blob/reader.ts";
 import { KeyIndex } from "../sstable/key-index.ts";
 import type { CloneableMetadata, MetadataByTable } from "../sstable/metadata.ts";
 import { Table, type TableOptions } from "../sstable/table.ts";
-import type { TableInfo } from "../sstable/table-info.ts";
+import { type TableInfo, writtenFileNames } from "../sstable/table-info.ts";
 import { sortedRunsOf, type Version } from "./version.ts";
 
 type TableCacheDeps = Omit<TableOptions, "path" | "info"> & { readonly directory: string };
@@ -30,6 +32,7 @@ export class TableHandle {
   constructor(tableCache: TableCache, info: TableInfo, metadata: CloneableMetadata | undefined) {
     this.#tableCache = tableCache;
     this.info = info;
+    tableCache.retainBlobFiles(info);
     this.fullyExpiredAt = metadata?.fullyExpiredAt ?? Number.POSITIVE_INFINITY;
     if (metadata !== undefined) {
       this.#table = Table.fromMetadata(tableCache.tableOptions(info), metadata);
@@ -89,10 +92,13 @@ export class TableHandle {
   }
 }
 
-/** Opens and deletes a database's tables, and limits how many are open. */
+/** Opens and deletes a database's tables and blob files, and limits how many tables are open. */
 export class TableCache {
+  readonly blobs: BlobReader;
   readonly #deps: TableCacheDeps;
   readonly #openHandles = new Set<TableHandle>();
+  /** For each blob file, the number of table handles that refer to it. */
+  readonly #blobRefCounts = new Map<number, number>();
   readonly #pendingRemovals = new Set<Promise<void>>();
   /**
    * Whether to delete the file of a released table. Set to false when the engine closes, because
@@ -103,6 +109,13 @@ export class TableCache {
 
   constructor(deps: TableCacheDeps) {
     this.#deps = deps;
+    this.blobs = new BlobReader(deps);
+  }
+
+  /** Keeps a table's blob files until the table is discarded. */
+  retainBlobFiles({ blobFiles = [] }: TableInfo): void {
+    for (const { number } of blobFiles)
+      this.#blobRefCounts.set(number, (this.#blobRefCounts.get(number) ?? 0) + 1);
   }
 
   /** Registers an open table. Above the limit, closes the least recently used tables. */
@@ -119,6 +132,21 @@ export class TableCache {
   discard(handle: TableHandle): void {
     this.#close(handle);
     if (this.deletesObsoleteFiles) this.removeInBackground(tableName(handle.info.number));
+    for (const { number } of handle.info.blobFiles ?? []) this.#releaseBlobFile(number);
+  }
+
+  #releaseBlobFile(number: number): void {
+    const count = this.#blobRefCounts.get(number)! - 1;
+    this.#blobRefCounts.set(number, count);
+    if (count > 0) return;
+    this.#blobRefCounts.delete(number);
+    this.blobs.close(number);
+    if (this.deletesObsoleteFiles) this.removeInBackground(blobName(number));
+  }
+
+  /** Deletes the files of a new table that was never installed. */
+  removeUninstalled(table: TableInfo): void {
+    for (const name of writtenFileNames(table)) this.removeInBackground(name);
   }
 
   /** Deletes an unreferenced database file in the background. */
@@ -139,6 +167,7 @@ export class TableCache {
   closeAll(): void {
     for (const handle of this.#openHandles) handle.closeTable();
     this.#openHandles.clear();
+    this.blobs.closeAll();
   }
 
   #close(handle: TableHandle): void {

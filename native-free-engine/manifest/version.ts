@@ -8,7 +8,9 @@
 
 import { assert } from "../base/assert.ts";
 import { compare } from "../base/bytes.ts";
+import { blobName, tableName } from "../base/file-names.ts";
 import { levelCount } from "../base/limits.ts";
+import { blobUsage, referencedBlobBytes } from "../blob/usage.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
 
@@ -108,6 +110,22 @@ export function sortedRunsOf({ levels }: Version): (readonly TableInfo[])[] {
   return [...sublevelsOf(levels[0]!), ...levels.slice(1).filter((tables) => tables.length > 0)];
 }
 
+/** A table or blob file, with the size that the manifest records. */
+export interface LiveFile {
+  readonly name: string;
+  readonly bytes: number;
+}
+
+/** Lists the tables of a version, then the blob files that they refer to. */
+export function liveFiles({ levels }: Version): LiveFile[] {
+  const tables = levels.flat();
+  const blobFiles = [...blobUsage(tables).values()];
+  return [
+    ...tables.map(({ number, bytes }) => ({ name: tableName(number), bytes })),
+    ...blobFiles.map(({ number, bytes }) => ({ name: blobName(number), bytes })),
+  ];
+}
+
 export function totalTableBytes(tables: readonly TableInfo[]): number {
   let bytes = 0;
   for (const table of tables) bytes += table.bytes;
@@ -116,11 +134,14 @@ export function totalTableBytes(tables: readonly TableInfo[]): number {
 
 /**
  * Estimates the uncompressed size of the live data. Excludes level 0, which may consist mostly of
- * overwrites of keys in deeper levels.
+ * overwrites of keys in deeper levels. Values in blob files count with their stored size.
  */
 export function estimateUncompressedBytes({ levels }: Version): number {
   const deeper = levels.slice(1).flat();
-  return deeper.reduce((sum, { bytes, rawBytes = bytes }) => sum + rawBytes, 0);
+  return deeper.reduce(
+    (sum, table) => sum + (table.rawBytes ?? table.bytes) + referencedBlobBytes(table),
+    0,
+  );
 }
 
 export function overlaps(table: TableInfo, bounds: KeyBounds): boolean {

@@ -4,6 +4,7 @@ import type { Range, Scan, ScanOptions } from "../api.ts";
 import { commonPrefixLength, compare } from "../base/bytes.ts";
 import type { Cursor } from "../base/cursor.ts";
 import { describeType } from "../base/text.ts";
+import { referencedBlobBytes } from "../blob/usage.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
@@ -24,7 +25,7 @@ import {
 } from "../iterator/scan.ts";
 import { TombstoneSkipper } from "../iterator/tombstone-skipper.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
-import type { SortedRun } from "../manifest/table-set.ts";
+import type { SortedRun, TableCache } from "../manifest/table-set.ts";
 import { overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
@@ -35,6 +36,7 @@ import { type LsmTree, type ReadView, visibleEndOffset } from "./tree.ts";
 interface OpenScanDeps {
   readonly readLatency: ReadLatencyMonitor;
   readonly tree: LsmTree;
+  readonly tableCache: TableCache;
   readonly emptyRanges: EmptyRangeCache;
   readonly clock: Clock;
   readonly budget: EventLoopBudget;
@@ -54,6 +56,7 @@ export function openScan(
     expiries: options.expiries === true,
     budget: deps.budget,
     isLowPriority: (options.lowPriority ?? options.patient) === true,
+    blobs: deps.tableCache.blobs,
   };
   const source = new TreeScanSource(deps, settings, mark);
   const scan = new EngineScan(settings, source);
@@ -108,7 +111,7 @@ class TreeScanSource implements ScanSource {
   }
 }
 
-/** Estimates the table and memtable bytes within the range. */
+/** Estimates the table, blob and memtable bytes within the range. */
 export function approximateBytes(deps: OpenScanDeps, range: Range): number {
   const { low, high } = toScanBounds(range);
   const { tree } = deps;
@@ -120,7 +123,7 @@ export function approximateBytes(deps: OpenScanDeps, range: Range): number {
     const from = low === undefined ? 0 : table.approximateOffsetOf(low, 0, low.length);
     const endsInTable = high !== undefined && compare(high, info.largest) <= 0;
     const to = endsInTable ? table.approximateOffsetOf(high, 0, high.length) : info.bytes;
-    bytes += Math.max(0, to - from);
+    bytes += Math.round(Math.max(0, to - from) * (1 + referencedBlobBytes(info) / info.bytes));
   }
   for (const { memtable } of [tree.activeSegment, ...tree.sealedSegments]) {
     if (memtable.keyCount === 0) continue;

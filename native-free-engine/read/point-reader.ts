@@ -1,11 +1,11 @@
 /**
  * Point reads. A lookup searches the active memtable, the sealed memtables, then one table of each
  * sorted run, newest run first. It stops at the first value or tombstone for the key.
- * Lookups are synchronous, except for cache misses on a slow disk.
+ * Lookups are synchronous, except for cache misses and blob reads on a slow disk.
  */
 
-import { copyRangeForCaller } from "../base/copy-out.ts";
-import { kindExpiring, kindTombstone } from "../base/cursor.ts";
+import { allocateResultBytes, copyRangeForCaller } from "../base/copy-out.ts";
+import { isBlobReference, isExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import {
@@ -15,6 +15,8 @@ import {
   newLookupResult,
   present,
 } from "../base/lookup-result.ts";
+import type { BlobReader } from "../blob/reader.ts";
+import { readReference } from "../blob/reference.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
@@ -38,9 +40,12 @@ const syncGetManyBytesMax = 256 << 10;
 const log2BytesPerWorkUnit = 12;
 /** Shared by all synchronous lookups. Each lookup overwrites it. */
 const sharedResult = newLookupResult();
+/** Stands for a blob that the caller does not need. */
+const unreadValue = new Uint8Array(0);
 
 export class PointReader {
   readonly #tree: LsmTree;
+  readonly #blobs: BlobReader;
   readonly #hashSeed: number;
   readonly #clock: Clock;
   readonly #eventLoopBudget: EventLoopBudget;
@@ -48,12 +53,14 @@ export class PointReader {
 
   constructor(deps: {
     tree: LsmTree;
+    blobs: BlobReader;
     hashSeed: number;
     clock: Clock;
     budget: EventLoopBudget;
     readLatency: ReadLatencyMonitor;
   }) {
     this.#tree = deps.tree;
+    this.#blobs = deps.blobs;
     this.#hashSeed = deps.hashSeed;
     this.#clock = deps.clock;
     this.#eventLoopBudget = deps.budget;
@@ -67,7 +74,8 @@ export class PointReader {
   /** Returns the value that the key has now. Later writes do not affect the result. */
   get(key: Key, mark: SnapshotMark | undefined): Promise<Value> {
     const outcome = this.#find(key, mark, this.#readLatency);
-    if (outcome === needsDisk) return this.#readAsync([key], mark).then((values) => values[0]);
+    if (this.#mustReadAsync(outcome))
+      return this.#readAsync([key], mark).then((values) => values[0]);
     const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
     const units = value === undefined ? 1 : 1 + (value.length >>> log2BytesPerWorkUnit);
     return this.#resolveNowOrNextTurn(value, units);
@@ -77,13 +85,20 @@ export class PointReader {
   async getEntry(key: Key, mark: SnapshotMark | undefined): Promise<StoredEntry | undefined> {
     const result = newLookupResult();
     const [value] = await this.#readAsync([key], mark, [], result);
-    return value && { value, expiry: result.kind === kindExpiring ? result.expiry : 0 };
+    return value && { value, expiry: isExpiring(result.kind) ? result.expiry : 0 };
+  }
+
+  /** Returns the expiry time of an existing key, or 0 for none. Reads no blob. */
+  async getExpiry(key: Key, mark: SnapshotMark | undefined): Promise<number | undefined> {
+    const result = newLookupResult();
+    const [value] = await this.#readAsync([key], mark, [], result, false);
+    return value && (isExpiring(result.kind) ? result.expiry : 0);
   }
 
   has(key: Key, mark: SnapshotMark | undefined): Promise<boolean> {
     const outcome = this.#find(key, mark, this.#readLatency);
     if (outcome === needsDisk) {
-      return this.#readAsync([key], mark).then((values) => values[0] !== undefined);
+      return this.getExpiry(key, mark).then((expiry) => expiry !== undefined);
     }
     const exists = outcome === present && !this.#isDeletedOrExpired(sharedResult, mark);
     return this.#resolveNowOrNextTurn(exists, 1);
@@ -95,7 +110,7 @@ export class PointReader {
     let bytes = 0;
     for (let i = 0; i < keys.length; i++) {
       const outcome = this.#find(keys[i]!, mark, this.#readLatency);
-      if (outcome === needsDisk || bytes > syncGetManyBytesMax) {
+      if (this.#mustReadAsync(outcome) || bytes > syncGetManyBytesMax) {
         return this.#readAsync(keys, mark, values.slice(0, i));
       }
       const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
@@ -106,6 +121,12 @@ export class PointReader {
       values,
       1 + (keys.length >>> 1) + (bytes >>> log2BytesPerWorkUnit),
     );
+  }
+
+  /** Whether the lookup that has just ended, or the read of its blob, would block on a slow disk. */
+  #mustReadAsync(outcome: number): boolean {
+    if (outcome !== present) return outcome === needsDisk;
+    return isBlobReference(sharedResult.kind) && !this.#readLatency.allowsSyncReads();
   }
 
   #resolveNowOrNextTurn<T>(result: T, units: number): Promise<T> {
@@ -137,12 +158,33 @@ export class PointReader {
 
   #copyValue(result: LookupResult, mark: SnapshotMark | undefined): Value {
     if (this.#isDeletedOrExpired(result, mark)) return undefined;
-    return copyRangeForCaller(result.bytes, result.at, result.length);
+    if (!isBlobReference(result.kind))
+      return copyRangeForCaller(result.bytes, result.at, result.length);
+    const reference = readReference(result.bytes, result.at);
+    const value = allocateResultBytes(reference.valueBytes);
+    this.#blobs.readSync(reference, value);
+    return value;
+  }
+
+  /** Like `#copyValue`, but does not block on a slow disk. Takes from `result` before any await. */
+  async #copyValueAsync(
+    result: LookupResult,
+    mark: SnapshotMark,
+    readsBlobs: boolean,
+  ): Promise<Value> {
+    if (this.#isDeletedOrExpired(result, mark)) return undefined;
+    if (!isBlobReference(result.kind)) return this.#copyValue(result, mark);
+    if (!readsBlobs) return unreadValue;
+    if (this.#readLatency.allowsSyncReads()) return this.#copyValue(result, mark);
+    const reference = readReference(result.bytes, result.at);
+    const value = allocateResultBytes(reference.valueBytes);
+    await this.#blobs.read(reference, value);
+    return value;
   }
 
   #isDeletedOrExpired(result: LookupResult, mark: SnapshotMark | undefined): boolean {
     if (result.kind === kindTombstone) return true;
-    if (result.kind !== kindExpiring) return false;
+    if (!isExpiring(result.kind)) return false;
     return result.expiry <= (mark === undefined ? this.#clock.now() : mark.time);
   }
 
@@ -155,6 +197,7 @@ export class PointReader {
     snapshot: SnapshotMark | undefined,
     values: Value[] = [],
     result = newLookupResult(),
+    readsBlobs = true,
   ): Promise<Value[]> {
     const copies = keys.map(copyKey);
     const view = this.#tree.acquireView();
@@ -168,7 +211,7 @@ export class PointReader {
         );
         const value = inMemory
           ? this.#copyValue(result, mark)
-          : await this.#findInTablesAsync(view.tableSet, key, hash, mark, result);
+          : await this.#findInTablesAsync(view.tableSet, key, hash, mark, result, readsBlobs);
         values.push(value);
         const units = 1 + ((value?.length ?? 0) >>> log2BytesPerWorkUnit);
         if (this.#eventLoopBudget.shouldYield(units))
@@ -186,6 +229,7 @@ export class PointReader {
     hash: number,
     mark: SnapshotMark,
     result: LookupResult,
+    readsBlobs: boolean,
   ): Promise<Value> {
     const { sequence } = mark;
     for (const handle of candidateTables(set, key)) {
@@ -194,12 +238,12 @@ export class PointReader {
       const table = mayBlock ? handle.table() : await handle.tableAsync();
       const syncOutcome = table.find(key, 0, key.length, hash, sequence, result, mayBlock);
       // Copy the value before any await, because the cache may evict its block.
-      if (syncOutcome === present) return this.#copyValue(result, mark);
+      if (syncOutcome === present) return this.#copyValueAsync(result, mark, readsBlobs);
       if (syncOutcome === absent) continue;
       table.retain();
       try {
         const asyncOutcome = await table.findAsync(key, 0, key.length, hash, sequence, result);
-        if (asyncOutcome === present) return this.#copyValue(result, mark);
+        if (asyncOutcome === present) return this.#copyValueAsync(result, mark, readsBlobs);
       } finally {
         table.release();
       }

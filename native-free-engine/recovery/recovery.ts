@@ -11,7 +11,6 @@ import {
   logName,
   manifestName,
   parseFileName,
-  tableName,
 } from "../base/file-names.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
@@ -24,11 +23,16 @@ import {
   readManifest,
   switchCurrent,
 } from "../manifest/manifest.ts";
-import { emptyVersion, type ManifestState, type Version } from "../manifest/version.ts";
+import {
+  emptyVersion,
+  type LiveFile,
+  liveFiles,
+  type ManifestState,
+  type Version,
+} from "../manifest/version.ts";
 import { Memtable, type Segment } from "../memtable/memtable.ts";
 import type { EngineSettings } from "../options.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
-import type { TableInfo } from "../sstable/table-info.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
 import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts";
 import { WalWriter } from "../wal/writer.ts";
@@ -238,23 +242,23 @@ export function replayUnflushedLogs(
   });
 }
 
-/** Checks that every table in the manifest exists and has the recorded size. */
+/** Checks that every table and blob file in the manifest exists and has the recorded size. */
 function checkTables(disk: Disk, directory: string, version: Version): void {
-  for (const table of version.levels.flat()) checkTableSize(disk, directory, table);
+  for (const file of liveFiles(version)) checkFileSize(disk, directory, file);
 }
 
-export function checkTableSize(disk: Disk, directory: string, table: TableInfo): void {
-  const file = tableName(table.number);
+export function checkFileSize(disk: Disk, directory: string, expected: LiveFile): void {
+  const file = expected.name;
   if (!disk.existsSync(`${directory}/${file}`)) {
     throw corruptionError({ file }, "the file is missing, but the manifest lists it");
   }
   const handle = disk.openSync(`${directory}/${file}`, "read");
   const bytes = handle.bytesSync();
   handle.closeSync();
-  if (bytes === table.bytes) return;
+  if (bytes === expected.bytes) return;
   throw corruptionError(
-    { file, offset: Math.min(bytes, table.bytes) },
-    `the file is ${bytes} bytes long, but the manifest records ${table.bytes} bytes`,
+    { file, offset: Math.min(bytes, expected.bytes) },
+    `the file is ${bytes} bytes long, but the manifest records ${expected.bytes} bytes`,
   );
 }
 
@@ -285,9 +289,11 @@ function initialState(identity: DatabaseIdentity): ManifestState {
   };
 }
 
-/** Called when CURRENT is missing. Throws CORRUPTION if the directory holds tables or WAL files. */
+/** Called when CURRENT is missing. Throws CORRUPTION if the directory holds any data file. */
 function rejectOrphanedData(names: readonly string[]): void {
-  const dataFile = names.find((name) => ["table", "log"].includes(parseFileName(name).kind));
+  const dataFile = names.find((name) =>
+    ["table", "blob", "log"].includes(parseFileName(name).kind),
+  );
   if (dataFile === undefined) return;
   const problem = `the file is missing, but ${dataFile} exists`;
   throw corruptionError({ file: currentFileName }, `${problem}; ${salvageAdvice}`);
@@ -299,12 +305,12 @@ function removeObsoleteFiles(
   names: readonly string[],
   live: { readonly version: Version; readonly logNumber: number; readonly manifestNumber: number },
 ): void {
-  const tables = new Set(live.version.levels.flat().map((table) => table.number));
+  const liveNames = new Set(liveFiles(live.version).map(({ name }) => name));
   for (const name of names) {
     const { kind, number } = parseFileName(name);
     const obsolete =
       kind === "temporary" ||
-      (kind === "table" && !tables.has(number)) ||
+      ((kind === "table" || kind === "blob") && !liveNames.has(name)) ||
       (kind === "log" && number < live.logNumber) ||
       (kind === "manifest" && number !== live.manifestNumber);
     if (obsolete) tryRemove(disk, `${directory}/${name}`);

@@ -13,7 +13,7 @@ import { type Disk, tryRemove } from "../env/disk.ts";
 import { EngineError } from "../errors.ts";
 import { applyEdit, type ManifestState, type Version } from "../manifest/version.ts";
 import { Memtable, memtableOverheadBytes, type Segment } from "../memtable/memtable.ts";
-import { codecForLevel, type EngineSettings } from "../options.ts";
+import { type EngineSettings, tableFormatFor } from "../options.ts";
 import type { CloneableMetadata, MetadataByTable } from "../sstable/metadata.ts";
 import { forEachOperation, nextRecordOffset } from "../wal/operation.ts";
 import { fileHeaderBytes, recordHeaderBytes, recordTypeGroup } from "../wal/record.ts";
@@ -128,11 +128,7 @@ async function flushLog(
   return workers.run({
     kind: "flush",
     directory,
-    format: {
-      hashSeed: state.hashSeed,
-      blockBytes: settings.tuning.blockBytes,
-      compression: codecForLevel(settings, 0, 0),
-    },
+    format: tableFormatFor(settings, { hashSeed: state.hashSeed, level: 0, databaseBytes: 0 }),
     snapshots: [],
     now: clock.now(),
     number,

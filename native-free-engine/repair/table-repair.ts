@@ -10,7 +10,7 @@ import type { EngineComponents } from "../components.ts";
 import type { Clock } from "../env/clock.ts";
 import { corruptionError, type DamageLocation, EngineError, isTableDamage } from "../errors.ts";
 import { removeTrimmedTables } from "../recovery/lost-directory.ts";
-import { checkTableSize } from "../recovery/recovery.ts";
+import { checkFileSize } from "../recovery/recovery.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { MetadataCopy } from "./metadata-copy.ts";
 import { discardOutputs, planQuarantine } from "./quarantine.ts";
@@ -65,7 +65,10 @@ export class TableRepair implements RepairHooks {
     this.#attached = { components, copy: new MetadataCopy(components, this.#options.metadataEnd) };
     for (const table of this.tables) {
       try {
-        checkTableSize(components.disk, components.directory, table);
+        checkFileSize(components.disk, components.directory, {
+          name: tableName(table.number),
+          bytes: table.bytes,
+        });
       } catch (error) {
         this.#onReadError(error);
       }

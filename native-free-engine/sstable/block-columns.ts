@@ -73,7 +73,7 @@ export class BlockColumns {
       if (next >= end || entryAt(bytes, at, entryCount, i) !== next)
         return `entry ${i} has an invalid offset`;
       next = readEntry(bytes, next, flags, scratchEntry);
-      if (!isValidKind(scratchEntry.kind, flags))
+      if (!isValidKind(scratchEntry, flags))
         return `entry ${i} has unknown kind ${scratchEntry.kind}`;
       if (next > end) return `entry ${i} extends past the end of its block`;
       const { suffixAt, suffixLength } = scratchEntry;

@@ -9,6 +9,7 @@
  * Offsets are relative to the body. Tags come first because lookups scan them linearly. That takes
  * 263 ns with a cold CPU cache and 51 ns with a warm one; binary search took 478 and 76 ns.
  */
+
 import {
   compareBytes,
   keyHead,
@@ -18,8 +19,9 @@ import {
   readU48,
   skipLongVarint,
 } from "../base/bytes.ts";
-import { kindExpiring } from "../base/cursor.ts";
+import { blobBit, isBlobReference, kindExpiring } from "../base/cursor.ts";
 import { absent, type LookupResult, present } from "../base/lookup-result.ts";
+import { referenceBytes } from "../blob/reference.ts";
 import type { BlockBody } from "./block-body.ts";
 
 export const bodyHeaderBytes = 8;
@@ -34,11 +36,12 @@ export const prefixLengthMax = 0xffff;
 
 /**
  * Flags in an entry's kind byte. `packedBit`: the value is compressed. `usesReferenceBit`: the
- * compression uses the block's first value as a dictionary.
+ * compression uses the block's first value as a dictionary. A blob reference (`blobBit`) is never
+ * compressed.
  */
 export const packedBit = 0x80;
 export const usesReferenceBit = 0x40;
-export const kindMask = 0x3f;
+export const kindMask = 0x1f;
 
 /** Result code for a block that is invalid despite a correct checksum. */
 export const malformed = -1;
@@ -121,8 +124,10 @@ export function readEntry(bytes: Uint8Array, at: number, flags: number, entry: E
 }
 
 /** Whether an entry's kind byte is valid in a block with `flags`. */
-export function isValidKind(kind: number, flags: number): boolean {
+export function isValidKind({ kind, valueLength }: EntryView, flags: number): boolean {
   if (kind <= kindExpiring) return true;
+  if (isBlobReference(kind))
+    return kind > blobBit && kind <= blobBit + kindExpiring && valueLength === referenceBytes;
   return kind >= packedBit && (flags & flagPacked) !== 0 && (kind & kindMask) <= kindExpiring;
 }
 

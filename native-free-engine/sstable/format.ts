@@ -13,7 +13,8 @@ import { packableBytesMax } from "../base/value-compression.ts";
 import { corruptionError, EngineError } from "../errors.ts";
 
 export const tableMagic = "EVRWTSST";
-export const tableVersion = 1;
+/** The newest table format. A table without blob references has format 1. */
+export const tableVersion = 2;
 /** Each block ends with a u8 codec, a u32 uncompressed length and a u32 checksum. */
 export const trailerBytes = 9;
 export const footerBytes = 80;
@@ -87,13 +88,13 @@ export function validateBlock(
   return isPlausible ? undefined : `a block of ${stored} bytes cannot decompress to ${raw} bytes`;
 }
 
-/** Encodes the footer at `bytes[at]`. `offset` is its file offset. Only tests set `version`. */
+/** Encodes the footer at `bytes[at]`. `offset` is its file offset. */
 export function writeFooter(
   bytes: Uint8Array,
   at: number,
   footer: Footer,
   offset: number,
-  version = tableVersion,
+  version: number,
 ): void {
   writeU64(bytes, at, footer.number);
   writeU32(bytes, at + 8, footer.hashSeed);

@@ -9,7 +9,7 @@ import { tableName } from "../base/file-names.ts";
 import { checksum, locationSeed } from "../base/hash.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
-import { corruptionError, EngineError, errorMessage, hasCode, isEngineError } from "../errors.ts";
+import { corruptionError, type EngineError, fileReadError, hasCode } from "../errors.ts";
 import { filterHeaderBytes, readFilter, type TableFilter, writeFilter } from "./bloom-filter.ts";
 import { type Footer, footerBytes, readFooter, trailerBytes, writeFooter } from "./format.ts";
 import { encodeKeyIndex, KeyIndex, type KeyIndexData } from "./key-index.ts";
@@ -17,6 +17,7 @@ import {
   decodeProperties,
   encodeProperties,
   type TableProperties,
+  tableVersionOf,
   toTableInfo,
 } from "./properties.ts";
 import type { TableInfo } from "./table-info.ts";
@@ -90,7 +91,13 @@ export function encodeMetadata(
     filter: section(filterAt, propertiesAt),
     properties: section(propertiesAt, footerAt),
   };
-  writeFooter(encoded, footerAt, footer, metadataAt + footerAt);
+  writeFooter(
+    encoded,
+    footerAt,
+    footer,
+    metadataAt + footerAt,
+    tableVersionOf(contents.properties),
+  );
   return encoded;
 }
 
@@ -230,10 +237,7 @@ export function describeTable(disk: Disk, path: string, number: number) {
 
 /** Wraps a system error as an IO error. Engine errors are returned unchanged. */
 export function tableReadError(number: number, offset: number, cause: unknown): EngineError {
-  if (isEngineError(cause)) return cause;
-  const file = tableName(number);
-  const problem = `cannot read ${file} at byte ${offset}: ${errorMessage(cause)}`;
-  return new EngineError("IO", problem, { cause, applied: "no", place: { file, offset } });
+  return fileReadError({ file: tableName(number), offset }, cause);
 }
 
 function readOffsets(encoded: Uint8Array, footer: Footer): Uint32Array | string {

@@ -98,7 +98,7 @@ function compressEntry(
   const { kind, valueAt } = entry;
   const scratchAt = packableBytesMax;
   const packedEnd =
-    mayCompress && kind < packedBit
+    mayCompress && kind <= kindExpiring
       ? compressValue(valueAt, end, dictionary, scratchAt)
       : scratchAt;
   if (packedEnd === scratchAt) {

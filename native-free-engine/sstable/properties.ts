@@ -3,7 +3,7 @@
  * There is no creation timestamp, so identical inputs produce identical files.
  */
 import { toBase64 } from "../base/bytes.ts";
-import { tableVersion } from "./format.ts";
+import { decodeBlobFiles, encodeBlobFiles, type HasBlobFiles } from "../blob/usage.ts";
 import type { TableInfo } from "./table-info.ts";
 
 /** Returns zeroed table statistics. The writer fills them in, and verification recomputes them. */
@@ -24,13 +24,22 @@ export function emptyTableCounts() {
   };
 }
 
-export interface TableProperties extends Readonly<ReturnType<typeof emptyTableCounts>> {
+export interface TableProperties
+  extends Readonly<ReturnType<typeof emptyTableCounts>>,
+    HasBlobFiles {
   /** The level in which the table was created. A trivial move does not update this field. */
   readonly level: number;
   readonly minSequence: number;
   readonly maxSequence: number;
   readonly smallest: Uint8Array;
   readonly largest: Uint8Array;
+  /** With `blobFiles`: where to sample the table, so that blob bytes count (sample.ts). */
+  readonly samplePlaces?: readonly number[];
+}
+
+/** Returns the oldest table format that can hold the table. */
+export function tableVersionOf({ blobFiles }: TableProperties): number {
+  return blobFiles === undefined ? 1 : 2;
 }
 
 const numericFields = [
@@ -49,10 +58,12 @@ const numericFields = [
 ] as const;
 
 export function encodeProperties(properties: TableProperties): Uint8Array {
-  const fields: Record<string, number | string> = { formatVersion: tableVersion };
+  const fields: Record<string, unknown> = { formatVersion: tableVersionOf(properties) };
   for (const name of numericFields) fields[name] = properties[name];
   fields["smallest"] = toBase64(properties.smallest);
   fields["largest"] = toBase64(properties.largest);
+  fields["blobFiles"] = properties.blobFiles && encodeBlobFiles(properties.blobFiles);
+  fields["samplePlaces"] = properties.samplePlaces;
   return new Uint8Array(Buffer.from(JSON.stringify(fields), "latin1"));
 }
 
@@ -82,8 +93,18 @@ export function decodeProperties(
   const largest = fields.get("largest");
   if (typeof smallest !== "string" || typeof largest !== "string")
     return 'table property "smallest" or "largest" is missing';
+  const blobs = decodeBlobFiles(fields.get("blobFiles"));
+  if (typeof blobs === "string") return blobs;
+  const samplePlaces = fields.get("samplePlaces");
+  const isPlace = (place: unknown) =>
+    typeof place === "number" && place >= 0 && place < numbers.blocks;
+  const hasPlaces = Array.isArray(samplePlaces) && samplePlaces.every(isPlace);
+  if (samplePlaces !== undefined && !hasPlaces)
+    return "samplePlaces is not a list of block positions";
   return {
     ...numbers,
+    ...blobs,
+    ...(hasPlaces && { samplePlaces }),
     smallest: new Uint8Array(Buffer.from(smallest, "base64")),
     largest: new Uint8Array(Buffer.from(largest, "base64")),
   };
@@ -91,7 +112,7 @@ export function decodeProperties(
 
 /** Builds a table's manifest entry from its properties. */
 export function toTableInfo(properties: TableProperties, number: number, bytes: number): TableInfo {
-  const { rawBytes } = properties;
+  const { rawBytes, blobFiles } = properties;
   return {
     number,
     bytes,
@@ -103,5 +124,6 @@ export function toTableInfo(properties: TableProperties, number: number, bytes: 
     minSequence: properties.minSequence,
     maxSequence: properties.maxSequence,
     firstExpiry: properties.firstExpiry,
+    ...(blobFiles && { blobFiles }),
   };
 }

@@ -331,7 +331,7 @@ export class TableCursor implements Cursor {
     const nextOffset = i + 1 < count ? entryAt(bytes, at, count, i + 1) : end;
     if (nextOffset > end || readEntry(bytes, offset, flags, scratchEntry) !== nextOffset)
       this.#throwCorruption(`entry ${i} has an invalid offset or length`);
-    if (!isValidKind(scratchEntry.kind, flags))
+    if (!isValidKind(scratchEntry, flags))
       this.#throwCorruption(`entry ${i} has unknown kind ${scratchEntry.kind}`);
     this.sequence = scratchEntry.sequence;
     this.expiry = scratchEntry.expiry;

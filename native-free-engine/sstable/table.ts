@@ -2,13 +2,13 @@
  * An open SSTable: point lookups, cursors and verification. The index and Bloom filter stay in
  * memory; blocks are read through the cache. Releasing the last reference closes the file.
  */
-import { type Cursor, kindExpiring } from "../base/cursor.ts";
+import type { Cursor } from "../base/cursor.ts";
 import type { EntrySample } from "../base/entry-sample.ts";
 import { tableName } from "../base/file-names.ts";
 import { absent, type LookupResult, needsDisk, present } from "../base/lookup-result.ts";
 import type { DiskFile } from "../env/disk.ts";
 import { corruptionError } from "../errors.ts";
-import { malformed, searchBlock } from "./block.ts";
+import { malformed, packedBit, searchBlock } from "./block.ts";
 import type { BlockBody } from "./block-body.ts";
 import type { BlockCache } from "./block-cache.ts";
 import { BlockReader, type BlockReaderOptions } from "./block-reader.ts";
@@ -123,7 +123,7 @@ export class Table {
       throw reader.corruptionError(block, "an entry extends past the end of its block");
     if (status === absent) return absent;
     this.#consecutiveHits = Math.min(hits + 1, hitsBeforeFilterBypass);
-    if (found.kind > kindExpiring) this.#decompressValue(found, reader, block);
+    if (found.kind >= packedBit) this.#decompressValue(found, reader, block);
     return present;
   }
 
@@ -150,7 +150,7 @@ export class Table {
     const status = searchBlock(bytes, body.at, end, key, at, length, hash, sequence, found);
     if (status === malformed)
       throw reader.corruptionError(block, "an entry extends past the end of its block");
-    if (status === present && found.kind > kindExpiring) {
+    if (status === present && found.kind >= packedBit) {
       this.#decompressValue(found, body, block);
       // Copy the value: another lookup may reuse the buffer before the caller resumes.
       found.bytes = found.bytes.slice(found.at, found.at + found.length);
@@ -200,7 +200,7 @@ export class Table {
   }
 
   sample(): Promise<EntrySample[]> {
-    return sampleTable(this.#reader);
+    return sampleTable(this.#reader, this.#metadata.properties.samplePlaces);
   }
 
   /** Reads and verifies the whole table. Throws CORRUPTION on the first problem. */

@@ -1,6 +1,6 @@
 /** Verifies a table's checksums, key and version order, hash tags, index, filter and properties. */
 import { compare } from "../base/bytes.ts";
-import { kindExpiring, kindTombstone } from "../base/cursor.ts";
+import { isExpiring, kindTombstone } from "../base/cursor.ts";
 import { tableName } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
 import { corruptionError } from "../errors.ts";
@@ -103,7 +103,7 @@ class BlockVerifier {
     counts.keyBytes += keyLength;
     counts.valueBytes += columns.valueLength[i]!;
     if (kind === kindTombstone) counts.tombstones++;
-    if (kind === kindExpiring && (counts.firstExpiry === 0 || expiry < counts.firstExpiry)) {
+    if (isExpiring(kind) && (counts.firstExpiry === 0 || expiry < counts.firstExpiry)) {
       counts.firstExpiry = expiry;
     }
   }

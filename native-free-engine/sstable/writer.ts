@@ -2,12 +2,15 @@
  * Writes a table from sorted entries, directly under its final file name. `finish` syncs the file;
  * the caller must sync the directory. `abandon` deletes the file after a failure.
  */
+
 import type { Codec } from "../api.ts";
 import { assert } from "../base/assert.ts";
 import { readVarint } from "../base/bytes.ts";
-import { kindExpiring, kindTombstone } from "../base/cursor.ts";
+import { blobBit, isBlobReference, kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { keyBytesMax, valueBytesMax } from "../base/limits.ts";
+import { referenceBytes } from "../blob/reference.ts";
+import type { BlobFormat } from "../blob/writer.ts";
 import { type Disk, type DiskFile, tryRemove, writeFullySync } from "../env/disk.ts";
 import { kindMask, packedBit } from "./block.ts";
 import { BlockBuilder } from "./block-builder.ts";
@@ -23,6 +26,8 @@ import {
 } from "./format.ts";
 import { type BuiltTable, decodeMetadata, encodeMetadata } from "./metadata.ts";
 import { emptyTableCounts, type TableProperties, toTableInfo } from "./properties.ts";
+import { samplePlaces } from "./sample.ts";
+import { TableBlobs, type TableBlobsOptions } from "./table-blobs.ts";
 
 export interface TableFormat {
   readonly hashSeed: number;
@@ -30,12 +35,19 @@ export interface TableFormat {
   readonly compression: Codec;
   /** Output level (default 0). Salvage uses it to order tables when the manifest is lost. */
   readonly level?: number;
+  /** If set, large values go to a blob file. Otherwise they stay in the table. */
+  readonly blobs?: BlobFormat | undefined;
 }
 
 /** Blocks are buffered into writes of about this size. */
 const writeBufferBytes = 256 << 10;
 /** Estimated metadata size per key: 10 bits of Bloom filter, plus a share of the index. */
 const metadataBytesPerKey = 2;
+/**
+ * A block ends once it has moved this many bytes to the blob file, because a compaction keeps its
+ * input buffers until the output block is written.
+ */
+const separatedBytesPerBlockMax = 1 << 20;
 
 export class TableWriter {
   readonly #disk: Disk;
@@ -45,6 +57,10 @@ export class TableWriter {
   readonly #file: DiskFile;
   readonly #blockBuilder: BlockBuilder;
   readonly #compressor: BlockCompressor;
+  readonly #blobs: TableBlobs;
+  /** For each finished block, the bytes of the blob records that it and earlier blocks refer to. */
+  readonly #blobBytesByBlockEnd: number[] = [];
+  #separatedBytesInBlock = 0;
   #buffer = new Uint8Array(writeBufferBytes);
   #bufferEnd = 0;
   /** Bytes written to the file, excluding those still in `#buffer`. */
@@ -60,12 +76,8 @@ export class TableWriter {
   #expiringCount = 0;
   #lastExpiry = 0;
 
-  constructor(options: {
-    readonly disk: Disk;
-    readonly path: string;
-    readonly number: number;
-    readonly format: TableFormat;
-  }) {
+  constructor(options: TableBlobsOptions & { readonly format: TableFormat }) {
+    this.#blobs = new TableBlobs(options);
     this.#disk = options.disk;
     this.#path = options.path;
     this.#fileNumber = options.number;
@@ -94,6 +106,11 @@ export class TableWriter {
     return this.#counts.entries;
   }
 
+  /** Whether `add` would copy a value of this size to the blob file at once. */
+  separates(valueBytes: number): boolean {
+    return this.#blobs.accepts(valueBytes);
+  }
+
   /**
    * Adds an entry. Keys must ascend, with the newest version of a key first. The key is copied, but
    * the value must not change until its block is written. Sequence number 0 means that every
@@ -111,6 +128,23 @@ export class TableWriter {
     expiry: number,
   ): void {
     assert(keyLength <= keyBytesMax && valueLength <= valueBytesMax, "key or value is too large");
+    const blobs = this.#blobs;
+    if (valueLength >= blobs.valueBytesMin && kind < blobBit && blobs.accepts(valueLength)) {
+      const reference = blobs.separate(value, valueAt, valueLength);
+      this.add(
+        key,
+        keyAt,
+        keyLength,
+        reference,
+        0,
+        referenceBytes,
+        kind | blobBit,
+        sequence,
+        expiry,
+      );
+      this.#separatedBytesInBlock += valueLength;
+      return;
+    }
     const builder = this.#blockBuilder;
     const counts = this.#counts;
     const shared =
@@ -119,7 +153,8 @@ export class TableWriter {
     if (order < 0) {
       this.#lastKeyHash = hash32(key, keyAt, keyLength, this.#format.hashSeed);
       this.#addKeyHash(this.#lastKeyHash);
-      if (!builder.fits(shared, keyLength, valueLength, kind, sequence)) this.#finishBlock();
+      const fits = builder.fits(shared, keyLength, valueLength, kind, sequence);
+      if (!fits || this.#separatedBytesInBlock >= separatedBytesPerBlockMax) this.#finishBlock();
     } else {
       assert(order === 0, "table keys must ascend");
       assert(sequence < this.#lastSequence, "versions of a key must descend by sequence");
@@ -143,6 +178,7 @@ export class TableWriter {
     counts.keyBytes += keyLength;
     if (kind >= packedBit) this.#hasCompressedValues = true;
     counts.valueBytes += kind < packedBit ? valueLength : readVarint(value, valueAt);
+    if (isBlobReference(kind)) blobs.count(value, valueAt);
     if (kind === kindTombstone) counts.tombstones++;
     if ((kind & kindMask) !== kindExpiring) return;
     this.#expiringCount++;
@@ -165,6 +201,7 @@ export class TableWriter {
       smallest: this.#firstKeys[0]!,
       largest: this.#blockBuilder.lastKey(),
       ...this.#counts,
+      ...this.#finishBlobs(metadataAt),
     };
     const encoded = encodeMetadata(metadataAt, {
       number: this.#fileNumber,
@@ -185,10 +222,21 @@ export class TableWriter {
     return { info, metadata: { ...rest, index: index.data, fullyExpiredAt } };
   }
 
-  /** Closes and deletes the file. Never throws. */
+  /** Closes and deletes the table and its blob file. Never throws. */
   abandon(): void {
     this.#file.closeSync();
     tryRemove(this.#disk, this.#path);
+    this.#blobs.abandon();
+  }
+
+  /** Syncs the blob file. Returns the properties of a table that has blob references. */
+  #finishBlobs(dataBytes: number): Pick<TableProperties, "blobFiles" | "samplePlaces"> {
+    const blobFiles = this.#blobs.finish();
+    if (blobFiles.length === 0) return {};
+    const starts = [...this.#blockOffsets, dataBytes].map(
+      (offset, block) => offset + (this.#blobBytesByBlockEnd[block - 1] ?? 0),
+    );
+    return { blobFiles, samplePlaces: samplePlaces(starts) };
   }
 
   #finishBlock(): void {
@@ -199,6 +247,8 @@ export class TableWriter {
     const at = this.#bufferEnd;
     const offset = this.#writtenBytes + at;
     this.#blockOffsets.push(offset);
+    this.#blobBytesByBlockEnd.push(this.#blobs.referencedBytes);
+    this.#separatedBytesInBlock = 0;
     this.#counts.blocks++;
     this.#firstKeys.push(builder.firstKey());
     const length = builder.encode(this.#buffer, at) - at;

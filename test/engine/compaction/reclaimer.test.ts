@@ -28,7 +28,11 @@ async function open(disk = new MemoryDisk(), clock = new ModelClock()) {
     hooks.beforeJob();
     return inner.run(job);
   };
-  const options = { memtableBytes: 128 << 10, compression: "none" } as const;
+  const options = {
+    memtableBytes: 128 << 10,
+    compression: "none",
+    blobValueBytesMin: 1 << 20,
+  } as const;
   const db = await openWithEnv(
     { disk, clock, workers: { ...inner, run } },
     "/db",

@@ -7,7 +7,11 @@ const keys = Array.from({ length: 100 }, (_, i) => String(i).padStart(3, "0"));
 
 /** Writes 5 MB of tables. `idle` runs the background timers, which take one step per second. */
 async function load(cacheBytes: number) {
-  const { db, clock, disk } = await openMemoryEngine<string>({ cacheBytes, compression: "none" });
+  const { db, clock, disk } = await openMemoryEngine<string>({
+    cacheBytes,
+    compression: "none",
+    blobValueBytesMin: 1 << 20,
+  });
   const write = async () => {
     for (const key of keys) await db.put(key, value);
     await db.flush();

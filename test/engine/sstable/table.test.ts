@@ -307,10 +307,10 @@ describe("corruption", () => {
     const built = buildTable(disk, [entry("a")]);
     const file = disk.bytesOf(path).slice();
     const at = file.length - footerBytes;
-    // Write a version 2 footer with the same layout and a valid checksum.
+    // Write a version 3 footer with the same layout and a valid checksum.
     const section = { offset: 0, bytes: 0, checksum: 0 };
     const footer = { number, hashSeed: 1, blockCount: 1, index: section, filter: section };
-    writeFooter(file, at, { ...footer, properties: section }, at, 2);
+    writeFooter(file, at, { ...footer, properties: section }, at, 3);
     disk.replace(path, file);
     expect(() => open(disk, built)).toThrow(expect.objectContaining({ code: "FORMAT_TOO_NEW" }));
   });
