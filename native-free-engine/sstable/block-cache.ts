@@ -7,6 +7,9 @@
  * Each table has an array with one slot per block, so a cache hit costs two array loads. A positive
  * slot is the block's address in the cache (see `bytesAt`). A slot is 0 if the block is not cached,
  * and negative if `shouldAdmit` rejected the block. Cached bytes are valid until the next `insert`.
+ *
+ * The indexes and Bloom filters of open tables are not evicted, and take about 2.5 bytes per key.
+ * Once they outgrow half of the size limit, the cache gives up half of its chunks to offset them.
  */
 import { assert } from "../base/assert.ts";
 import { cacheBytesMax } from "../base/limits.ts";
@@ -53,6 +56,10 @@ export class BlockCache {
   /** Larger blocks are not cached, because they would evict too many others. */
   readonly #blockBytesMax: number;
   readonly #missesPerAdmissionRound: number;
+  /** Number of chunks that may be used. */
+  #chunkCount: number;
+  #capacityBytes: number;
+  #metadataBytes = 0;
   #usedBytes = 0;
   #clockHandChunk = 0;
   #clockHandUnit = 0;
@@ -62,6 +69,8 @@ export class BlockCache {
     assert(bytesMax >= 0 && bytesMax <= cacheBytesMax, "block cache size is out of range");
     this.bytesMax = bytesMax;
     this.#chunkSizes = computeChunkSizes(Math.floor(bytesMax / allocationUnitBytes));
+    this.#chunkCount = this.#chunkSizes.length;
+    this.#capacityBytes = bytesMax;
     this.#blockBytesMax = Math.floor(Math.max(0, ...this.#chunkSizes) / 4) * allocationUnitBytes;
     this.#missesPerAdmissionRound = Math.max(1, Math.floor(bytesMax / typicalBlockBytes));
   }
@@ -132,12 +141,33 @@ export class BlockCache {
       const chunk = this.#chunks[(slot - 1) >>> log2UnitsPerChunk]!;
       this.#evict(chunk, (slot - 1) & unitIndexMask);
     }
-    if (this.#usedBytes > refillBelowFraction * this.bytesMax) return;
+    if (this.#usedBytes > refillBelowFraction * this.#capacityBytes) return;
     // Compactions have freed much of the cache. Refill it from its start, so that prefetching
     // resumes and allocated chunks are reused before new ones are added.
     this.#clockHandChunk = 0;
     this.#clockHandUnit = 0;
     this.#hasFilledOnce = false;
+  }
+
+  /** Accounts for the index and filter of a table. `bytes` is negative when the table closes. */
+  addMetadataBytes(bytes: number): void {
+    this.#metadataBytes += bytes;
+    // The thresholds are far apart, so that compactions do not free and allocate chunks repeatedly.
+    if (this.#metadataBytes > this.bytesMax / 2) this.#resize(this.bytesMax / 2);
+    else if (this.#metadataBytes < this.bytesMax / 4) this.#resize(this.bytesMax);
+  }
+
+  /** Keeps the fewest chunks that hold `bytes`, and evicts the blocks of the others. */
+  #resize(bytes: number): void {
+    this.#chunkCount = 0;
+    this.#capacityBytes = 0;
+    while (this.#capacityBytes < bytes && this.#chunkCount < this.#chunkSizes.length)
+      this.#capacityBytes += this.#chunkSizes[this.#chunkCount++]! * allocationUnitBytes;
+    for (const chunk of this.#chunks.splice(this.#chunkCount))
+      this.#evictRange(chunk, 0, chunk.unitCount);
+    if (this.#clockHandChunk < this.#chunkCount) return;
+    this.#clockHandChunk = 0;
+    this.#clockHandUnit = 0;
   }
 
   /**
@@ -168,7 +198,7 @@ export class BlockCache {
         return from;
       }
       this.#clockHandUnit = 0;
-      this.#clockHandChunk = (this.#clockHandChunk + 1) % this.#chunkSizes.length;
+      this.#clockHandChunk = (this.#clockHandChunk + 1) % this.#chunkCount;
       if (this.#clockHandChunk === 0) this.#hasFilledOnce = true;
     }
   }

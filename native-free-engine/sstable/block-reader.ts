@@ -41,6 +41,8 @@ export interface BlockReaderOptions {
   readonly path: string;
   readonly number: number;
   readonly cache: BlockCache;
+  /** Memory of the table's index and filter, which the cache counts until the table closes. */
+  readonly metadataBytes?: number;
   /** Receives the duration of each read. */
   readonly readLatency?: ReadLatencyMonitor | undefined;
 }
@@ -66,6 +68,7 @@ export class BlockReader {
     this.blockOffsets = blockOffsets;
     this.blockCount = blockOffsets.length - 1;
     this.#cacheSlotByBlock = new Int32Array(this.blockCount);
+    this.#cache.addMetadataBytes(options.metadataBytes ?? 0);
   }
 
   isCached(block: number): boolean {
@@ -220,6 +223,7 @@ export class BlockReader {
     this.#refCount--;
     if (this.#refCount > 0) return;
     this.#cache.evictTable(this.#cacheSlotByBlock);
+    this.#cache.addMetadataBytes(-(this.#options.metadataBytes ?? 0));
     this.#file?.closeSync();
     this.#file = undefined;
   }

@@ -29,7 +29,7 @@ import { TableCursor, type TableCursorOptions } from "./table-cursor.ts";
 import type { TableInfo } from "./table-info.ts";
 import { verifyTable } from "./verify.ts";
 
-export interface TableOptions extends Omit<BlockReaderOptions, "number"> {
+export interface TableOptions extends Omit<BlockReaderOptions, "number" | "metadataBytes"> {
   readonly info: TableInfo;
   readonly hashSeed: number;
 }
@@ -40,6 +40,8 @@ export interface TableOptions extends Omit<BlockReaderOptions, "number"> {
  * the bypass adds one block read per 32 successful lookups.
  */
 const hitsBeforeFilterBypass = 32;
+/** Memory per block besides the stored metadata: two offsets, a key head and a cache slot. */
+const decodedBytesPerBlock = 20;
 
 export class Table {
   readonly info: TableInfo;
@@ -54,7 +56,9 @@ export class Table {
   private constructor(options: TableOptions, metadata: TableMetadata, file?: DiskFile) {
     checkAgainstManifest(metadata, options);
     const { disk, path, info, cache, readLatency } = options;
-    const readerOptions = { disk, path, number: info.number, cache, readLatency };
+    const metadataBytes =
+      metadata.bytes - metadata.offsets.at(-1)! + decodedBytesPerBlock * metadata.index.count;
+    const readerOptions = { disk, path, number: info.number, cache, readLatency, metadataBytes };
     this.info = info;
     this.#metadata = metadata;
     this.#reader = new BlockReader(readerOptions, metadata.offsets, file);

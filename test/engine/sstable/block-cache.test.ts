@@ -101,6 +101,26 @@ test("the space of a deleted table is refilled without evicting other blocks", (
   expect(cache.usedBytes).toBe(32 << 10);
 });
 
+test("the cache halves while table metadata outgrows half of it", () => {
+  const bytesMax = 5 << 20;
+  const cache = new BlockCache(bytesMax);
+  const slots = new Int32Array(2000);
+  const source = new Uint8Array(4096);
+  const fill = (): number => {
+    for (let block = 0; block < slots.length; block++) cache.insert(slots, block, source, 0, 4096);
+    expect(4096 * slots.filter((slot) => slot > 0).length).toBe(cache.usedBytes);
+    return cache.usedBytes;
+  };
+  cache.addMetadataBytes(2 << 20);
+  expect(fill()).toBe(bytesMax);
+  cache.addMetadataBytes(1 << 20);
+  expect(cache.usedBytes).toBe(bytesMax / 2);
+  cache.addMetadataBytes(-1 << 20);
+  expect(fill()).toBe(bytesMax / 2);
+  cache.addMetadataBytes(-1 << 20);
+  expect(fill()).toBe(bytesMax);
+});
+
 test("a full cache admits a block on its second recent miss", () => {
   const cache = new BlockCache(32 << 10);
   const slots = new Int32Array(100);
