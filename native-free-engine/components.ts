@@ -110,6 +110,7 @@ export function createComponents(
     reader: new PointReader({
       tree,
       blobs: state.tableCache.blobs,
+      cache: state.cache,
       hashSeed,
       clock,
       budget,

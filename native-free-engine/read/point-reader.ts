@@ -22,6 +22,8 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import { findTableInRun, type TableHandle, type TableSet } from "../manifest/table-set.ts";
+import type { BlockCache } from "../sstable/block-cache.ts";
+import { BlobCache } from "./blob-cache.ts";
 import type { LsmTree } from "./tree.ts";
 
 type Value = Uint8Array | undefined;
@@ -46,6 +48,7 @@ const unreadValue = new Uint8Array(0);
 export class PointReader {
   readonly #tree: LsmTree;
   readonly #blobs: BlobReader;
+  readonly #blobCache: BlobCache;
   readonly #hashSeed: number;
   readonly #clock: Clock;
   readonly #eventLoopBudget: EventLoopBudget;
@@ -54,6 +57,7 @@ export class PointReader {
   constructor(deps: {
     tree: LsmTree;
     blobs: BlobReader;
+    cache: BlockCache;
     hashSeed: number;
     clock: Clock;
     budget: EventLoopBudget;
@@ -61,6 +65,7 @@ export class PointReader {
   }) {
     this.#tree = deps.tree;
     this.#blobs = deps.blobs;
+    this.#blobCache = new BlobCache(deps.cache);
     this.#hashSeed = deps.hashSeed;
     this.#clock = deps.clock;
     this.#eventLoopBudget = deps.budget;
@@ -161,8 +166,11 @@ export class PointReader {
     if (!isBlobReference(result.kind))
       return copyRangeForCaller(result.bytes, result.at, result.length);
     const reference = readReference(result.bytes, result.at);
+    const cached = this.#blobCache.get(reference);
+    if (cached !== undefined) return cached;
     const value = allocateResultBytes(reference.valueBytes);
     this.#blobs.readSync(reference, value);
+    this.#blobCache.onRead(reference, value);
     return value;
   }
 
@@ -177,8 +185,11 @@ export class PointReader {
     if (!readsBlobs) return unreadValue;
     if (this.#readLatency.allowsSyncReads()) return this.#copyValue(result, mark);
     const reference = readReference(result.bytes, result.at);
+    const cached = this.#blobCache.get(reference);
+    if (cached !== undefined) return cached;
     const value = allocateResultBytes(reference.valueBytes);
     await this.#blobs.read(reference, value);
+    this.#blobCache.onRead(reference, value);
     return value;
   }
 

@@ -84,6 +84,23 @@ test.each([true, false])(
   },
 );
 
+test.each([true, false])(
+  "a repeated get is served from the cache (fast disk: %s)",
+  async (isFast) => {
+    const { db, values } = await openFilled();
+    vi.spyOn(ReadLatencyMonitor.prototype, "allowsSyncReads").mockReturnValue(isFast);
+    (await db.get(keyOf(1), { valueEncoding: "view" }))!.fill(0);
+    const opens = vi.spyOn(BlobReader.prototype, "open");
+    expect(await db.get(keyOf(1))).toBe(values.get(keyOf(1)));
+    expect(opens).not.toHaveBeenCalled();
+  },
+);
+
+test("a cache with few slots returns the right value for every key", async () => {
+  const { values, expectContents } = await openFilled({ cacheBytes: 32 << 10 });
+  for (let round = 0; round < 3; round++) await expectContents(values);
+});
+
 test("on a slow disk, gets and scans read blobs asynchronously", async () => {
   const { values, expectContents } = await openFilled();
   vi.spyOn(ReadLatencyMonitor.prototype, "allowsSyncReads").mockReturnValue(false);
