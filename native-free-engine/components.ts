@@ -180,7 +180,8 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
   };
   const cache = new BlockCache(settings.cacheBytes);
   const readLatency = new ReadLatencyMonitor(clock, { startsSlow: true });
-  const tableCache = new TableCache({ disk, directory, hashSeed, cache, readLatency });
+  const { tableBytes } = settings.tuning.limits;
+  const tableCache = new TableCache({ disk, directory, hashSeed, cache, readLatency, tableBytes });
   const set = new TableSet(tableCache, recovered.version, recovered.metadataByTable);
   const { reserveBytes } = settings.tuning;
   const tree = new LsmTree(

@@ -12,7 +12,10 @@ export const memtableBytesMin = 1 << 10;
 /** Maximum block cache size: 1 GiB, so that cache offsets stay in V8's small integer range. */
 export const cacheBytesMax = 1 << 30;
 export const levelCount = 7;
-/** Maximum number of open tables. The least recently used table is closed first. */
+/**
+ * Maximum number of full tables whose indexes and filters stay in memory. A smaller table counts as
+ * a fraction, because level 0 can hold hundreds. The least recently used table is closed first.
+ */
 export const openTablesMax = 512;
 /** Range of the `maxOpenFiles` option. */
 export const openFilesMin = 14;

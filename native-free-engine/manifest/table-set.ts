@@ -13,7 +13,11 @@ import { Table, type TableOptions } from "../sstable/table.ts";
 import { type TableInfo, writtenFileNames } from "../sstable/table-info.ts";
 import { sortedRunsOf, type Version } from "./version.ts";
 
-type TableCacheDeps = Omit<TableOptions, "path" | "info"> & { readonly directory: string };
+type TableCacheDeps = Omit<TableOptions, "path" | "info"> & {
+  readonly directory: string;
+  /** Size of a full table. */
+  readonly tableBytes: number;
+};
 
 /** A table file that is opened on first use. `TableCache` closes the least recently used tables. */
 export class TableHandle {
@@ -106,6 +110,8 @@ export class TableCache {
    */
   deletesObsoleteFiles = true;
   accessCounter = 0;
+  /** The open tables, counting each as its fraction of a full table, and at most as 1. */
+  #openWeight = 0;
 
   constructor(deps: TableCacheDeps) {
     this.#deps = deps;
@@ -121,7 +127,8 @@ export class TableCache {
   /** Registers an open table. Above the limit, closes the least recently used tables. */
   trackOpen(handle: TableHandle): void {
     this.#openHandles.add(handle);
-    if (this.#openHandles.size <= openTablesMax) return;
+    this.#openWeight += this.#weightOf(handle);
+    if (this.#openWeight <= openTablesMax) return;
     const oldest = [...this.#openHandles].sort((a, b) => a.lastAccess - b.lastAccess);
     for (const other of oldest.slice(0, openTablesMax / 8)) {
       if (other !== handle) this.#close(other);
@@ -167,12 +174,17 @@ export class TableCache {
   closeAll(): void {
     for (const handle of this.#openHandles) handle.closeTable();
     this.#openHandles.clear();
+    this.#openWeight = 0;
     this.blobs.closeAll();
   }
 
   #close(handle: TableHandle): void {
     handle.closeTable();
-    this.#openHandles.delete(handle);
+    if (this.#openHandles.delete(handle)) this.#openWeight -= this.#weightOf(handle);
+  }
+
+  #weightOf({ info }: TableHandle): number {
+    return Math.min(1, info.bytes / this.#deps.tableBytes);
   }
 
   tableOptions(info: TableInfo): TableOptions {
