@@ -1,6 +1,6 @@
 /**
- * Worker thread entry point. A flush runs without yielding, because writers may be waiting for it.
- * A compaction yields every 4 ms, so that it does not delay a flush on the same thread.
+ * Worker thread entry point. A flush and a compaction on the same thread take turns. The flush gets
+ * longer turns, because writers may be waiting for it.
  */
 import { getPriority, setPriority } from "node:os";
 import { loadHash } from "../base/hash.ts";
@@ -10,7 +10,7 @@ import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
 import { type Envelope, unwrap, wrap } from "./thread-envelope.ts";
 import { type SerializedError, serializeError } from "./thread-failure.ts";
-import { jobSliceMs, runInSlices, runJob } from "./workers.ts";
+import { jobSliceMs, runJob } from "./workers.ts";
 
 /** The pool sends a ping first, to detect a thread that failed to load this file. */
 export type WorkerTask =
@@ -22,6 +22,9 @@ export type WorkerReply =
   | { readonly kind: "pong" }
   | { readonly kind: "done"; readonly result: JobResult }
   | { readonly kind: "failed"; readonly failure: SerializedError };
+
+/** Leaves a compaction a fifth of the thread while flushes run without a pause. */
+const flushSliceMs = 4 * jobSliceMs;
 
 /**
  * Worker threads run at this nice value, so that requests have priority over background jobs. With
@@ -51,9 +54,9 @@ export async function runTask(task: WorkerTask): Promise<WorkerReply> {
   lowerThreadPriority();
   if (task.kind === "ping") return { kind: "pong" };
   try {
-    const sliceMs = task.job.kind === "flush" ? Number.POSITIVE_INFINITY : jobSliceMs;
+    const sliceMs = task.job.kind === "flush" ? flushSliceMs : jobSliceMs;
     const onStep = () => Atomics.add(task.heartbeat, 0, 1);
-    const result = await runInSlices(runJob(nodeDisk(), task.job), systemClock, sliceMs, onStep);
+    const result = await runJob(nodeDisk(), task.job, { clock: systemClock, sliceMs, onStep });
     return { kind: "done", result };
   } catch (error) {
     return { kind: "failed", failure: serializeError(error) };

@@ -9,6 +9,7 @@ import type { Clock } from "../env/clock.ts";
 import { DirectoryGuard } from "../env/directory-guard.ts";
 import type { Disk } from "../env/disk.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
+import { BackgroundSyncs } from "./background-syncs.ts";
 import { compact } from "./compact.ts";
 import { flush } from "./flush.ts";
 import type { Job, JobResult } from "./job.ts";
@@ -32,24 +33,38 @@ export function inlineWorkers(disk: Disk, clock: Clock): Workers {
     prepare: () => {},
     async run(job) {
       await Promise.all([loadHash(), loadFilterPackage()]);
-      return runInSlices(runJob(disk, job), clock, jobSliceMs);
+      return runJob(disk, job, { clock, sliceMs: jobSliceMs });
     },
     close: () => Promise.resolve(),
   };
 }
 
-/** Runs a job, yielding between steps. Await `loadHash` and `loadFilterPackage` first. */
-export function runJob(baseDisk: Disk, job: Job): Generator<void, JobResult> {
-  const { disk } = new DirectoryGuard(baseDisk, job.directory, job.directoryId);
+interface Pacing {
+  readonly clock: Clock;
+  /** The job yields to the event loop this often. */
+  readonly sliceMs: number;
+  readonly onStep?: () => void;
+}
+
+/** Runs a job and syncs its output files. Await `loadHash` and `loadFilterPackage` first. */
+export async function runJob(baseDisk: Disk, job: Job, pacing: Pacing): Promise<JobResult> {
+  const syncs = new BackgroundSyncs(
+    new DirectoryGuard(baseDisk, job.directory, job.directoryId).disk,
+  );
+  try {
+    return await runInSlices(jobSteps(syncs.disk, job), pacing);
+  } finally {
+    await syncs.finish();
+  }
+}
+
+export function jobSteps(disk: Disk, job: Job): Generator<void, JobResult> {
   return job.kind === "flush" ? flush(disk, job) : compact(disk, job);
 }
 
-/** Runs a job to its end. Yields to the event loop every `sliceMs`. */
-export async function runInSlices(
+async function runInSlices(
   steps: Generator<void, JobResult>,
-  clock: Clock,
-  sliceMs: number,
-  onStep?: () => void,
+  { clock, sliceMs, onStep }: Pacing,
 ): Promise<JobResult> {
   for (let sliceStartMs = clock.elapsed(); ; ) {
     const step = steps.next();

@@ -12,7 +12,7 @@ import type {
   Job,
   JobResult,
 } from "../../native-free-engine/compaction/job.ts";
-import { runJob } from "../../native-free-engine/compaction/workers.ts";
+import { jobSteps } from "../../native-free-engine/compaction/workers.ts";
 import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
 import { BlockCache } from "../../native-free-engine/sstable/block-cache.ts";
 import { Table } from "../../native-free-engine/sstable/table.ts";
@@ -96,7 +96,7 @@ export function newCountingDisk(): CountingDisk {
 }
 
 export function runJobSync(disk: MemoryDisk, job: Job): JobResult {
-  const steps = runJob(disk, job);
+  const steps = jobSteps(disk, job);
   for (;;) {
     const step = steps.next();
     if (step.done === true) return step.value;

@@ -7,6 +7,7 @@ import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { isEngineError } from "../../../native-free-engine/errors.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
+import { ModelClock } from "../../support/model-clock.ts";
 import {
   compactionJob,
   flushJob,
@@ -61,6 +62,28 @@ describe("a failed job", () => {
       }
     });
   }
+
+  test("reports a failed background sync, and deletes every table of a split flush", async () => {
+    const splitKeys = ["key 1100", "key 1200", "key 1300"].map((key) => Buffer.from(key));
+    for (let operation = 1; ; operation++) {
+      const disk = newCountingDisk();
+      const faultIndex = disk.operations + operation;
+      disk.failAt(faultIndex, "EIO");
+      const workers = inlineWorkers(disk, new ModelClock());
+      const outcome = await workers
+        .run(flushJob(operations, { splitKeys }))
+        .catch((error) => error);
+      expect(disk.openFiles, `operation ${operation}`).toBe(0);
+      if (disk.operations < faultIndex) {
+        expect(outcome.tables).toMatchObject(
+          [1, 2, 3, 4].map((number) => ({ number, entries: 100 })),
+        );
+        break;
+      }
+      expect(outcome, `operation ${operation}`).toMatchObject({ code: "EIO" });
+      expect(disk.files(), `operation ${operation}`).toEqual([]);
+    }
+  });
 
   test("cleans up after a read error", () => {
     for (let read = 1; ; read++) {
