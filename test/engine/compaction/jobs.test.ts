@@ -374,3 +374,14 @@ function coalesceRanges(ranges: readonly KeyRange[]): KeyRange[] {
   }
   return joined;
 }
+
+test("compression resumes soon after a long stretch of incompressible values", () => {
+  const random = randomFrom(seed);
+  const operations = Array.from({ length: 2000 }, (_, i) => ({
+    ...put(`key ${1000 + i}`, "x".repeat(400)),
+    ...(i < 1000 && { value: randomBytes(random, 400) }),
+  }));
+  const format = { hashSeed: 1, blockBytes: 2048, compression: "values" } as const;
+  const { bytesWritten } = runJobSync(newCountingDisk(), flushJob(operations, { format }));
+  expect(bytesWritten).toBeLessThan(1600 * 400);
+});
