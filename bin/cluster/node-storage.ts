@@ -6,7 +6,9 @@ import { usageError } from "../cli/exit.ts";
 import { type AdminReply, sendAdminRequest } from "./connection.ts";
 
 /** Engine statistics as JSON, in which the error is a message. */
-export type EngineStatsJson = Omit<EngineStats, "backgroundError"> & {
+export type EngineStatsJson = Omit<EngineStats, "backgroundError" | "sortedRuns"> & {
+  /** Missing from nodes before 0.3.0. */
+  readonly sortedRuns?: number;
   readonly backgroundError?: string | undefined;
 };
 

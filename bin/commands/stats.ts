@@ -64,6 +64,7 @@ function statsText(stats: EngineStatsJson): string {
     ["memtable", `${size(memtableBytes)}, ${size(flushQueueBytes)} waiting for a flush`],
     ["WAL", size(stats.logBytes)],
     ["write amplification", stats.userBytes === 0 ? "-" : stats.writeAmplification.toFixed(2)],
+    ["sorted runs", stats.sortedRuns === undefined ? "-" : count(stats.sortedRuns)],
     ["cache", `${size(stats.cacheBytes)} of ${size(stats.cacheBytesMax)}`],
     ["cache hit rate", reads === 0 ? "-" : `${((100 * cacheHits) / reads).toFixed(1)} %`],
     ["replayed on open", `${plural(recovery.entries, "entry", "entries")} from the WAL`],

@@ -159,6 +159,11 @@ function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
     gauge("everwrite_engine_table_bytes", "Total size of the live SSTables.", () =>
       engine.stats().levels.reduce((sum, level) => sum + level.bytes, 0),
     ),
+    gauge(
+      "everwrite_engine_sorted_runs",
+      "Sorted runs of SSTables that a read may have to search.",
+      () => engine.stats().sortedRuns,
+    ),
     counter(
       "everwrite_engine_compactions_total",
       "Completed compactions.",
