@@ -26,6 +26,7 @@ import type {
 } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
+import { type HasFormatVersion, setFormatVersion } from "./base/format-version.ts";
 import { describeType } from "./base/text.ts";
 import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encoding.ts";
 import { blobUsage, garbageBytes } from "./blob/usage.ts";
@@ -74,7 +75,7 @@ const counterCodec = resolveValueCodec("json", viewCodec);
 /** Blob files span all keys, so the compaction of a range rewrites only those with this much garbage. */
 const rangeGarbageFractionMin = 0.1;
 
-export class LsmEngine implements Engine {
+export class LsmEngine implements Engine, HasFormatVersion {
   readonly #components: EngineComponents;
   readonly #syncByDefault: boolean;
   readonly #valueCodec: ValueCodec;
@@ -331,6 +332,10 @@ export class LsmEngine implements Engine {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  [setFormatVersion](version: 2): void {
+    this.#components.settings.formatVersion = version;
   }
 
   #write(

@@ -63,9 +63,14 @@ export async function withDatabase<T>(
   // Imported lazily so that help, usage errors and cluster commands do not load the engine.
   const { openEngine } = await import("../../native-free-engine/index.ts");
   const access = { readOnly: mode === "read", createIfMissing: mode === "create" };
-  const engine = await openEngine(location, { ...access, workers });
+  // Open in format 1, because the directory may belong to a node that can still roll back.
+  const engine = await openEngine(location, { ...access, workers, formatVersion: 1 });
   let result: T;
   try {
+    if (mode !== "read") {
+      const { raiseEngineFormatIfAllowed } = await import("../../src/store/store-format.ts");
+      await raiseEngineFormatIfAllowed(engine);
+    }
     result = await use(engine);
   } catch (error) {
     // Do not let a failed close mask the original error.
@@ -87,6 +92,9 @@ export function requireDatabasePath({ db, endpoints }: Invocation): string {
   );
 }
 
-export function diskBytes({ levels, logBytes }: Pick<EngineStats, "levels" | "logBytes">): number {
-  return levels.reduce((sum, { bytes }) => sum + bytes, logBytes);
+/** Nodes older than 0.3.0 report no `blobBytes`. */
+type DiskStats = Pick<EngineStats, "levels" | "logBytes"> & { readonly blobBytes?: number };
+
+export function diskBytes({ levels, logBytes, blobBytes = 0 }: DiskStats): number {
+  return levels.reduce((sum, { bytes }) => sum + bytes, logBytes + blobBytes);
 }

@@ -1,9 +1,13 @@
 /**
  * The `store` metadata record holds the format version. Only cluster nodes write this record, so a
  * database that an application created with `openEngine` does not have it.
+ *
+ * The store version also selects the engine format. Open a database that may belong to a node with
+ * `formatVersion: 1`, which older releases can read. The functions here raise it when that is safe.
  */
 
-import type { Engine } from "../../native-free-engine/index.ts";
+import { raiseFormatVersion } from "../../native-free-engine/base/format-version.ts";
+import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
 import { savedRingVersion } from "../core/base/protocol-version.ts";
 import { ClusterError } from "../errors.ts";
 import { kindMeta, metaKey } from "./keyspace.ts";
@@ -12,12 +16,14 @@ const formatRecordName = "store";
 const magic = "everwrite-store";
 /** The store version written under cluster protocol 1. Release 0.1.0 can read this version. */
 const versionMin = 2;
-/** The store version for cluster protocol 2. It differs from `versionMin` only in ring encoding. */
-const versionMax = 3;
+/** Each cluster protocol has its own store version, because it changes the ring's encoding. */
+const versionMax = 4;
+/** The store version of cluster protocol 3, in which every member reads engine format 2. */
+const blobFilesVersion = 4;
 
 /** What a database contains: `store` means a cluster node's data in a supported version. */
 export type StoreFormat =
-  | { readonly kind: "store" }
+  | { readonly kind: "store"; readonly version: number }
   /** The database is empty or contains only node metadata. */
   | { readonly kind: "empty" }
   | { readonly kind: "other" }
@@ -28,8 +34,8 @@ export async function detectStoreFormat(engine: Engine): Promise<StoreFormat> {
   if (found !== undefined) {
     const [foundMagic, foundVersion] = new TextDecoder().decode(found).split(" ");
     if (foundMagic !== magic) return { kind: "other" };
-    if (foundVersion === String(versionMin) || foundVersion === String(versionMax))
-      return { kind: "store" };
+    for (let version = versionMin; version <= versionMax; version++)
+      if (foundVersion === String(version)) return { kind: "store", version };
     return { kind: "other-version", version: `${foundVersion}` };
   }
   // Skip metadata: the server may save the node's identity and ring before the format record.
@@ -45,13 +51,25 @@ export async function isNodeDirectory(engine: Engine): Promise<boolean> {
   return kind === "store" || kind === "other-version";
 }
 
+/** Raises the engine format, unless the database belongs to a node that may still roll back. */
+export async function raiseEngineFormatIfAllowed(engine: Engine): Promise<void> {
+  const format = await detectStoreFormat(engine);
+  if (format.kind === "store") matchEngineFormat(engine, format.version);
+  else raiseFormatVersion(engine);
+}
+
+function matchEngineFormat(engine: Engine, storeVersion: number): void {
+  if (storeVersion >= blobFilesVersion) raiseFormatVersion(engine);
+}
+
 /**
- * Writes the format record if the database is empty. Rejects if the database was not created by a
- * cluster node or has an unsupported store version.
+ * Writes the format record if the database is empty, and otherwise raises the engine format to match
+ * it. Rejects if the database was not created by a cluster node or has an unsupported store version.
  */
 export async function ensureStoreFormat(engine: Engine): Promise<void> {
   const format = await detectStoreFormat(engine);
-  if (format.kind === "empty") {
+  if (format.kind === "store") matchEngineFormat(engine, format.version);
+  else if (format.kind === "empty") {
     await engine.put(metaKey(formatRecordName), `${magic} ${versionMin}`, { sync: true });
   } else if (format.kind === "other") {
     throw new ClusterError(
@@ -59,7 +77,7 @@ export async function ensureStoreFormat(engine: Engine): Promise<void> {
       "the directory contains an embedded database, not node data; use another directory, and " +
         'copy the data with "kvctl export" and "kvctl import"',
     );
-  } else if (format.kind === "other-version") throw unsupportedVersionError(format.version);
+  } else throw unsupportedVersionError(format.version);
 }
 
 /**
@@ -67,11 +85,25 @@ export async function ensureStoreFormat(engine: Engine): Promise<void> {
  * that an older release reports FORMAT_TOO_NEW instead of CORRUPTION.
  */
 export function ringWrites(ring: Uint8Array): Parameters<Engine["batch"]>[0] {
-  const version = savedRingVersion(ring) === 1 ? versionMin : versionMax;
   return [
     { type: "put", key: metaKey("ring"), value: ring },
-    { type: "put", key: metaKey(formatRecordName), value: `${magic} ${version}` },
+    { type: "put", key: metaKey(formatRecordName), value: `${magic} ${storeVersionOf(ring)}` },
   ];
+}
+
+/** Saves the ring of a running node, and then raises the engine format if the ring allows it. */
+export async function saveRing(
+  engine: Engine,
+  ring: Uint8Array,
+  options: WriteOptions,
+): Promise<void> {
+  await engine.batch(ringWrites(ring), options);
+  matchEngineFormat(engine, storeVersionOf(ring));
+}
+
+function storeVersionOf(ring: Uint8Array): number {
+  const storeVersionByProtocol = [versionMin, 3, 4];
+  return storeVersionByProtocol[savedRingVersion(ring) - 1] ?? versionMax;
 }
 
 export function unsupportedVersionError(found: string): ClusterError {

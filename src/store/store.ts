@@ -32,7 +32,7 @@ import { RecordStore } from "./record-store.ts";
 import { scanBatches } from "./scan-batches.ts";
 import { StartupScan } from "./startup-scan.ts";
 import type { StoreClock, StoreContext } from "./store-context.ts";
-import { ensureStoreFormat, ringWrites } from "./store-format.ts";
+import { ensureStoreFormat, saveRing } from "./store-format.ts";
 import { StoreGc } from "./tombstone-gc.ts";
 import { hintGcRound, StoreWriter } from "./writes.ts";
 
@@ -314,10 +314,10 @@ export class Store {
     return versions;
   }
 
-  /** Reports the bytes in all SSTables and memtables, including hints for other nodes. */
+  /** Reports the bytes in all SSTables, blob files and memtables, including hints for other nodes. */
   #measureSize(): StoreOutcome {
-    const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
-    const bytes = levels.reduce((sum, level) => sum + level.bytes, memtableBytes);
+    const { levels, blobBytes, memtableBytes, diskFull } = this.#context.engine.stats();
+    const bytes = levels.reduce((sum, level) => sum + level.bytes, blobBytes + memtableBytes);
     const damagedTables = this.#healing?.damagedTables();
     return { kind: "measured", bytes, diskFull, damagedTables };
   }
@@ -350,7 +350,7 @@ export class Store {
   async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
       const options = { sync: true, useReservedSpace: true };
-      if (name === "ring") await this.#context.engine.batch(ringWrites(bytes), options);
+      if (name === "ring") await saveRing(this.#context.engine, bytes, options);
       else await this.#context.engine.put(metaKey(name), bytes, options);
     } catch (error) {
       this.#reportIfFatal(error);

@@ -34,12 +34,13 @@ async function measure(directory, compression) {
   }
   await db.compact();
   const { user, system } = process.cpuUsage(cpu);
-  const bytes = db.stats().levels.reduce((sum, level) => sum + level.bytes, 0);
+  const { levels, blobBytes } = db.stats();
+  const bytes = levels.reduce((sum, level) => sum + level.bytes, blobBytes);
   await db.close();
   const cached = await readRate(directory, 256 << 20);
   const uncached = await readRate(directory, 0);
   return [
-    `${(bytes / (1 << 20)).toFixed(1)} MiB in tables`,
+    `${(bytes / (1 << 20)).toFixed(1)} MiB on disk`,
     `${((user + system) / 1e6).toFixed(2)} s of CPU to load and compact`,
     `${cached} getSync/s cached, ${uncached} uncached`,
   ].join("; ");

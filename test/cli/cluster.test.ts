@@ -216,7 +216,7 @@ describe("admin commands", () => {
         id: expect.any(Number),
         address: expect.any(String),
         version: expect.stringMatching(/^\d+\.\d+\.\d+/),
-        protocol: 2,
+        protocol: 3,
         dc: "dc1",
         rack: "rack1",
         weight: 1,

@@ -1,6 +1,7 @@
 /** Bucket listing and dropping, statistics, compaction and transfers against node processes. */
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import type { EngineStats } from "../../native-free-engine/index.ts";
 import { type Client, connect } from "../../src/index.ts";
 import { serve } from "../support/kvctl-process.mjs";
 import { type ServeProcess, startCluster, type TestCluster } from "./serve-process.ts";
@@ -70,15 +71,17 @@ test("dropped keys do not return from a node that was down", async () => {
 
 test("compact frees deleted values on every node", async () => {
   await client.set("large", randomBytes(500_000), { w: 3 });
-  expect((await runJson("compact", "--node", "2")).nodes).toMatchObject([{ node: 2 }]);
-  const tableBytes = async (): Promise<number[]> =>
-    (await runJson("stats")).nodes.map(({ engine }: { engine: { levels: { bytes: number }[] } }) =>
-      engine.levels.reduce((sum, { bytes }) => sum + bytes, 0),
+  expect((await runJson("compact", "--node", "2")).nodes).toMatchObject([
+    { node: 2, bytesAfter: expect.toSatisfy((bytes) => bytes > 500_000) },
+  ]);
+  const dataBytes = async (): Promise<number[]> =>
+    (await runJson("stats")).nodes.map(({ engine }: { engine: EngineStats }) =>
+      engine.levels.reduce((sum, { bytes }) => sum + bytes, engine.blobBytes),
     );
-  expect((await tableBytes())[1]).toBeGreaterThan(500_000);
+  expect((await dataBytes())[1]).toBeGreaterThan(500_000);
   await client.deleteMany(["large"], { w: 3 });
   expect((await runJson("compact")).nodes).toHaveLength(3);
-  expect(Math.max(...(await tableBytes()))).toBeLessThan(100_000);
+  expect(Math.max(...(await dataBytes()))).toBeLessThan(100_000);
   expect((await cluster.run("compact", "--node", "9")).stderr).toContain("NODE_UNKNOWN");
 });
 

@@ -117,7 +117,7 @@ export function tryPeerUpgrade(
     clock: Date.now(),
     ...hello,
   };
-  const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.2", {
+  const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.3", {
     headers: encodeHello(fullHello),
   });
   closers.push(() => socket.terminate());

@@ -5,6 +5,7 @@
 import { loadHash } from "../../native-free-engine/base/hash.ts";
 import { loadFilterPackage } from "../../native-free-engine/sstable/bloom-filter.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { Effect, Notice } from "../../src/core/events.ts";
@@ -252,7 +253,14 @@ export class SimCluster {
     deadlineMs = 10_000,
   ): Promise<NodeId> {
     const address = `newcomer-${++this.#joined}:7400`;
-    const candidate = { address, dc: "dc1", rack: "r1", weight: 1, protocol: 2, ...overrides };
+    const candidate = {
+      address,
+      dc: "dc1",
+      rack: "r1",
+      weight: 1,
+      protocol: protocolVersionMax,
+      ...overrides,
+    };
     const reply = await this.admin(via, "join", candidate, deadlineMs);
     const { id, ring } = reply as { id: NodeId; ring: RingState };
     if (this.#hosts.has(id)) throw new Error(`node ${id} already exists`);

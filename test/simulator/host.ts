@@ -126,7 +126,13 @@ export function openDatabase(
   return openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     databaseDirectory,
-    { durability: "sync", groupCommit: "turn", memtableBytes, cacheBytes: 1 << 20 },
+    {
+      durability: "sync",
+      groupCommit: "turn",
+      memtableBytes,
+      cacheBytes: 1 << 20,
+      formatVersion: 1,
+    },
     { memoryBytes: 1 << 30, newIdentity, repair: healer?.repair },
   );
 }

@@ -1,6 +1,6 @@
 /**
- * Tests the upgrade of a simulated cluster to protocol version 2. Also tests puts with several
- * siblings, which require that version.
+ * Tests the upgrade of a simulated cluster to a newer protocol version. Also tests puts with several
+ * siblings, which require version 2.
  */
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
@@ -21,7 +21,7 @@ test("the cluster protocol rises only after a member that was down has reported"
   await cluster.run(30_000);
   expect(await cluster.admin(1, "status", {})).toMatchObject({
     clusterProtocol: 1,
-    nodes: [{ protocol: 2 }, { protocol: 2 }, { protocol: null, version: null }],
+    nodes: [{ protocol: 3 }, { protocol: 3 }, { protocol: null, version: null }],
   });
   expect(await cluster.runRequest(1, putSiblings(0))).toMatchObject({
     code: "NOT_READY",
@@ -33,11 +33,52 @@ test("the cluster protocol rises only after a member that was down has reported"
   for (const id of cluster.ids) cluster.crash(id, 0);
   for (const id of cluster.ids) {
     await cluster.restart(id);
-    expect(cluster.ringOf(id).protocol).toBe(2);
+    expect(cluster.ringOf(id).protocol).toBe(3);
   }
   await cluster.run(3_000);
-  await expect(cluster.join(1, { protocol: undefined })).rejects.toThrow("PROTOCOL_UNSUPPORTED");
+  for (const protocol of [undefined, 2])
+    await expect(cluster.join(1, { protocol })).rejects.toThrow("PROTOCOL_UNSUPPORTED");
 });
+
+test.each([1, 2])(
+  "a node of protocol %i writes blob files only after the switch",
+  async (protocol) => {
+    const cluster = new SimCluster({ seed: 3, nodes: 3, protocol, memtableBytes: 64 << 10 });
+    await cluster.prepare();
+    const blobFiles = () =>
+      cluster
+        .diskOf(1)
+        .files()
+        .filter((path) => path.endsWith(".blob"));
+    let nonce = 0;
+    const putLargeValues = async (prefix) => {
+      for (let i = 0; i < 24; i++) {
+        const key = keyOf("", Buffer.from(`${prefix}${i}`));
+        const operation = { at: Math.floor(cluster.timeline.now), nonce: ++nonce, retried: false };
+        const put = { ...request, kind: "put", key, value: Buffer.alloc(4096, i), operation, w: 2 };
+        expect(await cluster.runRequest(1, put)).toMatchObject({ kind: "stored" });
+      }
+      await cluster.run(1_000);
+    };
+    for (const id of [1, 2]) await cluster.restart(id);
+    await cluster.run(10_000);
+    await putLargeValues("before");
+    expect(blobFiles()).toEqual([]);
+
+    await cluster.restart(3);
+    await cluster.run(10_000);
+    expect(cluster.ringOf(1).protocol).toBe(3);
+    await putLargeValues("after");
+    expect(blobFiles()).not.toEqual([]);
+
+    cluster.crash(1, 0);
+    await cluster.restart(1);
+    await cluster.run(5_000);
+    const afterRestart = blobFiles();
+    await putLargeValues("restarted");
+    expect(blobFiles().filter((path) => !afterRestart.includes(path))).not.toEqual([]);
+  },
+);
 
 test("a sibling set sent to every node at once is stored once", async () => {
   const cluster = new SimCluster({ seed: 2, nodes: 5 });

@@ -4,7 +4,7 @@
 export const releaseVersion = "0.3.0";
 
 /** The newest protocol version. Every version from 1 up to this one is supported. */
-export const protocolVersionMax = 2;
+export const protocolVersionMax = 3;
 
 /** The release and protocol versions assumed for a node that reports neither. */
 export const firstRelease = { version: "0.1.0", protocol: 1 } as const;

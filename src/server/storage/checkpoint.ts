@@ -1,7 +1,7 @@
 /**
- * Creates checkpoints of a running node in DIR/NAME/node-ID. SSTables are hard-linked or copied.
- * A checkpoint is built under a temporary name and renamed when complete. It contains cluster
- * secrets, so its directory has mode 0700. restore.ts restores checkpoints.
+ * Creates checkpoints of a running node in DIR/NAME/node-ID. SSTables and blob files are
+ * hard-linked or copied. A checkpoint is built under a temporary name and renamed when complete. It
+ * contains cluster secrets, so its directory has mode 0700. restore.ts restores checkpoints.
  */
 
 import { join, resolve } from "node:path";

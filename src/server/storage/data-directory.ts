@@ -30,7 +30,7 @@ const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   OPTION_INVALID: "CONFIG_INVALID",
 };
 
-/** The lowest open-file limit accepted: enough for the SSTables and a few hundred connections. */
+/** The lowest open-file limit accepted: enough for the data files and a few hundred connections. */
 const openFilesMin = 1024;
 
 const nodeTuning = {
@@ -56,6 +56,8 @@ export async function openNodeEngine(settings: Settings, healer?: Healer): Promi
     const options: EngineOptions = {
       durability,
       groupCommit: "turn",
+      // `ensureStoreFormat` and `saveRing` raise it once every member can read format 2.
+      formatVersion: 1,
       maxOpenFiles: descriptorBudget(openFilesMax).engineFiles,
       ...(memtableBytes === undefined ? {} : { memtableBytes }),
       ...(cacheBytes === undefined ? {} : { cacheBytes }),

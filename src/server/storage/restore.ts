@@ -117,7 +117,12 @@ function invalidCheckpoint(path: string, reason: string): ClusterError {
 }
 
 async function updateMetadata(path: string, options: RestoreOptions): Promise<Membership> {
-  const engine = await openEngine(path, { createIfMissing: false, durability: "sync" });
+  // The checkpoint may be from before an upgrade, and must then stay readable by the older release.
+  const engine = await openEngine(path, {
+    createIfMissing: false,
+    durability: "sync",
+    formatVersion: 1,
+  });
   try {
     const saved = await readMembership(engine, options.checkpoint);
     if (options.whole === undefined) await markIncomplete(engine);

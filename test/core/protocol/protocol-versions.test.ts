@@ -126,4 +126,5 @@ test("the cluster protocol is the newest that every member reports", () => {
   expect(after({ protocol: 2 })).toBe(oldRing);
   expect(after({ protocol: 2 }, {})).toBe(oldRing);
   expect(after({ protocol: 2 }, { protocol: 3 })).toEqual({ ...ring, epoch: ring.epoch + 1 });
+  expect(after({ protocol: 3 }, { protocol: 3 })).toMatchObject({ protocol: 3 });
 });
