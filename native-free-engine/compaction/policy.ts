@@ -59,11 +59,6 @@ export class CompactionPolicy {
     this.#idleBudgetBytes = level0Backlog(version) * inputBytesMax(limits);
   }
 
-  /** Whether reads have cost enough that `pick` may return a compaction for them. */
-  get hasReadBudget(): boolean {
-    return this.#readBudgetBytes >= readCostBytesMin;
-  }
-
   get #readBudgetBytes(): number {
     const { filterSkips, extraScanSeeks } = this.#readCounts();
     const total = filterSkips * bytesPerFilterProbe + extraScanSeeks * bytesPerScanSeek;
@@ -74,7 +69,7 @@ export class CompactionPolicy {
   pick(version: Version, isIdle: boolean): PickedCompaction | undefined {
     const plan = this.pickBySize(version);
     if (plan !== undefined) return { plan, reason: "size" };
-    return (isIdle ? this.pickWhenIdle(version) : undefined) ?? this.#pickForReads(version);
+    return (isIdle ? this.pickWhenIdle(version) : undefined) ?? this.pickForReads(version);
   }
 
   pickBySize(version: Version): CompactionPlan | undefined {
@@ -88,8 +83,8 @@ export class CompactionPolicy {
     return plan && { plan, reason: emptiesLevel0 ? "idle" : "tombstones" };
   }
 
-  #pickForReads(version: Version): PickedCompaction | undefined {
-    if (!this.hasReadBudget) return undefined;
+  pickForReads(version: Version): PickedCompaction | undefined {
+    if (this.#readBudgetBytes < readCostBytesMin) return undefined;
     const plan = pickNewestRun(version, this.#limits);
     if (plan === undefined) this.#usedReadCostBytes += this.#readBudgetBytes;
     return plan && costOf(plan) <= this.#readBudgetBytes ? { plan, reason: "reads" } : undefined;

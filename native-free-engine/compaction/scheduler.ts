@@ -184,7 +184,8 @@ export class JobScheduler {
 
   /** Called periodically. Starts a compaction if reads search too many sorted runs. */
   checkReadCost(): void {
-    if (this.#policy.hasReadBudget) this.scheduleCompaction();
+    const picked = this.#policy.pickForReads(this.#deps.tree.tableSet.version);
+    if (picked !== undefined) this.scheduleCompaction();
   }
 
   /** Starts flushing the immutable memtables, unless a flush is already running. */
