@@ -19,7 +19,7 @@ import { diskBytes, withDatabase } from "../data/database.ts";
 
 export const compactCommand: CommandSpec = {
   name: "compact",
-  summary: "compact SSTables to reclaim the space of deleted entries",
+  summary: "compact SSTables and blob files to reclaim the space of deleted entries",
   options: [...flags.range, ...flags.encodings, nodeFlag, flags.timeout],
   examples: [
     "kvctl --db data compact",

@@ -51,7 +51,7 @@ async function getFromEngine({ options, output }: Invocation, engine: Engine, ke
   if (value === undefined) throw notFoundError(key);
   if (!output.json) return printValue(output, value);
   // Unlike ttl(), a scan returns the exact expiry time.
-  const scan = engine.scan({ gte: key, lte: key, expiries: true });
+  const scan = engine.scan({ gte: key, lte: key, values: false, expiries: true });
   const [entry] = await scan.nextMany(1).finally(() => scan.close());
   if (entry === undefined) throw notFoundError(key);
   const fields = entryObject(key, value, parseEncoding(options));

@@ -48,6 +48,15 @@ async function clusterStats(invocation: Invocation): Promise<number> {
   return reply.missing.length === 0 ? exitCodes.ok : exitCodes.partial;
 }
 
+function blobFilesText({
+  blobFiles = 0,
+  blobBytes = 0,
+  blobGarbageBytes = 0,
+}: EngineStatsJson): string {
+  if (blobFiles === 0) return "0";
+  return `${count(blobFiles)}, ${size(blobBytes)}, of which ${size(blobGarbageBytes)} is garbage`;
+}
+
 function statsText(stats: EngineStatsJson): string {
   const levels = stats.levels.filter(({ tables }) => tables > 0);
   const table = formatTable(levels, {
@@ -61,6 +70,7 @@ function statsText(stats: EngineStatsJson): string {
   const reads = cacheHits + cacheMisses;
   const metrics: readonly (readonly [string, string])[] = [
     ["on disk", size(diskBytes(stats))],
+    ["blob files", blobFilesText(stats)],
     ["memtable", `${size(memtableBytes)}, ${size(flushQueueBytes)} waiting for a flush`],
     ["WAL", size(stats.logBytes)],
     ["write amplification", stats.userBytes === 0 ? "-" : stats.writeAmplification.toFixed(2)],

@@ -114,7 +114,7 @@ async function scanCountry(reporter: DemoReporter, engine: Engine, cities: reado
   expected.sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
   const started = performance.now();
   const found: string[] = [];
-  for await (const [key] of engine.scan({ gte: prefix, lt: `city/${country.code}0` })) {
+  for await (const key of engine.keys({ gte: prefix, lt: `city/${country.code}0` })) {
     found.push(Buffer.from(key).toString("utf8"));
   }
   const ms = performance.now() - started;

@@ -41,6 +41,10 @@ export interface OpenOptions extends AbstractOpenOptions {
   readOnly?: boolean | undefined;
   /** Durability of writes that do not set `sync`. Default `os`. */
   durability?: Durability | undefined;
+  /** Values of at least this many bytes are stored in blob files; see `EngineOptions`. */
+  blobValueBytesMin?: number | undefined;
+  /** The newest file format to write. Releases before 0.3.0 can open only format 1. Default 2. */
+  formatVersion?: 1 | 2 | undefined;
   /** Not supported. If a second thread opens the database for writing, it gets LEVEL_LOCKED. */
   multithreading?: boolean | undefined;
   /** File descriptor budget; see `EngineOptions.maxOpenFiles`. Default 1000. */
@@ -113,11 +117,14 @@ export function toEngineOptions(given: OpenOptions): EngineOptions {
   );
   const { createIfMissing, errorIfExists, readOnly, durability } = options;
   const { compression, cacheSize, writeBufferSize, maxOpenFiles } = options;
+  const { blobValueBytesMin, formatVersion } = options;
   return {
     ...(createIfMissing !== undefined && { createIfMissing }),
     ...(errorIfExists !== undefined && { errorIfExists }),
     ...(readOnly !== undefined && { readOnly }),
     ...(durability !== undefined && { durability }),
+    ...(blobValueBytesMin !== undefined && { blobValueBytesMin }),
+    ...(formatVersion !== undefined && { formatVersion }),
     ...(compression !== undefined && { compression: toCompression(compression) }),
     ...(cacheSize !== undefined && { cacheBytes: clamp(cacheSize, 0, cacheBytesMax) }),
     // A non-positive `maxOpenFiles`, such as RocksDB's -1 for "unlimited", selects the default.

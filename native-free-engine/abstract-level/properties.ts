@@ -11,7 +11,7 @@ export function formatProperty(stats: EngineStats, name: string): string {
     case "leveldb.stats":
       return formatStats(stats);
     case "leveldb.sstables":
-      return stats.levels.map(formatLevel).join("");
+      return stats.levels.map(formatLevel).join("") + formatBlobFiles(stats);
     case "leveldb.approximate-memory-usage":
       return String(stats.memtableBytes + stats.flushQueueBytes + stats.cacheBytes);
     default:
@@ -24,6 +24,10 @@ function formatLevel({ level, tables, bytes, entries }: LevelStats): string {
   return `--- level ${level} ---\n${summary}`;
 }
 
+function formatBlobFiles({ blobFiles, blobBytes }: EngineStats): string {
+  return blobFiles === 0 ? "" : `--- blob files ---\n ${blobFiles} files, ${blobBytes} bytes\n`;
+}
+
 function formatStats(stats: EngineStats): string {
   const rows = stats.levels.map(({ level, tables, bytes, entries, tombstones }) =>
     formatRow([level, tables, toMiB(bytes), entries, tombstones]),
@@ -33,6 +37,8 @@ function formatStats(stats: EngineStats): string {
     formatRow(["level", "tables", "MiB", "entries", "deleted"]),
     ...rows,
     "",
+    `blob files ${stats.blobFiles}, ${toMiB(stats.blobBytes)} MiB, ` +
+      `garbage ${toMiB(stats.blobGarbageBytes)} MiB`,
     `flushes ${stats.flushes}, written ${toMiB(flushBytesWritten)} MiB`,
     `compactions ${stats.compactions}, read ${toMiB(compactionBytesRead)} MiB, ` +
       `written ${toMiB(compactionBytesWritten)} MiB`,

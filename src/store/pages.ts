@@ -44,7 +44,10 @@ export class PageReader {
       after === undefined ? { gte, lt } : { gt: encodeRecordKey(after, selfTarget).slice(), lt };
     const page: Entry[] = [];
     const { round } = this.#context.watermarks.get(partition);
-    const isEnd = await this.#scanRange(range, createPageCollector(page, bytes, limit), isAwaited);
+    const fill = createPageCollector(page, bytes, limit);
+    // One entry past the limit shows whether the range has ended. Each may cost a blob read.
+    const firstBatch = Math.min(limit + 1, scanBatchMax);
+    const isEnd = await this.#scanRange(range, fill, isAwaited, firstBatch);
     return { kind: "entries", entries: page, isEnd, round };
   }
 
@@ -86,10 +89,11 @@ export class PageReader {
     range: Partial<EngineKeyRange> & { readonly gt?: Uint8Array },
     onEntry: EntryVisitor,
     isAwaited = false,
+    firstBatch = scanBatchMax,
   ): Promise<boolean> {
     const scan = this.#context.engine.scan({ ...range, lowPriority: !isAwaited });
     try {
-      return await this.#visitEntries(scan, onEntry, scanBatchMax);
+      return await this.#visitEntries(scan, onEntry, firstBatch);
     } finally {
       await scan.close();
     }

@@ -314,10 +314,12 @@ export class Store {
     return versions;
   }
 
-  /** Reports the bytes in all SSTables, blob files and memtables, including hints for other nodes. */
+  /** Reports the bytes in SSTables, live blobs and memtables, including hints for other nodes. */
   #measureSize(): StoreOutcome {
-    const { levels, blobBytes, memtableBytes, diskFull } = this.#context.engine.stats();
-    const bytes = levels.reduce((sum, level) => sum + level.bytes, blobBytes + memtableBytes);
+    const { levels, blobBytes, blobGarbageBytes, memtableBytes, diskFull } =
+      this.#context.engine.stats();
+    const liveBlobBytes = blobBytes - blobGarbageBytes;
+    const bytes = levels.reduce((sum, level) => sum + level.bytes, liveBlobBytes + memtableBytes);
     const damagedTables = this.#healing?.damagedTables();
     return { kind: "measured", bytes, diskFull, damagedTables };
   }

@@ -160,6 +160,21 @@ function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
       engine.stats().levels.reduce((sum, level) => sum + level.bytes, 0),
     ),
     gauge(
+      "everwrite_engine_blob_files",
+      "Live blob files, which hold large values.",
+      () => engine.stats().blobFiles,
+    ),
+    gauge(
+      "everwrite_engine_blob_bytes",
+      "Total size of the live blob files.",
+      () => engine.stats().blobBytes,
+    ),
+    gauge(
+      "everwrite_engine_blob_garbage_bytes",
+      "Bytes in blob files that no SSTable refers to.",
+      () => engine.stats().blobGarbageBytes,
+    ),
+    gauge(
       "everwrite_engine_sorted_runs",
       "Sorted runs of SSTables that a read may have to search.",
       () => engine.stats().sortedRuns,

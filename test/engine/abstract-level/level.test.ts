@@ -2,6 +2,7 @@
  * Tests behaviour that the abstract-level conformance suite (run.mjs) does not cover: the
  * extensions of EverwriteLevel, and compatibility with classic-level.
  */
+import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
@@ -230,6 +231,19 @@ describe("getProperty", () => {
     await db.put("a", "x".repeat(10_000));
     expect(Number(db.getProperty("leveldb.approximate-memory-usage"))).toBeGreaterThan(before);
   });
+});
+
+test.each([
+  [{}, 1],
+  [{ blobValueBytesMin: 1 << 20 }, 0],
+  [{ formatVersion: 1 }, 0],
+] as const)("with %o, sizes and properties count %i blob files", async (options, blobFiles) => {
+  const db = await openLevel({ ...options, compression: false });
+  await db.put("b", randomBytes(50_000).toString("hex"));
+  await db.flush();
+  expect(await db.approximateSize("a", "c")).toBeGreaterThan(90_000);
+  expect(db.getProperty("leveldb.stats")).toContain(`blob files ${blobFiles},`);
+  expect(db.getProperty("leveldb.sstables").includes("--- blob files ---")).toBe(blobFiles > 0);
 });
 
 describe("destroy", () => {
