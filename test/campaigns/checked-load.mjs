@@ -190,6 +190,7 @@ export class UpgradeLoad extends CheckedLoad {
       const other = name === "old" ? clients.new : clients.old;
       const operations = {
         put: (id) => this.#put(client, `put/${id}`, id),
+        "large put": (id) => this.#put(client, `large/${id}`, id.padEnd(4096, "x")),
         overwrite: (id) => this.#replace(other, client, `overwrite/${id}`, "second"),
         delete: (id) => this.#replace(other, client, `delete/${id}`, undefined),
         ttl: (id) => this.#putWithTtl(client, id),

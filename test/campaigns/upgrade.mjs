@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
+import { appendFileSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Build, waitForConvergence } from "../compat/build.mjs";
@@ -77,6 +77,7 @@ async function run() {
     log(`  node ${id} has caught up`);
     await load.progress(20);
     await checkVersions();
+    await checkBlobFiles();
     await checkUpdateKeepsTtl();
   }
 
@@ -152,6 +153,16 @@ async function checkVersions() {
       assert.deepEqual(actual, expected);
       return true;
     });
+  }
+}
+
+/** Checks that no node has a blob file while a member is old, and that all get one afterwards. */
+async function checkBlobFiles() {
+  for (const id of nodes.keys()) {
+    const hasBlobFile = () =>
+      readdirSync(join(directory, `node-${id}`)).some((name) => name.endsWith(".blob"));
+    if (isUpgraded()) await waitFor(`a blob file on node ${id}`, hasBlobFile);
+    else assert(!hasBlobFile(), `node ${id} wrote a blob file before the last upgrade`);
   }
 }
 

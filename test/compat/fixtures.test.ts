@@ -51,6 +51,23 @@ describe.each(releasedVersions)("data of release %s", (version) => {
       },
     );
 
+    test.each(["engine-closed", "engine-killed"])(
+      "%s stays whole when its values move to blob files",
+      async (name) => {
+        setClock(date);
+        const directory = copyFixture(fixtures, name);
+        const engine = await everwrite.openEngine(directory, {
+          workers: false,
+          blobValueBytesMin: 7,
+        });
+        await engine.compact();
+        expect(engine.stats().blobBytes).toBeGreaterThan(10_000);
+        await engine.close();
+        expect(await everwrite.verifyEngine(directory)).toMatchObject({ ok: true, problems: [] });
+        await expectEngine(directory, engineContent(version, expired));
+      },
+    );
+
     test("node directories keep their buckets, siblings, tombstones, hints and TTLs", async () => {
       setClock(date);
       const start = await prepareCluster(fixtures);
