@@ -5,6 +5,7 @@ import { loadHash } from "./base/hash.ts";
 import { type Disk, readWholeFile } from "./env/disk.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { parseCurrent } from "./manifest/manifest.ts";
+import { type DescribedBlobFile, describeBlobFile } from "./tools/inspect-blob.ts";
 import type { DescribedDamage } from "./tools/inspect-entry.ts";
 import { type DescribedRecords, describeRecords } from "./tools/inspect-records.ts";
 import { type DescribedTable, describeTableFile } from "./tools/inspect-table.ts";
@@ -18,14 +19,19 @@ export interface DescribedCurrent {
   readonly damage: readonly DescribedDamage[];
 }
 
-/** A file that is not a table, WAL, manifest or CURRENT file. */
+/** A file that is not a table, blob file, WAL, manifest or CURRENT file. */
 export interface DescribedOther {
-  readonly kind: "blob" | "lock" | "temporary" | "other";
+  readonly kind: "lock" | "temporary" | "other";
   readonly file: string;
   readonly bytes: number;
 }
 
-export type FileDescription = DescribedRecords | DescribedTable | DescribedCurrent | DescribedOther;
+export type FileDescription =
+  | DescribedRecords
+  | DescribedTable
+  | DescribedBlobFile
+  | DescribedCurrent
+  | DescribedOther;
 
 /** Maximum entries, blocks or records to list. Totals cover the whole file. */
 const defaultLimit = 1000;
@@ -45,6 +51,7 @@ export async function describeFileOn(
   await loadHash();
   const name = basename(path);
   const { kind, number } = parseFileName(name);
+  if (kind === "blob") return describeBlobFile(disk, path, number, limit);
   const bytes = readWholeFile(disk, path);
   switch (kind) {
     case "log":

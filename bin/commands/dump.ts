@@ -10,7 +10,7 @@ import { exists } from "../cli/files.ts";
 
 export const dumpCommand: CommandSpec = {
   name: "dump",
-  summary: "print the contents of a WAL, SSTable or manifest file",
+  summary: "print the contents of a WAL, SSTable, blob or manifest file",
   arguments: [["<file>", "file path, or a file name inside --db"]],
   options: [["--limit <n>", "maximum number of entries, blocks or records to list (default 1000)"]],
   examples: ["kvctl dump data/000012.log", "kvctl --db data dump MANIFEST-000001 --json"],
@@ -26,7 +26,7 @@ async function dump(invocation: Invocation): Promise<number> {
   const description = await describeFile(path, limit);
   if (description.kind === "other") {
     throw new CommandError("FILE", `${path} is not a database file name`, {
-      hint: "expected a name such as 000001.log, 000002.sst, MANIFEST-000003 or CURRENT",
+      hint: "expected a name such as 000001.log, 000002.sst, 000002.blob, MANIFEST-000003 or CURRENT",
     });
   }
   await output.result(description, formatObject(description));

@@ -1,6 +1,7 @@
 /** salvage: recovers the readable data of a corrupt database. */
 
 import type { Engine, SalvageReport } from "../../native-free-engine/index.ts";
+import { quote } from "../cli/bytes.ts";
 import type { CommandSpec, Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { count, plural } from "../cli/units.ts";
@@ -44,6 +45,13 @@ function salvageText(report: SalvageReport): string {
   const lines = report.lost.map(
     ({ file, offset, bytes }) => `lost: ${plural(bytes, "byte")} of ${file} from byte ${offset}`,
   );
+  for (const { key, file } of report.lostValues) {
+    lines.push(
+      `lost: a value of key ${"text" in key ? quote(key.text) : `0x${key.hex}`} in ${file}`,
+    );
+  }
+  const unlisted = report.valuesLost - report.lostValues.length;
+  if (unlisted > 0) lines.push(`lost: ${plural(unlisted, "more value")} in blob files`);
   if (report.orderInferred) {
     lines.push("note: table order was inferred without a manifest; some values may be stale");
   }

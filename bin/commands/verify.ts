@@ -43,8 +43,13 @@ function verifyText(report: VerifyReport): string {
     );
   }
   const inTables = `${plural(tables, "table")} with ${plural(tableEntries, "entry", "entries")}`;
+  const { blobFiles, blobRecords } = report;
+  const inBlobFiles =
+    blobFiles === 0
+      ? ""
+      : `, ${plural(blobFiles, "blob file")} with ${plural(blobRecords, "record")}`;
   const inLogs = `${plural(logs, "log")} with ${plural(logEntries, "operation")}`;
   const verdict = report.ok ? "ok" : `${plural(problems.length, "problem")}`;
-  lines.push(`${verdict}: ${inTables}, ${inLogs}`);
+  lines.push(`${verdict}: ${inTables}${inBlobFiles}, ${inLogs}`);
   return `${lines.join("\n")}\n`;
 }

@@ -1,8 +1,9 @@
 /** Verifies a table's checksums, key and version order, hash tags, index, filter and properties. */
 import { compare } from "../base/bytes.ts";
-import { isExpiring, kindTombstone } from "../base/cursor.ts";
+import { isBlobReference, isExpiring, kindTombstone } from "../base/cursor.ts";
 import { tableName } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
+import { readReference } from "../blob/reference.ts";
 import { corruptionError } from "../errors.ts";
 import { BlockColumns } from "./block-columns.ts";
 import type { BlockRange, BlockReader } from "./block-reader.ts";
@@ -29,6 +30,11 @@ export function verifyTable(metadata: TableMetadata, reader: BlockReader, number
       `table property ${name} is ${properties[name]}, but the actual value is ${counts[name]}`,
     );
   }
+  const { blobFiles = [] } = properties;
+  const { referencedBytesByFile: actual } = verifier;
+  const isRight = blobFiles.every((file) => actual.get(file.number) === file.referencedBytes);
+  if (!isRight || blobFiles.length !== actual.size)
+    throw mismatchError("table property blobFiles does not match the table's blob references");
   if (metadata.filter.keys !== counts.keys)
     throw mismatchError("the Bloom filter's key count does not match the table");
   if (compare(metadata.index.key(0), properties.smallest) !== 0)
@@ -41,6 +47,7 @@ export function verifyTable(metadata: TableMetadata, reader: BlockReader, number
 class BlockVerifier {
   lastKey: Uint8Array = new Uint8Array(0);
   readonly counts = emptyTableCounts();
+  readonly referencedBytesByFile = new Map<number, number>();
   readonly #metadata: TableMetadata;
   readonly #reader: BlockReader;
   readonly #decodedBlock = new BlockColumns();
@@ -103,6 +110,11 @@ class BlockVerifier {
     counts.keyBytes += keyLength;
     counts.valueBytes += columns.valueLength[i]!;
     if (kind === kindTombstone) counts.tombstones++;
+    if (isBlobReference(kind)) {
+      const { number, recordBytes } = readReference(columns.bytes, columns.valueAt[i]!);
+      const before = this.referencedBytesByFile.get(number) ?? 0;
+      this.referencedBytesByFile.set(number, before + recordBytes);
+    }
     if (isExpiring(kind) && (counts.firstExpiry === 0 || expiry < counts.firstExpiry)) {
       counts.firstExpiry = expiry;
     }

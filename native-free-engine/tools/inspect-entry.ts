@@ -1,5 +1,7 @@
 /** Formats entries for `kvctl dump`, with truncated previews of keys and values. */
-import { kindExpiring, kindTombstone } from "../base/cursor.ts";
+import { isBlobReference, isExpiring, kindTombstone } from "../base/cursor.ts";
+import { blobName } from "../base/file-names.ts";
+import { readReference } from "../blob/reference.ts";
 
 /** A key or value preview: text if the bytes are valid UTF-8, otherwise hex. */
 export type BytesPreview = { readonly text: string } | { readonly hex: string };
@@ -13,6 +15,8 @@ export interface DescribedEntry {
   readonly valueBytes: number;
   /** Up to the first 32 bytes of the value. */
   readonly value?: BytesPreview;
+  /** Replaces `value` if the value is in a blob file: the location of its record. */
+  readonly blob?: { readonly file: string; readonly offset: number; readonly bytes: number };
   readonly expires?: string;
 }
 
@@ -38,12 +42,22 @@ export function describeEntry(entry: {
   return {
     ...(offset === undefined ? {} : { offset }),
     ...(sequence === undefined || sequence === 0 ? {} : { sequence }),
-    kind: kind === kindTombstone ? "delete" : kind === kindExpiring ? "expiring put" : "put",
+    kind: kind === kindTombstone ? "delete" : isExpiring(kind) ? "expiring put" : "put",
     key: formatPreview(key),
-    valueBytes: value.length,
-    ...(kind === kindTombstone ? {} : { value: formatPreview(value, valuePreviewBytes) }),
-    ...(kind === kindExpiring ? { expires: formatTime(expiry) } : {}),
+    ...describeValue(kind, value),
+    ...(isExpiring(kind) ? { expires: formatTime(expiry) } : {}),
   };
+}
+
+function describeValue(kind: number, value: Uint8Array) {
+  if (kind === kindTombstone) return { valueBytes: value.length };
+  if (!isBlobReference(kind)) return { valueBytes: value.length, value: formatValuePreview(value) };
+  const { number, offset, recordBytes, valueBytes } = readReference(value, 0);
+  return { valueBytes, blob: { file: blobName(number), offset, bytes: recordBytes } };
+}
+
+export function formatValuePreview(value: Uint8Array): BytesPreview {
+  return formatPreview(value, valuePreviewBytes);
 }
 
 /** Formats at most `bytesMax` bytes, truncating text at a character boundary. */

@@ -2,6 +2,7 @@
 
 import { readU32, readU64 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
+import { decodeBlobFiles } from "../blob/usage.ts";
 import {
   expiryBytes,
   keyLengthMask,
@@ -154,11 +155,15 @@ function describeOperations(
   return entries;
 }
 
-/** Parses an edit's JSON and replaces its base64 keys with previews. */
+/** Parses an edit's JSON, replaces its base64 keys with previews, and names its blob file figures. */
 function describeEdit(bytes: Uint8Array, record: ValidRecord): unknown {
   const text = Buffer.from(bytes.slice(record.payloadAt, record.next)).toString("utf8");
   try {
     return JSON.parse(text, (name, value) => {
+      if (name === "blobFiles") {
+        const decoded = decodeBlobFiles(value);
+        return typeof decoded === "string" ? value : decoded.blobFiles;
+      }
       const isKey = name === "smallest" || name === "largest";
       if (!isKey || typeof value !== "string") return value;
       return formatPreview(Buffer.from(value, "base64"));

@@ -28,7 +28,7 @@ export interface DescribedTable {
   readonly bytes: number;
   readonly number: number;
   readonly hashSeed?: number;
-  readonly properties?: Omit<TableProperties, "smallest" | "largest"> & {
+  readonly properties?: Omit<TableProperties, "smallest" | "largest" | "samplePlaces"> & {
     readonly smallest: BytesPreview;
     readonly largest: BytesPreview;
   };
@@ -92,7 +92,7 @@ export function describeTableFile(
 }
 
 function describeMetadata({ hashSeed, properties, filter }: TableMetadata) {
-  const { smallest, largest, ...counts } = properties;
+  const { smallest, largest, samplePlaces: _, ...counts } = properties;
   const { bitCount: bits, probes, keys } = filter;
   return {
     hashSeed,

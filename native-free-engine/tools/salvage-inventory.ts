@@ -29,8 +29,11 @@ export interface SalvageInventory {
   readonly identity: DatabaseIdentity;
   /** Tables that are listed in the latest manifest but missing from the directory. */
   readonly missingTables: readonly TableInfo[];
+  /** The tables that the latest manifest lists, or undefined if that manifest is not intact. */
+  readonly listedTables: readonly TableInfo[] | undefined;
   /** File numbers, in ascending order. */
   readonly tableNumbers: readonly number[];
+  readonly blobNumbers: readonly number[];
   readonly logNumbers: readonly number[];
   /** Names of corrupt CURRENT and manifest files. */
   readonly damagedFiles: readonly string[];
@@ -45,12 +48,13 @@ export function takeInventory(
 ): SalvageInventory {
   const names = disk.listSync(directory);
   const tableNumbers = fileNumbers(names, "table");
+  const blobNumbers = fileNumbers(names, "blob");
   const logNumbers = fileNumbers(names, "log");
   const manifests = fileNumbers(names, "manifest").reverse();
   const current = readCurrent(disk, directory);
   if (
     current.kind === "missing" &&
-    tableNumbers.length + logNumbers.length + manifests.length === 0
+    tableNumbers.length + blobNumbers.length + logNumbers.length + manifests.length === 0
   ) {
     throw new EngineError("DATABASE_MISSING", `${directory} holds no database`);
   }
@@ -66,8 +70,8 @@ export function takeInventory(
     return found;
   });
   const existingTables = new Set(tableNumbers);
-  const listed = complete?.version.levels.flat() ?? [];
-  const missingTables = listed.filter(({ number }) => !existingTables.has(number));
+  const listedTables = complete?.version.levels.flat();
+  const missingTables = (listedTables ?? []).filter(({ number }) => !existingTables.has(number));
   const identity =
     found ??
     identityFromManifests(disk, directory, [...named, ...manifests]) ??
@@ -79,11 +83,22 @@ export function takeInventory(
     state: missingTables.length === 0 ? complete : undefined,
     missingTables,
     identity: { databaseId: identity.databaseId, hashSeed: identity.hashSeed },
+    listedTables,
     tableNumbers,
+    blobNumbers,
     logNumbers,
     damagedFiles,
     nextFile: 1 + Math.max(found?.nextFile ?? 0, ...usedNumbers),
   };
+}
+
+/** Reads the hash seed from a directory's manifests or tables. Undefined if none is readable. */
+export function findHashSeed(disk: Disk, directory: string): number | undefined {
+  const names = disk.listSync(directory);
+  return (
+    identityFromManifests(disk, directory, fileNumbers(names, "manifest").reverse())?.hashSeed ??
+    mostCommonHashSeed(disk, directory, fileNumbers(names, "table"))
+  );
 }
 
 function readFirstValidManifest(
@@ -134,7 +149,11 @@ function identityFromTables(
   tables: readonly number[],
   newIdentity: () => DatabaseIdentity,
 ): DatabaseIdentity {
-  const generated = newIdentity();
+  const { databaseId, hashSeed } = newIdentity();
+  return { databaseId, hashSeed: mostCommonHashSeed(disk, directory, tables) ?? hashSeed };
+}
+
+function mostCommonHashSeed(disk: Disk, directory: string, tables: readonly number[]) {
   const seedCounts = new Map<number, number>();
   for (const number of tables) {
     const path = tablePath(directory, number);
@@ -142,5 +161,5 @@ function identityFromTables(
     if (seed !== undefined) seedCounts.set(seed, (seedCounts.get(seed) ?? 0) + 1);
   }
   const [mostCommon] = [...seedCounts].sort((a, b) => b[1] - a[1]);
-  return { databaseId: generated.databaseId, hashSeed: mostCommon?.[0] ?? generated.hashSeed };
+  return mostCommon?.[0];
 }

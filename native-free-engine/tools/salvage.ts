@@ -2,8 +2,9 @@
  * Salvage: rebuilds a damaged database from the data that is still readable.
  *
  * 1. List the files and check the manifest (salvage-inventory.ts).
- * 2. Copy the intact blocks of damaged tables and flush the intact WAL records. Without a usable
- *    manifest, order all tables by age (salvage-order.ts) and merge them.
+ * 2. Copy the intact blocks of damaged tables and the readable values of damaged blob files
+ *    (salvage-blobs.ts), and flush the intact WAL records. Without a usable manifest, order all
+ *    tables by age (salvage-order.ts) and merge them.
  * 3. Link the damaged files into `lost/`, write a new manifest and switch CURRENT.
  * 4. Delete the replaced files. This comes last, so an interrupted salvage can be run again.
  *
@@ -11,9 +12,17 @@
  * key. The report lists every lost byte range.
  */
 
-import { logName, parseFileName, pathIn, tableName, tablePath } from "../base/file-names.ts";
+import {
+  blobName,
+  logName,
+  parseFileName,
+  pathIn,
+  tableName,
+  tablePath,
+} from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { levelCount } from "../base/limits.ts";
+import { blobUsage } from "../blob/usage.ts";
 import { inlineWorkers, type Workers, withDirectorySyncs } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
@@ -36,6 +45,7 @@ import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { TableFormat } from "../sstable/writer.ts";
+import { BlobSalvage, type LostValue } from "./salvage-blobs.ts";
 import { type SalvageInventory, takeInventory } from "./salvage-inventory.ts";
 import { type SalvagedLog, salvageLog } from "./salvage-log.ts";
 import { orderByAge, type TableAge } from "./salvage-order.ts";
@@ -50,12 +60,21 @@ export interface SalvageReport {
   /** Number of entries recovered from WAL files. `recordsSkipped` counts unreadable WAL regions. */
   readonly logEntries: number;
   readonly recordsSkipped: number;
+  /**
+   * Number of unreadable values in blob files. A tombstone replaces each, so its key reads as absent
+   * unless it has a newer value. `lostValues` lists the first 10,000.
+   */
+  readonly valuesLost: number;
+  readonly lostValues: readonly LostValue[];
   /** Total size in bytes of the unreadable regions that the `lost` array lists. */
   readonly bytesLost: number;
   readonly lost: readonly LostRegion[];
   /** True if there was no usable manifest and the relative age of some tables was guessed. */
   readonly orderInferred: boolean;
-  /** Names of the damaged files, preserved unchanged in `lost/`. */
+  /**
+   * Names of the files preserved unchanged in `lost/`: damaged files, tables that lost values, and
+   * blob files that lost their tables.
+   */
   readonly filesMoved: readonly string[];
 }
 
@@ -87,6 +106,7 @@ class Salvage {
   readonly #directory: string;
   readonly #inventory: SalvageInventory;
   readonly #workers: Workers;
+  readonly #blobs: BlobSalvage;
   readonly #lostRegions: LostRegion[];
   /** Files to preserve in `lost/`. */
   readonly #damagedFiles: Set<string>;
@@ -104,6 +124,7 @@ class Salvage {
     this.#directory = directory;
     this.#inventory = inventory;
     this.#workers = withDirectorySyncs(disk, inlineWorkers(disk, clock));
+    this.#blobs = new BlobSalvage(disk, directory, inventory.identity.hashSeed);
     this.#lostRegions = inventory.missingTables.map(({ number, bytes }) => {
       return { file: tableName(number), offset: 0, bytes };
     });
@@ -114,8 +135,14 @@ class Salvage {
 
   async run(): Promise<SalvageReport> {
     const { state } = this.#inventory;
-    if (state === undefined) await this.#rebuildWithoutManifest();
-    else await this.#repairWithManifest(state);
+    try {
+      if (state === undefined) await this.#rebuildWithoutManifest();
+      else await this.#repairWithManifest(state);
+      this.#classifyUnusedBlobFiles();
+    } finally {
+      this.#blobs.close();
+    }
+    const lost = [...this.#lostRegions, ...this.#blobs.lostRegions];
     await this.#preserveDamagedFiles();
     await this.#installManifest();
     this.#removeReplacedFiles();
@@ -123,8 +150,10 @@ class Salvage {
       ...this.#counts,
       tablesLost: this.#counts.tablesLost + this.#inventory.missingTables.length,
       recordsSkipped: this.#unreadableWalRegionCount,
-      bytesLost: this.#lostRegions.reduce((sum, { bytes }) => sum + bytes, 0),
-      lost: this.#lostRegions,
+      valuesLost: this.#blobs.lostValueCount,
+      lostValues: this.#blobs.lostValues,
+      bytesLost: lost.reduce((sum, { bytes }) => sum + bytes, 0),
+      lost,
       orderInferred: this.#isTableOrderGuessed,
       filesMoved: [...this.#damagedFiles].sort(),
     };
@@ -133,16 +162,18 @@ class Salvage {
   /** Replaces damaged tables within their levels and flushes the WAL files to level 0. */
   async #repairWithManifest({ version, logNumber, sealedLogs }: ManifestState): Promise<void> {
     const { levels } = version;
+    this.#blobs.checkFilesOf(levels.flat());
     for (const [level, tables] of levels.entries()) {
       // Level 0 is ordered by file number, and a repaired table gets a new, higher number. To keep
       // the order, copy every newer level 0 table to a new number too.
       let renumber = false;
       for (const info of level === 0 ? tables.toReversed() : tables) {
         const isDamaged = !this.#isTableIntact(info);
-        renumber ||= isDamaged && level === 0;
+        const needsRepair = isDamaged || !this.#areBlobsIntact(info);
+        renumber ||= needsRepair && level === 0;
         const age = { info, level, number: info.number, hasMetadata: true };
         const kept =
-          isDamaged || renumber ? this.#copyTable(age, isDamaged) : this.#keepTable(info);
+          needsRepair || renumber ? this.#copyTable(age, isDamaged) : this.#keepTable(info);
         for (const table of kept) this.#tables.push({ level, table });
       }
     }
@@ -164,10 +195,12 @@ class Salvage {
   /** Merges all readable tables and WAL records into the last level. */
   async #rebuildWithoutManifest(): Promise<void> {
     const sources: TableAge[] = [];
-    for (const number of this.#inventory.tableNumbers) {
-      const age = this.#readTableAge(number);
-      if (age.hasMetadata && this.#isTableIntact(age.info)) sources.push(age);
-      else sources.push(...this.#copyTable(age, true).map((info) => ({ ...age, info })));
+    const ages = this.#inventory.tableNumbers.map((number) => this.#readTableAge(number));
+    this.#blobs.checkFilesOf(ages.map(({ info }) => info));
+    for (const age of ages) {
+      const isDamaged = !age.hasMetadata || !this.#isTableIntact(age.info);
+      if (!isDamaged && this.#areBlobsIntact(age.info)) sources.push(age);
+      else sources.push(...this.#copyTable(age, isDamaged).map((info) => ({ ...age, info })));
     }
     const newest = Math.max(0, ...sources.map(({ info }) => info.maxSequence));
     for (const number of this.#inventory.logNumbers) {
@@ -207,17 +240,21 @@ class Salvage {
   /** Copies a table's intact blocks into a new table file. */
   #copyTable({ info, level, number, hasMetadata }: TableAge, isDamaged: boolean): TableInfo[] {
     const { minSequence: min, maxSequence: max } = info;
-    const copied = copyIntactBlocks(this.#disk, this.#directory, {
+    const lostValuesBefore = this.#blobs.lostValueCount;
+    const copied = copyIntactBlocks(this.#disk, this.#directory, this.#blobs, {
       number,
       target: this.#nextFileNumber++,
       format: this.#tableFormat(level),
       sequences: hasMetadata ? { min, max } : undefined,
       bytes: info.bytes,
+      isListed: this.#inventory.listedTables?.some((table) => table.number === number),
     });
     // Report lost regions, unless the entry counts show that every entry was copied.
     if (!hasMetadata || copied.newTable?.entries !== info.entries)
       this.#lostRegions.push(...copied.lostRegions);
-    (isDamaged ? this.#damagedFiles : this.#replacedFiles).add(tableName(number));
+    // Only the original table can locate the lost values if their blob file is restored later.
+    const isPreserved = isDamaged || this.#blobs.lostValueCount > lostValuesBefore;
+    (isPreserved ? this.#damagedFiles : this.#replacedFiles).add(tableName(number));
     this.#highestSequence = Math.max(this.#highestSequence, max);
     if (copied.newTable === undefined) {
       this.#counts.tablesLost += 1;
@@ -246,6 +283,32 @@ class Salvage {
       return undefinedIfCorrupt(() => table?.verify()) !== undefined;
     } finally {
       table?.release();
+    }
+  }
+
+  #areBlobsIntact({ number, blobFiles }: TableInfo): boolean {
+    if (blobFiles === undefined) return true;
+    const table = readWholeFile(this.#disk, tablePath(this.#directory, number));
+    return this.#blobs.areReferencesIntact(table, number);
+  }
+
+  /**
+   * Decides what happens to the blob files that no salvaged table refers to. The next open would
+   * delete them, so each goes to `lost/` unless it is known to hold only garbage.
+   */
+  #classifyUnusedBlobFiles(): void {
+    const { state, blobNumbers } = this.#inventory;
+    const live = blobUsage(this.#tables.map(({ table }) => table));
+    const blobs = this.#blobs;
+    const hasLostEntries = this.#lostRegions.some(
+      ({ file }) => parseFileName(file).kind === "table",
+    );
+    for (const number of blobNumbers) {
+      if (live.has(number)) continue;
+      const isGarbage = blobs.isListed(number)
+        ? state === undefined && !hasLostEntries && !blobs.isDamaged(number)
+        : state !== undefined;
+      (isGarbage ? this.#replacedFiles : this.#damagedFiles).add(blobName(number));
     }
   }
 
@@ -300,9 +363,9 @@ class Salvage {
 
   /** Returns an unused path in `lost/`, or undefined if an identical file is already there. */
   #findUnusedPath(wanted: string, path: string): string | undefined {
-    const content = readWholeFile(this.#disk, path);
     let name = wanted;
     for (let i = 1; this.#disk.existsSync(name); i++) {
+      const content = readWholeFile(this.#disk, path);
       if (Buffer.compare(readWholeFile(this.#disk, name), content) === 0) return undefined;
       name = `${wanted}.${i}`;
     }
@@ -328,7 +391,10 @@ class Salvage {
   /** Deletes the originals that salvage has replaced. Damaged ones keep a hard link in `lost/`. */
   #removeReplacedFiles(): void {
     const live = new Set(this.#tables.map(({ table }) => tableName(table.number)));
-    for (const name of [...this.#damagedFiles, ...this.#replacedFiles]) {
+    // Delete blob files last, so that no remaining table refers to a deleted one.
+    const isBlobFile = (name: string) => Number(parseFileName(name).kind === "blob");
+    const names = [...this.#damagedFiles, ...this.#replacedFiles];
+    for (const name of names.sort((a, b) => isBlobFile(a) - isBlobFile(b))) {
       const path = pathIn(this.#directory, name);
       const { kind } = parseFileName(name);
       if (kind === "current" || live.has(name) || !this.#disk.existsSync(path)) continue;

@@ -1,13 +1,15 @@
 /**
- * Verifies a whole database: checksums, key order, Bloom filters, level invariants, entry counts
- * and WAL continuity. Takes no lock and writes nothing.
+ * Verifies a whole database: checksums, key order, Bloom filters, level invariants, entry counts,
+ * blob references and WAL continuity. Takes no lock and writes nothing.
  */
+import { isDeepStrictEqual } from "node:util";
 import { compare } from "../base/bytes.ts";
-import { currentFileName, tableName } from "../base/file-names.ts";
+import { blobName, currentFileName, pathIn, tableName, tablePath } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
+import { blobUsage } from "../blob/usage.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
 import { corruptionError, errorMessage, isEngineError } from "../errors.ts";
-import type { ManifestState } from "../manifest/version.ts";
+import { liveFiles, type ManifestState } from "../manifest/version.ts";
 import { resolveEngineSettings } from "../options.ts";
 import {
   type DirectoryState,
@@ -19,8 +21,10 @@ import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
-import type { ReplayResult } from "../wal/replay.ts";
+import { BlobChecker, type CheckedBlobFiles } from "./blob-checker.ts";
 import { describeTableFile } from "./inspect-table.ts";
+import { withPinnedFiles } from "./pinned-files.ts";
+import { blobFileProblems, type UnreadableValues, verifyReferences } from "./verify-blobs.ts";
 
 /** A verification failure: the file, the byte offset if known, and a description. */
 export interface VerifyProblem {
@@ -34,6 +38,9 @@ export interface VerifyReport {
   readonly ok: boolean;
   readonly tables: number;
   readonly tableEntries: number;
+  readonly blobFiles: number;
+  /** Number of intact records in the blob files, including garbage. */
+  readonly blobRecords: number;
   readonly logs: number;
   readonly logEntries: number;
   /** Bytes of incomplete, unsynced data at the end of the WAL. Normal after a crash. */
@@ -44,49 +51,123 @@ export interface VerifyReport {
 
 /**
  * Maximum number of verification attempts. Verification restarts if a running engine deletes a file
- * in the meantime. A restart is fast, because it skips the tables that are already verified.
+ * in the meantime. A restart is fast, because it skips the files that are already verified.
  */
 const attemptsMax = 20;
 const readOnlySettings = resolveEngineSettings({ readOnly: true }, { memoryBytes: 0 });
 
+/** The results that later attempts reuse, by file number. */
+interface VerifiedFiles {
+  readonly tables: Map<number, UnreadableValues>;
+  readonly blobFiles: CheckedBlobFiles;
+}
+
+const emptyCounts = {
+  tables: 0,
+  tableEntries: 0,
+  blobFiles: 0,
+  blobRecords: 0,
+  logs: 0,
+  logEntries: 0,
+  droppedBytes: 0,
+  droppedAt: undefined,
+};
+
 export async function verifyDatabase(disk: Disk, directory: string): Promise<VerifyReport> {
   await Promise.all([loadHash(), loadFilterPackage()]);
-  /** Entry count of each verified table, by file number. */
-  const verifiedTables = new Map<number, number>();
+  const verified: VerifiedFiles = { tables: new Map(), blobFiles: new Map() };
   for (let attempts = 1; ; attempts++) {
     const problems: VerifyProblem[] = [];
     const found = runCheck(problems, currentFileName, () =>
       readDirectoryState(disk, directory, readOnlySettings),
     );
-    const state = found?.state;
-    const tables = state?.version.levels.flat() ?? [];
-    let tableEntries = 0;
-    let replay: ReplayResult | undefined;
-    if (found !== undefined && state !== undefined) {
-      for (const info of tables) {
-        const { number } = info;
-        const check = () => verifiedTables.get(number) ?? verifyTable(disk, directory, state, info);
-        const entries = runCheck(problems, tableName(number), check);
-        if (entries === undefined) addRemainingProblems(problems, disk, directory, number);
-        else verifiedTables.set(number, entries);
-        tableEntries += entries ?? 0;
-      }
-      replay = runCheck(problems, "the commit logs", () =>
-        replayUnflushedLogs(disk, directory, found.fileNames, state),
-      );
+    let counts: Omit<VerifyReport, "ok" | "problems"> = emptyCounts;
+    if (found?.state !== undefined) {
+      const { state, fileNames } = found;
+      // Resolving a table's references takes longer than compacting the table. Without pinning, a
+      // running engine could therefore delete a file during every attempt.
+      const paths = liveFiles(state.version).map(({ name }) => pathIn(directory, name));
+      counts = withPinnedFiles(disk, paths.reverse(), (pinnedDisk) => {
+        // Read the WAL files first, because they are deleted soonest.
+        const logProblems: VerifyProblem[] = [];
+        const logCounts = verifyLogs(logProblems, pinnedDisk, directory, fileNames, state);
+        const fileCounts = verifyLiveFiles(problems, pinnedDisk, directory, state, verified);
+        problems.push(...logProblems);
+        return { ...fileCounts, ...logCounts };
+      });
     }
     const mayRetry = problems.length > 0 && attempts < attemptsMax;
     if (mayRetry && hasChanged(disk, directory, found)) continue;
-    return {
-      ok: problems.length === 0,
-      tables: tables.length,
-      tableEntries,
-      logs: replay?.logs.length ?? 0,
-      logEntries: replay?.logs.reduce((sum, log) => sum + log.operations, 0) ?? 0,
-      droppedBytes: replay?.droppedBytes ?? 0,
-      droppedAt: replay?.stoppedAt,
-      problems,
-    };
+    return { ok: problems.length === 0, ...counts, problems };
+  }
+}
+
+function verifyLogs(
+  problems: VerifyProblem[],
+  disk: Disk,
+  directory: string,
+  fileNames: DirectoryState["fileNames"],
+  state: ManifestState,
+) {
+  const replay = runCheck(problems, "the commit logs", () =>
+    replayUnflushedLogs(disk, directory, fileNames, state),
+  );
+  return {
+    logs: replay?.logs.length ?? 0,
+    logEntries: replay?.logs.reduce((sum, log) => sum + log.operations, 0) ?? 0,
+    droppedBytes: replay?.droppedBytes ?? 0,
+    droppedAt: replay?.stoppedAt,
+  };
+}
+
+function verifyLiveFiles(
+  problems: VerifyProblem[],
+  disk: Disk,
+  directory: string,
+  state: ManifestState,
+  verified: VerifiedFiles,
+) {
+  const tables = state.version.levels.flat();
+  const blobFiles = blobUsage(tables);
+  const counts = {
+    tables: tables.length,
+    tableEntries: 0,
+    blobFiles: blobFiles.size,
+    blobRecords: 0,
+  };
+  const checker = new BlobChecker(disk, directory, state.hashSeed, verified.blobFiles);
+  try {
+    for (const info of tables) {
+      const { number } = info;
+      const unreadable =
+        verified.tables.get(number) ??
+        runCheck(problems, tableName(number), () => {
+          verifyTable(disk, directory, state, info);
+          if (info.blobFiles === undefined) return new Map();
+          return verifyReferences(checker, info, readWholeFile(disk, tablePath(directory, number)));
+        });
+      if (unreadable === undefined) addRemainingProblems(problems, disk, directory, number);
+      else {
+        verified.tables.set(number, unreadable);
+        counts.tableEntries += info.entries;
+      }
+    }
+    for (const usage of blobFiles.values()) {
+      const file = blobName(usage.number);
+      const referringTables = tables.flatMap((table) => {
+        const recordedBytes = table.blobFiles?.find(({ number }) => number === usage.number)?.bytes;
+        if (recordedBytes === undefined) return [];
+        return { recordedBytes, unreadable: verified.tables.get(table.number) };
+      });
+      runCheck(problems, file, () => {
+        for (const problem of blobFileProblems(checker, usage, referringTables))
+          problems.push({ file, ...problem });
+        counts.blobRecords += checker.checkFile(usage.number).records;
+      });
+    }
+    return counts;
+  } finally {
+    checker.close();
   }
 }
 
@@ -106,19 +187,19 @@ function directoryFingerprint(found: DirectoryState | undefined): string {
   return JSON.stringify([found?.fileNames, numbers, found?.state?.logNumber]);
 }
 
-function verifyTable(disk: Disk, directory: string, state: ManifestState, info: TableInfo): number {
+function verifyTable(disk: Disk, directory: string, state: ManifestState, info: TableInfo): void {
   const { number } = info;
   const path = `${directory}/${tableName(number)}`;
   const cache = new BlockCache(0);
   const table = Table.open({ disk, path, info, hashSeed: state.hashSeed, cache });
   try {
-    const { entries } = table.verify();
-    const { smallest, largest } = describeTable(disk, path, number).info;
-    if (compare(smallest, info.smallest) === 0 && compare(largest, info.largest) === 0) {
-      return entries;
-    }
+    table.verify();
+    const { smallest, largest, blobFiles } = describeTable(disk, path, number).info;
     const place = { file: tableName(number), offset: 0 };
-    throw corruptionError(place, "the table's key range does not match the manifest");
+    if (compare(smallest, info.smallest) !== 0 || compare(largest, info.largest) !== 0)
+      throw corruptionError(place, "the table's key range does not match the manifest");
+    if (!isDeepStrictEqual(blobFiles, info.blobFiles))
+      throw corruptionError(place, "table property blobFiles does not match the manifest");
   } finally {
     table.release();
   }
