@@ -47,6 +47,8 @@ export interface SampleShape {
   readonly syncs: "often" | "once" | "never";
   /** If true, the last writes stay unflushed in several WAL files. */
   readonly logs: boolean;
+  /** If true, most flushed values are in blob files. */
+  readonly blobs?: boolean;
 }
 
 export async function buildSample(shape: SampleShape): Promise<Sample> {
@@ -54,7 +56,8 @@ export async function buildSample(shape: SampleShape): Promise<Sample> {
   disk.makeDirectorySync(directory);
   const workers = new BlockableWorkers(disk);
   const compression = ["deflate", "values"] as const;
-  const engine = await openFrozen(disk, { compression }, workers);
+  const blobs = shape.blobs ? { blobValueBytesMin: 7 } : {};
+  const engine = await openFrozen(disk, { compression, ...blobs }, workers);
   const writer = new RecordingWriter(engine, shape.syncs);
   await writeTables(writer, engine);
   if (shape.logs) {

@@ -93,6 +93,14 @@ const sweeps: readonly Sweep[] = [
     logs: false,
     kinds: { manifest: [readOnlyOneBit] },
   },
+  {
+    name: "with blobs",
+    closes: true,
+    syncs: "never",
+    logs: false,
+    blobs: true,
+    kinds: { blob: [readOnlyOneBit, writableAllBits], table: [readOnlyOneBit] },
+  },
 ];
 
 const { stackTraceLimit } = Error;
@@ -111,7 +119,7 @@ test("the closed and killed samples have identical tables, so both masks cover t
     const files = filesOf((await buildSample(sweep)).disk).filter(({ kind }) => kind === "table");
     return files.map(({ file, bytes }) => [file, Buffer.from(bytes).toString("hex")]);
   };
-  const swept = sweeps.filter(({ kinds }) => kinds["table"] !== undefined);
+  const swept = sweeps.filter(({ kinds, blobs }) => kinds["table"] !== undefined && !blobs);
   const [closed = [], killed = []] = await Promise.all(swept.map(tables));
   expect(closed.length).toBeGreaterThan(2);
   expect(killed).toEqual(closed);

@@ -46,11 +46,13 @@ export async function checkCorruption(
     engine = await openFrozen(disk, options);
   } catch (error) {
     violations.push(...checkError("open", error));
+    if (disk.openFileCount > 0) violations.push("a failed open left a file open");
     if (verifyPassed) violations.push("open failed, but verify reported no problem");
     return violations;
   }
   const results = await readAll(engine, sample.keys, violations);
   await engine.close();
+  if (disk.openFileCount > 0) violations.push("a file is still open");
   const mismatches = allowed.map((contents) => differences(contents, results));
   if (!mismatches.some((list) => list.length === 0)) violations.push(...(mismatches[0] ?? []));
   if (results.failed && verifyPassed)
@@ -60,7 +62,7 @@ export async function checkCorruption(
 
 /**
  * Runs `verifyDatabase` and returns whether it passed. Adds a violation if a reported problem has
- * no valid location, or if a corrupted table is not reported.
+ * no valid location, or if a corrupted table or blob file is not reported.
  */
 async function verify(
   disk: MemoryDisk,
@@ -73,10 +75,10 @@ async function verify(
       violations.push(`verify: no valid location for ${file}: ${what}`);
   }
   if (
-    parseFileName(corruption.file).kind === "table" &&
+    ["table", "blob"].includes(parseFileName(corruption.file).kind) &&
     report.problems[0]?.file !== corruption.file
   ) {
-    violations.push("verify does not name the damaged table");
+    violations.push("verify does not name the damaged file");
   }
   return report.ok;
 }
@@ -199,7 +201,7 @@ function checkError(what: string, error: unknown): readonly string[] {
  */
 function isValidLocation(file: string, offset: number | undefined, what: string): boolean {
   const { kind } = parseFileName(file);
-  const isFile = kind === "table" || kind === "log" || kind === "manifest" || kind === "current";
+  const isFile = ["table", "blob", "log", "manifest", "current"].includes(kind);
   return isFile && (offset !== undefined || what.includes("missing"));
 }
 

@@ -21,6 +21,7 @@ const shapes = [
   { name: "closed", closes: true, syncs: "never", logs: true },
   { name: "killed", closes: false, syncs: "often", logs: true },
   { name: "flushed", closes: true, syncs: "never", logs: false },
+  { name: "with blobs", closes: true, syncs: "never", logs: false, blobs: true },
 ] as const;
 
 for (const shape of shapes) {

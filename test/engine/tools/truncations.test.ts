@@ -28,6 +28,7 @@ const samples = [
   { name: "killed, without syncs", closes: false, syncs: "never", logs: true, kinds: ["log"] },
   { name: "flushed", closes: true, syncs: "never", logs: false, kinds: ["manifest"] },
   { name: "flushed and killed", closes: false, syncs: "often", logs: false, kinds: ["manifest"] },
+  { name: "with blobs", closes: true, syncs: "never", logs: false, blobs: true, kinds: ["blob"] },
 ] as const;
 
 for (const { kinds, ...shape } of samples) {
@@ -36,7 +37,9 @@ for (const { kinds, ...shape } of samples) {
       const sample = await buildSample(shape);
       const result = await checkTruncations(sample, kind);
       expect(result.findings).toEqual([]);
-      expect(result.cuts).toBeGreaterThan(kind === "current" ? 20 : 1000 / stride);
+      expect(result.cuts).toBeGreaterThan(
+        kind === "current" ? 20 : (kind === "blob" ? 500 : 1000) / stride,
+      );
     }, 300_000);
   }
 }

@@ -59,6 +59,8 @@ export interface AdvanceableClock extends Clock {
 export class MemoryDisk implements Disk {
   /** Limit on the total size of all files. May be changed at any time. */
   capacityBytes: number;
+  /** Number of files that were opened and not yet closed. */
+  openFileCount = 0;
   readonly #options: MemoryDiskOptions;
   readonly #schedule: Schedule;
   readonly #faults: FaultInjector;
@@ -164,10 +166,12 @@ export class MemoryDisk implements Disk {
   openSync(path: string, mode: OpenMode): DiskFile {
     this.#faults.assertNotCrashed();
     const inode = mode === "create" ? this.#create(path) : this.#inode(path, "open");
+    this.openFileCount += 1;
     return new MemoryFile(baseName(path), mode !== "read", inode, {
       faults: this.#faults,
       schedule: this.#schedule,
       freeBytes: () => this.capacityBytes - this.#usedBytes(),
+      onClose: () => this.openFileCount--,
       delayReadSync: () => this.#readDelay?.clock.advance(this.#readDelay.ms),
       delayRead: () => this.#readDelay?.clock.sleep(this.#readDelay.ms),
     });

@@ -13,6 +13,7 @@ export interface MemoryFileDeps {
   readonly faults: FaultInjector;
   readonly schedule: Schedule;
   freeBytes(): number;
+  onClose(): void;
   /** Advances the clock by the read latency. */
   delayReadSync(): void;
   /** Resolves after the read latency, if one is set. */
@@ -72,6 +73,7 @@ export class MemoryFile implements DiskFile {
   }
 
   closeSync(): void {
+    if (!this.#isClosed) this.#disk.onClose();
     this.#isClosed = true;
   }
 

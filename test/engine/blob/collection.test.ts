@@ -1,0 +1,72 @@
+/** Tests what the garbage collection of blob files preserves, and that it works on a full disk. */
+import { expect, onTestFinished, test } from "vitest";
+import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
+import { newIdentity } from "../../support/frozen-env.ts";
+import { MemoryDisk } from "../../support/memory-disk/disk.ts";
+import { ModelClock } from "../../support/model-clock.ts";
+
+const memtableBytes = 64 << 10;
+const reserveBytes = 4 * memtableBytes;
+const keys = Array.from({ length: 400 }, (_, i) => `key-${1000 + i}`);
+const keptKeys = keys.filter((_, i) => i % 4 === 0);
+const valueFor = (key: string) => key.repeat(500);
+
+/** Opens a database in which three quarters of the values of every blob file will be removed. */
+async function openFilled(removedTtlMs: number) {
+  const disk = new MemoryDisk();
+  const clock = new ModelClock();
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const context = { memoryBytes: 1 << 26, newIdentity, tuning: { reserveBytes } };
+  const options = { memtableBytes, valueEncoding: "utf8", compression: "none" } as const;
+  const db = await openWithEnv(env, "/db", options, context);
+  onTestFinished(() => db.close());
+  for (const key of keys)
+    await db.put(key, valueFor(key), { ttlMs: keptKeys.includes(key) ? 1e9 : removedTtlMs });
+  await db.compact();
+  const wait = async (seconds: number) => {
+    for (let second = 0; second < seconds; second++) {
+      await clock.runFor(1);
+      while (db.stats().backgroundJobs > 0) await clock.sleep(0);
+    }
+  };
+  const deleteKeys = () => db.deleteMany(keys.filter((key) => !keptKeys.includes(key)));
+  return { db, disk, clock, wait, deleteKeys };
+}
+
+test("a relocated value keeps its expiry", async () => {
+  const { db, clock, deleteKeys } = await openFilled(1e9);
+  await deleteKeys();
+  await db.compact();
+  expect(db.stats()).toMatchObject({ blobBytes: keptKeys.length * 4013, blobGarbageBytes: 0 });
+  expect(await db.getMany(keptKeys)).toEqual(keptKeys.map(valueFor));
+  clock.advanceWall(1e9);
+  expect(await db.getMany(keptKeys)).toEqual(keptKeys.map(() => undefined));
+});
+
+test.each([
+  ["deleted", 0.75],
+  ["expired", 0.75],
+  ["expired", 0.3],
+])(
+  "puts resume on a disk that is full of %s blobs (%d of the reserve free)",
+  async (removal, free) => {
+    const { db, disk, clock, wait, deleteKeys } = await openFilled(
+      removal === "expired" ? 1e6 : 1e9,
+    );
+    await wait(1);
+    const usedBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
+    disk.capacityBytes = usedBytes + free * reserveBytes;
+    while (!db.stats().diskFull) await wait(1);
+    await expect(db.put("new", "x")).rejects.toMatchObject({ code: "DISK_FULL" });
+    if (removal === "deleted") await deleteKeys();
+    clock.advanceWall(1e6);
+    await wait(60);
+    expect(db.stats()).toMatchObject({ diskFull: false, backgroundError: undefined });
+    await db.put("new", "x");
+    expect(await db.getMany(keptKeys)).toEqual(keptKeys.map(valueFor));
+    expect(disk.files().filter((path) => path.endsWith(".blob"))).toHaveLength(
+      db.stats().blobFiles,
+    );
+  },
+);
