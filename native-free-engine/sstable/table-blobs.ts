@@ -6,6 +6,9 @@ import type { BlobFileUsage } from "../blob/usage.ts";
 import { type BlobFormat, BlobWriter } from "../blob/writer.ts";
 import type { Disk } from "../env/disk.ts";
 
+/** References share a buffer, because the block builder creates a DataView for each buffer. */
+const referencesPerBuffer = 256;
+
 export interface TableBlobsOptions {
   readonly disk: Disk;
   readonly path: string;
@@ -20,6 +23,9 @@ export class TableBlobs {
   readonly valueBytesMin: number;
   /** Total size of the records that the table refers to. */
   referencedBytes = 0;
+  /** The buffer that holds the reference from the last `separate`. It is never overwritten. */
+  references = new Uint8Array(0);
+  #referencesEnd = 0;
   readonly #options: TableBlobsOptions;
   readonly #writer: BlobWriter | undefined;
   readonly #referencedBytesByFile = new Map<number, number>();
@@ -39,12 +45,17 @@ export class TableBlobs {
     return this.#writer?.accepts(valueBytes) === true;
   }
 
-  /** Copies a value to the table's own blob file, and returns the encoded reference. */
-  separate(bytes: Uint8Array, at: number, length: number): Uint8Array {
+  /** Copies a value to the table's own blob file. Returns the offset of its reference in `references`. */
+  separate(bytes: Uint8Array, at: number, length: number): number {
     const value = new Uint8Array(bytes.buffer, bytes.byteOffset + at, length);
-    const encoded = new Uint8Array(referenceBytes);
-    writeReference(encoded, 0, this.#writer!.add(value));
-    return encoded;
+    if (this.#referencesEnd === this.references.length) {
+      this.references = new Uint8Array(referencesPerBuffer * referenceBytes);
+      this.#referencesEnd = 0;
+    }
+    const referenceAt = this.#referencesEnd;
+    writeReference(this.references, referenceAt, this.#writer!.add(value));
+    this.#referencesEnd += referenceBytes;
+    return referenceAt;
   }
 
   /** Counts the encoded reference at `bytes[at]`. */

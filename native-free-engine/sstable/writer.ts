@@ -130,13 +130,13 @@ export class TableWriter {
     assert(keyLength <= keyBytesMax && valueLength <= valueBytesMax, "key or value is too large");
     const blobs = this.#blobs;
     if (valueLength >= blobs.valueBytesMin && kind < blobBit && blobs.accepts(valueLength)) {
-      const reference = blobs.separate(value, valueAt, valueLength);
+      const referenceAt = blobs.separate(value, valueAt, valueLength);
       this.add(
         key,
         keyAt,
         keyLength,
-        reference,
-        0,
+        blobs.references,
+        referenceAt,
         referenceBytes,
         kind | blobBit,
         sequence,
