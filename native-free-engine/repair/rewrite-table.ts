@@ -10,7 +10,7 @@ import { copyEntries, decodeBlocks } from "../sstable/intact-blocks.ts";
 import { decodeMetadataFromFile } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { TableWriter } from "../sstable/writer.ts";
-import { readDamagedTable } from "./read-damaged-table.ts";
+import { readDamagedTable } from "./read-damaged-file.ts";
 
 /** A key range in which a table had entries that can no longer be read. */
 export interface LostRange {
