@@ -1,4 +1,4 @@
-/** Describes damaged tables in the output of `status`, `repair` and `verify`. */
+/** Describes damaged tables and blob files in the output of `status`, `repair` and `verify`. */
 import type { DamagedTable, Status } from "../../src/index.ts";
 
 const stateText: Readonly<Record<DamagedTable["state"], string>> = {
@@ -7,9 +7,13 @@ const stateText: Readonly<Record<DamagedTable["state"], string>> = {
   lost: 'data lost: no other replica has it; restore a backup, then run "kvctl verify --accept-loss"',
 };
 
+export function fileKind(file: string): string {
+  return file.endsWith(".blob") ? "blob file" : "table";
+}
+
 export function damageLines(tables: Status["damagedTables"] = []): string[] {
-  return tables.flatMap(({ node, problem, state }) => [
-    `! damaged table on node ${node}: ${problem}`,
+  return tables.flatMap(({ node, file, problem, state }) => [
+    `! damaged ${fileKind(file)} on node ${node}: ${problem}`,
     `  ${stateText[state]}`,
   ]);
 }

@@ -5,7 +5,7 @@ import { exitCodes } from "../cli/exit.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, plural, size } from "../cli/units.ts";
 import { type AdminReply, sendAdminRequest, withClient } from "./connection.ts";
-import { damageLines } from "./damage-text.ts";
+import { damageLines, fileKind } from "./damage-text.ts";
 
 type NodeReport = AdminReply<"scrub">["nodes"][number];
 
@@ -13,27 +13,29 @@ const pollIntervalMs = 200;
 
 export async function verifyCluster(invocation: Invocation): Promise<number> {
   const { nodes, unreachable } = await scrubAllNodes(invocation);
-  const damaged = nodes.reduce((sum, node) => sum + countDamaged(node), 0);
+  const damaged = nodes.flatMap(damagedFiles);
+  const noun = damaged.every((file) => fileKind(file) === "table") ? "table" : "file";
   const unverified = [
     ...unreachable.map((node) => ({ node, failure: "it did not answer" })),
     ...nodes.filter(({ failure }) => failure !== null),
   ];
-  const ok = damaged === 0 && unverified.length === 0;
+  const ok = damaged.length === 0 && unverified.length === 0;
   const table = formatTable(nodes, {
     node: (row) => row.node,
     tables: (row) => count(row.tables),
+    blobs: (row) => count(row.blobFiles ?? 0),
     read: (row) => size(row.bytes),
-    damaged: (row) => count(countDamaged(row)),
+    damaged: (row) => count(damagedFiles(row).length),
   });
   const lines = [
     ...nodes.flatMap(problemLines),
     ...unverified.map(({ node, failure }) => `! node ${node} was not verified: ${failure}`),
     ok
       ? `ok: ${plural(nodes.length, "node")} verified`
-      : `${plural(damaged, "damaged table")} found`,
+      : `${plural(damaged.length, `damaged ${noun}`)} found`,
   ];
   await invocation.output.result({ ok, nodes, unreachable }, `${table}${lines.join("\n")}\n`);
-  if (damaged > 0) return exitCodes.failure;
+  if (damaged.length > 0) return exitCodes.failure;
   return ok ? exitCodes.ok : exitCodes.partial;
 }
 
@@ -52,14 +54,16 @@ function scrubAllNodes(invocation: Invocation): Promise<AdminReply<"scrub">> {
   });
 }
 
-function countDamaged({ problems, damagedTables }: NodeReport): number {
-  return new Set([...problems, ...damagedTables].map(({ file }) => file)).size;
+function damagedFiles({ problems, damagedTables }: NodeReport): string[] {
+  return [...new Set([...problems, ...damagedTables].map(({ file }) => file))];
 }
 
 function problemLines({ node, problems, damagedTables }: NodeReport): string[] {
   const repaired = problems.filter(({ file }) => !damagedTables.some((one) => one.file === file));
   return [
-    ...repaired.map(({ problem }) => `  repaired a damaged table on node ${node}: ${problem}`),
+    ...repaired.map(
+      ({ file, problem }) => `  repaired a damaged ${fileKind(file)} on node ${node}: ${problem}`,
+    ),
     ...damageLines(damagedTables.map((table) => ({ node, ...table }))),
   ];
 }

@@ -16,7 +16,7 @@ import {
   present,
 } from "../base/lookup-result.ts";
 import type { BlobReader } from "../blob/reader.ts";
-import { readReference } from "../blob/reference.ts";
+import { type BlobReference, readReference } from "../blob/reference.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
@@ -74,6 +74,13 @@ export class PointReader {
 
   getSync(key: Key, mark: SnapshotMark | undefined): Value {
     return this.#find(key, mark) === present ? this.#copyValue(sharedResult, mark) : undefined;
+  }
+
+  /** Returns the location of the key's current value, if it is in a blob file. Reads no blob. */
+  findBlobReference(key: Key): BlobReference | undefined {
+    const isBlob = this.#find(key, undefined) === present && isBlobReference(sharedResult.kind);
+    if (!isBlob || this.#isDeletedOrExpired(sharedResult, undefined)) return undefined;
+    return readReference(sharedResult.bytes, sharedResult.at);
   }
 
   /** Returns the value that the key has now. Later writes do not affect the result. */

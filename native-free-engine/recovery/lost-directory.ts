@@ -1,25 +1,36 @@
-/** Keeps hard links to the tables that online repair removes from the database. */
-import { pathIn, tableName, tablePath } from "../base/file-names.ts";
+/** Keeps hard links to the tables and blob files that online repair removes from the database. */
+import { pathIn } from "../base/file-names.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
 
 /** Subdirectory that holds damaged files. The engine never reads them. */
 export const lostDirectory = "lost";
-/** Marks an intact table that was rewritten without the keys that a damaged table may have hidden. */
+/**
+ * Marks an intact file that is kept only until the repair ends: a table that was rewritten without
+ * the keys that a damaged table may have hidden, or a blob file that a table in `lost/` refers to.
+ */
 export const trimmedSuffix = ".trimmed";
 
-/** Links the table into `lost/`, unless it is missing or already there. */
-export async function preserveTable(disk: Disk, directory: string, number: number, suffix = "") {
+/** Links files into `lost/`, except those that are missing or already there. */
+export async function preserveFiles(
+  disk: Disk,
+  directory: string,
+  names: readonly string[],
+  suffix = "",
+): Promise<void> {
   const lost = pathIn(directory, lostDirectory);
-  const source = tablePath(directory, number);
-  const target = pathIn(lost, tableName(number) + suffix);
-  // Unlike `existsSync`, a listing throws on an I/O error instead of reporting the table as missing.
-  if (!disk.listSync(directory).includes(tableName(number)) || disk.existsSync(target)) return;
+  // Unlike `existsSync`, a listing throws on an I/O error instead of reporting a file as missing.
+  const existing = new Set(disk.listSync(directory));
+  const sources = names.filter((name) => existing.has(name));
+  if (sources.length === 0) return;
   disk.makeDirectorySync(lost);
-  await disk.link(source, target);
+  for (const name of sources) {
+    const target = pathIn(lost, name + suffix);
+    if (!disk.existsSync(target)) await disk.link(pathIn(directory, name), target);
+  }
   disk.syncDirectorySync(lost);
 }
 
-export function removeTrimmedTables(disk: Disk, directory: string): void {
+export function removeTrimmedFiles(disk: Disk, directory: string): void {
   const lost = pathIn(directory, lostDirectory);
   if (!disk.existsSync(lost)) return;
   for (const name of disk.listSync(lost)) {

@@ -37,7 +37,7 @@ import { fileHeaderBytes } from "../wal/record.ts";
 import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts";
 import { WalWriter } from "../wal/writer.ts";
 import { rejectForeignDatabase } from "./foreign-database.ts";
-import { preserveTable } from "./lost-directory.ts";
+import { preserveFiles } from "./lost-directory.ts";
 import { discardSegment, type LogRewriteDeps, newSegment, rewriteLogs } from "./rewrite-logs.ts";
 
 const salvageAdvice = 'run "kvctl salvage" to rebuild the database';
@@ -49,7 +49,7 @@ export interface DatabaseIdentity {
 }
 
 export interface RecoveryDeps extends LogRewriteDeps {
-  /** If set, a missing or truncated table does not fail recovery. */
+  /** If set, a missing or truncated table or blob file does not fail recovery. */
   readonly repair?: RepairHooks | undefined;
   readonly newIdentity: () => DatabaseIdentity;
 }
@@ -122,7 +122,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   let nextFile = Math.max(start.nextFile, highestFileNumber(fileNames) + 1);
   const allocateFileNumber = (): number => nextFile++;
   if (deps.repair === undefined) checkTables(disk, directory, start.version);
-  else await preserveUnlistedTables(disk, directory, fileNames, start.version);
+  else await preserveUnlistedFiles(disk, directory, fileNames, start.version);
   const replay = replayUnflushedLogs(disk, directory, fileNames, start);
   const rewritten = await rewriteLogs(deps, start, replay, allocateFileNumber);
   const { version, metadataByTable } = rewritten;
@@ -263,19 +263,19 @@ export function checkFileSize(disk: Disk, directory: string, expected: LiveFile)
 }
 
 /**
- * A table also appears to be missing if the manifest has lost the edit of a compaction. The data
- * is then in tables that the manifest does not list, so keep those in `lost/`.
+ * A file also appears to be missing if the manifest has lost the edit of a compaction. The data
+ * is then in tables and blob files that the manifest does not list, so keep those in `lost/`.
  */
-async function preserveUnlistedTables(
+async function preserveUnlistedFiles(
   disk: Disk,
   directory: string,
   names: readonly string[],
   version: Version,
 ): Promise<void> {
-  const unlisted = new Set(fileNumbers(names, "table"));
-  const missing = version.levels.flat().filter(({ number }) => !unlisted.delete(number));
-  if (missing.length === 0) return;
-  for (const number of unlisted) await preserveTable(disk, directory, number);
+  const isData = (name: string) => ["table", "blob"].includes(parseFileName(name).kind);
+  const unlisted = new Set(names.filter(isData));
+  const missing = liveFiles(version).filter(({ name }) => !unlisted.delete(name));
+  if (missing.length > 0) await preserveFiles(disk, directory, [...unlisted]);
 }
 
 function initialState(identity: DatabaseIdentity): ManifestState {

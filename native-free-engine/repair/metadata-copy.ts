@@ -7,13 +7,14 @@
  */
 
 import type { BatchOperation } from "../api.ts";
-import { readU32, toBase64, writeU32 } from "../base/bytes.ts";
-import { pathIn, tableName } from "../base/file-names.ts";
+import { compare, readU32, toBase64, writeU32 } from "../base/bytes.ts";
+import { parseFileName, pathIn } from "../base/file-names.ts";
 import { checksum } from "../base/hash.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { EngineComponents } from "../components.ts";
 import { type Disk, readWholeFile, replaceFile } from "../env/disk.ts";
 import { type EngineError, isTableDamage } from "../errors.ts";
+import type { Version } from "../manifest/version.ts";
 import { openScan } from "../read/open-scan.ts";
 
 const fileName = "METADATA";
@@ -28,30 +29,45 @@ interface Contents {
   readonly pairs: readonly (readonly [key: string, value: string])[];
 }
 
+const noContents: Contents = { sequence: -1, end: "", pairs: [] };
+
 export class MetadataCopy {
   readonly #components: EngineComponents;
   readonly #end: Uint8Array;
   /** The JSON in the file. Undefined if the file is missing or damaged. */
   #json: string | undefined;
+  #contents: Contents;
   #saveQueue: Promise<void> = Promise.resolve();
 
   /** Copies the keys below `end`, which defaults to the bound in the existing file. */
   constructor(components: EngineComponents, end?: Uint8Array) {
     this.#components = components;
     this.#json = this.#load();
+    this.#contents = this.#json === undefined ? noContents : JSON.parse(this.#json);
     this.#end = end ?? Buffer.from(this.#contents.end, "base64");
   }
 
-  /** True if the copy was saved after every write in the live table named `file`. */
-  covers(file: string | undefined): boolean {
-    const tables = this.#components.tree.tableSet.version.levels.flat();
-    const table = tables.find(({ number }) => tableName(number) === file);
-    return table !== undefined && table.maxSequence <= this.#contents.sequence;
+  /**
+   * True if the copy was saved after every write in the live table named `file`. For a blob file,
+   * that must hold for each table that refers to it and may hold a copied key.
+   */
+  covers(file = "", version: Version = this.#components.tree.tableSet.version): boolean {
+    const { kind, number } = parseFileName(file);
+    const tables = version.levels.flat().filter((table) => {
+      if (kind !== "blob") return kind === "table" && table.number === number;
+      const { smallest, blobFiles = [] } = table;
+      return compare(smallest, this.#end) < 0 && blobFiles.some((blob) => blob.number === number);
+    });
+    const { sequence } = this.#contents;
+    return tables.length > 0 && tables.every(({ maxSequence }) => maxSequence <= sequence);
   }
 
-  /** Updates the file. If a key is unreadable, rejects and keeps the previous copy. */
-  save(): Promise<void> {
-    const saved = this.#saveQueue.then(() => this.#save());
+  /**
+   * Updates the file. If a value is unreadable and the copy covers it, keeps that value and calls
+   * `onDamage`. After any other read error, rejects and keeps the previous copy.
+   */
+  save(onDamage: (error: EngineError) => void = () => {}): Promise<void> {
+    const saved = this.#saveQueue.then(() => this.#save(onDamage));
     this.#saveQueue = saved.catch(() => {});
     return saved;
   }
@@ -73,13 +89,14 @@ export class MetadataCopy {
     if (puts.length > 0) await commit.writeBatch(puts, clock.now(), true);
   }
 
-  /** Reads a key from the database, or from the copy if a damaged table is in the way. */
+  /** Reads a key from the database, or from the copy if a damaged file is in the way. */
   read(key: Uint8Array): Uint8Array | undefined {
-    return this.#readOr(key, () => new Map(this.#contents.pairs).get(toBase64(key)));
+    return this.#readOr(key, () => this.#copiedValue(key));
   }
 
-  get #contents(): Contents {
-    return this.#json === undefined ? { sequence: -1, end: "", pairs: [] } : JSON.parse(this.#json);
+  #copiedValue(key: Uint8Array): string | undefined {
+    const encoded = toBase64(key);
+    return this.#contents.pairs.find(([other]) => other === encoded)?.[1];
   }
 
   #readOr(
@@ -108,23 +125,34 @@ export class MetadataCopy {
     return isIntact ? Buffer.from(bytes).toString("utf8", checksumBytes) : undefined;
   }
 
-  async #save(): Promise<void> {
+  async #save(onDamage: (error: EngineError) => void): Promise<void> {
     // The bound is unknown if an offline tool found the file damaged.
     if (this.#end.length === 0) return;
     const { disk, directory, tree } = this.#components;
     // This bound changes once per memtable, so most saves between flushes write nothing.
     const sequence = tree.activeSegment.memtable.firstSequence;
     const pairs: [string, string][] = [];
-    for await (const [key, value] of openScan(this.#components, { lt: this.#end }, undefined)) {
-      pairs.push([toBase64(key), toBase64(value)]);
+    const { version } = tree.tableSet;
+    // A damaged blob file must not make the copy stale. Compactions copy the references to it into
+    // newer tables, which a stale copy would not cover.
+    const keys = openScan(this.#components, { lt: this.#end, values: false }, undefined);
+    for await (const [key] of keys) {
+      const value = this.#readOr(key, (error) => {
+        if (!this.covers(error.place?.file, version)) throw error;
+        onDamage(error);
+        return this.#copiedValue(key);
+      });
+      if (value !== undefined) pairs.push([toBase64(key), toBase64(value)]);
     }
-    const json = JSON.stringify({ sequence, end: toBase64(this.#end), pairs } satisfies Contents);
+    const contents = { sequence, end: toBase64(this.#end), pairs };
+    const json = JSON.stringify(contents);
     if (json === this.#json) return;
     const bytes = new Uint8Array(checksumBytes + json.length);
     bytes.set(Buffer.from(json), checksumBytes);
     writeU32(bytes, 0, this.#checksumOf(bytes));
     await replaceFile(disk, directory, fileName, bytes);
     this.#json = json;
+    this.#contents = contents;
   }
 
   /** The seed makes the file of another database fail the check. */

@@ -1,18 +1,20 @@
 /** Copies the readable entries of a live table to a new table, and finds the lost key ranges. */
 import { compare, successorKey } from "../base/bytes.ts";
 import { tablePath } from "../base/file-names.ts";
+import { blobUsage } from "../blob/usage.ts";
 import type { EngineComponents } from "../components.ts";
 import { undefinedIfCorrupt } from "../errors.ts";
 import { estimateUncompressedBytes } from "../manifest/version.ts";
-import { codecForLevel } from "../options.ts";
+import { tableFormatFor } from "../options.ts";
 import type { TableFilter } from "../sstable/bloom-filter.ts";
 import { copyEntries, decodeBlocks } from "../sstable/intact-blocks.ts";
 import { decodeMetadataFromFile } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { TableWriter } from "../sstable/writer.ts";
+import type { DamagedBlobFiles } from "./damaged-blob-files.ts";
 import { readDamagedTable } from "./read-damaged-file.ts";
 
-/** A key range in which a table had entries that can no longer be read. */
+/** A key range in which a file had entries that can no longer be read. */
 export interface LostRange {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;
@@ -25,6 +27,7 @@ interface RewriteJob {
   readonly level: number;
   /** File number of the new table. */
   readonly number: number;
+  readonly damagedBlobs: DamagedBlobFiles;
   shouldDrop(key: Uint8Array): boolean;
   /** Sleeps, or only yields to the event loop. Rejects to cancel the job. */
   pause(ms?: number): Promise<void>;
@@ -42,7 +45,7 @@ const searchBytesMax = 1 << 30;
 
 export async function rewriteTable(
   components: EngineComponents,
-  { table, level, number, shouldDrop, pause }: RewriteJob,
+  { table, level, number, damagedBlobs, shouldDrop, pause }: RewriteJob,
 ): Promise<RewrittenTable> {
   const { disk, directory, settings, tree } = components;
   const { hashSeed } = components.identity;
@@ -55,9 +58,15 @@ export async function rewriteTable(
     return { output: undefined, lostRanges: [{ gte, lt: end, filter: undefined }] };
 
   const databaseBytes = estimateUncompressedBytes(tree.tableSet.version);
-  const compression = codecForLevel(settings, level, databaseBytes);
-  const format = { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level };
-  const writer = new TableWriter({ disk, path: tablePath(directory, number), number, format });
+  const blobFiles = blobUsage([table]);
+  const writer = new TableWriter({
+    disk,
+    path: tablePath(directory, number),
+    number,
+    format: tableFormatFor(settings, { hashSeed, level, databaseBytes }),
+    blobFileBytes: (file) => blobFiles.get(file)?.bytes,
+  });
+  const relocates = damagedBlobs.areReferencedBy(table);
   const filter = metadata?.filter;
   const lostRanges: LostRange[] = [];
   let output: TableInfo | undefined;
@@ -73,7 +82,8 @@ export async function rewriteTable(
       if (columns === undefined) continue;
       if (from > previousEnd) lostRanges.push({ gte, lt: columns.key(0), filter });
       previousEnd = to;
-      copyEntries(columns, writer, shouldDrop);
+      if (relocates) await damagedBlobs.copyEntries(columns, writer, shouldDrop);
+      else copyEntries(columns, writer, shouldDrop);
       // All versions of a key are in one block, so a gap can only start after the block's last key.
       gte = successorKey(columns.key(columns.entryCount - 1));
       if (compare(gte, end) >= 0) break;

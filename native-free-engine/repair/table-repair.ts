@@ -1,20 +1,24 @@
 /**
- * Online table repair, for a caller that can refill lost keys from replicas. An engine opened with
- * a `TableRepair` stays writable when it finds a damaged table, and the caller quarantines it.
+ * Online repair of tables and blob files, for a caller that can refill lost keys from replicas. An
+ * engine opened with a `TableRepair` stays writable when it finds a damaged file, and the caller
+ * quarantines it.
  */
 import { assert } from "../base/assert.ts";
 import { compare } from "../base/bytes.ts";
-import { tableName } from "../base/file-names.ts";
+import { blobName, tableName } from "../base/file-names.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
+import { type BlobFileUsage, blobUsage } from "../blob/usage.ts";
 import type { EngineComponents } from "../components.ts";
 import type { Clock } from "../env/clock.ts";
 import { corruptionError, type DamageLocation, EngineError, isTableDamage } from "../errors.ts";
-import { removeTrimmedTables } from "../recovery/lost-directory.ts";
+import { liveFiles, type Version } from "../manifest/version.ts";
+import { removeTrimmedFiles } from "../recovery/lost-directory.ts";
 import { checkFileSize } from "../recovery/recovery.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { MetadataCopy } from "./metadata-copy.ts";
 import { discardOutputs, planQuarantine } from "./quarantine.ts";
 import type { LostRange } from "./rewrite-table.ts";
+import { scrubBlobFile } from "./scrub-blob-file.ts";
 import { scrubTable } from "./scrub-table.ts";
 
 export interface TableDamage {
@@ -26,10 +30,12 @@ export interface TableLoss extends TableDamage {
   readonly ranges: readonly LostRange[];
 }
 
+type OnRead = (bytes: number) => Promise<void>;
+
 interface TableRepairOptions {
   /** Keys below this one are also saved outside the tables, and survive a quarantine. */
   readonly metadataEnd: Uint8Array;
-  /** Called once for each damaged table. */
+  /** Called once for each damaged file. */
   onDamage(damage: TableDamage): void;
   /** Called if the copy of the metadata cannot be saved. */
   onError(error: unknown): void;
@@ -37,8 +43,10 @@ interface TableRepairOptions {
 
 export class TableRepair implements RepairHooks {
   readonly #options: TableRepairOptions;
-  /** The first problem found in each table that awaits quarantine, by file number. */
-  readonly #problems = new Map<number, string>();
+  /** The first problem found in each file that awaits quarantine, by file name. */
+  readonly #problems = new Map<string, string>();
+  /** Cached, because each failed read is reported and a version can have thousands of files. */
+  #liveFiles: { version: Version; names: ReadonlySet<string> } | undefined;
   #attached: { components: EngineComponents; copy: MetadataCopy } | undefined;
   #isStopped = false;
 
@@ -55,20 +63,22 @@ export class TableRepair implements RepairHooks {
     return this.#engine.components.tree.tableSet.version.levels.flat();
   }
 
-  /** The damaged tables that await quarantine. */
-  get pending(): readonly TableDamage[] {
-    return [...this.#problems].map(([number, problem]) => ({ file: tableName(number), problem }));
+  /** The live blob files. */
+  get blobFiles(): readonly BlobFileUsage[] {
+    return [...blobUsage(this.tables).values()];
   }
 
-  /** Called by the engine as it opens. Reports missing and truncated tables. */
+  /** The damaged files that await quarantine. */
+  get pending(): readonly TableDamage[] {
+    return [...this.#problems].map(([file, problem]) => ({ file, problem }));
+  }
+
+  /** Called by the engine as it opens. Reports missing and truncated files. */
   async attach(components: EngineComponents): Promise<void> {
     this.#attached = { components, copy: new MetadataCopy(components, this.#options.metadataEnd) };
-    for (const table of this.tables) {
+    for (const file of liveFiles(components.tree.tableSet.version)) {
       try {
-        checkFileSize(components.disk, components.directory, {
-          name: tableName(table.number),
-          bytes: table.bytes,
-        });
+        checkFileSize(components.disk, components.directory, file);
       } catch (error) {
         this.#onReadError(error);
       }
@@ -76,36 +86,29 @@ export class TableRepair implements RepairHooks {
     await this.saveMetadata();
   }
 
-  /** Marks the live tables at the error's `place` as damaged. */
+  /** Marks the live files at the error's `place` as damaged. */
   report(error: EngineError): boolean {
     const place: DamageLocation | undefined = error.place;
-    const files = place?.tables ?? [place?.file];
-    for (const { number } of this.tables) {
-      if (files.includes(tableName(number))) this.#markDamaged(number, error.message);
+    for (const file of place?.tables ?? [place?.file]) {
+      if (file !== undefined && this.#isLive(file)) this.#markDamaged(file, error.message);
     }
     return this.#problems.size > 0;
   }
 
   /** Verifies a table's checksums. Reports and returns the damage, if any. */
-  async scrub(
-    table: TableInfo,
-    onRead: (bytes: number) => Promise<void>,
-  ): Promise<TableDamage | undefined> {
-    const { components } = this.#engine;
-    try {
-      await scrubTable(components, table, onRead);
-      return undefined;
-    } catch (error) {
-      // A compaction may have deleted the file in the meantime.
-      if (components.tree.tableSet.handle(table.number) === undefined) return undefined;
-      if (!isTableDamage(error)) throw error;
-      this.report(error);
-      return { file: tableName(table.number), problem: error.message };
-    }
+  scrub(table: TableInfo, onRead: OnRead): Promise<TableDamage | undefined> {
+    const scrubbed = scrubTable(this.#engine.components, table, onRead);
+    return this.#damageFrom(tableName(table.number), scrubbed);
+  }
+
+  /** Like `scrub`, for a blob file. */
+  scrubBlobFile(file: BlobFileUsage, onRead: OnRead): Promise<TableDamage | undefined> {
+    const scrubbed = scrubBlobFile(this.#engine.components, file, onRead);
+    return this.#damageFrom(blobName(file.number), scrubbed);
   }
 
   /**
-   * Replaces the damaged tables. Keys in the lost ranges read as absent afterwards, so
+   * Replaces the damaged files. Keys in the lost ranges read as absent afterwards, so
    * `beforeInstall` must durably record the ranges. After a failure, the call can be repeated.
    */
   async quarantine(beforeInstall: (losses: readonly TableLoss[]) => Promise<void>): Promise<void> {
@@ -114,10 +117,9 @@ export class TableRepair implements RepairHooks {
     await scheduler.runExclusively(async () => {
       const damaged = new Set(this.#problems.keys());
       const plan = await planQuarantine(components, damaged, (ms) => this.pause(ms));
-      const losses = [...plan.lostRanges].map(([number, ranges]) => {
-        const file = tableName(number);
-        const problem = this.#problems.get(number) ?? `${file}: a block is unreadable`;
-        this.#markDamaged(number, problem);
+      const losses = [...plan.lostRanges].map(([file, ranges]) => {
+        const problem = this.#problems.get(file) ?? `${file}: a block is unreadable`;
+        this.#markDamaged(file, problem);
         return { file, problem, ranges };
       });
       try {
@@ -131,27 +133,28 @@ export class TableRepair implements RepairHooks {
         scheduler.fail(error);
         throw error;
       });
-      for (const number of this.#problems.keys()) {
-        if (components.tree.tableSet.handle(number) === undefined) this.#problems.delete(number);
+      for (const file of this.#problems.keys()) {
+        if (!this.#isLive(file)) this.#problems.delete(file);
       }
       scheduler.isCompactionPaused = false;
     });
   }
 
-  /** Deletes the intact tables that quarantines kept in `lost/`. Damaged tables stay there. */
-  removeTrimmedTables(): void {
+  /** Deletes the intact files that quarantines kept in `lost/`. Damaged files stay there. */
+  removeTrimmedFiles(): void {
     const { disk, directory } = this.#engine.components;
-    removeTrimmedTables(disk, directory);
+    removeTrimmedFiles(disk, directory);
   }
 
-  /** Reads a metadata key, even while a damaged table that may hold it awaits quarantine. */
+  /** Reads a metadata key, even while a damaged file that may hold it awaits quarantine. */
   readMetadata(key: Uint8Array): Uint8Array | undefined {
     return this.#engine.copy.read(key);
   }
 
   /** Updates the copy of the metadata. Never rejects. */
   saveMetadata(): Promise<void> {
-    return this.#engine.copy.save().catch((error: unknown) => this.#onReadError(error));
+    const onError = (error: unknown) => this.#onReadError(error);
+    return this.#engine.copy.save(onError).catch(onError);
   }
 
   /** Sleeps between two steps of long work. Rejects if the work must stop. */
@@ -182,10 +185,30 @@ export class TableRepair implements RepairHooks {
     return this.#attached;
   }
 
-  #markDamaged(number: number, problem: string): void {
-    if (this.#problems.has(number)) return;
-    this.#problems.set(number, problem);
-    this.#options.onDamage({ file: tableName(number), problem });
+  #isLive(file: string): boolean {
+    const { version } = this.#engine.components.tree.tableSet;
+    if (this.#liveFiles?.version !== version)
+      this.#liveFiles = { version, names: new Set(liveFiles(version).map(({ name }) => name)) };
+    return this.#liveFiles.names.has(file);
+  }
+
+  async #damageFrom(file: string, scrubbed: Promise<void>): Promise<TableDamage | undefined> {
+    try {
+      await scrubbed;
+      return undefined;
+    } catch (error) {
+      // A compaction may have deleted the file in the meantime.
+      if (!this.#isLive(file)) return undefined;
+      if (!isTableDamage(error)) throw error;
+      this.report(error);
+      return { file, problem: error.message };
+    }
+  }
+
+  #markDamaged(file: string, problem: string): void {
+    if (this.#problems.has(file)) return;
+    this.#problems.set(file, problem);
+    this.#options.onDamage({ file, problem });
   }
 
   #onReadError(error: unknown): void {
@@ -200,7 +223,7 @@ export class TableRepair implements RepairHooks {
     const { copy } = this.#engine;
     const loss = affected.find(({ file }) => !copy.covers(file));
     if (loss === undefined) return copy.restore();
-    const problem = "the damaged blocks hold node metadata, and METADATA has no up-to-date copy";
+    const problem = "the damaged file holds node metadata, and METADATA has no up-to-date copy";
     throw corruptionError({ file: loss.file }, `${problem}; replace the node`);
   }
 }

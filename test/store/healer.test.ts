@@ -1,14 +1,16 @@
-/** Quarantines damaged tables on an in-memory disk, and checks which keys remain. */
+/** Quarantines damaged tables and blob files on an in-memory disk, and checks which keys remain. */
 import { expect, test, vi } from "vitest";
-import { tableName } from "../../native-free-engine/base/file-names.ts";
+import { blobName, tableName } from "../../native-free-engine/base/file-names.ts";
+import { recordHeaderBytes } from "../../native-free-engine/blob/record.ts";
 import { checkEntryCount } from "../../native-free-engine/compaction/compact.ts";
 import * as threads from "../../native-free-engine/compaction/thread-failure.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import { EngineError } from "../../native-free-engine/errors.ts";
-import type { Engine } from "../../native-free-engine/index.ts";
+import type { Engine, EngineOptions } from "../../native-free-engine/index.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import { decodeMetadataFromFile } from "../../native-free-engine/sstable/metadata.ts";
-import { partitionOf } from "../../src/core/base/key.ts";
+import { type Key, partitionOf } from "../../src/core/base/key.ts";
+import { seededRandom } from "../../src/core/base/random.ts";
 import { affectedPartitions, loadDamageLog } from "../../src/store/healing/damage-log.ts";
 import { Healer } from "../../src/store/healing/healer.ts";
 import { encodeRecordKey, metaKey, selfTarget } from "../../src/store/keyspace.ts";
@@ -23,7 +25,13 @@ const overwritten = "overwritten".repeat(30);
 /** Each key ends up deleted or overwritten in the middle table, or rewritten in the newest one. */
 const expectedValue = (i: number) => [undefined, overwritten, "newest"][i % 3];
 
-async function open(disk: MemoryDisk, { hasRepair = true } = {}) {
+type OpenOptions = EngineOptions & { hasRepair?: boolean };
+
+async function open(
+  disk: MemoryDisk,
+  { hasRepair = true, ...options }: OpenOptions = {},
+  tuning = {},
+) {
   const clock = new ModelClock();
   const healer = new Healer({ warn() {}, error() {} });
   const repair = hasRepair ? healer.repair : undefined;
@@ -31,24 +39,43 @@ async function open(disk: MemoryDisk, { hasRepair = true } = {}) {
   const engine = await openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     "/db",
-    { durability: "sync", memtableBytes: 256 << 10, cacheBytes: 0, compression: "none" },
-    { memoryBytes: 1 << 26, newIdentity, repair, tuning: { idleMs: 1e12 } },
+    {
+      durability: "sync",
+      memtableBytes: 256 << 10,
+      cacheBytes: 0,
+      compression: "none",
+      ...options,
+    },
+    { memoryBytes: 1 << 26, newIdentity, repair, tuning: { idleMs: 1e12, ...tuning } },
   );
+  const scrub = async (): Promise<void> => {
+    const { repair } = healer;
+    for (const table of repair.tables) await repair.scrub(table, async () => {});
+    for (const file of repair.blobFiles) await repair.scrubBlobFile(file, async () => {});
+  };
   const heal = async (): Promise<void> => {
-    for (const table of healer.repair.tables) await healer.repair.scrub(table, async () => {});
+    await scrub();
     await healer.recover(engine);
   };
-  return { engine, healer, heal, clock };
+  return { engine, healer, scrub, heal, clock };
 }
 
 type Damage = (bytes: Uint8Array, indexAt: number) => Uint8Array | undefined;
 const flip = (bytes: Uint8Array, at: number) => bytes.map((byte, i) => byte ^ Number(i === at));
 const flipDataBit: Damage = (bytes) => flip(bytes, bytes.length >> 1);
 
-/** Writes three tables and damages the middle one. */
-async function damagedDisk(damage: Damage): Promise<MemoryDisk> {
+/** Makes `overwritten` a blob. */
+const withBlobs = { blobValueBytesMin: 200 };
+const filesIn = (disk: MemoryDisk, pattern: RegExp) => disk.files().filter((f) => pattern.test(f));
+
+/** Writes three tables and damages the middle one, or its blob file. */
+async function damagedDisk(
+  damage: Damage,
+  kind = "sst",
+  options = kind === "blob" ? withBlobs : {},
+) {
   const disk = new MemoryDisk();
-  const { engine, healer } = await open(disk);
+  const { engine, healer } = await open(disk, options);
   await engine.putMany([...engineKeys, metaKey("ring")].map((key) => [key, "old"] as const));
   await engine.compact();
   await engine.putMany([...engineKeys, metaKey("ring")].map((key) => [key, overwritten] as const));
@@ -61,9 +88,10 @@ async function damagedDisk(damage: Damage): Promise<MemoryDisk> {
   await engine.flush();
   expect(healer.repair.tables).toHaveLength(3);
   await engine.close();
-  const path = `/db/${String(number).padStart(6, "0")}.sst`;
+  const path = `/db/${String(number).padStart(6, "0")}.${kind}`;
   const bytes = disk.bytesOf(path);
-  const damaged = damage(bytes, decodeMetadataFromFile(bytes, number).offsets.at(-1)!);
+  const indexAt = kind === "sst" ? decodeMetadataFromFile(bytes, number).offsets.at(-1)! : 0;
+  const damaged = damage(bytes, indexAt);
   if (damaged === undefined) disk.removeSync(path);
   else disk.replace(path, damaged);
   return disk;
@@ -136,9 +164,9 @@ test("a reworded error from a read or a worker thread still starts a repair", as
   await engine.close();
 });
 
-test("a quarantine survives a power cut at every disk operation", async () => {
+test.each(["sst", "blob"])("the quarantine of a .%s file survives any power cut", async (kind) => {
   const images: MemoryDisk[] = [];
-  const damaged = await damagedDisk((bytes) => flip(bytes, 20));
+  const damaged = await damagedDisk((bytes) => flip(bytes, 20), kind);
   const disk: MemoryDisk = damaged.clone(() => {
     images.push(disk.crash({ survival: 0 }), disk.crash({ survival: 1 }));
   });
@@ -176,14 +204,16 @@ test.each([
   await engine.close();
 });
 
-test.each([
-  { fault: "a sector fails for 5 s", failsAt: 9_000, forMs: 5_000, losesKeys: false },
-  { fault: "all reads fail for 20 s", failsAt: undefined, forMs: 20_000, losesKeys: false },
-  { fault: "a sector always fails", failsAt: 9_000, forMs: 1e9, losesKeys: true },
-])("only a bad sector loses keys: $fault", async ({ failsAt, forMs, losesKeys }) => {
-  const disk = await damagedDisk((bytes) => bytes);
+test.each(
+  [
+    { fault: "a sector fails for 5 s", failsAt: 9_000, forMs: 5_000, losesKeys: false },
+    { fault: "all reads fail for 20 s", failsAt: undefined, forMs: 20_000, losesKeys: false },
+    { fault: "a sector always fails", failsAt: 9_000, forMs: 1e9, losesKeys: true },
+  ].flatMap((fault) => ["sst", "blob"].map((kind) => ({ kind, ...fault }))),
+)("only a bad sector loses keys: $fault, $kind", async ({ kind, failsAt, forMs, losesKeys }) => {
+  const disk = await damagedDisk((bytes) => bytes, kind);
   const { engine, healer, heal, clock } = await open(disk);
-  const name = `0${healer.repair.tables[1]!.number}.sst`;
+  const name = `0${healer.repair.tables[1]!.number}.${kind}`;
   const until = clock.elapsed() + forMs;
   const openFile = disk.openSync.bind(disk);
   vi.spyOn(disk, "openSync").mockImplementation((path, mode) => {
@@ -204,3 +234,192 @@ test.each([
   expect((await countLostKeys(engine, healer)) > 0).toBe(losesKeys);
   await engine.close();
 });
+
+const recordBytes = recordHeaderBytes + overwritten.length;
+/** The blob file holds the ring, then 200 values in key order. Half of those are overwritten. */
+const blobOwners = keys
+  .map((_, i) => i)
+  .filter((i) => i % 3 !== 0)
+  .sort((a, b) => Buffer.compare(engineKeys[a]!, engineKeys[b]!));
+const recordAt = (remainder: number) =>
+  recordBytes * (1 + blobOwners.findIndex((i) => i % 3 === remainder));
+const liveInSecondHalf = blobOwners.slice(100).filter((i) => i % 3 === 1).length;
+
+test.each<[string, Damage, number]>([
+  ["a bad value", (bytes) => flip(bytes, recordAt(1) + 50), 1],
+  ["a bad record length", (bytes) => flip(bytes, recordAt(1) + 7), 1],
+  ["a bad overwritten value", (bytes) => flip(bytes, recordAt(2) + 50), 0],
+  ["a bad value of node metadata", (bytes) => flip(bytes, 20), 0],
+  ["extra bytes", (bytes) => Uint8Array.of(...bytes, 0), 0],
+  ["a truncation", (bytes) => bytes.slice(0, 101 * recordBytes), liveInSecondHalf],
+  ["a deletion", () => undefined, 100],
+])("a blob file loses only its unreadable values after %s", async (_, damage, lost) => {
+  const disk = await damagedDisk(damage, "blob");
+  const damaged = filesIn(disk, /blob$/).map((path) => disk.bytesOf(path));
+  const { engine, healer, heal } = await open(disk, withBlobs);
+  const file = blobName(healer.repair.blobFiles[0]!.number);
+  await heal();
+  await heal();
+  const [entry, ...others] = loadDamageLog(healer.repair);
+  expect([entry!.file, others, healer.repair.pending]).toEqual([file, [], []]);
+  expect(entry!.tokens.length).toBeLessThanOrEqual(lost);
+  expect(await countLostKeys(engine, healer)).toBe(lost);
+  await engine.compact();
+  expect(await countLostKeys(engine, healer)).toBe(lost);
+  await engine.close();
+  expect(disk.files()).not.toContain(`/db/${file}`);
+  expect(filesIn(disk, /lost/).map((path) => disk.bytesOf(path))).toEqual(damaged);
+});
+
+/** Unlike `compact`, copies the references to a blob file instead of relocating its values. */
+async function compactLevel0(engine: Engine): Promise<void> {
+  for (let i = 0; i < 12; i++) {
+    await engine.put(metaKey("vote"), "newer");
+    await engine.put(engineKeys[2]!, "newest");
+    await engine.flush();
+  }
+  await expect.poll(() => engine.stats().backgroundJobs).toBe(0);
+  expect(engine.stats().compactions).toBeGreaterThan(0);
+}
+
+test("damage in a record that no table refers to is reported once", async () => {
+  const disk = await damagedDisk((bytes) => flip(bytes, recordAt(2) + 50), "blob");
+  const { engine, healer, scrub, heal } = await open(disk, withBlobs);
+  const [{ number }] = healer.repair.blobFiles;
+  await compactLevel0(engine);
+  expect(healer.repair.blobFiles).toMatchObject([{ referencedBytes: 101 * recordBytes }]);
+  await heal();
+  await scrub();
+  expect(healer.repair.pending).toEqual([]);
+  expect(loadDamageLog(healer.repair)).toMatchObject([{ file: blobName(number), tokens: [] }]);
+  expect(await countLostKeys(engine, healer)).toBe(0);
+  await engine.close();
+});
+
+test("writes continue after a relocation finds a damaged blob file", async () => {
+  const disk = await damagedDisk((bytes) => flip(bytes, recordAt(1) + 50), "blob");
+  const { engine, healer } = await open(disk, withBlobs);
+  await expect(engine.compact()).rejects.toMatchObject({ code: "CORRUPTION" });
+  expect(healer.repair.pending).toMatchObject([{ file: expect.stringMatching(/blob$/) }]);
+  await engine.put(engineKeys[2]!, "newest");
+  await healer.recover(engine);
+  await engine.compact();
+  expect(await countLostKeys(engine, healer)).toBe(1);
+  await engine.close();
+});
+
+test("metadata survives if compactions move its reference to a damaged blob file", async () => {
+  const disk = await damagedDisk((bytes) => flip(bytes, 20), "blob");
+  const { engine, healer } = await open(disk, withBlobs);
+  await compactLevel0(engine);
+  await healer.recover(engine);
+  expect(await countLostKeys(engine, healer)).toBe(0);
+  await engine.close();
+});
+
+test("the scrub reads records that cross or exceed its read size", async () => {
+  const disk = new MemoryDisk();
+  const { engine, healer } = await open(disk, { memtableBytes: 4 << 20 });
+  const sizes = [(256 << 10) - 20, 100_000, 600_000, 200_000, 2_000];
+  await engine.putMany(sizes.map((size, i) => [Uint8Array.of(9, i), new Uint8Array(size)]));
+  await engine.flush();
+  const file = healer.repair.blobFiles[0]!;
+  const onRead = vi.fn(async (_bytes: number) => {});
+  const scrub = () => healer.repair.scrubBlobFile(file, onRead);
+  expect(await scrub()).toBeUndefined();
+  expect(onRead.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0)).toBe(file.bytes);
+  const path = `/db/${blobName(file.number)}`;
+  disk.replace(path, flip(disk.bytesOf(path), file.bytes - 1));
+  expect((await scrub())?.problem).toContain(`at byte ${file.bytes - 2_000 - recordHeaderBytes}`);
+  await engine.close();
+});
+
+test("a quarantine in format 1 keeps the relocated values in tables", async () => {
+  const disk = await damagedDisk((bytes) => flip(bytes, recordAt(1) + 50), "blob");
+  const { engine, healer, heal } = await open(disk, { ...withBlobs, formatVersion: 1 });
+  await heal();
+  expect(healer.repair.blobFiles).toEqual([]);
+  expect(await countLostKeys(engine, healer)).toBe(1);
+  await engine.close();
+});
+
+test.each<[string, Damage, number]>([
+  ["a bad data block", flipDataBit, 60],
+  ["a bad index", flip, 0],
+  ["a missing table", () => undefined, 100],
+])("a table's blobs stay readable or in lost/ after %s", async (_, damage, lostMax) => {
+  const disk = await damagedDisk(damage, "sst", withBlobs);
+  const [blobFile] = filesIn(disk, /blob$/);
+  const { engine, healer, heal } = await open(disk, withBlobs);
+  await heal();
+  expect(await countLostKeys(engine, healer)).toBeLessThanOrEqual(lostMax);
+  expect(disk.files()).toContain(`${blobFile!.replace("/db", "/db/lost")}.trimmed`);
+  healer.repair.removeTrimmedFiles();
+  expect(filesIn(disk, /lost.*blob/)).toEqual([]);
+  await engine.close();
+});
+
+test("unlisted tables and blob files are kept if a listed file is missing", async () => {
+  const disk = await damagedDisk(() => undefined, "blob");
+  for (const name of ["000900.blob", "000900.sst"])
+    disk.openSync(`/db/${name}`, "create").closeSync();
+  await (await open(disk)).engine.close();
+  expect(filesIn(disk, /000900/).sort()).toEqual(["/db/lost/000900.blob", "/db/lost/000900.sst"]);
+});
+
+const smallLevels = {
+  limits: {
+    l0Trigger: 50,
+    l0SlowAt: 100,
+    l0StopAt: 200,
+    baseBytes: 1 << 20,
+    growth: 10,
+    tableBytes: 2048,
+  },
+};
+
+test.each([1, 2, 3, 4])(
+  "a quarantine during split flushes keeps their order (seed %i)",
+  async (seed) => {
+    const random = seededRandom(seed);
+    const disk = new MemoryDisk();
+    const { engine, healer, scrub } = await open(
+      disk,
+      { ...withBlobs, memtableBytes: 64 << 10 },
+      smallLevels,
+    );
+    const model = new Map<number, string>();
+    let writes = 0;
+    const write = async (count: number): Promise<void> => {
+      for (let left = count; left > 0; left--) {
+        const i = random.below(keys.length);
+        model.set(i, `${writes++} `.padEnd(random.below(2) === 0 ? 150 : 400, "."));
+        await engine.put(engineKeys[i]!, model.get(i)!);
+      }
+    };
+    await write(1_500);
+    await engine.compact();
+    for (let i = 0; i < 3; i++) await write(80).then(() => engine.flush());
+    const level0 = healer.repair.tables.slice(0, engine.stats().levels[0]!.tables);
+    expect(level0.length).toBeGreaterThan(3);
+    const { number } = level0[random.below(level0.length)]!;
+    for (const name of seed % 2 === 0
+      ? [blobName(number)]
+      : [tableName(number), blobName(healer.repair.blobFiles.at(-1)!.number)])
+      disk.removeSync(`/db/${name}`);
+    await scrub();
+    await Promise.all([
+      write(30).then(() => engine.flush()),
+      engine.flush(),
+      healer.recover(engine),
+    ]);
+    expect(healer.repair.pending).toEqual([]);
+    const marked = affectedPartitions(loadDamageLog(healer.repair), partitions);
+    const values = await engine.getMany(engineKeys, { valueEncoding: "utf8" });
+    const isRight = (key: Key, i: number) =>
+      values[i] === model.get(i) ||
+      (values[i] === undefined && marked.includes(partitionOf(key, partitions)));
+    expect(keys.filter((key, i) => !isRight(key, i))).toEqual([]);
+    await engine.close();
+  },
+);

@@ -215,7 +215,7 @@ function isScrubReport(value: unknown): value is ScrubReport {
   return (
     typeof isRunning === "boolean" &&
     (failure === null || typeof failure === "string") &&
-    hasNonNegativeFields(value, ["tables", "bytes"]) &&
+    hasNonNegativeFields({ blobFiles: 0, ...value }, ["tables", "blobFiles", "bytes"]) &&
     isListOf(problems, isTableProblem) &&
     isListOf(damagedTables, isTableProblem)
   );

@@ -1,6 +1,6 @@
-/** Reports of damaged tables and of the scrub that finds them. */
+/** Reports of damaged tables and blob files, and of the scrub that finds them. */
 
-/** A damaged table file whose data has not been restored. */
+/** A damaged table or blob file whose data has not been restored. */
 export interface DamagedTable {
   /** The file's name in the data directory. A quarantine moves it to `lost/`. */
   readonly file: string;
@@ -25,6 +25,8 @@ export function isScrubAction(value: unknown): value is ScrubAction {
 export interface ScrubProgress {
   readonly isRunning: boolean;
   readonly tables: number;
+  /** Absent in the report of a node older than 0.3.0. */
+  readonly blobFiles?: number;
   readonly bytes: number;
   /** The damage that this scrub found. It may already be repaired. */
   readonly problems: readonly Omit<DamagedTable, "state">[];

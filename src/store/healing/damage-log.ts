@@ -1,5 +1,5 @@
 /**
- * The `damage` metadata record: a JSON list of the quarantined tables whose keys have not been
+ * The `damage` metadata record: a JSON list of the quarantined files whose keys have not been
  * refilled. It is synced before a quarantine takes effect, so a restart resumes the rebuild.
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
@@ -15,6 +15,7 @@ import {
   decodeReplicaState,
   encodeReplicaState,
 } from "../../core/rebalance/replica-state-record.ts";
+import { partitionsMax } from "../../core/ring/check-ring.ts";
 import { kindData, metaKey } from "../keyspace.ts";
 
 /** An inclusive range of the upper 32 bits of key tokens. */
@@ -30,6 +31,8 @@ export interface DamageEntry extends TableDamage {
 const recordKey = metaKey("damage");
 const writeOptions = { sync: true, useReservedSpace: true };
 const tokenCount = 2 ** 32;
+/** The width of the smallest partition that a ring can have. */
+const tokenStep = tokenCount / partitionsMax;
 
 export function loadDamageLog(repair: TableRepair): readonly DamageEntry[] {
   const bytes = repair.readMetadata(recordKey);
@@ -41,7 +44,7 @@ export function saveDamageLog(engine: Engine, entries: readonly DamageEntry[]): 
 }
 
 export function toDamageEntry({ file, problem, ranges }: TableLoss): DamageEntry {
-  return { file, problem, tokens: ranges.flatMap(toTokenRanges), isLost: false };
+  return { file, problem, tokens: coalesce(ranges.flatMap(toTokenRanges)), isLost: false };
 }
 
 export function affectedPartitions(entries: readonly DamageEntry[], count: number): Partition[] {
@@ -66,6 +69,21 @@ export async function markRebuilding(
   if (state === undefined) return;
   for (const partition of affectedPartitions(entries, count)) state.complete[partition] = 0;
   await engine.put(key, encodeReplicaState(state.epoch, state.complete), writeOptions);
+}
+
+/**
+ * Joins the ranges that no ring can put an unaffected partition between. This limits the size of an
+ * entry, because a blob file can lose thousands of scattered keys.
+ */
+function coalesce(ranges: readonly TokenRange[]): TokenRange[] {
+  const joined: [number, number][] = [];
+  for (const [first, last] of ranges.toSorted((a, b) => a[0] - b[0])) {
+    const previous = joined.at(-1);
+    if (previous && Math.floor(first / tokenStep) <= Math.floor(previous[1] / tokenStep) + 1)
+      previous[1] = Math.max(previous[1], last);
+    else joined.push([first, last]);
+  }
+  return joined;
 }
 
 /** Returns no range for lost hints: anti-entropy delivers those writes from the other owners. */

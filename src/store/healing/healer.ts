@@ -1,5 +1,5 @@
 /**
- * Runs a node's store and repairs its damaged tables:
+ * Runs a node's store and repairs its damaged tables and blob files:
  *
  * 1. Write the replacement tables while the store keeps serving.
  * 2. Queue new work, close the store, and durably mark the affected partitions as rebuilding.
@@ -176,7 +176,7 @@ export class Healer {
     try {
       if (!this.#isClosed) {
         state.store = await this.#openStore(state.options).catch(async (error: unknown) => {
-          // Requests are queued, so quarantine more tables only if the store cannot open otherwise.
+          // Requests are queued, so quarantine more files only if the store cannot open otherwise.
           if (!isTableDamage(error) || !this.repair.report(error)) throw error;
           await this.recover(engine);
           for (const partition of affectedPartitions(this.#entries, partitions))
@@ -201,7 +201,8 @@ export class Healer {
       added = losses.map(toDamageEntry);
       await prepare(added);
       const known = this.#opened === undefined ? loadDamageLog(this.repair) : this.#entries;
-      const others = known.filter(({ file }) => !added.some((entry) => entry.file === file));
+      const addedFiles = new Set(added.map(({ file }) => file));
+      const others = known.filter(({ file }) => !addedFiles.has(file));
       this.#entries = [...others, ...added];
       await saveDamageLog(engine, this.#entries);
     });
@@ -212,9 +213,15 @@ export class Healer {
   #updateEntries(): void {
     if (this.#queuedWork !== undefined) return;
     const { partitions, refillState } = this.#state.options;
+    // Thousands of blob files can affect the same partitions.
+    const stateByPartition: RefillState[] = [];
+    const stateOf = (partition: Partition) => {
+      stateByPartition[partition] ??= refillState(partition);
+      return stateByPartition[partition];
+    };
     this.#entries = this.#entries.flatMap((entry) => {
       const affected = affectedPartitions([entry], partitions);
-      const states = affected.map(refillState);
+      const states = affected.map(stateOf);
       const isLost = states.includes("no-other-replica");
       if (entry.isLost || (!isLost && states.includes("rebuilding"))) return [entry];
       this.#hasUnsavedEntries = true;
@@ -229,7 +236,7 @@ export class Healer {
     if (!this.#hasUnsavedEntries) return;
     this.#hasUnsavedEntries = false;
     await saveDamageLog(this.#state.options.engine, this.#entries);
-    if (this.#entries.length === 0) this.repair.removeTrimmedTables();
+    if (this.#entries.length === 0) this.repair.removeTrimmedFiles();
   }
 
   #damagedTables(): DamagedTable[] {

@@ -1,4 +1,4 @@
-/** Reads all tables periodically or on request, to find damage in data that no client reads. */
+/** Reads all tables and blob files, periodically or on request, to find damage in unread data. */
 import type { TableDamage, TableRepair } from "../../../native-free-engine/online-repair.ts";
 import type { ScrubProgress } from "../../core/base/damage.ts";
 import { messageOf } from "../../errors.ts";
@@ -82,6 +82,11 @@ export class Scrubber {
       if (damage !== undefined) progress.problems.push(damage);
       progress.tables += 1;
     }
+    for (const file of repair.blobFiles) {
+      const damage = await repair.scrubBlobFile(file, onRead);
+      if (damage !== undefined) progress.problems.push(damage);
+      progress.blobFiles += 1;
+    }
     await repair.saveMetadata();
     this.totals.passes += 1;
   }
@@ -91,5 +96,12 @@ type Progress = ReturnType<typeof newProgress>;
 
 function newProgress() {
   const problems: TableDamage[] = [];
-  return { isRunning: false, tables: 0, bytes: 0, problems, failure: null as string | null };
+  return {
+    isRunning: false,
+    tables: 0,
+    blobFiles: 0,
+    bytes: 0,
+    problems,
+    failure: null as string | null,
+  };
 }
