@@ -29,7 +29,7 @@ import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
 import { type HasFormatVersion, setFormatVersion } from "./base/format-version.ts";
 import { describeType } from "./base/text.ts";
 import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encoding.ts";
-import { blobUsage, garbageBytes } from "./blob/usage.ts";
+import { garbageBytes } from "./blob/usage.ts";
 import { createCheckpoint } from "./checkpoint.ts";
 import { blobFilesWithGarbage } from "./compaction/blob-relocation.ts";
 import { RangeCompaction } from "./compaction/range-compaction.ts";
@@ -37,7 +37,7 @@ import { type EngineComponents, flushMemtables } from "./components.ts";
 import { argumentError, EngineError, wrapSystemError } from "./errors.ts";
 import { toScanBounds } from "./iterator/scan.ts";
 import type { SnapshotMark } from "./iterator/visibility.ts";
-import { type KeyBounds, overlaps } from "./manifest/version.ts";
+import { type KeyBounds, liveBlobFiles, overlaps } from "./manifest/version.ts";
 import {
   batchOptionNames,
   checkOptions,
@@ -494,7 +494,7 @@ function collectEngineStats(components: EngineComponents): EngineStats {
   const { counters } = scheduler;
   const userBytes = commit.userBytes;
   const written = segments.logBytes + counters.flushBytesWritten + counters.compactionBytesWritten;
-  const blobFiles = [...blobUsage(tree.tableSet.version.levels.flat()).values()];
+  const blobFiles = liveBlobFiles(tree.tableSet.version);
   return {
     levels: tree.tableSet.version.levels.map(levelStats),
     blobFiles: blobFiles.length,

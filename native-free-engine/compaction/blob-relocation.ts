@@ -8,7 +8,7 @@ import type { BlobReference } from "../blob/reference.ts";
 import { type BlobFileUsage, blobUsage, garbageBytes } from "../blob/usage.ts";
 import { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { Disk } from "../env/disk.ts";
-import { totalTableBytes, type Version } from "../manifest/version.ts";
+import { liveBlobFiles, totalTableBytes, type Version } from "../manifest/version.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { CompactionJob } from "./job.ts";
 
@@ -22,8 +22,7 @@ const openFilesMax = 64;
 /** Returns the blob files with more than `fraction` garbage, the largest fraction first. */
 export function blobFilesWithGarbage(version: Version, fraction: number): BlobFileUsage[] {
   const fractionOf = (file: BlobFileUsage) => garbageBytes(file) / file.bytes;
-  const files = [...blobUsage(version.levels.flat()).values()];
-  return files
+  return liveBlobFiles(version)
     .filter((file) => fractionOf(file) > fraction)
     .sort((a, b) => fractionOf(b) - fractionOf(a));
 }

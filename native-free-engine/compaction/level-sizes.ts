@@ -5,7 +5,8 @@
  */
 
 import { levelCount } from "../base/limits.ts";
-import { sublevelsOf, totalTableBytes, type Version } from "../manifest/version.ts";
+import { totalReferencedBytes } from "../blob/usage.ts";
+import { liveBlobFiles, sublevelsOf, totalTableBytes, type Version } from "../manifest/version.ts";
 import type { LevelLimits } from "../options.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 
@@ -24,12 +25,17 @@ const debtMaxStallMultiple = 8;
 /**
  * Returns the level that level 0 is compacted into: the first non-empty one, or an empty level above
  * it if its target exceeds `baseBytes`. Returns 0 if that level would be above level 1.
+ *
+ * The target counts with its share of the blobs here. Flushes of large values write small tables,
+ * and merging a few of those into a base level of `baseBytes` would cost more than the values did.
  */
 export function baseLevel(version: Version, limits: LevelLimits): number {
   const first = version.levels.findIndex((tables, level) => level > 0 && tables.length > 0);
   if (first === -1) return 1;
   const targets = targetLevelBytes(version, limits);
-  const lastSmall = targets.findLastIndex((bytes) => bytes <= limits.baseBytes);
+  const blobBytes = totalReferencedBytes(liveBlobFiles(version));
+  const factor = 1 + blobBytes / totalTableBytes(version.levels.flat());
+  const lastSmall = targets.findLastIndex((bytes) => factor * bytes <= limits.baseBytes);
   return Math.max(0, Math.min(first, lastSmall));
 }
 

@@ -5,7 +5,7 @@
 
 import { assert } from "../base/assert.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
-import { totalReferencedBytes } from "../blob/usage.ts";
+import { referencedBlobBytes, totalReferencedBytes } from "../blob/usage.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { DirectoryGuard } from "../env/directory-guard.ts";
@@ -419,7 +419,10 @@ export class JobScheduler {
     }
     const level0 = new Set(plan.removed.filter(({ level }) => level === 0).map((t) => t.number));
     const inputs = plan.runs.flat().filter(({ number }) => level0.has(number));
-    const bytes = inputs.reduce((sum, table) => sum + (table.rawBytes ?? table.bytes), 0);
+    const bytes = inputs.reduce(
+      (sum, table) => sum + (table.rawBytes ?? table.bytes) + referencedBlobBytes(table),
+      0,
+    );
     const sinceMs = startMs - this.#deeperCompactionMs;
     this.#compactionBytesPerMs = this.#updatedAverage(this.#compactionBytesPerMs, bytes, sinceMs);
     this.#deeperCompactionMs = 0;

@@ -10,7 +10,7 @@ import { assert } from "../base/assert.ts";
 import { compare } from "../base/bytes.ts";
 import { blobName, tableName } from "../base/file-names.ts";
 import { levelCount } from "../base/limits.ts";
-import { blobUsage, referencedBlobBytes } from "../blob/usage.ts";
+import { type BlobFileUsage, blobUsage, referencedBlobBytes } from "../blob/usage.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
 
@@ -116,10 +116,19 @@ export interface LiveFile {
   readonly bytes: number;
 }
 
+const blobFilesByVersion = new WeakMap<Version, readonly BlobFileUsage[]>();
+
+/** Returns the usage of each blob file. Cached, because every table may list every file. */
+export function liveBlobFiles(version: Version): readonly BlobFileUsage[] {
+  const files = blobFilesByVersion.get(version) ?? [...blobUsage(version.levels.flat()).values()];
+  blobFilesByVersion.set(version, files);
+  return files;
+}
+
 /** Lists the tables of a version, then the blob files that they refer to. */
-export function liveFiles({ levels }: Version): LiveFile[] {
-  const tables = levels.flat();
-  const blobFiles = [...blobUsage(tables).values()];
+export function liveFiles(version: Version): LiveFile[] {
+  const tables = version.levels.flat();
+  const blobFiles = liveBlobFiles(version);
   return [
     ...tables.map(({ number, bytes }) => ({ name: tableName(number), bytes })),
     ...blobFiles.map(({ number, bytes }) => ({ name: blobName(number), bytes })),

@@ -397,6 +397,12 @@ test("the base level is the deepest one with a target within `baseBytes`", () =>
   expect([8000, 8001, 32_001, 128_001].map(base)).toEqual([3, 2, 1, 0]);
 });
 
+test("the blobs that a level refers to count towards the size of the base level", () => {
+  const blobFiles = [{ number: 1, bytes: 50_000, referencedBytes: 31_001 }];
+  const version = versionOf([], [], [], [fakeTable(1, "a", "z", { bytes: 1000, blobFiles })]);
+  expect(baseLevel(version, limits)).toBe(1);
+});
+
 /** Returns a table that spans all of the plan's inputs, which is the widest possible output. */
 function widestOutput(plan: CompactionPlan): { readonly table: TableInfo } {
   const tables = plan.kind === "move" ? [plan.edit.added[0]!.table] : plan.runs.flat();
