@@ -1,5 +1,5 @@
-/** Damages the tables of real node processes, and follows the repair with kvctl. */
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+/** Damages the tables and blob files of real node processes, and follows the repair with kvctl. */
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
@@ -7,10 +7,10 @@ import { connect } from "../../src/index.ts";
 import { serve } from "../support/kvctl-process.mjs";
 import { startCluster } from "./serve-process.ts";
 
-const tablesIn = (directory: string) =>
-  readdirSync(directory).filter((name) => name.endsWith(".sst"));
+const filesIn = (directory: string, suffix: string) =>
+  readdirSync(directory).filter((name) => name.endsWith(suffix));
 
-test("nodes repair a flipped bit and missing tables", { timeout: 180_000 }, async () => {
+test("nodes repair flipped bits and missing files", { timeout: 180_000 }, async () => {
   const { nodes, directories, run, close } = await startCluster(3);
   onTestFinished(close);
   const restart = async (i: number): Promise<void> => {
@@ -28,7 +28,7 @@ test("nodes repair a flipped bit and missing tables", { timeout: 180_000 }, asyn
   const client = await connect(nodes[0]!.address);
   await Promise.all(
     Array.from({ length: 200 }, (_, i) =>
-      client.set(`key ${i}`, crypto.getRandomValues(new Uint8Array(500))),
+      client.set(`key ${i}`, crypto.getRandomValues(new Uint8Array(i % 2 === 0 ? 500 : 5_000))),
     ),
   );
   await client.close();
@@ -38,22 +38,37 @@ test("nodes repair a flipped bit and missing tables", { timeout: 180_000 }, asyn
 
   // The rebuild cannot finish while the third node is down.
   await stopAndCompact(2);
-  const file = tablesIn(directories[1]!)[0]!;
-  const bytes = readFileSync(join(directories[1]!, file));
-  bytes[bytes.length >> 1]! ^= 1;
-  writeFileSync(join(directories[1]!, file), bytes);
-  const stdout = expect.stringContaining(`damaged table on node 2: ${file}`);
+  const files = [".sst", ".blob"].map((suffix) => filesIn(directories[1]!, suffix)[0]!);
+  for (const file of files) {
+    const bytes = readFileSync(join(directories[1]!, file));
+    bytes[bytes.length >> 1]! ^= 1;
+    writeFileSync(join(directories[1]!, file), bytes, { flag: "r+" });
+  }
+  const lines = [
+    `damaged table on node 2: ${files[0]}`,
+    `damaged blob file on node 2: ${files[1]}`,
+  ];
+  const stdout = expect.stringMatching(
+    new RegExp(lines.map((line) => `(?=.*${line})`).join(""), "s"),
+  );
   expect(await run("verify")).toMatchObject({ code: 1, stdout });
   expect(await run("status")).toMatchObject({ code: 9, stdout });
   expect(await run("repair")).toMatchObject({ code: 9, stdout });
   const metrics = await (await fetch(`http://${nodes[1]!.address}/metrics`)).text();
-  expect(metrics).toContain("\neverwrite_damaged_tables 1\n");
+  expect(metrics).toContain("\neverwrite_damaged_tables 2\n");
 
   // These tables also hold the third node's identity and ring.
-  for (const name of tablesIn(directories[2]!)) rmSync(join(directories[2]!, name));
+  for (const name of filesIn(directories[2]!, ".sst")) rmSync(join(directories[2]!, name));
   await restart(2);
   expect(await run("status", "--wait", "60s")).toMatchObject({ code: 0 });
-  expect(await run("verify")).toMatchObject({ code: 0 });
+
+  await stopAndCompact(0);
+  for (const name of filesIn(directories[0]!, ".blob")) rmSync(join(directories[0]!, name));
+  await restart(0);
+  expect(await run("status", "--wait", "60s")).toMatchObject({ code: 0 });
+  const verified = await run("verify", "--json");
+  expect(verified.code).toBe(0);
+  expect(JSON.parse(verified.stdout).nodes[1].blobFiles).toBeGreaterThan(0);
   expect((await run("export")).stdout.match(/"key \d+"/g)).toHaveLength(200);
-  expect(existsSync(join(directories[1]!, "lost", file))).toBe(true);
+  expect(filesIn(join(directories[1]!, "lost"), "")).toEqual(expect.arrayContaining(files));
 });

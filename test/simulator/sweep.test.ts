@@ -38,3 +38,15 @@ test("a corrupt block is repaired or reported, and never replicated or returned"
   expect(refused).toBeGreaterThan(0);
   expect(reported).toBeGreaterThan(0);
 }, 3_600_000);
+
+test("a node repairs a corrupt block of a blob file", async () => {
+  const sweep = await CorruptionSweep.prepare(seed, { hasBlobs: true });
+  const sample = sampleFaults(sweep.faults.filter(({ path }) => path.endsWith(".blob")));
+  // Take one of the three kinds of corruption for each sampled block.
+  const faults = sample.filter((_, i) => isFullSweep || i % 3 === Math.floor(i / 3) % 3);
+  expect(faults.length).toBeGreaterThan(0);
+  for (const fault of faults) {
+    const result = await sweep.checkFault(fault);
+    expect(result, `SEED=${seed}`).toMatchObject({ isRefused: false, violations: [] });
+  }
+}, 3_600_000);

@@ -41,20 +41,23 @@ export interface SweepResult {
 
 export class CorruptionSweep {
   readonly #cluster: SimCluster;
+  readonly #hasBlobs: boolean;
   readonly #images = new Map<NodeId, HostImage>();
   /** The latest value of each key, or "" if it is deleted. */
   readonly #expected = new Map<string, string>();
   readonly #allValues = new Map<string, readonly string[]>();
 
-  static async prepare(seed: number): Promise<CorruptionSweep> {
-    const cluster = new SimCluster({ seed, nodes: 3, partitions: 8 });
-    const sweep = new CorruptionSweep(cluster);
+  /** With `hasBlobs`, the values are in blob files, and the nodes repair damage themselves. */
+  static async prepare(seed: number, { hasBlobs = false } = {}): Promise<CorruptionSweep> {
+    const cluster = new SimCluster({ seed, nodes: 3, partitions: 8, selfHealing: hasBlobs });
+    const sweep = new CorruptionSweep(cluster, hasBlobs);
     await sweep.#populate();
     return sweep;
   }
 
-  private constructor(cluster: SimCluster) {
+  private constructor(cluster: SimCluster, hasBlobs: boolean) {
     this.#cluster = cluster;
+    this.#hasBlobs = hasBlobs;
   }
 
   /** All faults to test: each kind of corruption for each used disk block of the victim node. */
@@ -139,7 +142,7 @@ export class CorruptionSweep {
   async #write(from: number, to: number, version: string): Promise<void> {
     for (const key of keys.slice(from, to)) {
       const isDelete = version === "last" && keys.indexOf(key) % 4 === 0;
-      const value = isDelete ? undefined : `${key}, ${version}. `.repeat(12);
+      const value = isDelete ? undefined : `${key}, ${version}. `.repeat(this.#hasBlobs ? 90 : 12);
       const { context } = await get(this.#cluster, 1, key);
       const result = await put(this.#cluster, 1, key, value, { context });
       if (result?.kind !== "stored") throw new Error(`${key} is not stored`);
@@ -269,17 +272,19 @@ export class CorruptionSweep {
 
   /**
    * Checks the corrupted node's store. It must hold no wrong value, and it may lack a key only if
-   * the node reported the damage.
+   * the node reported the damage. A node that repairs itself must have every key again.
    */
   async #checkVictim(isReported: boolean): Promise<string[]> {
     const violations: string[] = [];
     if (!this.#cluster.live.includes(victim)) return violations;
     for (const [key, value] of this.#expected) {
       const held = await versionsAt(this.#cluster, victim, key).catch(() => undefined);
+      if (held === undefined && this.#hasBlobs) violations.push(`the victim cannot read ${key}`);
       if (held === undefined) continue;
       const actual = held.siblings.map((each) => textOf(each.value)).join();
       if (actual === value) continue;
       if (actual !== "") violations.push(`${key} is stored as "${actual}" on the victim`);
+      else if (this.#hasBlobs) violations.push(`the victim has not refilled ${key}`);
       else if (!isReported) violations.push(`the victim lost ${key} without reporting it`);
     }
     return violations;
