@@ -1,4 +1,4 @@
-/** verify: checks every file of a database, or every table of a cluster, for corruption. */
+/** verify: checks the files of a database, or the tables and blob files of a cluster. */
 
 import type { VerifyReport } from "../../native-free-engine/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";

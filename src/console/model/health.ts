@@ -23,8 +23,8 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
   const { damagedTables = [] } = status;
   const lost = damagedTables.filter(({ state }) => state === "lost").length;
   const details = [
-    ...clause(lost, "table", "damaged with data loss"),
-    ...clause(damagedTables.length - lost, "damaged table", "being repaired"),
+    ...clause(lost, "file", "damaged with data loss"),
+    ...clause(damagedTables.length - lost, "damaged file", "being repaired"),
     ...clause(fullDisks, "disk", "full"),
     ...clause(underReplicated, "partition", "under-replicated"),
     ...clause(rebuilding, "replica", "rebuilding"),

@@ -126,8 +126,8 @@ export interface NodeConfig {
    */
   readonly vectorEntriesMax?: number | undefined;
   /**
-   * Read rate of the background scrub, which verifies the checksums of all tables. 0 disables the
-   * scrub. Default: 8 MiB.
+   * Read rate of the background scrub, which verifies the checksums of all tables and blob files.
+   * 0 disables the scrub. Default: 8 MiB.
    */
   readonly scrubBytesPerSecond?: number | undefined;
   /** Pause before each pass of the background scrub, in ms. Default: 30,000. */

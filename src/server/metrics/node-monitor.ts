@@ -113,17 +113,25 @@ export class NodeMonitor {
       counter("everwrite_read_repairs_total", "Read repairs that this node sent.", () =>
         read("readRepairs"),
       ),
-      gauge("everwrite_damaged_tables", "Damaged tables whose data is not restored yet.", () =>
-        read("damagedTables"),
+      gauge(
+        "everwrite_damaged_tables",
+        "Damaged tables and blob files whose data is not restored yet.",
+        () => read("damagedTables"),
       ),
-      counter("everwrite_table_damage_total", "Damaged tables that this node found.", () =>
-        read("damageFound"),
+      counter(
+        "everwrite_table_damage_total",
+        "Damaged tables and blob files that this node found.",
+        () => read("damageFound"),
       ),
-      counter("everwrite_scrub_bytes_total", "Table bytes that scrubs read.", () =>
-        read("scrubbedBytes"),
+      counter(
+        "everwrite_scrub_bytes_total",
+        "Bytes of tables and blob files that scrubs read.",
+        () => read("scrubbedBytes"),
       ),
-      counter("everwrite_scrub_passes_total", "Completed scrubs of all tables.", () =>
-        read("scrubPasses"),
+      counter(
+        "everwrite_scrub_passes_total",
+        "Completed scrubs of all tables and blob files.",
+        () => read("scrubPasses"),
       ),
       gauge("everwrite_transfers", "Unfinished partition transfers in the cluster.", () =>
         read("transfers"),
