@@ -10,11 +10,13 @@
 import { checksum, loadHash } from "../../native-free-engine/base/hash.ts";
 import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { LevelLimits } from "../../native-free-engine/options.ts";
+import { verifyDatabase } from "../../native-free-engine/tools/verify.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { countState } from "./crash-states.ts";
 import type { History, WriteCounts } from "./history.ts";
 import {
   type Checkpoint,
+  directory,
   openEngine,
   readContents,
   type ScriptDriver,
@@ -136,6 +138,7 @@ async function recover(
   }
   if (checks.writes) await engine.put("after the fault", "written", { sync: true });
   await engine.close();
+  if (shouldCompact) await checkFiles(disk);
   const { checkpointPath } = checks;
   const copy =
     checkpointPath === undefined
@@ -144,6 +147,15 @@ async function recover(
   const recovered = { contents, copy };
   cache.set(id, recovered);
   return recovered;
+}
+
+/** Throws if a closed database fails verification, or has leaked a blob file or a descriptor. */
+export async function checkFiles(disk: MemoryDisk): Promise<void> {
+  if (disk.openFileCount > 0) throw new Error(`${disk.openFileCount} files are still open`);
+  const { problems, blobFiles } = await verifyDatabase(disk, directory);
+  if (problems.length > 0) throw new Error(`verify: ${JSON.stringify(problems)}`);
+  const names = disk.listSync(directory).filter((name) => name.endsWith(".blob"));
+  if (names.length !== blobFiles) throw new Error(`only ${blobFiles} are live of ${names}`);
 }
 
 function withoutCompaction({ options, tuning }: Setup): Setup {

@@ -1,7 +1,7 @@
 /**
  * Seeded workloads for crash and I/O error tests. The engine's size limits are tiny, so a script
- * needs only a few hundred disk operations. It covers WAL rotation, flush, compaction, manifest
- * rollover, checkpoint, close and reopen.
+ * needs only a few hundred disk operations. It covers WAL rotation, flush, compaction, blob
+ * files, manifest rollover, checkpoint, close and reopen.
  */
 import type { Durability } from "../../native-free-engine/api.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -41,6 +41,7 @@ function generateSetup(seed: number): Setup {
       durability,
       groupCommit: seed % 3 === 1 ? "turn" : "tick",
       compression: (["none", "none", "values", "deflate"] as const)[pick(random, 4)] ?? "none",
+      blobValueBytesMin: (seed % 5) % 2 === 0 ? 48 : 1024,
     },
     tuning: {
       blockBytes: 256 << pick(random, 3),
@@ -82,7 +83,7 @@ export function generateReclaimScript(seed: number): Script {
   const { options, tuning } = generateSetup(seed);
   const limits = { ...tinyLimits, l0Trigger: 6, baseBytes: 1 << 20 };
   const setup = {
-    options: { ...options, memtableBytes: 8192 },
+    options: { ...options, memtableBytes: 8192, blobValueBytesMin: 1024 },
     tuning: { ...tuning, limits, idleMs: 20 },
   };
   const run = async (driver: ScriptDriver): Promise<void> => {
@@ -109,6 +110,40 @@ export function generateReclaimScript(seed: number): Script {
   };
   return { name: `reclaim script ${seed}`, seed, setup, slowCalls: seed % 3 === 0, run };
 }
+
+/**
+ * Generates a script that relocates the values of blob files twice: in the space reclaimer after
+ * deletes, and in a manual compaction after overwrites. It ends with `blobScriptValues` values.
+ */
+export function generateBlobScript(seed: number): Script {
+  const { options, tuning } = generateSetup(seed);
+  const setup = {
+    options: { ...options, memtableBytes: 4096, blobValueBytesMin: 64 },
+    tuning: { ...tuning, limits: { ...tinyLimits, baseBytes: 1 << 20 }, idleMs: 20 },
+  };
+  const run = async (driver: ScriptDriver): Promise<void> => {
+    const clock = new ModelClock();
+    await driver.open(clock);
+    if (!driver.hasEngine) return;
+    const keys = Array.from({ length: 3 * blobScriptValues }, (_, i) => `key-${i}`);
+    for (const [i, key] of keys.entries()) driver.put(key, 400, i % 2 ? { ttlMs: 1e10 } : {});
+    await driver.compact();
+    for (const [i, key] of keys.entries()) if (i % 3 > 0) driver.delete(key);
+    await driver.awaitWrites();
+    await clock.runFor(12);
+    await driver.checkReads();
+    await driver.snapshot();
+    driver.put("key-0", 400);
+    await driver.flush();
+    await driver.checkSnapshots();
+    await driver.compact();
+    await driver.checkReads();
+    await driver.close();
+  };
+  return { name: `blob script ${seed}`, seed, setup, slowCalls: seed % 3 === 0, run };
+}
+
+export const blobScriptValues = 4;
 
 /** Creates the in-memory disk for a script. `watch` is called before each disk operation. */
 export function diskFor(script: Script, watch?: () => void): MemoryDisk {

@@ -3,11 +3,19 @@
  * database must open and contain a prefix of the issued writes. That prefix must include every
  * synced write.
  */
-import { afterAll, describe, expect, test } from "vitest";
+import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { RelocatedValues } from "../../native-free-engine/compaction/blob-relocation.ts";
 import { sized } from "../support/test-size.ts";
-import { afterPowerCut, checkRecovery, checkRecoveryWithCheckpoint } from "./crash-checker.ts";
 import {
+  afterPowerCut,
+  checkFiles,
+  checkRecovery,
+  checkRecoveryWithCheckpoint,
+} from "./crash-checker.ts";
+import {
+  blobScriptValues,
   diskFor,
+  generateBlobScript,
   generateReclaimScript,
   generateScript,
   runScript,
@@ -33,6 +41,7 @@ const scripts = Array.from({ length: 4 * scale }, (_, i) => generateScript(first
 const reclaimScripts = Array.from({ length: 2 * scale }, (_, i) =>
   generateReclaimScript(firstSeed + i),
 );
+const blobScripts = Array.from({ length: scale }, (_, i) => generateBlobScript(firstSeed + i));
 
 interface Progress {
   readonly mark: WriteCounts;
@@ -78,7 +87,7 @@ async function checkWindow(script: Script, from: number): Promise<boolean> {
 }
 
 describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs }, () => {
-  test.each([...scripts, ...reclaimScripts])("$name", async (script) => {
+  test.each([...scripts, ...reclaimScripts, ...blobScripts])("$name", async (script) => {
     let from = 1;
     while (await checkWindow(script, from)) from += windowOperations;
   });
@@ -90,11 +99,24 @@ describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs 
     await engine.close();
   });
 
-  test("the scripts cover WAL, table, manifest and checkpoint operations", async () => {
+  test.each(blobScripts)("$name relocates values and frees all garbage", async (script) => {
+    const relocations = vi.spyOn(RelocatedValues.prototype, "read");
+    onTestFinished(() => relocations.mockRestore());
+    const { disk } = await runScript(script, diskFor(script));
+    expect(relocations.mock.calls.length).toBeGreaterThan(blobScriptValues);
+    await checkFiles(disk);
+    const engine = await openEngine(disk, script.setup);
+    const { blobBytes } = engine.stats();
+    await engine.close();
+    expect(Math.floor(blobBytes / 400)).toBe(blobScriptValues);
+  });
+
+  test("the scripts cover WAL, table, blob file, manifest and checkpoint operations", async () => {
     const seen = new Set<string>();
     for (const script of scripts) {
       const disk = diskFor(script);
       await runScript(script, disk);
+      await checkFiles(disk);
       for (const line of disk.journal) seen.add(line.replaceAll(/\d+/g, "0"));
     }
     const operations = [...seen];
@@ -107,6 +129,9 @@ describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs 
       /^rename CURRENT/,
       /^link 0\.sst/,
       /^sync 0\.log/,
+      /^sync 0\.blob/,
+      /^link 0\.blob/,
+      /^remove 0\.blob/,
     ]) {
       expect(operations.filter((line) => pattern.test(line))).not.toEqual([]);
     }

@@ -6,9 +6,10 @@
 import { afterAll, describe, expect, test } from "vitest";
 import { randomFrom } from "../support/random.ts";
 import { sized } from "../support/test-size.ts";
-import { afterKill, afterPowerCut, checkRecovery } from "./crash-checker.ts";
+import { afterKill, afterPowerCut, checkFiles, checkRecovery } from "./crash-checker.ts";
 import {
   diskFor,
+  generateBlobScript,
   generateReclaimScript,
   generateScript,
   runScript,
@@ -33,7 +34,11 @@ const faults = ["EIO", "EIO-sticky", "ENOSPC", "ENOSPC-sticky", "short"] as cons
 const regressionSeeds = [3201];
 const generatedSeeds = Array.from({ length: scale }, (_, i) => firstSeed + 200 + i);
 const scripts = [...regressionSeeds, ...generatedSeeds].map((seed) => generateScript(seed, 12));
-const writeFaultScripts = [...scripts, ...generatedSeeds.map(generateReclaimScript)];
+const writeFaultScripts = [
+  ...scripts,
+  ...generatedSeeds.map(generateReclaimScript),
+  ...generatedSeeds.map(generateBlobScript),
+];
 /** Number of disk operations after which a persistent fault clears. */
 const healAfter = 40;
 /** A fault is injected at every `stride`th disk operation. */
@@ -86,6 +91,12 @@ describe.each(writeFaultScripts)("$name", { timeout: crashTestTimeoutMs }, (scri
         countState();
         if (fault === "short") expect(driver.errors).toEqual([]);
         expect(driver.violations).toEqual([]);
+        expect(driver.disk.openFileCount).toBe(0);
+        // A failed job must delete its blob files, unless the fault also prevents that.
+        const isJobFault = /^(create|write|sync) \d+\.(blob|sst)/.test(
+          driver.disk.journal[operation - 1] ?? "",
+        );
+        if (isJobFault && !fault.endsWith("sticky")) await checkFiles(driver.disk);
         await checkRecoveryAfterFault(driver, operation);
       } catch (cause) {
         const where = `${script.name}: ${fault} at operation ${operation}`;
@@ -121,12 +132,33 @@ describe.each(scripts)("reads of $name", { timeout: crashTestTimeoutMs }, (scrip
         countState();
         const where = `${script.name}: ${fault} at read ${read}`;
         expect(driver.violations, where).toEqual([]);
+        expect(driver.disk.openFileCount, where).toBe(0);
         const all = driver.history.issued;
         await checkRecovery(driver.disk, script.setup, driver.history, { from: all, to: all });
       }
     },
   );
 });
+
+describe.each(generatedSeeds.map(generateBlobScript))(
+  "$name",
+  { timeout: crashTestTimeoutMs },
+  (script) => {
+    test("EIO at any read, including those of a relocation, loses no value", async () => {
+      const { reads } = (await runScript(script, diskFor(script))).disk;
+      for (let read = 1; read <= reads; read += sized({ short: 3, long: 1 })) {
+        const disk = diskFor(script);
+        disk.failReadAt(read, "EIO");
+        const driver = await runScript(script, disk);
+        countState();
+        expect(driver.violations, `read ${read}`).toEqual([]);
+        disk.heal();
+        await checkFiles(disk);
+        await checkRecovery(disk, script.setup, driver.history, afterKill(driver.history.counts));
+      }
+    });
+  },
+);
 
 test("the suite checks the required number of fault states", () => {
   expect(statesChecked()).toBeGreaterThanOrEqual(requiredStates(9000));
