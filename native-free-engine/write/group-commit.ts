@@ -361,7 +361,11 @@ export class GroupCommit {
 
   #ensureCapacity(bytes: number): boolean {
     if (this.#host.activeSegment().memtable.ensureCapacity(bytes)) return true;
+    const rollbackError = this.#lastRollbackError;
     if (!this.flushGroup() || this.#failure !== undefined) return false;
+    // A write must not succeed behind the writes that were just rolled back. It stalls, and is
+    // rejected with them.
+    if (this.#lastRollbackError !== rollbackError) return false;
     // A new memtable may start with a small buffer, so check its capacity again.
     return this.#host.rotate(bytes) && this.#host.activeSegment().memtable.ensureCapacity(bytes);
   }

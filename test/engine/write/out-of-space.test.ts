@@ -77,6 +77,16 @@ test("a write larger than the memtable follows a rolled back first write", async
   expect(await keysAfterReopening(disk.clone())).toEqual(["b"]);
 });
 
+test("a write that switches the memtable fails with the rolled back write before it", async () => {
+  const disk = new MemoryDisk();
+  const { db } = await open(disk, 4096);
+  await db.put("a", "x");
+  disk.failAt(disk.operations + 1, "ENOSPC");
+  const results = await Promise.allSettled(["b", "c"].map((key) => db.put(key, "x".repeat(3000))));
+  expect(results).toMatchObject([{ reason: refused }, { reason: refused }]);
+  expect(await keysOf(db)).toEqual(["a"]);
+});
+
 test("a memtable switch, a flush and close survive a WAL that cannot be sealed", async () => {
   const disk = new MemoryDisk();
   const { db, freeSpace } = await open(disk, 4096);
