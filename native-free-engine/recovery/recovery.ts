@@ -93,6 +93,7 @@ export function readDirectoryState(
         `${current.what}; ${salvageAdvice}`,
       );
     case "missing":
+      rejectForeignDatabase(disk, directory);
       rejectOrphanedData(fileNames);
       if (settings.createIfMissing) return { fileNames, state: undefined };
       throw new EngineError("DATABASE_MISSING", `${directory} does not exist or holds no database`);

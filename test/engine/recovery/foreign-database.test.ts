@@ -1,4 +1,4 @@
-/** Tests that open, verify, salvage and destroy reject a LevelDB directory without modifying it. */
+/** Tests that open, verify, salvage and destroy reject a LevelDB or RocksDB directory without modifying it. */
 import { expect, test } from "vitest";
 import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import { salvageDatabase } from "../../../native-free-engine/tools/salvage.ts";
@@ -16,6 +16,14 @@ const files = {
   "MANIFEST-000004": "V\xf9e\xf8\x1c\x00\x01\x01\x1aleveldb.BytewiseComparator",
 };
 
+/** Starts with RocksDB's magic number and version. */
+const rocksDbBlobs = { "000007.blob": "\x37\x8f\x24\x00\x01\x00\x00\x00records" };
+const directories = [
+  { kind: "LevelDB database", files },
+  { kind: "RocksDB database", files: { ...files, ...rocksDbBlobs, "000008.sst": "a table" } },
+  { kind: "RocksDB blob directory", files: rocksDbBlobs },
+];
+
 const attempts: Readonly<Record<string, (disk: MemoryDisk) => Promise<unknown>>> = {
   opening: (disk) => openFrozen(disk),
   "opening read-only": (disk) => openFrozen(disk, { readOnly: true }),
@@ -25,19 +33,22 @@ const attempts: Readonly<Record<string, (disk: MemoryDisk) => Promise<unknown>>>
 };
 
 for (const [name, attempt] of Object.entries(attempts)) {
-  test(`${name} leaves a LevelDB database unchanged and explains how to migrate it`, async () => {
-    const disk = new MemoryDisk();
-    disk.makeDirectorySync(directory);
-    for (const [file, content] of Object.entries(files)) {
-      disk.replace(`${directory}/${file}`, Buffer.from(content, "latin1"));
-    }
-    const before = disk.operations;
-    await expect(attempt(disk)).rejects.toMatchObject({
-      code: "DIRECTORY_INVALID",
-      message: expect.stringMatching(/LevelDB.*classic-level.*kvctl.*import/),
-    });
-    expect(disk.operations).toBe(before);
-  });
+  test.each(directories)(
+    `${name} leaves a $kind unchanged and explains how to migrate`,
+    async ({ files }) => {
+      const disk = new MemoryDisk();
+      disk.makeDirectorySync(directory);
+      for (const [file, content] of Object.entries(files)) {
+        disk.replace(`${directory}/${file}`, Buffer.from(content, "latin1"));
+      }
+      const before = disk.operations;
+      await expect(attempt(disk)).rejects.toMatchObject({
+        code: "DIRECTORY_INVALID",
+        message: expect.stringMatching(/LevelDB.*classic-level.*kvctl.*import/),
+      });
+      expect(disk.operations).toBe(before);
+    },
+  );
 }
 
 test("a corrupt CURRENT file does not make an Everwrite database look like LevelDB", async () => {
