@@ -9,7 +9,15 @@
  * "power-cut: skipped: REASON" and exits 0.
  */
 import { execFileSync, spawn } from "node:child_process";
-import { closeSync, ftruncateSync, mkdirSync, mkdtempSync, openSync, rmSync } from "node:fs";
+import {
+  closeSync,
+  ftruncateSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  rmSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -26,6 +34,8 @@ const { values } = parseArgs({
 });
 const cycles = Number(values.cycles);
 const deadline = performance.now() + 1000 * Number(values.seconds);
+/** About half of the values go to blob files. */
+const engineOptions = { memtableBytes: 16 << 10, blobValueBytesMin: 160, workers: false };
 const imageBytes = 96 << 20;
 /** Maximum time from a cycle's first write to the power cut. */
 const cutDelayMsMax = 40;
@@ -63,7 +73,7 @@ async function run() {
   let acknowledged = 0;
   let issued = 0;
   for (; counts.cycles < cycles && performance.now() < deadline; counts.cycles++) {
-    const engine = await openEngine(database, { memtableBytes: 16 << 10, workers: false });
+    const engine = await openEngine(database, engineOptions);
     const from = await recoveredCount(engine, { acknowledged, issued });
     counts.lost += issued - from;
     acknowledged = from;
@@ -94,6 +104,10 @@ async function run() {
   await engine.close();
   const report = await verifyEngine(database);
   if (!report.ok) throw new Error(`verify: ${JSON.stringify(report.problems)}`);
+  const blobNames = readdirSync(database).filter((name) => name.endsWith(".blob"));
+  if (blobNames.length !== report.blobFiles)
+    throw new Error(`only ${report.blobFiles} are live of ${blobNames}`);
+  if (report.tables > 0 && report.blobFiles === 0) throw new Error("no blob file was written");
   helper.stdin.end();
   console.log(
     `power-cut: ${counts.cycles} cycles, ${counts.acknowledged} writes acknowledged as synced, ` +

@@ -4,7 +4,7 @@
  * acknowledged write. The environment variable KILLS sets the number of kills.
  */
 import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -54,9 +54,12 @@ test(
       expect(last.recovered).toBeGreaterThanOrEqual(acknowledged);
       const { levels, report } = JSON.parse(last.otherOutput) as {
         levels: { level: number; tables: number }[];
-        report: { ok: boolean };
+        report: { ok: boolean; blobFiles: number };
       };
       expect(report.ok).toBe(true);
+      expect(report.blobFiles).toBeGreaterThan(0);
+      const blobNames = readdirSync(directory).filter((name) => name.endsWith(".blob"));
+      expect(blobNames).toHaveLength(report.blobFiles);
       expect(killsDuringOpen).toBeLessThan(kills / 2);
       expect(acknowledged).toBeGreaterThan(10 * kills);
       const deep = levels.filter(({ level }) => level > 0);

@@ -11,7 +11,12 @@ import { recoveredCount, runScript } from "./durable-script.mjs";
 
 const [directory, acknowledged, issued, workers] = process.argv.slice(2);
 
-const engine = await openEngine(directory, { memtableBytes: 32 << 10, workers: workers === "on" });
+// About half of the values go to blob files.
+const engine = await openEngine(directory, {
+  memtableBytes: 32 << 10,
+  blobValueBytesMin: 160,
+  workers: workers === "on",
+});
 const count = await recoveredCount(engine, {
   acknowledged: Number(acknowledged),
   issued: Number(issued),
