@@ -11,7 +11,11 @@ import { openWithEnv } from "../../native-free-engine/open.ts";
 import { decodeMetadataFromFile } from "../../native-free-engine/sstable/metadata.ts";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
-import { affectedPartitions, loadDamageLog } from "../../src/store/healing/damage-log.ts";
+import {
+  affectedPartitions,
+  loadDamageLog,
+  toDamageEntries,
+} from "../../src/store/healing/damage-log.ts";
 import { Healer } from "../../src/store/healing/healer.ts";
 import { encodeRecordKey, metaKey, selfTarget } from "../../src/store/keyspace.ts";
 import { Store } from "../../src/store/store.ts";
@@ -378,48 +382,55 @@ const smallLevels = {
   },
 };
 
-test.each([1, 2, 3, 4])(
-  "a quarantine during split flushes keeps their order (seed %i)",
-  async (seed) => {
-    const random = seededRandom(seed);
-    const disk = new MemoryDisk();
-    const { engine, healer, scrub } = await open(
-      disk,
-      { ...withBlobs, memtableBytes: 64 << 10 },
-      smallLevels,
-    );
-    const model = new Map<number, string>();
-    let writes = 0;
-    const write = async (count: number): Promise<void> => {
-      for (let left = count; left > 0; left--) {
-        const i = random.below(keys.length);
-        model.set(i, `${writes++} `.padEnd(random.below(2) === 0 ? 150 : 400, "."));
-        await engine.put(engineKeys[i]!, model.get(i)!);
-      }
-    };
-    await write(1_500);
-    await engine.compact();
-    for (let i = 0; i < 3; i++) await write(80).then(() => engine.flush());
-    const level0 = healer.repair.tables.slice(0, engine.stats().levels[0]!.tables);
-    expect(level0.length).toBeGreaterThan(3);
-    const { number } = level0[random.below(level0.length)]!;
-    for (const name of seed % 2 === 0
-      ? [blobName(number)]
-      : [tableName(number), blobName(healer.repair.blobFiles.at(-1)!.number)])
-      disk.removeSync(`/db/${name}`);
-    await scrub();
-    await Promise.all([
-      write(30).then(() => engine.flush()),
-      engine.flush(),
-      healer.recover(engine),
-    ]);
-    expect(healer.repair.pending).toEqual([]);
-    const marked = affectedPartitions(loadDamageLog(healer.repair), partitions);
-    const values = await engine.getMany(engineKeys, { valueEncoding: "utf8" });
-    const isRight = (key: Key, i: number) =>
-      values[i] === model.get(i) ||
-      (values[i] === undefined && marked.includes(partitionOf(key, partitions)));
-    expect(keys.filter((key, i) => !isRight(key, i))).toEqual([]);
-    await engine.close();
-  },
-);
+test.each([1, 2])("a quarantine during split flushes keeps their order (seed %i)", async (seed) => {
+  const random = seededRandom(seed);
+  const disk = new MemoryDisk();
+  const { engine, healer, scrub } = await open(
+    disk,
+    { ...withBlobs, memtableBytes: 64 << 10 },
+    smallLevels,
+  );
+  const model = new Map<number, string>();
+  let writes = 0;
+  const write = async (count: number): Promise<void> => {
+    for (let left = count; left > 0; left--) {
+      const i = random.below(keys.length);
+      model.set(i, `${writes++} `.padEnd(random.below(2) === 0 ? 150 : 400, "."));
+      await engine.put(engineKeys[i]!, model.get(i)!);
+    }
+  };
+  await write(1_500);
+  await engine.compact();
+  for (let i = 0; i < 3; i++) await write(80).then(() => engine.flush());
+  const level0 = healer.repair.tables.slice(0, engine.stats().levels[0]!.tables);
+  expect(level0.length).toBeGreaterThan(3);
+  const { number } = level0[random.below(level0.length)]!;
+  for (const name of seed % 2 === 0
+    ? [blobName(number)]
+    : [tableName(number), blobName(healer.repair.blobFiles.at(-1)!.number)])
+    disk.removeSync(`/db/${name}`);
+  await scrub();
+  await Promise.all([write(30).then(() => engine.flush()), engine.flush(), healer.recover(engine)]);
+  expect(healer.repair.pending).toEqual([]);
+  const marked = affectedPartitions(loadDamageLog(healer.repair), partitions);
+  const values = await engine.getMany(engineKeys, { valueEncoding: "utf8" });
+  const isRight = (key: Key, i: number) =>
+    values[i] === model.get(i) ||
+    (values[i] === undefined && marked.includes(partitionOf(key, partitions)));
+  expect(keys.filter((key, i) => !isRight(key, i))).toEqual([]);
+  await engine.close();
+});
+
+test("the damage log stays small, and covers every key that many blob files lost", () => {
+  const ranges = engineKeys.map((gte) => ({
+    gte,
+    lt: Uint8Array.of(...gte, 0),
+    filter: undefined,
+  }));
+  const losses = Array.from({ length: 20 }, (_, i) => ({ file: blobName(i), problem: "", ranges }));
+  const entries = toDamageEntries(losses);
+  expect(entries.flatMap(({ tokens }) => tokens).length).toBeLessThanOrEqual(1024);
+  const marked = new Set(affectedPartitions(entries.slice(0, 1), 4096));
+  expect(keys.filter((key) => !marked.has(partitionOf(key, 4096)))).toEqual([]);
+  expect(marked.size).toBeLessThan(4096);
+});

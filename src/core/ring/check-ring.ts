@@ -15,7 +15,7 @@ import {
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import { clusterProtocolOf, type Member, type RingState } from "./ring-state.ts";
 
-export const partitionsMax = 1 << 12;
+const partitionsMax = 1 << 12;
 const weightMax = 100;
 const addressCharactersMax = 300;
 const nameCharactersMax = 64;

@@ -15,7 +15,6 @@ import {
   decodeReplicaState,
   encodeReplicaState,
 } from "../../core/rebalance/replica-state-record.ts";
-import { partitionsMax } from "../../core/ring/check-ring.ts";
 import { kindData, metaKey } from "../keyspace.ts";
 
 /** An inclusive range of the upper 32 bits of key tokens. */
@@ -31,8 +30,8 @@ export interface DamageEntry extends TableDamage {
 const recordKey = metaKey("damage");
 const writeOptions = { sync: true, useReservedSpace: true };
 const tokenCount = 2 ** 32;
-/** The width of the smallest partition that a ring can have. */
-const tokenStep = tokenCount / partitionsMax;
+/** Token ranges that one quarantine records, or one per file if it has more files. */
+const rangesMax = 1024;
 
 export function loadDamageLog(repair: TableRepair): readonly DamageEntry[] {
   const bytes = repair.readMetadata(recordKey);
@@ -43,8 +42,12 @@ export function saveDamageLog(engine: Engine, entries: readonly DamageEntry[]): 
   return engine.put(recordKey, JSON.stringify(entries), writeOptions);
 }
 
-export function toDamageEntry({ file, problem, ranges }: TableLoss): DamageEntry {
-  return { file, problem, tokens: coalesce(ranges.flatMap(toTokenRanges)), isLost: false };
+export function toDamageEntries(losses: readonly TableLoss[]): DamageEntry[] {
+  const countMax = Math.max(1, Math.floor(rangesMax / losses.length));
+  return losses.map(({ file, problem, ranges }) => {
+    const tokens = coalesce(ranges.flatMap(toTokenRanges), countMax);
+    return { file, problem, tokens, isLost: false };
+  });
 }
 
 export function affectedPartitions(entries: readonly DamageEntry[], count: number): Partition[] {
@@ -72,18 +75,21 @@ export async function markRebuilding(
 }
 
 /**
- * Joins the ranges that no ring can put an unaffected partition between. This limits the size of an
- * entry, because a blob file can lose thousands of scattered keys.
+ * Joins the closest ranges until at most `countMax` remain, because each of thousands of blob files
+ * can lose thousands of scattered keys. An intact partition in a closed gap is rebuilt too.
  */
-function coalesce(ranges: readonly TokenRange[]): TokenRange[] {
-  const joined: [number, number][] = [];
-  for (const [first, last] of ranges.toSorted((a, b) => a[0] - b[0])) {
-    const previous = joined.at(-1);
-    if (previous && Math.floor(first / tokenStep) <= Math.floor(previous[1] / tokenStep) + 1)
-      previous[1] = Math.max(previous[1], last);
-    else joined.push([first, last]);
+function coalesce(ranges: readonly TokenRange[], countMax: number): readonly TokenRange[] {
+  let remaining = ranges.toSorted((a, b) => a[0] - b[0]);
+  for (let gapMax = 1 << 16; remaining.length > countMax; gapMax *= 2) {
+    const joined: [number, number][] = [];
+    for (const [first, last] of remaining) {
+      const previous = joined.at(-1);
+      if (previous && first - previous[1] <= gapMax) previous[1] = Math.max(previous[1], last);
+      else joined.push([first, last]);
+    }
+    remaining = joined;
   }
-  return joined;
+  return remaining;
 }
 
 /** Returns no range for lost hints: anti-entropy delivers those writes from the other owners. */

@@ -29,7 +29,7 @@ import {
   loadDamageLog,
   markRebuilding,
   saveDamageLog,
-  toDamageEntry,
+  toDamageEntries,
 } from "./damage-log.ts";
 import { Scrubber, type ScrubSettings } from "./scrubber.ts";
 
@@ -198,7 +198,7 @@ export class Healer {
   ): Promise<void> {
     let added: readonly DamageEntry[] = [];
     await this.repair.quarantine(async (losses: readonly TableLoss[]) => {
-      added = losses.map(toDamageEntry);
+      added = toDamageEntries(losses);
       await prepare(added);
       const known = this.#opened === undefined ? loadDamageLog(this.repair) : this.#entries;
       const addedFiles = new Set(added.map(({ file }) => file));
