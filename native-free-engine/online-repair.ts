@@ -1,4 +1,4 @@
 /** Entry point for cluster nodes, which repair damaged tables online. Not part of the public API. */
 export { openLocalEngine } from "./open-local.ts";
-export type { LostRange } from "./repair/rewrite-table.ts";
+export type { LostRange } from "./repair/lost-range.ts";
 export { type TableDamage, type TableLoss, TableRepair } from "./repair/table-repair.ts";

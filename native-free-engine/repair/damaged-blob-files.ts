@@ -13,8 +13,8 @@ import { isTableDamage } from "../errors.ts";
 import type { BlockColumns } from "../sstable/block-columns.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { TableWriter } from "../sstable/writer.ts";
+import type { LostRange } from "./lost-range.ts";
 import { type BadSectors, findBadSectors } from "./read-damaged-file.ts";
-import type { LostRange } from "./rewrite-table.ts";
 
 const valuesPerPause = 256;
 /** Limits memory. Above this number, a lost key extends the previous range of its file. */

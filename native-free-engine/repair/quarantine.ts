@@ -22,7 +22,8 @@ import { preserveFiles, trimmedSuffix } from "../recovery/lost-directory.ts";
 import { loadFilterPackage, mayContain } from "../sstable/bloom-filter.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { DamagedBlobFiles } from "./damaged-blob-files.ts";
-import { type LostRange, rewriteTable } from "./rewrite-table.ts";
+import type { LostRange } from "./lost-range.ts";
+import { rewriteTable } from "./rewrite-table.ts";
 
 interface QuarantinePlan {
   readonly edit: VersionEdit;

@@ -6,21 +6,13 @@ import type { EngineComponents } from "../components.ts";
 import { undefinedIfCorrupt } from "../errors.ts";
 import { estimateUncompressedBytes } from "../manifest/version.ts";
 import { tableFormatFor } from "../options.ts";
-import type { TableFilter } from "../sstable/bloom-filter.ts";
 import { copyEntries, decodeBlocks } from "../sstable/intact-blocks.ts";
 import { decodeMetadataFromFile } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { TableWriter } from "../sstable/writer.ts";
 import type { DamagedBlobFiles } from "./damaged-blob-files.ts";
+import type { LostRange } from "./lost-range.ts";
 import { readDamagedTable } from "./read-damaged-file.ts";
-
-/** A key range in which a file had entries that can no longer be read. */
-export interface LostRange {
-  readonly gte: Uint8Array;
-  readonly lt: Uint8Array;
-  /** The table's Bloom filter, if it is intact. It rules out most other keys of the range. */
-  readonly filter: TableFilter | undefined;
-}
 
 interface RewriteJob {
   readonly table: TableInfo;

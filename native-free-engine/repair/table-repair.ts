@@ -15,9 +15,9 @@ import { liveFiles, type Version } from "../manifest/version.ts";
 import { removeTrimmedFiles } from "../recovery/lost-directory.ts";
 import { checkFileSize } from "../recovery/recovery.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
+import type { LostRange } from "./lost-range.ts";
 import { MetadataCopy } from "./metadata-copy.ts";
 import { discardOutputs, planQuarantine } from "./quarantine.ts";
-import type { LostRange } from "./rewrite-table.ts";
 import { scrubBlobFile } from "./scrub-blob-file.ts";
 import { scrubTable } from "./scrub-table.ts";
 
