@@ -190,7 +190,7 @@ export class UpgradeLoad extends CheckedLoad {
       const other = name === "old" ? clients.new : clients.old;
       const operations = {
         put: (id) => this.#put(client, `put/${id}`, id),
-        "large put": (id) => this.#put(client, `large/${id}`, id.padEnd(4096, "x")),
+        "large put": (id) => this.#putLarge(client, id),
         overwrite: (id) => this.#replace(other, client, `overwrite/${id}`, "second"),
         delete: (id) => this.#replace(other, client, `delete/${id}`, undefined),
         ttl: (id) => this.#putWithTtl(client, id),
@@ -227,6 +227,15 @@ export class UpgradeLoad extends CheckedLoad {
 
   #put(client, key, value, options) {
     return this.write(key, value, () => client.put(key, value, options));
+  }
+
+  /** Deletes most large values again, because every scan reads the values of all buckets. */
+  async #putLarge(client, id) {
+    const key = `large/${id}`;
+    await this.#put(client, key, id.padEnd(4096, "x"), strict);
+    if (Number(id) % 20 === 0) return;
+    const { context } = await client.get(key, strict);
+    await this.write(key, undefined, () => client.delete(key, { context }));
   }
 
   /**

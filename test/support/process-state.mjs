@@ -69,10 +69,10 @@ async function collect(entries) {
   return all;
 }
 
-function openTables() {
+function openDataFiles() {
   return readdirSync("/proc/self/fd").filter((name) => {
     try {
-      return readlinkSync(`/proc/self/fd/${name}`).endsWith(".sst");
+      return /\.(sst|blob)$/.test(readlinkSync(`/proc/self/fd/${name}`));
     } catch {
       return false;
     }
@@ -220,7 +220,7 @@ const scenarios = {
     for (const found of await Promise.all(keys.map((key) => db.get(key))))
       assert.equal(found, value);
     assert.deepEqual(await db.keys().all(), keys);
-    if (+limit < 64) assert(openTables() <= limit - 10);
+    if (+limit < 64) assert(openDataFiles() <= limit - 10);
     await db.close();
   },
 
