@@ -128,15 +128,12 @@ export function generateBlobScript(seed: number): Script {
     const keys = Array.from({ length: 3 * blobScriptValues }, (_, i) => `key-${i}`);
     for (const [i, key] of keys.entries()) driver.put(key, 400, i % 2 ? { ttlMs: 1e10 } : {});
     await driver.compact();
-    await driver.awaitWrites();
-    // The history cannot represent a write that succeeds after a full disk has refused another.
-    const mayWrite = () => driver.errors.length === 0;
-    for (const [i, key] of keys.entries()) if (i % 3 > 0 && mayWrite()) driver.delete(key);
+    for (const [i, key] of keys.entries()) if (i % 3 > 0) driver.delete(key);
     await driver.awaitWrites();
     await clock.runFor(12);
     await driver.checkReads();
     await driver.snapshot();
-    if (mayWrite()) driver.put("key-0", 400);
+    driver.put("key-0", 400);
     await driver.flush();
     await driver.checkSnapshots();
     await driver.compact();

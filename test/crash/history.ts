@@ -24,6 +24,7 @@ export interface WriteCounts {
 export class History {
   readonly #live = new Map<string, string>();
   readonly #contents: string[] = [""];
+  readonly #writes: (readonly Change[])[] = [];
   readonly #keys = new Set<string>();
   #durable = 0;
   #acked = 0;
@@ -48,11 +49,16 @@ export class History {
 
   /** Keeps the writes that recovery found, marks them durable and discards the rest. */
   truncate(writeCount: number): void {
-    this.#contents.length = writeCount + 1;
-    this.#live.clear();
-    for (const [key, value] of decodePairs(this.#contents[writeCount]!)) this.#live.set(key, value);
+    this.#rewind(writeCount);
     this.#durable = writeCount;
     this.#acked = writeCount;
+  }
+
+  /** Replaces a write that was not applied with an empty one. Later writes keep their numbers. */
+  discard(write: number): void {
+    const later = this.#writes.slice(write);
+    this.#rewind(write - 1);
+    for (const each of [[], ...later]) this.issue(each);
   }
 
   /** Every key ever written. */
@@ -68,6 +74,7 @@ export class History {
       if (value === undefined) this.#live.delete(name);
       else this.#live.set(name, latin1(value));
     }
+    this.#writes.push(write);
     this.#contents.push(this.#serialize());
     return this.issued;
   }
@@ -91,6 +98,13 @@ export class History {
       if (this.#contents[writeCount] === contents) return writeCount;
     }
     return -1;
+  }
+
+  #rewind(writeCount: number): void {
+    this.#writes.length = writeCount;
+    this.#contents.length = writeCount + 1;
+    this.#live.clear();
+    for (const [key, value] of decodePairs(this.#contents[writeCount]!)) this.#live.set(key, value);
   }
 
   #serialize(): string {

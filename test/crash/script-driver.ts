@@ -6,7 +6,7 @@ import type { EngineOptions, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import type { Clock } from "../../native-free-engine/env/clock.ts";
-import { EngineError } from "../../native-free-engine/errors.ts";
+import { EngineError, isEngineError } from "../../native-free-engine/errors.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { EngineTuning } from "../../native-free-engine/options.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -235,7 +235,12 @@ export class ScriptDriver {
     const durable = sync ?? this.setup.options.durability === "sync";
     const pending = call().then(
       () => this.history.acknowledge(number, { durable }),
-      (error: unknown) => this.#recordError(error),
+      (error: unknown) => {
+        // Writes resume after a full disk, so later ones may succeed without this one.
+        if (isEngineError(error, "DISK_FULL") && error.applied === "no")
+          this.history.discard(number);
+        this.#recordError(error);
+      },
     );
     this.#pending.push(pending);
   }
