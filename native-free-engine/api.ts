@@ -432,7 +432,8 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
    * Waits for running calls, syncs the WAL and releases the lock. A running `compact` stops after
    * its current step. A running `clear`, an update that waits for an async function or a write
    * stall, and later reads and writes fail with CLOSED. Idempotent. Emits a process warning if
-   * the directory or WAL was deleted, moved or replaced after a write.
+   * the directory or WAL was deleted, moved or replaced after a write. Rejects if the WAL cannot be
+   * synced, unless an earlier call has reported that failure.
    */
   close(): Promise<void>;
 }

@@ -28,7 +28,7 @@ export async function createCheckpoint(
   // Write pending operations to the WAL. Do not await between this loop and `sealActive`, or a new
   // write could start a WAL record that is still incomplete when the WAL is sealed.
   while (!commit.flushGroup()) await commit.waitForWrites();
-  if (commit.failure !== undefined) throw commit.failure;
+  commit.throwIfFailed();
   // Do not await between this check and the creation of the first file. Otherwise two concurrent
   // checkpoints could both find the directory empty.
   const existed = disk.existsSync(directory);

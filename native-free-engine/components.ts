@@ -159,7 +159,7 @@ export async function flushMemtables(components: EngineComponents): Promise<void
   components.diskSpace.checkWriteAllowed("reserved");
   const { commit, tree, segments, scheduler } = components;
   while (!commit.flushGroup()) await commit.waitForWrites();
-  if (commit.failure !== undefined) throw commit.failure;
+  commit.throwIfFailed();
   if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0))
     throw commit.failure ?? commit.lastRollbackError;
   await scheduler.waitForFlushes();
@@ -325,6 +325,7 @@ async function shutDown(
     const lost = directoryGuard?.check();
     if (lost !== undefined && commit.userBytes > 0)
       process.emitWarning(lost.message, { code: "EVERWRITE_DIRECTORY_LOST" });
+    if (lost === undefined) await checkSyncedAfterFailure(components);
   } finally {
     await scheduler.stop();
     tableCache.deletesObsoleteFiles = false;
@@ -341,6 +342,15 @@ async function shutDown(
   }
 }
 
+/** Throws if a background failure that no call has reported leaves acknowledged writes unsynced. */
+async function checkSyncedAfterFailure({ commit, scheduler, settings }: EngineComponents) {
+  const { failure } = commit;
+  if (failure === undefined || commit.hasThrownFailure) return;
+  if (failure !== scheduler.failure && settings.durability !== "interval") return;
+  await commit.waitUntilIdle();
+  if (commit.hasUnsyncedWrites) throw failure;
+}
+
 function stalledWriteError(cause: unknown): EngineError {
   if (isResourceShortage(cause)) return resourceShortageError(cause);
   const message = "the engine was closed while the write was waiting for free disk space";
@@ -351,7 +361,7 @@ function stalledWriteError(cause: unknown): EngineError {
 async function sealLogs(components: EngineComponents): Promise<void> {
   const { tree, commit, scheduler } = components;
   if (tree.activeSegment.memtable.end > fileHeaderBytes) commit.seal(tree.activeSegment);
-  if (commit.failure !== undefined) throw commit.failure;
+  commit.throwIfFailed();
   const unflushed = [tree.activeSegment, ...tree.sealedSegments].filter(
     ({ memtable }) => memtable.end > fileHeaderBytes,
   );

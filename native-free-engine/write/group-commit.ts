@@ -99,6 +99,7 @@ export class GroupCommit {
   #isResumingWrites = false;
   #accumulatedDelayMs = 0;
   #failure: EngineError | undefined;
+  #hasThrownFailure = false;
   #lastRollbackError: EngineError | undefined;
   /** The sync that runs after a failure, to persist the writes already acknowledged. */
   #finalSync: Promise<void> | undefined;
@@ -121,6 +122,17 @@ export class GroupCommit {
   /** The error that permanently stopped writes, if any. */
   get failure(): EngineError | undefined {
     return this.#failure;
+  }
+
+  /** Whether `throwIfFailed` has reported the failure to a caller. */
+  get hasThrownFailure(): boolean {
+    return this.#hasThrownFailure;
+  }
+
+  throwIfFailed(): void {
+    if (this.#failure === undefined) return;
+    this.#hasThrownFailure = true;
+    throw this.#failure;
   }
 
   /** The DISK_FULL error of the latest rollback. Each rollback has its own error object. */
@@ -154,7 +166,7 @@ export class GroupCommit {
     expiry: number,
     sync: boolean,
   ): Promise<void> {
-    if (this.#failure !== undefined) throw this.#failure;
+    this.throwIfFailed();
     const bytes = checkedOperationBytes(kind, key, value);
     this.#userBytes += bytes;
     if (this.#stalledWrites.length > 0 || !this.#makeRoom(bytes)) {
@@ -169,7 +181,7 @@ export class GroupCommit {
 
   /** Adds a batch atomically. TTLs are counted from `now`. */
   writeBatch(batch: readonly BatchOperation[], now: number, sync: boolean): Promise<void> {
-    if (this.#failure !== undefined) throw this.#failure;
+    this.throwIfFailed();
     const writes: WriteEntry[] = [];
     let bytes = 0;
     for (const operation of batch) {

@@ -199,7 +199,7 @@ export class Updater {
       this.#overwrites.set(keyId, undefined);
       if (commit.hasStalledWrites) await this.#rejectOnClose(commit.waitForStalledWrites());
     } while (this.#overwrites.get(keyId) !== undefined);
-    if (commit.failure !== undefined) throw commit.failure;
+    commit.throwIfFailed();
     // Include memtable entries that are not in the WAL yet. If their WAL write fails, this update
     // fails too.
     const { memtable } = tree.activeSegment;
@@ -222,7 +222,7 @@ export class Updater {
     if (value === undefined && current === undefined && !sync) {
       const { lastRollbackError } = commit;
       return commit.waitForEarlierWrites().then(() => {
-        if (commit.failure !== undefined) throw commit.failure;
+        commit.throwIfFailed();
         this.#throwIfRolledBackSince(lastRollbackError);
       });
     }

@@ -31,3 +31,15 @@ test("acknowledged writes are still synced after a flush fails", async () => {
   await reopened.close();
   await engine.close();
 });
+
+test.each([false, true])("close reports a failed sync unless a put has (put: %s)", async (puts) => {
+  const disk = new MemoryDisk();
+  const clock = new ModelClock();
+  const engine = await open(disk, clock);
+  await engine.put("key", "acknowledged");
+  disk.failAt(disk.operations + 1, "EIO");
+  while (engine.stats().backgroundError === undefined) await clock.sleep(intervalMs);
+  const failing = puts ? engine.put("later", "") : engine.close();
+  await expect(failing).rejects.toMatchObject({ code: "LOG_FAILED" });
+  if (puts) await engine.close();
+});
