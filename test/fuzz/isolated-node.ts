@@ -3,6 +3,7 @@
  * but not delivered.
  */
 
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import type { Result } from "../../src/core/commands.ts";
 import type { Effect, StoreOutcome, StoreWork } from "../../src/core/events.ts";
@@ -22,7 +23,7 @@ const stepsMax = 20_000;
 const ownerIds = [1, 2, 3];
 export const ring = ringWith(membersOf(4), [ownerIds, ownerIds], {
   epoch: 5,
-  protocol: 2,
+  protocol: protocolVersionMax,
   moves: [{ partition: 1, to: [1, 2, 4] }],
 });
 
@@ -38,7 +39,7 @@ export class IsolatedNode {
     r: 2,
     w: 2,
   });
-  readonly #writer = new FrameWriter(2);
+  readonly #writer = new FrameWriter(protocolVersionMax);
   readonly sent: (readonly [to: number, message: Message])[] = [];
   readonly replies: Result[] = [];
   #now = 1000;
@@ -108,9 +109,9 @@ export class IsolatedNode {
 
 /** Encodes and decodes the message. Returns undefined if the wire format cannot represent it. */
 function roundTrip(message: Message): Message | undefined {
-  const writer = new FrameWriter(2);
+  const writer = new FrameWriter(protocolVersionMax);
   writer.add(message);
   const [bytes = new Uint8Array(0)] = writer.take();
-  const frame = decodeFrame(bytes, 2);
+  const frame = decodeFrame(bytes, protocolVersionMax);
   return frame.kind === "frame" ? frame.messages[0] : undefined;
 }

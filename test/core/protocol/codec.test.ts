@@ -6,6 +6,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { frameBytesTarget } from "../../../src/core/base/limits.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { versionRequiredBy } from "../../../src/core/protocol/extensions.ts";
@@ -55,7 +56,7 @@ describe("round trips", () => {
       fc.property(anyRing, (state) => {
         const bytes = encodeRing(state);
         expect(decodeRing(bytes)).toEqual(state);
-        expect(decodeRing(bytes.with(0, 3))).toBeUndefined();
+        expect(decodeRing(bytes.with(0, protocolVersionMax + 1))).toBeUndefined();
         expect(decodeRing(bytes.subarray(0, -1))).toBeUndefined();
       }),
       { seed, numRuns: sized({ short: 15, long: 60 }) },
