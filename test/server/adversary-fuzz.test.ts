@@ -290,6 +290,8 @@ describe("a running node", () => {
         let answer = "";
         socket.setEncoding("latin1").on("data", (chunk: string) => {
           answer += chunk;
+          // After an ordinary HTTP response, the node may keep the connection until its idle timeout.
+          if (answer.includes("\r\n")) socket.destroy();
         });
         socket.on("error", () => {});
         const ended = new Promise<void>((resolve) => socket.once("close", () => resolve()));
