@@ -36,8 +36,8 @@ export interface TableMetadata {
 
 /**
  * Decoded table metadata that a worker thread can send to the main thread. Decoding takes several
- * milliseconds per table, so it is done in the worker. The Bloom filter and the index keys are in
- * shared memory.
+ * milliseconds per table, so it is done in the worker. The message copies it. Shared memory would
+ * stay between the worker's short-lived buffers and fragment its heap: 80 MiB with 21 million keys.
  */
 export interface CloneableMetadata extends Omit<TableMetadata, "index"> {
   readonly index: KeyIndexData;
@@ -54,7 +54,7 @@ export interface BuiltTable {
   readonly metadata: CloneableMetadata;
 }
 
-/** Encodes the metadata into a SharedArrayBuffer. `metadataAt` is its file offset. */
+/** Encodes the metadata. `metadataAt` is its file offset. */
 export function encodeMetadata(
   metadataAt: number,
   contents: {
@@ -73,7 +73,7 @@ export function encodeMetadata(
   const filterAt = 4 * (offsets.length + 1) + keys.length;
   const propertiesAt = filterAt + filterHeaderBytes + filter.bits.length;
   const footerAt = propertiesAt + properties.length;
-  const encoded = new Uint8Array(new SharedArrayBuffer(footerAt + footerBytes));
+  const encoded = new Uint8Array(footerAt + footerBytes);
   for (const [i, offset] of [...offsets, metadataAt].entries()) writeU32(encoded, 4 * i, offset);
   encoded.set(keys, 4 * (offsets.length + 1));
   writeFilter(encoded, filterAt, filter);

@@ -124,10 +124,9 @@ describe("a job in a thread", () => {
     }
   });
 
-  test("returns table metadata in shared memory", async () => {
+  test("returns the table metadata that it wrote", async () => {
     const { metadataByTable } = await open().run(flushInto(1));
     const metadata = metadataByTable.get(1)!;
-    expect(metadata.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
     const file = readFileSync(tablePath(1)).subarray(metadata.offsets.at(-1));
     expect(Buffer.from(metadata.filter.bits.buffer).equals(file)).toBe(true);
   });
