@@ -44,11 +44,23 @@ export function isWorthRelocating(
   return freedBytes >= fraction * totalTableBytes(tablesReferringTo(version, files));
 }
 
-/** Returns the first files whose live values total at most `bytesMax`, and at least one file. */
-export function firstFilesWithin(
+/**
+ * Returns the files to free next, and at least one. A file is deleted only when all of its live
+ * values have been copied, so those must fit. If the first file does not, starts with the files that
+ * have the least to copy, because they make room for the others.
+ */
+export function nextFilesToFree(
   files: readonly BlobFileUsage[],
-  bytesMax: number,
+  freeBytes: number,
 ): BlobFileUsage[] {
+  const bytesMax = freeBytes / 2;
+  const fits = files[0]!.referencedBytes <= bytesMax;
+  const ordered = fits ? files : files.toSorted((a, b) => a.referencedBytes - b.referencedBytes);
+  return firstFilesWithin(ordered, bytesMax);
+}
+
+/** Returns the first files whose live values total at most `bytesMax`, and at least one file. */
+function firstFilesWithin(files: readonly BlobFileUsage[], bytesMax: number): BlobFileUsage[] {
   let bytes = 0;
   return files.filter(({ referencedBytes }, i) => {
     bytes += referencedBytes;

@@ -13,7 +13,7 @@
 import { sampleCount } from "../base/entry-sample.ts";
 import { levelCount } from "../base/limits.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
-import { type BlobFileUsage, garbageBytes } from "../blob/usage.ts";
+import { type BlobFileUsage, garbageBytes, totalReferencedBytes } from "../blob/usage.ts";
 import type { Clock } from "../env/clock.ts";
 import { type DiskSpaceMonitor, isDiskFullError } from "../env/disk-space.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
@@ -25,13 +25,13 @@ import type { LsmTree } from "../read/tree.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import {
   blobFilesWithGarbage,
-  firstFilesWithin,
   isWorthRelocating,
+  nextFilesToFree,
   tablesReferringTo,
 } from "./blob-relocation.ts";
 import { type GarbageEstimate, GarbageEstimator } from "./garbage.ts";
 import { type CompactionPlan, planPushDown, planRewrite } from "./picker.ts";
-import type { JobScheduler } from "./scheduler.ts";
+import { compactionSpaceError, type JobScheduler } from "./scheduler.ts";
 
 const expiryCheckIntervalMs = 1000;
 const fullCheckIntervalMs = 10_000;
@@ -85,7 +85,8 @@ export class SpaceReclaimer {
   #lastCheckSequence = 0;
   /** The last full check that found no work. Checks are skipped while its result still holds. */
   #cleanCheck: { version: Version; readState: string; nextExpiry: number } | undefined;
-  #cleanBlobCheck: { version: Version; fraction: number } | undefined;
+  /** The last blob check that freed nothing. It holds until `untilMs`, or until the tables change. */
+  #lastBlobCheck: { version: Version; fraction: number; untilMs: number } | undefined;
 
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
@@ -104,13 +105,16 @@ export class SpaceReclaimer {
     await this.#runningCheck;
   }
 
-  /** Frees blob files by relocating their live values, in the given order. Ends early on close. */
+  /** Frees blob files by relocating their live values, preferably in order. Ends early on close. */
   async collectBlobFiles(files: readonly BlobFileUsage[]): Promise<void> {
     for (let rest = files; rest.length > 0 && this.#isActive; ) {
-      // A file is deleted only when all of its values have been copied, so those must fit.
       const freeBytes = await this.#deps.diskSpace.compactionBytesAvailable(true);
-      const blobTargets = firstFilesWithin(rest, freeBytes / 2);
-      rest = rest.slice(blobTargets.length);
+      const blobTargets = nextFilesToFree(rest, freeBytes);
+      // A partial copy would free nothing, and would take the space that deletes need.
+      const copiedBytes = totalReferencedBytes(blobTargets);
+      if (copiedBytes > freeBytes) throw compactionSpaceError(copiedBytes, freeBytes);
+      const selected = new Set(blobTargets);
+      rest = rest.filter((file) => !selected.has(file));
       while (this.#isActive && (await this.#relocateOnce(blobTargets)));
     }
   }
@@ -176,16 +180,26 @@ export class SpaceReclaimer {
   }
 
   async #checkBlobFiles(fraction: number): Promise<void> {
-    const { tree, settings } = this.#deps;
+    const { tree, settings, clock, scheduler } = this.#deps;
     const { version } = tree.tableSet;
-    const clean = this.#cleanBlobCheck;
-    if (clean?.version === version && clean.fraction <= fraction) return;
+    const last = this.#lastBlobCheck;
+    if (last?.version === version && last.fraction <= fraction && clock.elapsed() < last.untilMs)
+      return;
     const files = blobFilesWithGarbage(version, fraction);
     const bytes = files.reduce((sum, file) => sum + garbageBytes(file), 0);
     const isEnough = bytes > 0 && bytes >= garbageBytesMin(version, settings.memtableBytes);
-    if (isEnough && isWorthRelocating(version, files, garbageFractionMin))
+    if (!isEnough || !isWorthRelocating(version, files, garbageFractionMin)) {
+      this.#lastBlobCheck = { version, fraction, untilMs: Number.POSITIVE_INFINITY };
+      return;
+    }
+    try {
       await this.collectBlobFiles(files);
-    else this.#cleanBlobCheck = { version, fraction };
+    } catch (error) {
+      // `#handleError` would postpone the full checks at every retry. Only they find new deletes,
+      // which reduce the values to copy.
+      if (!isDiskFullError(error) || scheduler.hasManifestFailed) throw error;
+      this.#lastBlobCheck = { version, fraction, untilMs: clock.elapsed() + retryDelayMs };
+    }
   }
 
   async #checkTables(isBusy: boolean): Promise<void> {

@@ -656,7 +656,7 @@ class CompactionSpaceLimiter {
     const freeBytes = await this.#diskSpace.compactionBytesAvailable(isManual);
     const checkFreeSpace = async (count: number): Promise<void> => {
       const left = await this.#diskSpace.compactionBytesAvailable(isManual);
-      if (left < bytes / count) throw diskFullError(bytes, left);
+      if (left < bytes / count) throw compactionSpaceError(bytes, left);
     };
     if (bytes <= freeBytes)
       return { subcompactionBytesMax: Number.POSITIVE_INFINITY, checkFreeSpace };
@@ -664,14 +664,14 @@ class CompactionSpaceLimiter {
     const subcompactionBytesMax = freeBytes / 2;
     const wasTried = !isManual && version === this.#lastAttemptVersion;
     if (wasTried || bytes > lowSpaceSubcompactionsMax * subcompactionBytesMax)
-      throw diskFullError(bytes, freeBytes);
+      throw compactionSpaceError(bytes, freeBytes);
     this.#lastAttemptVersion = version;
     return { subcompactionBytesMax, checkFreeSpace };
   }
 }
 
-function diskFullError(bytes: number, freeBytes: number): EngineError {
+export function compactionSpaceError(bytes: number, freeBytes: number): EngineError {
   const left = formatMebibytes(Math.max(0, freeBytes));
-  const problem = `cannot compact ${formatMebibytes(bytes)} of tables: only ${left} is free`;
+  const problem = `cannot compact ${formatMebibytes(bytes)}: only ${left} is free`;
   return new EngineError("DISK_FULL", `${problem}, excluding reserved space; free some disk space`);
 }

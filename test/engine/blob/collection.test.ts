@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
+import { resolveEngineSettings } from "../../../native-free-engine/options.ts";
 import { newIdentity } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
@@ -17,7 +18,8 @@ async function openFilled(removedTtlMs: number) {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const env = { disk, clock, workers: inlineWorkers(disk, clock) };
-  const context = { memoryBytes: 1 << 26, newIdentity, tuning: { reserveBytes } };
+  const limits = { ...resolveEngineSettings({ memtableBytes }, { memoryBytes: 0 }).tuning.limits };
+  const context = { memoryBytes: 1 << 26, newIdentity, tuning: { reserveBytes, limits } };
   const options = { memtableBytes, valueEncoding: "utf8", compression: "none" } as const;
   const db = await openWithEnv(env, "/db", options, context);
   onTestFinished(() => db.close());
@@ -31,7 +33,13 @@ async function openFilled(removedTtlMs: number) {
     }
   };
   const deleteKeys = () => db.deleteMany(keys.filter((key) => !keptKeys.includes(key)));
-  return { db, disk, clock, wait, deleteKeys };
+  const fillDisk = async (freeFraction: number) => {
+    await wait(1);
+    const usedBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
+    disk.capacityBytes = usedBytes + freeFraction * reserveBytes;
+    while (!db.stats().diskFull) await wait(1);
+  };
+  return { db, disk, clock, limits, wait, deleteKeys, fillDisk };
 }
 
 test("a relocated value keeps its expiry", async () => {
@@ -51,13 +59,10 @@ test.each([
 ])(
   "puts resume on a disk that is full of %s blobs (%d of the reserve free)",
   async (removal, free) => {
-    const { db, disk, clock, wait, deleteKeys } = await openFilled(
+    const { db, disk, clock, wait, deleteKeys, fillDisk } = await openFilled(
       removal === "expired" ? 1e6 : 1e9,
     );
-    await wait(1);
-    const usedBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
-    disk.capacityBytes = usedBytes + free * reserveBytes;
-    while (!db.stats().diskFull) await wait(1);
+    await fillDisk(free);
     await expect(db.put("new", "x")).rejects.toMatchObject({ code: "DISK_FULL" });
     if (removal === "deleted") await deleteKeys();
     clock.advanceWall(1e6);
@@ -70,3 +75,43 @@ test.each([
     );
   },
 );
+
+/** Collection has rewritten the values into blob files that are larger than the reserve. */
+async function openWithLargeFiles() {
+  const fixture = await openFilled(1e9);
+  await fixture.db.deleteMany(keys.filter((_, i) => i % 10 === 9));
+  await fixture.db.compact();
+  return fixture;
+}
+
+const halfOfKeys = keys.filter((_, i) => i % 10 < 5);
+
+test("on a full disk, small blob files are freed first to make room for large ones", async () => {
+  const { db, wait, fillDisk } = await openWithLargeFiles();
+  const newKeys = keys.slice(0, 200).map((key) => key.replace("key", "new"));
+  for (const key of newKeys) await db.put(key, valueFor(key));
+  await db.flush();
+  await fillDisk(0.75);
+  await db.deleteMany([...halfOfKeys, ...newKeys.filter((_, i) => i % 2 === 0)]);
+  await wait(60);
+  const { diskFull, blobBytes, blobGarbageBytes } = db.stats();
+  expect(diskFull).toBe(false);
+  expect(blobGarbageBytes).toBeLessThan(blobBytes / 10);
+});
+
+test("a full disk keeps its reserve while no blob file can be copied whole", async () => {
+  const { db, limits, wait, fillDisk } = await openWithLargeFiles();
+  // Spread the references to each file over several tables.
+  limits.tableBytes = 512;
+  for (const key of [`${keys[0]}a`, `${keys.at(-1)}a`]) await db.put(key, "small");
+  await db.compact();
+  await fillDisk(0.75);
+  const { blobBytes } = db.stats();
+  await db.deleteMany(halfOfKeys);
+  await expect(db.compact()).rejects.toMatchObject({ code: "DISK_FULL" });
+  await wait(60);
+  expect(db.stats()).toMatchObject({ diskFull: true, blobBytes });
+  await db.deleteMany(keys);
+  await wait(60);
+  expect(db.stats()).toMatchObject({ diskFull: false, blobBytes: 0 });
+});
