@@ -159,7 +159,7 @@ export async function flushMemtables(components: EngineComponents): Promise<void
   components.diskSpace.checkWriteAllowed("reserved");
   const { commit, tree, segments, scheduler } = components;
   while (!commit.flushGroup()) await commit.waitForWrites();
-  commit.throwIfFailed();
+  if (commit.failure !== undefined) throw commit.failure;
   if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0))
     throw commit.failure ?? commit.lastRollbackError;
   await scheduler.waitForFlushes();

@@ -388,6 +388,7 @@ export class LsmEngine implements Engine, HasFormatVersion {
 
   async #flush(): Promise<void> {
     this.#checkWritable();
+    this.#components.commit.throwIfFailed();
     await flushMemtables(this.#components);
   }
 

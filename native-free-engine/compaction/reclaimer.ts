@@ -17,7 +17,7 @@ import { type BlobFileUsage, garbageBytes, totalReferencedBytes } from "../blob/
 import type { Clock } from "../env/clock.ts";
 import { type DiskSpaceMonitor, isDiskFullError } from "../env/disk-space.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
-import { EngineError, isResourceShortage } from "../errors.ts";
+import { isEngineError, isResourceShortage } from "../errors.ts";
 import { type SnapshotMark, VersionRetention } from "../iterator/visibility.ts";
 import { liveFiles, type Version } from "../manifest/version.ts";
 import type { EngineSettings } from "../options.ts";
@@ -154,9 +154,10 @@ export class SpaceReclaimer {
     const { scheduler } = this.#deps;
     // Without a manifest, each retry would leave its output tables on the disk.
     if (this.#isActive && scheduler.hasManifestFailed) scheduler.fail(error);
+    // No caller has seen this failure of the WAL. As a background failure, `close` reports it.
+    if (isEngineError(error, "LOG_FAILED")) scheduler.fail(error);
     if (this.#isActive && !isDiskFullError(error) && !isResourceShortage(error)) {
-      const isCorruption = error instanceof EngineError && error.code === "CORRUPTION";
-      if (isCorruption || this.#didLastCheckFail) scheduler.fail(error);
+      if (isEngineError(error, "CORRUPTION") || this.#didLastCheckFail) scheduler.fail(error);
       this.#didLastCheckFail = true;
     }
     // Resume with expiry checks. They need no flush, so they can free space on a full disk.

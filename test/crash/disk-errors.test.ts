@@ -85,7 +85,11 @@ describe.each(writeFaultScripts)("$name", { timeout: crashTestTimeoutMs }, (scri
       const isRegression =
         regressionSeeds.includes(script.seed) &&
         journal[operation - 1]?.startsWith("syncDirectory");
-      if (!isRegression && (operation + faults.indexOf(fault)) % stride !== 0) continue;
+      // The reclaimer seals the WAL in the background, so only `close` can report that failure.
+      const isBackgroundSeal =
+        script.name.startsWith("reclaim") && /\.log \d+\+24$/.test(journal[operation - 1] ?? "");
+      if (!isRegression && !isBackgroundSeal && (operation + faults.indexOf(fault)) % stride !== 0)
+        continue;
       try {
         const driver = await runWithFault(script, fault, operation);
         countState();
