@@ -43,7 +43,7 @@ async function newCluster() {
   const node = await world.start("node", { n: 1 });
   const client = await world.connect(node, { timeoutMs: 60_000 });
   const run = (...args: string[]) =>
-    kvctlInProcess(["-e", node.address, "--timeout", "1m", ...args]);
+    kvctlInProcess(["-e", node.address, ...args, "--timeout", "1m"]);
   return { node, client, run, path: world.path("node") };
 }
 

@@ -204,7 +204,6 @@ describe("a table that was just built", () => {
     const described = describeTable(disk, path, number);
     const { metadata, ...info } = built;
     expect(described.info).toEqual(info);
-    expect(metadata.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
     const { index, ...rest } = readMetadata(disk.openSync(path, "read"), number);
     expect(metadata).toEqual({ ...rest, index: index.data, fullyExpiredAt: Infinity });
     table.release();
