@@ -1,19 +1,24 @@
 /**
- * Counts the keys of each named bucket in memory, so that listing buckets reads no data. Counts are
- * kept per partition, because a node must ignore the stale partitions that it no longer owns.
+ * Counts the keys and bytes of each bucket in memory, so that listing buckets reads no data. Counts
+ * are kept per partition, because a node must ignore the stale partitions that it no longer owns.
+ * Tombstones are not counted. A key's bytes are its length plus the lengths of its values.
  */
 import type { Millis, Partition } from "../core/base/ids.ts";
+import type { Key } from "../core/base/key.ts";
 import type { Versions } from "../core/versions/versions.ts";
 
 /** A count can be negative while a delete is ahead of the startup scan. */
 interface KeyCounts {
+  /** Keys with a value that never expires. */
   permanent: number;
+  permanentBytes: number;
   expiring: number;
+  expiringBytes: number;
   /** Upper bound of the expiry times of the `expiring` keys. */
   latestExpiryAt: Millis;
 }
 
-/** Limit on (partition, bucket) pairs. Clients can use any number of bucket names. */
+/** Limit on (partition, named bucket) pairs. Clients can use any number of bucket names. */
 const entriesMax = 500_000;
 
 export class BucketCounts {
@@ -22,40 +27,96 @@ export class BucketCounts {
   /** True once a bucket was left uncounted because of `entriesMax`. */
   hasOverflowed = false;
 
-  adjust(partition: Partition, bucket: string, { siblings }: Versions, delta: 1 | -1): void {
-    if (bucket === "" || siblings.length === 0) return;
+  /** Counts a write. `before` is undefined for a new key, and `after` for a removed key. */
+  recordChange(
+    partition: Partition,
+    key: Key,
+    before: Versions | undefined,
+    after: Versions | undefined,
+  ): void {
+    const hadValue = before !== undefined && before.siblings.length > 0;
+    const hasValue = after !== undefined && after.siblings.length > 0;
+    if (!hadValue && !hasValue) return;
     this.#byPartition[partition] ??= new Map();
     const buckets = this.#byPartition[partition];
-    let counts = buckets.get(bucket);
+    let counts = buckets.get(key.bucket);
     if (counts === undefined) {
-      if (this.#entryCount === entriesMax) {
+      if (this.#entryCount >= entriesMax && key.bucket !== "") {
         this.hasOverflowed = true;
         return;
       }
-      counts = { permanent: 0, expiring: 0, latestExpiryAt: 0 };
-      buckets.set(bucket, counts);
+      counts = {
+        permanent: 0,
+        permanentBytes: 0,
+        expiring: 0,
+        expiringBytes: 0,
+        latestExpiryAt: 0,
+      };
+      buckets.set(key.bucket, counts);
       this.#entryCount += 1;
     }
-    if (siblings.some(({ expiresAt }) => expiresAt === 0)) counts.permanent += delta;
-    else {
-      counts.expiring += delta;
-      for (const { expiresAt } of siblings)
-        counts.latestExpiryAt = Math.max(counts.latestExpiryAt, expiresAt);
-    }
-    if (counts.permanent === 0 && counts.expiring === 0) {
-      buckets.delete(bucket);
+    if (hadValue) adjust(counts, key, before, -1);
+    if (hasValue) adjust(counts, key, after, 1);
+    if (isZero(counts)) {
+      buckets.delete(key.bucket);
       this.#entryCount -= 1;
     }
   }
 
-  /** Returns the buckets that may have an unexpired value in one of the partitions. */
+  /** Returns the named buckets that may have an unexpired value in one of the partitions. */
   names(partitions: readonly Partition[], now: Millis): string[] {
-    const names = new Set<string>();
+    const names = this.totals(partitions, now).map(({ name }) => name);
+    return names.filter((name) => name !== "");
+  }
+
+  /**
+   * Sums the counts of the partitions, for each bucket that may have an unexpired value. An expired
+   * key counts until tombstone GC removes it, or until every expiring key of its bucket and
+   * partition has expired.
+   */
+  totals(
+    partitions: readonly Partition[],
+    now: Millis,
+  ): { name: string; keys: number; bytes: number }[] {
+    const totals = new Map<string, { name: string; keys: number; bytes: number }>();
     for (const partition of partitions) {
-      this.#byPartition[partition]?.forEach(({ permanent, expiring, latestExpiryAt }, name) => {
-        if (permanent > 0 || (expiring > 0 && latestExpiryAt > now)) names.add(name);
+      this.#byPartition[partition]?.forEach((counts, name) => {
+        const hasUnexpired = counts.latestExpiryAt > now;
+        const keys =
+          Math.max(0, counts.permanent) + Math.max(0, hasUnexpired ? counts.expiring : 0);
+        if (keys === 0) return;
+        const total = totals.get(name) ?? { name, keys: 0, bytes: 0 };
+        total.keys += keys;
+        total.bytes += Math.max(
+          0,
+          counts.permanentBytes + (hasUnexpired ? counts.expiringBytes : 0),
+        );
+        totals.set(name, total);
       });
     }
-    return [...names];
+    return [...totals.values()];
   }
+}
+
+function adjust(counts: KeyCounts, key: Key, { siblings }: Versions, delta: 1 | -1): void {
+  let bytes = key.bytes.length;
+  let isPermanent = false;
+  let latestExpiryAt = counts.latestExpiryAt;
+  for (const { value, expiresAt } of siblings) {
+    bytes += value.length;
+    if (expiresAt === 0) isPermanent = true;
+    else if (expiresAt > latestExpiryAt) latestExpiryAt = expiresAt;
+  }
+  if (isPermanent) {
+    counts.permanent += delta;
+    counts.permanentBytes += delta * bytes;
+  } else {
+    counts.expiring += delta;
+    counts.expiringBytes += delta * bytes;
+    counts.latestExpiryAt = latestExpiryAt;
+  }
+}
+
+function isZero({ permanent, permanentBytes, expiring, expiringBytes }: KeyCounts): boolean {
+  return permanent === 0 && expiring === 0 && permanentBytes === 0 && expiringBytes === 0;
 }

@@ -46,13 +46,10 @@ export class GcStatistics {
     const partition = partitionOf(key, this.#byPartition.length);
     const stats = this.#byPartition[partition];
     if (stats === undefined) return;
-    if (before !== undefined) {
-      adjustKeyCounts(stats, before, -1);
-      this.buckets.adjust(partition, key.bucket, before, -1);
-    }
+    this.buckets.recordChange(partition, key, before, after);
+    if (before !== undefined) adjustKeyCounts(stats, before, -1);
     if (after === undefined) return;
     adjustKeyCounts(stats, after, 1);
-    this.buckets.adjust(partition, key.bucket, after, 1);
     for (const { actor, counter } of after.vector) raiseNewestCounter(stats, actor, counter);
     for (const { actor, counter } of after.dots) raiseNewestCounter(stats, actor, counter);
     for (const { dot } of after.siblings) raiseNewestCounter(stats, dot.actor, dot.counter);

@@ -1,0 +1,49 @@
+import { expect, test } from "vitest";
+import { keyOf } from "../../src/core/base/key.ts";
+import { noVersions, type Versions } from "../../src/core/versions/versions.ts";
+import { BucketCounts } from "../../src/store/bucket-counts.ts";
+
+const actor = "0000000000000001";
+const tombstone: Versions = { ...noVersions, vector: [{ actor, counter: 1, time: 0 }] };
+const key = (bucket: string, text: string) => keyOf(bucket, new TextEncoder().encode(text));
+
+function values(lengths: readonly number[], expiresAt = 0): Versions {
+  const siblings = lengths.map((length, index) => ({
+    dot: { actor, counter: index + 1 },
+    operation: undefined,
+    time: 0,
+    expiresAt,
+    value: new Uint8Array(length),
+  }));
+  return { ...noVersions, siblings };
+}
+
+test("counts a key once, with the bytes of its name and all siblings", () => {
+  const counts = new BucketCounts();
+  counts.recordChange(0, key("", "ab"), undefined, values([10]));
+  counts.recordChange(0, key("", "ab"), values([10]), values([10, 5]));
+  counts.recordChange(1, key("", "c"), undefined, values([1]));
+  counts.recordChange(1, key("carts", "c"), undefined, values([3]));
+  expect(counts.totals([0, 1], 0)).toEqual([
+    { name: "", keys: 2, bytes: 19 },
+    { name: "carts", keys: 1, bytes: 4 },
+  ]);
+  expect(counts.totals([0], 0)).toEqual([{ name: "", keys: 1, bytes: 17 }]);
+});
+
+test("leaves out tombstones and expired keys", () => {
+  const counts = new BucketCounts();
+  counts.recordChange(0, key("", "a"), undefined, values([10]));
+  counts.recordChange(0, key("", "a"), values([10]), tombstone);
+  counts.recordChange(0, key("", "b"), undefined, tombstone);
+  counts.recordChange(0, key("", "c"), undefined, values([4], 100));
+  expect(counts.totals([0], 99)).toEqual([{ name: "", keys: 1, bytes: 5 }]);
+  expect(counts.totals([0], 100)).toEqual([]);
+});
+
+test("an overwrite ahead of the startup scan gives the same count", () => {
+  const counts = new BucketCounts();
+  counts.recordChange(0, key("", "a"), values([10]), values([30]));
+  counts.recordChange(0, key("", "a"), undefined, values([10]));
+  expect(counts.totals([0], 0)).toEqual([{ name: "", keys: 1, bytes: 31 }]);
+});
