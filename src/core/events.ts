@@ -184,6 +184,9 @@ export type StoreWork =
   /** Deletes a partition that this node no longer owns. Outcome: `durable`. */
   | { readonly kind: "drop-partition"; readonly partition: Partition };
 
+/** The state of the key index. `building` is its first build, which follows an upgrade. */
+export type IndexState = "building" | "rebuilding" | "complete";
+
 export interface MergeRules {
   /** The buckets whose keys merge by last-write-wins. `Node` adds them to each merging operation. */
   readonly lwwBuckets?: ReadonlySet<string>;

@@ -22,6 +22,8 @@ export interface CachedRecord {
   bytes: number;
   /** The latest write of this record since it was cached. */
   pendingWrite: PendingCommit | undefined;
+  /** The latest write of this record's index entry since it was cached. */
+  indexWrite: PendingCommit | undefined;
 }
 
 /** A read-modify-write of one key. Tasks of the same key run one at a time. */
@@ -36,7 +38,7 @@ export interface KeyTask {
   fail(error: unknown): void;
 }
 
-export type RecordState = Omit<CachedRecord, "target" | "pendingWrite">;
+export type RecordState = Omit<CachedRecord, "target" | "pendingWrite" | "indexWrite">;
 
 export interface KeyQueueDeps {
   /** Reads a record from the engine. An error here or in `decode` fails the current task. */
@@ -135,7 +137,14 @@ export class KeyQueue {
   #onLoaded(state: KeyState, target: NodeId, record: Uint8Array | undefined): void {
     try {
       const { versions, digest, bytes } = this.#deps.decode(record);
-      const cached = { target, versions, digest, bytes, pendingWrite: undefined };
+      const cached = {
+        target,
+        versions,
+        digest,
+        bytes,
+        pendingWrite: undefined,
+        indexWrite: undefined,
+      };
       state.records = append(state.records, cached);
     } catch (error) {
       this.#onLoadError(state, error);

@@ -5,6 +5,7 @@
  *   2 actor   index (4)               actor table entry
  *   3 data    user key                this node's record of the key
  *   4 hint    target (4), user key    a record stored for an unreachable node
+ *   5 index   bucket length (1), bucket, key    empty; lists the data records in key order
  *
  *   user key  token (8), bucket length (1), bucket, key
  *
@@ -22,6 +23,7 @@ export const kindMeta = 1;
 export const kindActor = 2;
 export const kindData = 3;
 export const kindHint = 4;
+const kindIndex = 5;
 
 /**
  * The `target` that selects this node's own data. Any other node ID selects hints for that node.
@@ -45,6 +47,9 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 // for each key would take longer than the engine takes to copy the key.
 const scratch = new Uint8Array(5 + userKeyBytesMax);
 const scratchViews: Uint8Array[] = [];
+// Index keys have their own buffer, because one batch holds a record key and its index key.
+const indexScratch = new Uint8Array(userKeyBytesMax);
+const indexScratchViews: Uint8Array[] = [];
 
 /** Encodes the engine key of a data or hint record. The next call overwrites the returned view. */
 export function encodeRecordKey(key: Key, target: NodeId): Uint8Array {
@@ -54,7 +59,24 @@ export function encodeRecordKey(key: Key, target: NodeId): Uint8Array {
     scratch[0] = kindHint;
     offset = writeU32BE(scratch, offset, target);
   }
-  return scratchView(writeUserKey(offset, key));
+  offset = writeU32BE(scratch, writeU32BE(scratch, offset, key.high), key.low);
+  const length = writeBucketAndKey(scratch, offset, key);
+  scratchViews[length] ??= new Uint8Array(scratch.buffer, 0, length);
+  return scratchViews[length];
+}
+
+/** Encodes the engine key of an index entry. The next call overwrites the returned view. */
+export function encodeIndexKey(key: Key): Uint8Array {
+  indexScratch[0] = kindIndex;
+  const length = writeBucketAndKey(indexScratch, 1, key);
+  indexScratchViews[length] ??= new Uint8Array(indexScratch.buffer, 0, length);
+  return indexScratchViews[length];
+}
+
+/** Returns the bytes that precede the key in every index entry of the bucket. */
+export function indexPrefixOf(bucket: string): Uint8Array {
+  const name = encodeBucketName(bucket);
+  return Uint8Array.of(kindIndex, name.length, ...name);
 }
 
 export function metaKey(name: string): Uint8Array {
@@ -123,28 +145,23 @@ export function rangeOfHints(target: NodeId): EngineKeyRange {
   return { gte, lt };
 }
 
-/** Encodes `key` into the scratch buffer at `offset`. Returns the end offset. */
-function writeUserKey(offset: number, key: Key): number {
+/** Encodes the bucket length, bucket and key bytes at `offset`. Returns the end offset. */
+function writeBucketAndKey(target: Uint8Array, offset: number, key: Key): number {
   const { bytes, bucket } = key;
   assert(bytes.length <= keyBytesMax, "key exceeds keyBytesMax");
-  let next = writeU32BE(scratch, writeU32BE(scratch, offset, key.high), key.low) + 1;
-  if (bucket === "") scratch[next - 1] = 0;
+  let next = offset + 1;
+  if (bucket === "") target[offset] = 0;
   else {
     const name = encodeBucketName(bucket);
     assert(name.length <= bucketBytesMax, "bucket name exceeds bucketBytesMax");
-    scratch[next - 1] = name.length;
-    scratch.set(name, next);
+    target[offset] = name.length;
+    target.set(name, next);
     next += name.length;
   }
   // A loop copies short arrays faster than `set`.
-  if (bytes.length > 40) scratch.set(bytes, next);
-  else for (let i = 0; i < bytes.length; i++) scratch[next + i] = bytes[i]!;
+  if (bytes.length > 40) target.set(bytes, next);
+  else for (let i = 0; i < bytes.length; i++) target[next + i] = bytes[i]!;
   return next + bytes.length;
-}
-
-function scratchView(length: number): Uint8Array {
-  scratchViews[length] ??= new Uint8Array(scratch.buffer, 0, length);
-  return scratchViews[length];
 }
 
 function decodeBucketName(bytes: Uint8Array): string | undefined {

@@ -3,10 +3,12 @@
  * recovers its restart history and its Paxos votes from peers. It also rebuilds its replicas before
  * it reports any key as absent.
  */
+
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import { allVotesLostRecord, voteRecoveryRecordName } from "../core/consensus/vote-recovery.ts";
 import { ownIncarnationsRecordName } from "../core/failure-detector/incarnations.ts";
 import { replicaStateRecordName } from "../core/rebalance/replica-state.ts";
+import { invalidateKeyIndex } from "./key-index.ts";
 import { metaKey } from "./keyspace.ts";
 
 export async function markIncomplete(engine: Engine): Promise<void> {
@@ -15,5 +17,6 @@ export async function markIncomplete(engine: Engine): Promise<void> {
     { type: "del", key: metaKey(ownIncarnationsRecordName) },
     { type: "put", key: metaKey(voteRecoveryRecordName), value: allVotesLostRecord },
   ];
+  await invalidateKeyIndex(engine);
   await engine.batch(writes, { sync: true });
 }

@@ -20,6 +20,10 @@ export class PendingCommit {
     );
   }
 
+  get hasSucceeded(): boolean {
+    return this.#callbacks === undefined && this.#failure === undefined;
+  }
+
   /** Calls `callback` when the write completes, or immediately if it has already completed. */
   onComplete(callback: CommitCallback): void {
     if (this.#callbacks === undefined) callback(this.#failure);

@@ -1,11 +1,15 @@
 /**
  * Reads and writes data records and hint records. A data write synchronously updates the Merkle
- * tree and the GC statistics. A hint write synchronously updates the hint counts.
+ * tree, the GC statistics and the key index. A hint write synchronously updates the hint counts.
  */
 
-import { valueBytesMax, type WriteOptions } from "../../native-free-engine/index.ts";
+import {
+  type BatchOperation,
+  valueBytesMax,
+  type WriteOptions,
+} from "../../native-free-engine/index.ts";
 import type { NodeId } from "../core/base/ids.ts";
-import type { Key } from "../core/base/key.ts";
+import { hasOwnToken, type Key } from "../core/base/key.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import { isEmpty, isTombstone, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -17,7 +21,7 @@ import {
   type KeyTask,
   type RecordState,
 } from "./key-queue.ts";
-import { encodeRecordKey, selfTarget } from "./keyspace.ts";
+import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { PendingCommit } from "./pending-writes.ts";
 import { decodeRecord, encodeRecord } from "./record.ts";
 import type { StoreContext } from "./store-context.ts";
@@ -76,9 +80,11 @@ export class RecordStore {
     const record = isRemoval ? noBytes : this.#encode(versions);
     const freesSpace = isTombstone(versions) || record.length < cached.bytes;
     const engineKey = encodeRecordKey(key, cached.target);
+    const indexKey = this.#changesIndex(key, cached, isRemoval) ? encodeIndexKey(key) : undefined;
     const commit = isRemoval
-      ? this.#trackCommit(this.#deps.engine.delete(engineKey))
-      : this.#put(engineKey, record, freesSpace ? reservedSpaceOptions : undefined);
+      ? this.#delete(engineKey, indexKey)
+      : this.#put(engineKey, record, indexKey, freesSpace ? reservedSpaceOptions : undefined);
+    if (indexKey !== undefined) cached.indexWrite = commit;
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(key, cached, { versions, digest, bytes: record.length });
     this.#queue.trackWrite(state, cached, commit);
@@ -110,14 +116,36 @@ export class RecordStore {
     );
   }
 
-  #put(key: Uint8Array, value: Uint8Array, options: WriteOptions | undefined): PendingCommit {
+  #changesIndex(key: Key, cached: CachedRecord, isRemoval: boolean): boolean {
+    if (cached.target !== selfTarget || !this.#deps.index.isMaintained) return false;
+    // A copy under a wrong token shares its index entry with the real record.
+    if (isRemoval) return hasOwnToken(key);
+    // The write that created the record may fail while this one succeeds, as on a full disk.
+    return cached.digest === undefined || cached.indexWrite?.hasSucceeded === false;
+  }
+
+  #delete(key: Uint8Array, indexKey: Uint8Array | undefined): PendingCommit {
+    const { engine } = this.#deps;
+    if (indexKey === undefined) return this.#trackCommit(engine.delete(key));
+    const deletes = [key, indexKey].map((one): BatchOperation => ({ type: "del", key: one }));
+    return this.#trackCommit(engine.batch(deletes));
+  }
+
+  #put(
+    key: Uint8Array,
+    value: Uint8Array,
+    indexKey: Uint8Array | undefined,
+    options: WriteOptions | undefined,
+  ): PendingCommit {
     const { engine, actors } = this.#deps;
     const unsavedActors = actors.takeUnsavedIndices();
-    if (unsavedActors.length === 0) return this.#trackCommit(engine.put(key, value, options));
-    const actorPuts = unsavedActors.map((index) => actors.putOperationFor(index));
-    const commit = this.#trackCommit(
-      engine.batch([...actorPuts, { type: "put", key, value }], options),
-    );
+    if (unsavedActors.length === 0 && indexKey === undefined)
+      return this.#trackCommit(engine.put(key, value, options));
+    const puts: BatchOperation[] = [{ type: "put", key, value }];
+    if (indexKey !== undefined) puts.push({ type: "put", key: indexKey, value: noBytes });
+    for (const index of unsavedActors) puts.push(actors.putOperationFor(index));
+    const commit = this.#trackCommit(engine.batch(puts, options));
+    if (unsavedActors.length === 0) return commit;
     commit.onComplete((failure) => {
       if (failure === undefined) actors.markSaved(unsavedActors);
     });

@@ -7,6 +7,7 @@ import type { DotAllocator } from "./dot-allocator.ts";
 import type { GcStatistics } from "./gc-statistics.ts";
 import type { GcWatermarks } from "./gc-watermarks.ts";
 import type { HintCounts } from "./hint-counts.ts";
+import type { KeyIndex } from "./key-index.ts";
 import type { MerkleTrees } from "./merkle-trees.ts";
 
 export interface StoreClock {
@@ -26,6 +27,7 @@ export interface StoreContext {
   readonly watermarks: GcWatermarks;
   readonly pruner: VectorPruner;
   readonly hints: HintCounts;
+  readonly index: KeyIndex;
   /** Assigns each new write its dot: a unique pair of writer ID and counter. */
   readonly dotAllocator: DotAllocator;
   decode(record: Uint8Array): Versions;

@@ -20,6 +20,8 @@ const versionMin = 2;
 const versionMax = 4;
 /** The store version of cluster protocol 3, in which every member reads engine format 2. */
 const blobFilesVersion = 4;
+/** The first store version that only releases with a key index can open. */
+const keyIndexVersion = 4;
 
 /** What a database contains: `store` means a cluster node's data in a supported version. */
 export type StoreFormat =
@@ -49,6 +51,11 @@ export async function detectStoreFormat(engine: Engine): Promise<StoreFormat> {
 export async function isNodeDirectory(engine: Engine): Promise<boolean> {
   const { kind } = await detectStoreFormat(engine);
   return kind === "store" || kind === "other-version";
+}
+
+export async function hasKeyIndex(engine: Engine): Promise<boolean> {
+  const format = await detectStoreFormat(engine);
+  return format.kind === "store" && format.version >= keyIndexVersion;
 }
 
 /** Raises the engine format, unless the database belongs to a node that may still roll back. */

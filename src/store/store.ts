@@ -23,6 +23,7 @@ import { DotAllocator } from "./dot-allocator.ts";
 import { GcStatistics } from "./gc-statistics.ts";
 import { GcWatermarks } from "./gc-watermarks.ts";
 import { HintCounts } from "./hint-counts.ts";
+import { KeyIndex } from "./key-index.ts";
 import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./keyspace.ts";
 import { ManualCompaction } from "./manual-compaction.ts";
 import { MerkleTrees } from "./merkle-trees.ts";
@@ -98,7 +99,9 @@ export class Store {
     await ensureStoreFormat(options.engine);
     const { engine, partitions } = options;
     const actors = await ActorTable.load(engine);
-    return new Store(options, actors, await GcWatermarks.load(engine, actors, partitions));
+    const store = new Store(options, actors, await GcWatermarks.load(engine, actors, partitions));
+    await store.#context.index.start();
+    return store;
   }
 
   private constructor(options: StoreOptions, actors: ActorTable, watermarks: GcWatermarks) {
@@ -120,6 +123,7 @@ export class Store {
       trees: new MerkleTrees(partitions),
       gcStats: new GcStatistics(partitions),
       hints: new HintCounts(options.hintBytesMax ?? hintBytesMaxDefault, partitions),
+      index: new KeyIndex(engine, (error) => this.#reportIfFatal(error)),
       decode: (record) => this.#records.decode(record),
     };
     this.#context = context;
@@ -162,15 +166,17 @@ export class Store {
     }
   }
 
-  /** Resolves when the startup scan has finished. */
-  ready(): Promise<void> {
-    return this.#startupScan.done;
+  /** Resolves when the startup scan and the build of the key index have finished. */
+  async ready(): Promise<void> {
+    await this.#startupScan.done;
+    await this.#context.index.built();
   }
 
   /** Rejects new work and waits for pending writes and GC. The engine stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#startupScan.stop();
+    await this.#context.index.stop();
     await this.#startupDone;
     await this.#gc.idle();
     await this.#records.idle();
@@ -354,6 +360,7 @@ export class Store {
       const options = { sync: true, useReservedSpace: true };
       if (name === "ring") await saveRing(this.#context.engine, bytes, options);
       else await this.#context.engine.put(metaKey(name), bytes, options);
+      if (name === "ring") await this.#context.index.start();
     } catch (error) {
       this.#reportIfFatal(error);
       throw error;

@@ -46,3 +46,12 @@ export function isSameKey(a: Key, b: Key): boolean {
   for (let i = 0; i < length; i++) if (a.bytes[i] !== b.bytes[i]) return false;
   return true;
 }
+
+/**
+ * Releases before 0.3.0 removed a leading U+FEFF from the bucket name when they copied a record to
+ * another node, but kept its token. No request can read or delete such a copy, so scans omit it.
+ */
+export function hasOwnToken({ bucket, bytes, high, low }: Key): boolean {
+  const expected = keyOf(bucket, bytes);
+  return expected.high === high && expected.low === low;
+}

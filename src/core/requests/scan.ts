@@ -6,7 +6,7 @@
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import { type Key, keyOf } from "../base/key.ts";
+import { hasOwnToken, type Key } from "../base/key.ts";
 import type { Command, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
@@ -252,15 +252,6 @@ function matchesFilter({ bucket, bytes }: Key, options: MergePagesOptions): bool
   if (options.resolverOf === undefined && bucket !== options.bucket) return false;
   if (bytes.length < options.prefix.length) return false;
   return options.prefix.every((byte, at) => bytes[at] === byte);
-}
-
-/**
- * Releases before 0.3.0 removed a leading U+FEFF from the bucket name when they copied a record to
- * another node, but kept its token. No request can read or delete such a copy, so scans omit it.
- */
-function hasOwnToken({ bucket, bytes, high, low }: Key): boolean {
-  const expected = keyOf(bucket, bytes);
-  return expected.high === high && expected.low === low;
 }
 
 const encoder = new TextEncoder();

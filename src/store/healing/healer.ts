@@ -4,9 +4,10 @@
  * 1. Write the replacement tables while the store keeps serving.
  * 2. Queue new work, close the store, and durably mark the affected partitions as rebuilding.
  * 3. Install the replacement tables.
- * 4. Open a new store, which has new actor IDs and rebuilds its Merkle trees and hint counts.
+ * 4. Open a new store, which has new actor IDs and rebuilds its Merkle trees, counts and index.
  * 5. Report the damage until anti-entropy has refilled the partitions.
  */
+
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type EngineError, isTableDamage } from "../../../native-free-engine/errors.ts";
 import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
@@ -20,6 +21,7 @@ import type {
 import type { Partition } from "../../core/base/ids.ts";
 import type { StoreWork } from "../../core/events.ts";
 import { messageOf } from "../../errors.ts";
+import { invalidateKeyIndex } from "../key-index.ts";
 import { kindData } from "../keyspace.ts";
 import type { OutcomeCallback } from "../outcomes.ts";
 import { Store, type StoreOptions } from "../store.ts";
@@ -204,6 +206,7 @@ export class Healer {
       const addedFiles = new Set(added.map(({ file }) => file));
       const others = known.filter(({ file }) => !addedFiles.has(file));
       this.#entries = [...others, ...added];
+      await invalidateKeyIndex(engine);
       await saveDamageLog(engine, this.#entries);
     });
     for (const { file } of added) this.#log.warn("table.quarantined", { file });

@@ -1,0 +1,116 @@
+/**
+ * The key index has one empty entry per data record, sorted by bucket and key. `RecordStore` writes
+ * an entry in the same batch as its record. This module adds the entries of older records.
+ *
+ * A complete index may have entries without a record, which readers skip, but it lacks none.
+ */
+
+import { setTimeout } from "../../native-free-engine/base/real-timers.ts";
+import { isTableDamage } from "../../native-free-engine/errors.ts";
+import { type BatchOperation, type Engine, isEngineError } from "../../native-free-engine/index.ts";
+import type { IndexState } from "../core/events.ts";
+import { decodeRecordKey, encodeIndexKey, kindData, metaKey, rangeOfKind } from "./keyspace.ts";
+import { hasKeyIndex } from "./store-format.ts";
+
+const progressKey = metaKey("key-index");
+/** The progress record is a position in this list, then the last data key that was indexed. */
+const states: readonly IndexState[] = ["building", "rebuilding", "complete"];
+const progressOptions = { useReservedSpace: true };
+const keysPerBatch = 512;
+const retryMs = 1_000;
+const noBytes = new Uint8Array(0);
+
+export class KeyIndex {
+  readonly #engine: Engine;
+  readonly #onError: (error: unknown) => void;
+  #state: IndexState = "building";
+  #isMaintained = false;
+  #isStopped = false;
+  #built: Promise<void> = Promise.resolve();
+
+  constructor(engine: Engine, onError: (error: unknown) => void) {
+    this.#engine = engine;
+    this.#onError = onError;
+  }
+
+  get state(): IndexState {
+    return this.#state;
+  }
+
+  /** False while the node may roll back to a release that would not update the index. */
+  get isMaintained(): boolean {
+    return this.#isMaintained;
+  }
+
+  /** Starts to maintain and build the index, if the store version allows it. */
+  async start(): Promise<void> {
+    if (this.#isMaintained || !(await hasKeyIndex(this.#engine))) return;
+    const progress = await this.#engine.get(progressKey);
+    if (this.#isMaintained) return;
+    this.#isMaintained = true;
+    this.#state = states[progress?.[0] ?? 0] ?? "rebuilding";
+    if (this.#state !== "complete") this.#built = this.#build(progress?.slice(1) ?? noBytes);
+  }
+
+  /** Resolves when the build has finished or stopped. Never rejects. */
+  built(): Promise<void> {
+    return this.#built;
+  }
+
+  stop(): Promise<void> {
+    this.#isStopped = true;
+    return this.#built;
+  }
+
+  async #build(after: Uint8Array): Promise<void> {
+    let last: Uint8Array | undefined;
+    while (!this.#isStopped && this.#state !== "complete") {
+      try {
+        // The first write also waits for earlier writes without index entries, so scans see them.
+        if (last === undefined) await this.#save([], this.#state, after);
+        last = last === undefined ? after : await this.#indexBatch(last);
+      } catch (error) {
+        if (isEngineError(error, "CLOSED")) return;
+        this.#onError(error);
+        // The repair of a table opens a new store, which starts another build.
+        if (isTableDamage(error)) return;
+        await new Promise((resolve) => setTimeout(resolve, retryMs));
+      }
+    }
+  }
+
+  /** Indexes the next data records, and returns the engine key of the last. */
+  async #indexBatch(after: Uint8Array): Promise<Uint8Array> {
+    const { gte, lt } = rangeOfKind(kindData);
+    const start = after.length === 0 ? { gte } : { gt: after };
+    const scan = this.#engine.scan({ ...start, lt, values: false, lowPriority: true });
+    const pairs = await scan.nextMany(keysPerBatch).finally(() => scan.close());
+    const puts = pairs.flatMap(([engineKey]): BatchOperation[] => {
+      const key = decodeRecordKey(engineKey);
+      return key ? [{ type: "put", key: encodeIndexKey(key).slice(), value: noBytes }] : [];
+    });
+    const last = pairs.length < keysPerBatch ? noBytes : pairs.at(-1)![0];
+    await this.#save(puts, last.length === 0 ? "complete" : this.#state, last);
+    return last;
+  }
+
+  async #save(puts: BatchOperation[], state: IndexState, last: Uint8Array): Promise<void> {
+    const options = puts.length === 0 ? progressOptions : undefined;
+    await this.#engine.batch([...puts, progressWrite(state, last)], options);
+    this.#state = state;
+  }
+}
+
+/**
+ * Makes the next store index all records again. Call before data is removed from the engine's
+ * files: that can remove an index entry, or bring back a record whose entry was deleted.
+ */
+export async function invalidateKeyIndex(engine: Engine): Promise<void> {
+  // The format record itself may be in the damaged table.
+  if (!(await hasKeyIndex(engine).catch(() => true))) return;
+  await engine.batch([progressWrite("rebuilding", noBytes)], { ...progressOptions, sync: true });
+}
+
+function progressWrite(state: IndexState, last: Uint8Array): BatchOperation {
+  return { type: "put", key: progressKey, value: Uint8Array.of(states.indexOf(state), ...last) };
+}
