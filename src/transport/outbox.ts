@@ -1,7 +1,6 @@
 /**
  * Batches a connection's outgoing messages. Each is encoded immediately into a frame, which is sent
- * when full or at the end of the event-loop turn. Messages over the buffer limit are dropped and
- * counted.
+ * when full or at the end of the event-loop turn. The caller limits the unsent bytes.
  */
 
 import { setImmediate } from "../../native-free-engine/base/real-timers.ts";
@@ -44,8 +43,6 @@ export class OutboxFlusher {
 export interface OutboxDeps {
   readonly flusher: OutboxFlusher;
   readonly socket: Socket;
-  /** Limit on unsent bytes in the socket and current frame. Above it, messages are dropped. */
-  readonly bytesMax: number;
   readonly frame: FrameWriter;
 }
 
@@ -53,7 +50,6 @@ export class Outbox {
   readonly #deps: OutboxDeps;
   #isFlushScheduled = false;
   #bufferedBytes = 0;
-  #droppedCount = 0;
 
   constructor(deps: OutboxDeps) {
     this.#deps = deps;
@@ -64,19 +60,10 @@ export class Outbox {
     return this.#bufferedBytes;
   }
 
-  get droppedCount(): number {
-    return this.#droppedCount;
-  }
-
-  /** Returns false if the message was dropped: the buffer is full or the message is too large. */
+  /** Returns false if the message exceeds the frame limit or needs a newer protocol. */
   send(message: Message): boolean {
-    const { frame, flusher, bytesMax } = this.#deps;
-    const isFull =
-      this.#bufferedBytes + frame.bufferedBytes > bytesMax && this.pendingBytes() > bytesMax;
-    if (isFull || !frame.add(message)) {
-      this.#droppedCount += 1;
-      return false;
-    }
+    const { frame, flusher } = this.#deps;
+    if (!frame.add(message)) return false;
     if (frame.bufferedBytes >= frameBytesTarget) this.flush();
     else if (!this.#isFlushScheduled) {
       this.#isFlushScheduled = true;
@@ -89,6 +76,13 @@ export class Outbox {
   pendingBytes(): number {
     this.#bufferedBytes = this.#deps.socket.bufferedBytes;
     return this.#bufferedBytes + this.#deps.frame.bufferedBytes;
+  }
+
+  /** True if more than `bytes` are unsent. Asks the socket only if the cached size is that large. */
+  isAbove(bytes: number): boolean {
+    return (
+      this.#bufferedBytes + this.#deps.frame.bufferedBytes > bytes && this.pendingBytes() > bytes
+    );
   }
 
   flush(): void {

@@ -60,6 +60,7 @@ export function startPeer(
     readonly started?: number;
     readonly now?: () => number;
     readonly auth?: PeerAuthenticator;
+    readonly overflowBytesMax?: number | undefined;
   } = {},
 ): TestPeer {
   const received: { from: number; message: Message }[] = [];
@@ -80,6 +81,7 @@ export function startPeer(
     keepAlive,
     log,
     auth: options.auth ?? allowAllAuth,
+    overflowBytesMax: options.overflowBytesMax,
     now: options.now ?? Date.now,
     deliver: (from, message, epoch) => {
       received.push({ from, message });

@@ -62,7 +62,7 @@ export class ClientConnection {
     const { socket, flusher } = deps;
     const frame = new FrameWriter(socket.version);
     this.#reads = new ReadWindow(deps.limits);
-    this.#outbox = new Outbox({ socket, flusher, frame, bytesMax: Number.POSITIVE_INFINITY });
+    this.#outbox = new Outbox({ socket, flusher, frame });
   }
 
   get inFlightCount(): number {

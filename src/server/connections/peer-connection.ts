@@ -4,6 +4,9 @@
  *
  * The exception is a short queue while a peer starts. Nodes send to a newly joined peer before it
  * accepts connections, and a restarted peer sends requests before this node has reconnected to it.
+ *
+ * While the connection is up, messages wait in its send buffer. Above the high-water mark, the node
+ * defers the peer's reads, and the buffer grows only within the node's overflow budget.
  */
 
 import {
@@ -19,13 +22,16 @@ import type { KeepAlive } from "../../transport/keep-alive.ts";
 import { Outbox, type OutboxFlusher } from "../../transport/outbox.ts";
 import { dial, type Headers, type Socket } from "../../transport/sockets.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
+import { DeferredReads, type OverflowBudget } from "./peer-backpressure.ts";
 
 export interface PeerConnectionDeps {
   readonly address: string;
   /** The advertised address of the local node. */
   readonly ownAddress: string;
-  /** Maximum unsent bytes. Further messages are dropped. */
-  readonly bytesMax: number;
+  /** Above this many unsent bytes, the connection is congested. */
+  readonly highWaterBytes: number;
+  /** Admits messages while the connection is congested. Without it, they are dropped. */
+  readonly overflow: OverflowBudget | undefined;
   readonly flusher: OutboxFlusher;
   readonly keepAlive: KeepAlive;
   readonly auth: OutboundAuth;
@@ -71,6 +77,7 @@ export class PeerConnection {
   /** The last attempt failed for a lasting reason, such as wrong credentials. */
   #wasRefused = false;
   #isClosed = false;
+  readonly deferredReads = new DeferredReads(() => this.isCongested);
 
   constructor(deps: PeerConnectionDeps) {
     this.#deps = deps;
@@ -83,12 +90,23 @@ export class PeerConnection {
   }
 
   get droppedCount(): number {
-    return this.#droppedCount + (this.#outbox?.droppedCount ?? 0);
+    return this.#droppedCount + this.deferredReads.droppedCount;
+  }
+
+  get isCongested(): boolean {
+    return this.#outbox?.isAbove(this.#deps.highWaterBytes) === true;
+  }
+
+  /** Returns the unsent bytes above the high-water mark. */
+  overflowBytes(): number {
+    return Math.max(0, (this.#outbox?.pendingBytes() ?? 0) - this.#deps.highWaterBytes);
   }
 
   send(message: Message): void {
-    if (this.#outbox !== undefined) this.#outbox.send(message);
-    else if (!this.#tryQueue(message)) this.#droppedCount += 1;
+    const outbox = this.#outbox;
+    const isFull = this.isCongested && this.#deps.overflow?.hasRoomFor(this) !== true;
+    const isAccepted = outbox ? !isFull && outbox.send(message) : this.#tryQueue(message);
+    if (!isAccepted) this.#droppedCount += 1;
   }
 
   /**
@@ -113,6 +131,7 @@ export class PeerConnection {
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#reconnectTimer);
+    this.deferredReads.clear();
     this.#outbox?.flush();
     this.#socket?.close(1001, "the node is shutting down");
   }
@@ -124,7 +143,7 @@ export class PeerConnection {
 
   #tryQueue(message: Message): boolean {
     const queue = this.#initialQueue;
-    if (queue === undefined || queue.sizer.bufferedBytes >= this.#deps.bytesMax) return false;
+    if (queue === undefined || queue.sizer.bufferedBytes >= this.#deps.highWaterBytes) return false;
     if (!queue.sizer.add(message)) return false;
     queue.messages.push(message);
     return true;
@@ -133,7 +152,7 @@ export class PeerConnection {
   #dial(): void {
     this.#reconnectTimer = undefined;
     this.#dialledAt = performance.now();
-    const { address, keepAlive, flusher, bytesMax, auth, now } = this.#deps;
+    const { address, keepAlive, flusher, auth, now } = this.#deps;
     const hello = this.#deps.hello();
     const proof = auth.prove(hello, this.#clockOffsetMs);
     const socket = dial({
@@ -153,7 +172,7 @@ export class PeerConnection {
         const frame = this.#deps.newFrame(socket.version);
         for (const message of this.#initialQueue?.messages ?? []) frame.add(message);
         this.#initialQueue = undefined;
-        this.#outbox = new Outbox({ flusher, socket, bytesMax, frame });
+        this.#outbox = new Outbox({ flusher, socket, frame });
         this.#outbox.flush();
         keepAlive.add(socket);
         this.#deps.onUp(headers);
@@ -170,7 +189,7 @@ export class PeerConnection {
   }
 
   #onDisconnect(reason: string, code: string | undefined): void {
-    this.#droppedCount += this.#outbox?.droppedCount ?? 0;
+    this.deferredReads.clear();
     const wasStable = this.isUp && performance.now() - this.#dialledAt > stableAfterMs;
     this.#outbox = undefined;
     this.#socket = undefined;

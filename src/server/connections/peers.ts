@@ -1,7 +1,8 @@
 /**
  * Transport between nodes. A node opens three connections (control, data, bulk) to every member of
  * the current ring and only sends on them; it receives on connections that peers open. Delivery is
- * best effort: messages that cannot be sent are dropped and counted.
+ * best effort: a message is dropped and counted if its connection is down or its peer has stopped
+ * reading (peer-backpressure.ts).
  *
  * A peer is dialled at its address in the ring, until its handshake or peer discovery gives another.
  */
@@ -33,6 +34,7 @@ import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import type { ForeignClusterPeer } from "../membership/duplicate-cluster.ts";
 import { InboundPeers } from "./inbound-peers.ts";
+import { hasLargeReply, OverflowBudget } from "./peer-backpressure.ts";
 import { PeerConnection } from "./peer-connection.ts";
 
 export type PeerAuthenticator = OutboundAuth &
@@ -49,6 +51,8 @@ export interface PeersDeps {
   readonly keepAlive: KeepAlive;
   readonly log: Log;
   readonly auth: PeerAuthenticator;
+  /** Limit on unsent bytes above the high-water marks, over all peers. Default: 256 MiB. */
+  readonly overflowBytesMax?: number | undefined;
   now(): number;
   /** Handles a received message. `epoch` is the sender's ring epoch. */
   deliver(from: NodeId, message: Message, epoch: number): void;
@@ -64,7 +68,7 @@ export interface PeersDeps {
   onContextKeys(keys: readonly MacKey[]): void;
 }
 
-const bufferBytesMaxByLane = { control: 4 << 20, data: 32 << 20, bulk: 8 << 20 };
+const highWaterBytesByLane = { control: 4 << 20, data: 32 << 20, bulk: 8 << 20 };
 
 interface Peer {
   readonly address: string;
@@ -82,6 +86,7 @@ export class Peers {
   readonly #credentialsBySocket = new Map<Socket, PeerCredential>();
   readonly #certificatesBySocket = new WeakMap<Socket, NodeCertificate | undefined>();
   readonly #logDropped: (fields: { readonly messages: number }) => void;
+  readonly #overflow: OverflowBudget;
   #ring: RingState;
   #clusterTag: number;
   #isClosed = false;
@@ -91,6 +96,7 @@ export class Peers {
     this.#ring = deps.ring;
     this.#clusterTag = clusterTagOf(deps.ring);
     this.#inboundPeers = new InboundPeers(deps.keepAlive);
+    this.#overflow = new OverflowBudget(deps.overflowBytesMax);
     this.#logDropped = throttleLog((fields) => deps.log.warn("peer.dropped", fields));
     this.setRing(deps.ring);
   }
@@ -276,10 +282,18 @@ export class Peers {
           this.#deps.onContextKeys(message.keys);
           break;
         default:
-          this.#deps.deliver(from, message, frame.epoch);
+          this.#deliver(from, message, frame.epoch);
       }
     }
     return undefined;
+  }
+
+  /** Delivers a message. A read waits while the connection for its reply is congested. */
+  #deliver(from: NodeId, message: Message, epoch: number): void {
+    const { kind } = message;
+    const link = hasLargeReply(kind) ? this.#peers.get(from)?.links[laneOf(kind)] : undefined;
+    if (link?.isCongested) link.deferredReads.add(() => this.#deps.deliver(from, message, epoch));
+    else this.#deps.deliver(from, message, epoch);
   }
 
   #dial(id: NodeId, address: string): void {
@@ -292,7 +306,8 @@ export class Peers {
         ownAddress: this.#deps.address,
         flusher,
         keepAlive,
-        bytesMax: bufferBytesMaxByLane[lane],
+        highWaterBytes: highWaterBytesByLane[lane],
+        overflow: lane === "control" ? undefined : this.#overflow,
         auth,
         hello: () => this.#helloHeaders(id, lane),
         now,

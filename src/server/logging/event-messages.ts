@@ -46,7 +46,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "peer.clock-skew": "a peer's clock differs by over a minute; synchronize the clocks with NTP",
   "peer.clock-synchronized": "a peer's clock is within a minute of this node's again",
   "node.up": "a peer is reachable again",
-  "peer.dropped": "dropped messages to peers: a send buffer was full or a message was too large",
+  "peer.dropped": "dropped messages to peers: a peer is not reading, or a message was too large",
   "peer.refused": "this node rejected a connection from a peer",
   "peer.refuses-us": "a peer rejected a connection from this node",
   "protection.kept": "could not apply a credential file change; previous credentials stay in use",

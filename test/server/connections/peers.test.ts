@@ -2,6 +2,7 @@
 import { afterEach, describe, expect, test } from "vitest";
 import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
+import { noVersions } from "../../../src/core/versions/versions.ts";
 import {
   type PeerSecrets,
   ProofVerifier,
@@ -9,6 +10,7 @@ import {
   prove,
 } from "../../../src/server/auth/peer-proof.ts";
 import type { PeerAuthenticator } from "../../../src/server/connections/peers.ts";
+import type { Socket } from "../../../src/transport/sockets.ts";
 import { allowAllAuth, clusterId, openPort, ringOf, until } from "../network-fixture.ts";
 import {
   bulkMessage,
@@ -317,10 +319,11 @@ describe("a peer's protocol violation closes only that connection", () => {
   });
 });
 
-test("a blocked data lane uses bounded memory and does not block pings", async () => {
+/** Connects two nodes. Node 2 does not read from `lane` until the test calls `resume`. */
+async function startBlockedPeers(lane: string, overflowBytesMax?: number) {
   const network = await createPeerNetwork(2);
-  const first = startPeer(network, 1);
-  const sockets: { readonly lane: string; pause(): void }[] = [];
+  const first = startPeer(network, 1, { overflowBytesMax });
+  const sockets = new Map<unknown, Socket>();
   const second = startPeer(network, 2);
   const port = network.ports[1] as Port;
   const { admit } = port;
@@ -330,34 +333,56 @@ test("a blocked data lane uses bounded memory and does not block pings", async (
     return {
       ...admission,
       attach: (socket) => {
-        const lane = String(incoming.headers["everwrite-lane"]);
-        sockets.push({ lane, pause: () => socket.pause() });
+        sockets.set(incoming.headers["everwrite-lane"], socket);
         return admission.attach(socket);
       },
     };
   };
-  await until(() => first.links.includes("2 up") && sockets.length === 3);
-  for (const socket of sockets) if (socket.lane === "data") socket.pause();
-  const value = new Uint8Array(1 << 20);
-  const key = { bucket: "", bytes: Uint8Array.of(1), high: 0, low: 0 };
-  const command = {
-    kind: "put" as const,
-    key,
-    context: undefined,
-    value,
-    ttlMs: 0,
-    w: 1,
-    strict: false,
-    operation: { at: 1, nonce: 1, retried: false },
-    deadlineMs: 100,
-    trace: false,
-  };
-  for (let request = 0; request < 128; request++)
-    first.peers.send(2, { kind: "forward", request, started: 1, receiver: 1, command });
-  // The number of dropped messages is approximate: the connection queues 32 MiB, and the OS socket
-  // buffers hold a variable amount more.
-  expect(first.peers.droppedCount).toBeGreaterThan(80);
-  expect(first.peers.droppedCount).toBeLessThan(100);
+  await until(() => first.links.includes("2 up") && second.links.includes("1 up"));
+  sockets.get(lane)?.pause();
+  return { first, second, resume: () => sockets.get(lane)?.resume() };
+}
+
+const largeEntry = {
+  key: { bucket: "", bytes: Uint8Array.of(1), high: 0, low: 0 },
+  versions: {
+    ...noVersions,
+    siblings: [
+      {
+        dot: { actor: "0".repeat(16), counter: 1 },
+        operation: undefined,
+        time: 1,
+        expiresAt: 0,
+        value: new Uint8Array(1 << 20),
+      },
+    ],
+  },
+};
+
+/** Returns a message of 1 MiB for the bulk lane. */
+function largeMessage(request: number): Message {
+  return { kind: "hints", request, entries: [largeEntry], keepFor: undefined };
+}
+
+test("messages above the high-water mark wait, and the peer's reads are deferred", async () => {
+  const { first, second, resume } = await startBlockedPeers("bulk");
+  for (let request = 0; request < 32; request++) first.peers.send(2, largeMessage(request));
+  second.peers.send(1, { kind: "list", request: 1, partition: 0, after: undefined, limit: 1 });
+  second.peers.send(1, bulkMessage(2));
+  await until(() => first.received.length > 0);
+  expect(first.received.map(({ message }) => message.kind)).toEqual(["hints-reply"]);
+  resume();
+  await until(() => second.received.length === 32 && first.received.length === 2);
+  expect(first.peers.droppedCount).toBe(0);
+});
+
+test("a blocked lane uses bounded memory and does not block pings", async () => {
+  const { first, second } = await startBlockedPeers("bulk", 32 << 20);
+  for (let request = 0; request < 64; request++) first.peers.send(2, largeMessage(request));
+  // The connection queues 8 MiB plus half of the overflow budget. The OS socket buffers hold a
+  // variable amount more.
+  expect(first.peers.droppedCount).toBeGreaterThan(24);
+  expect(first.peers.droppedCount).toBeLessThanOrEqual(40);
   first.peers.send(2, ping(1));
   await until(() => second.received.some(({ message }) => message.kind === "ping"));
 });
