@@ -4,6 +4,7 @@ import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type ConnectOptions, clusterCodes, isClusterError } from "../src/index.ts";
 import { runOnEndpoints } from "./cluster/endpoints.ts";
+import { runScaleSuite } from "./cluster/scale/suite.ts";
 import { runClusterSuite } from "./cluster/suite.ts";
 import { type BenchOptions, benchUsage, parseBenchOptions } from "./engine/options.ts";
 import { runEngineSuite } from "./engine/suite.ts";
@@ -26,6 +27,7 @@ export async function runBench(
       return await runOnEndpoints(argv, output, credentials);
     }
     if (argv[0] === "cluster") return await runClusterSuite(argv.slice(1), output);
+    if (argv[0] === "scale") return await runScaleSuite(argv.slice(1), output);
     const options = parseBenchOptions(argv);
     if (options === undefined) {
       output.print(benchUsage);

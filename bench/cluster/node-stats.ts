@@ -7,6 +7,7 @@ export interface NodeStatsReply {
   readonly uptimeMs: number;
   readonly cpuMs: number;
   readonly residentBytes: number;
+  readonly engine: { readonly cacheBytes: number; readonly cacheBytesMax: number };
   /** Client requests received, by type. */
   readonly requests: Readonly<Record<string, number>>;
   /** Messages sent to other nodes, by type. */

@@ -9,6 +9,8 @@ export interface ProcessUsage {
   readonly peakBytes: number;
   /** Bytes written to storage. Linux counts a page when the process dirties it in the cache. */
   readonly writtenBytes: number;
+  /** Bytes returned by read system calls, including those from sockets and the page cache. */
+  readonly readBytes: number;
 }
 
 const msPerTick = 10;
@@ -18,11 +20,14 @@ export function readProcessUsage(pid: number): ProcessUsage {
   const fields = readOrEmpty(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
   const [userTicks, systemTicks] = [fields[11], fields[12]].map(Number);
   const peak = /^VmHWM:\s+(\d+) kB$/m.exec(readOrEmpty(`/proc/${pid}/status`));
-  const written = /^write_bytes: (\d+)$/m.exec(readOrEmpty(`/proc/${pid}/io`));
+  const io = readOrEmpty(`/proc/${pid}/io`);
+  const written = /^write_bytes: (\d+)$/m.exec(io);
+  const read = /^rchar: (\d+)$/m.exec(io);
   return {
     cpuMs: ((userTicks ?? 0) + (systemTicks ?? 0)) * msPerTick,
     peakBytes: Number(peak?.[1] ?? 0) * 1024,
     writtenBytes: Number(written?.[1] ?? 0),
+    readBytes: Number(read?.[1] ?? 0),
   };
 }
 

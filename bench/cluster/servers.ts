@@ -9,8 +9,8 @@ export interface ServerProcess {
   readonly pid: number;
   /** The first line of stdout. */
   readonly firstLine: Promise<string>;
-  /** Sends the signal and waits for the process to exit. Escalates to SIGKILL after 5 s. */
-  stop(signal?: NodeJS.Signals): Promise<void>;
+  /** Sends the signal and waits for the process to exit. Escalates to SIGKILL after 5 s by default. */
+  stop(signal?: NodeJS.Signals, timeoutMs?: number): Promise<void>;
 }
 
 export interface ServerProcessOptions {
@@ -45,10 +45,10 @@ export function startServer({ command, args, directory }: ServerProcessOptions):
   return {
     pid: child.pid ?? 0,
     firstLine,
-    stop: async (signal = "SIGTERM") => {
+    stop: async (signal = "SIGTERM", timeoutMs = stopTimeoutMs) => {
       if (child.exitCode === null && child.signalCode === null) child.kill(signal);
       // Send SIGKILL after a timeout, because a process frozen by SIGSTOP cannot handle SIGTERM.
-      const limit = setTimeout(kill, stopTimeoutMs);
+      const limit = setTimeout(kill, timeoutMs);
       await exited;
       clearTimeout(limit);
     },

@@ -66,7 +66,8 @@ export function indexOfKey(key: Uint8Array): number {
 /** Far larger than a compression window or dictionary, so that repeated values save no space. */
 const poolBytes = 8 << 20;
 
-function randomValues(valueBytes: number): ValueSource {
+/** Returns incompressible values. */
+export function randomValues(valueBytes: number): ValueSource {
   const random = new Xorshift32(302);
   const pool = Buffer.alloc(poolBytes + valueBytes);
   const words = new Uint32Array(pool.buffer, pool.byteOffset, pool.length >>> 2);

@@ -112,3 +112,18 @@ test.runIf(isLongRun)("bench micro reports engine throughput and removes its fil
   expect(ran.stdout.match(/^engine: \w+ (get|put) +[1-9]/gm)).toHaveLength(2);
   expect(readdirSync(directory)).toEqual([]);
 });
+
+test.runIf(isLongRun)(
+  "bench scale measures every row and removes its data",
+  async () => {
+    const directory = scratch();
+    const small = ["--sizes", "0.001", "--seconds", "2", "--rows", "all"];
+    const ran = await kvctl(["bench", "scale", ...small, "--dir", directory]);
+    expect(ran.code).toBe(0);
+    expect(ran.stdout).toMatch(/^list a prefix of 10 keys: server CPU in gets +[\d.,]+ gets/m);
+    expect(ran.stdout).toMatch(/^rebuild: sampled keys on the new node +500 /m);
+    expect(ran.stdout).toMatch(/^backup restore: rate +[\d.]+ MB\/s/m);
+    expect(readdirSync(directory)).toEqual([]);
+  },
+  180_000,
+);

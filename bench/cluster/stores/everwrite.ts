@@ -165,8 +165,14 @@ export async function waitUntilStable(
 }
 
 /** The fields of `kvctl status --json` that are used here. */
-interface ClusterStatus {
-  readonly nodes: readonly { readonly live: boolean; readonly partitions: number }[];
+export interface ClusterStatus {
+  readonly nodes: readonly {
+    readonly id: number;
+    readonly address: string;
+    readonly live: boolean;
+    readonly version: string | null;
+    readonly partitions: number;
+  }[];
   readonly transfers?: number;
   readonly rebuilding?: number;
   readonly hintsPending?: number;
