@@ -12,6 +12,7 @@ import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
 import {
   containsAllRetriedOperations,
   containsOperation,
+  isNewerThanAll,
   isSameOperation,
   joinOperations,
   markAllRetried,
@@ -73,7 +74,10 @@ export interface Change {
   readonly isOwnerDown?: boolean;
   /** Overwrite every sibling stored locally. Set for last-write-wins writes without a context. */
   readonly replacesAll?: boolean;
-  /** At a sibling limit, supersede all but the newest sibling. Set in last-write-wins buckets. */
+  /**
+   * Set in last-write-wins buckets. At a sibling limit, a put supersedes all but the newest sibling.
+   * A delete supersedes earlier siblings, even if its context does not cover them.
+   */
   readonly dropsLosers?: boolean;
 }
 
@@ -143,7 +147,11 @@ export function applyWrite(
   }
   const keepFrom = change.dropsLosers ? oldestTimeToKeep(current.siblings, value) : 0;
   const implicitlySuperseded = current.siblings.filter(
-    (sibling) => replacesAll || sibling.time < keepFrom || isExpired(sibling, time),
+    (sibling) =>
+      replacesAll ||
+      sibling.time < keepFrom ||
+      isExpired(sibling, time) ||
+      losesToDelete(sibling, change),
   );
   const context = addSiblingsToContext(clientContext, implicitlySuperseded);
   const kept: Sibling[] = [];
@@ -199,6 +207,16 @@ function oldestTimeToKeep(siblings: readonly Sibling[], value: Uint8Array | unde
   const bytes = siblings.reduce((sum, sibling) => sum + sibling.value.length, value.length);
   if (siblings.length < siblingsMax && bytes <= siblingBytesMax) return 0;
   return Math.max(...siblings.map(({ time }) => time));
+}
+
+/**
+ * Whether the change is a last-write-wins delete, and the sibling is older by both the coordinators'
+ * and the clients' clocks. If the coordinator kept the sibling, the result would not be a tombstone,
+ * and `mergeLww` could not apply this rule on any replica.
+ */
+function losesToDelete({ time, operation }: Sibling, change: Change): boolean {
+  if (change.value !== undefined || !change.dropsLosers || operation === undefined) return false;
+  return time < change.time && isNewerThanAll(change.operation, [operation]);
 }
 
 export function isExpired({ expiresAt }: Sibling, now: Millis): boolean {

@@ -14,6 +14,7 @@ function write(
   value: string | undefined,
   time: number,
   startedAt = time,
+  dropsLosers = true,
 ): Versions {
   const dot = { actor: (value === undefined ? "d" : "a").repeat(16), counter: 1 };
   return applyWrite(base, emptyContext, dot, {
@@ -21,6 +22,7 @@ function write(
     time,
     expiresAt: 0,
     value: value === undefined ? undefined : Buffer.from(value),
+    dropsLosers,
   }).versions;
 }
 
@@ -41,4 +43,20 @@ test.each([
   { why: "meets a delete from the future", value: write(noVersions, "v", 90), now: 95 },
 ])("a value survives if it $why", ({ value, now }) => {
   expect(mergeLww(tombstone, value, now).siblings).toHaveLength(1);
+});
+
+test("a delete supersedes an earlier value that its read missed but its coordinator has", () => {
+  const earlier = write(noVersions, "earlier", 90);
+  const deleted = write(earlier, undefined, 100);
+  expect(deleted.siblings).toEqual([]);
+  expect(merge(earlier, deleted).siblings).toEqual([]);
+});
+
+test.each([
+  { why: "is later by the coordinators' clocks", time: 110, startedAt: 90, isLww: true },
+  { why: "is later by the clients' clocks", time: 90, startedAt: 110, isLww: true },
+  { why: "is not in an lww bucket", time: 90, startedAt: 90, isLww: false },
+])("a delete's coordinator keeps an unseen value that $why", ({ time, startedAt, isLww }) => {
+  const value = write(noVersions, "v", time, startedAt);
+  expect(write(value, undefined, 100, 100, isLww).siblings).toHaveLength(1);
 });
