@@ -42,9 +42,13 @@ async function newCluster() {
   const world = newWorld();
   const node = await world.start("node", { n: 1 });
   const client = await world.connect(node, { timeoutMs: 60_000 });
-  const run = (...args: string[]) =>
-    kvctlInProcess(["-e", node.address, ...args, "--timeout", "1m"]);
+  const run = (...args: string[]) => kvctlInProcess(["-e", node.address, ...withTimeout(args)]);
   return { node, client, run, path: world.path("node") };
+}
+
+/** Adds a timeout that allows for a slow machine, unless the test sets its own. */
+function withTimeout(args: string[]): string[] {
+  return args.includes("--timeout") ? args : [...args, "--timeout", "1m"];
 }
 
 function load(
