@@ -18,21 +18,25 @@ async function salvage(invocation: Invocation): Promise<number> {
   const { output } = invocation;
   const { salvageEngine } = await import("../../native-free-engine/index.ts");
   const report = await salvageEngine(requireDatabasePath(invocation));
-  if (isIncomplete(report) || report.orderInferred)
-    await withDatabase(invocation, "write", markNodeForRebuild);
-  await output.result(report, salvageText(report));
+  const mayLackData = isIncomplete(report) || report.orderInferred;
+  const recordsDeleted = mayLackData ? await withDatabase(invocation, "write", repairNode) : 0;
+  await output.result({ ...report, recordsDeleted }, salvageText(report, recordsDeleted));
   return isIncomplete(report) ? exitCodes.partial : exitCodes.ok;
 }
 
 /**
  * If the directory belongs to a cluster node, marks its replicas as incomplete. The node then
- * rebuilds them from its peers, and does not report the lost keys as absent.
+ * rebuilds them from its peers, and does not report the lost keys as absent. Returns the number of
+ * records that were deleted because their version metadata is lost.
  */
-async function markNodeForRebuild(engine: Engine): Promise<void> {
+async function repairNode(engine: Engine): Promise<number> {
   const { isNodeDirectory } = await import("../../src/store/store-format.ts");
-  if (!(await isNodeDirectory(engine))) return;
+  if (!(await isNodeDirectory(engine))) return 0;
   const { markIncomplete } = await import("../../src/store/mark-incomplete.ts");
+  const { repairLostActors } = await import("../../src/store/lost-actors.ts");
+  const { newActor } = await import("../../src/server/clock.ts");
   await markIncomplete(engine);
+  return repairLostActors(engine, newActor);
 }
 
 /** True if salvage could not recover some of the data. */
@@ -40,7 +44,7 @@ function isIncomplete({ tablesLost, recordsSkipped, bytesLost }: SalvageReport):
   return tablesLost + recordsSkipped + bytesLost > 0;
 }
 
-function salvageText(report: SalvageReport): string {
+function salvageText(report: SalvageReport, recordsDeleted: number): string {
   const { tablesKept, tablesRewritten, tablesLost, logEntries, filesMoved } = report;
   const lines = report.lost.map(
     ({ file, offset, bytes }) => `lost: ${plural(bytes, "byte")} of ${file} from byte ${offset}`,
@@ -52,6 +56,10 @@ function salvageText(report: SalvageReport): string {
   }
   const unlisted = report.valuesLost - report.lostValues.length;
   if (unlisted > 0) lines.push(`lost: ${plural(unlisted, "more value")} in blob files`);
+  if (recordsDeleted > 0) {
+    const records = plural(recordsDeleted, "record");
+    lines.push(`lost: the version metadata of ${records}; the node refills them from its peers`);
+  }
   if (report.orderInferred) {
     lines.push("note: table order was inferred without a manifest; some values may be stale");
   }

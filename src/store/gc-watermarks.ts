@@ -126,6 +126,19 @@ export class GcWatermarks {
   }
 }
 
+/** Deletes the watermarks that `load` would skip. */
+export async function deleteInvalidWatermarks(
+  engine: Engine,
+  actors: ActorTable,
+  partitions: number,
+): Promise<void> {
+  for (let partition = 0; partition < partitions; partition++) {
+    const key = watermarkKey(partition);
+    const bytes = await engine.get(key);
+    if (bytes !== undefined && decodeState(bytes, actors) === undefined) await engine.delete(key);
+  }
+}
+
 function watermarkKey(partition: Partition): Uint8Array {
   return metaKey(`floor.${partition}`);
 }

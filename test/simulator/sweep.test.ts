@@ -15,7 +15,8 @@ function sampleFaults(faults: readonly BlockFault[]): readonly BlockFault[] {
   }
   return faults.filter(({ path, block }) => {
     const step = Math.max(1, Math.floor((blocks.get(path) ?? 1) / blocksMax));
-    return block % step === seed % step;
+    // The first block of the WAL holds an actor table entry that later records refer to.
+    return block % step === seed % step || (block === 0 && path.endsWith(".log"));
   });
 }
 

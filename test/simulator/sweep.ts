@@ -3,12 +3,15 @@
  * report the damage, and no node may return a wrong value. All disks are restored between faults.
  */
 
+import assert from "node:assert";
 import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { salvageDatabase } from "../../native-free-engine/tools/salvage.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
+import { repairLostActors } from "../../src/store/lost-actors.ts";
 import { markIncomplete } from "../../src/store/mark-incomplete.ts";
+import { isNodeDirectory } from "../../src/store/store-format.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { EngineClock } from "./clocks.ts";
 import { SimCluster } from "./cluster.ts";
@@ -107,7 +110,7 @@ export class CorruptionSweep {
       ({ node, notice }) =>
         node === victim && notice.kind === "standing" && notice.standing === "rebuilding",
     );
-    violations.push(...(await this.#checkVictim(isReported)));
+    violations.push(...(await this.#checkVictim(isReported, startError !== undefined)));
     const labelled = violations.map((violation) => `${name}: ${violation}`);
     return { isRefused: startError !== undefined, isReported, violations: labelled };
   }
@@ -190,7 +193,13 @@ export class CorruptionSweep {
       newIdentity,
     );
     await this.#runToCompletion(salvaging);
-    await this.#withOfflineEngine(victim, markIncomplete);
+    await this.#withOfflineEngine(victim, async (engine) => {
+      if (!(await isNodeDirectory(engine))) return;
+      await markIncomplete(engine);
+      await repairLostActors(engine, () =>
+        assert.fail("a replicated record got a substitute actor"),
+      );
+    });
   }
 
   /** Opens the database of a node that is down. */
@@ -272,19 +281,20 @@ export class CorruptionSweep {
 
   /**
    * Checks the corrupted node's store. It must hold no wrong value, and it may lack a key only if
-   * the node reported the damage. A node that repairs itself must have every key again.
+   * the node reported the damage. A salvaged or self-healing node must have every key again.
    */
-  async #checkVictim(isReported: boolean): Promise<string[]> {
+  async #checkVictim(isReported: boolean, isSalvaged: boolean): Promise<string[]> {
+    const repairsAll = this.#hasBlobs || isSalvaged;
     const violations: string[] = [];
     if (!this.#cluster.live.includes(victim)) return violations;
     for (const [key, value] of this.#expected) {
       const held = await versionsAt(this.#cluster, victim, key).catch(() => undefined);
-      if (held === undefined && this.#hasBlobs) violations.push(`the victim cannot read ${key}`);
+      if (held === undefined && repairsAll) violations.push(`the victim cannot read ${key}`);
       if (held === undefined) continue;
       const actual = held.siblings.map((each) => textOf(each.value)).join();
       if (actual === value) continue;
       if (actual !== "") violations.push(`${key} is stored as "${actual}" on the victim`);
-      else if (this.#hasBlobs) violations.push(`the victim has not refilled ${key}`);
+      else if (repairsAll) violations.push(`the victim has not refilled ${key}`);
       else if (!isReported) violations.push(`the victim lost ${key} without reporting it`);
     }
     return violations;
