@@ -9,12 +9,18 @@ import { dateNow, performance, setImmediate } from "../../native-free-engine/bas
 import { failed } from "../core/base/failure.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { NumberTable } from "../core/base/number-table.ts";
-import { type Command, type Result, versionRequiredByCommand } from "../core/commands.ts";
+import {
+  type Command,
+  isKeyCommand,
+  type Result,
+  versionRequiredByCommand,
+} from "../core/commands.ts";
 import type { ClientMessage, Message } from "../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
-import type { RingState } from "../core/ring/ring-state.ts";
+import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
 import type { DialOptions, DialTls, Socket } from "../transport/sockets.ts";
+import { RequestBatcher } from "./request-batcher.ts";
 import { RequestWindow } from "./request-window.ts";
 import { routingCostOf } from "./routing.ts";
 
@@ -52,6 +58,9 @@ export class Connection {
   readonly #pendingRequests = new NumberTable<ReplyListener>();
   /** Buffers outgoing messages. It is recreated once the protocol version has been negotiated. */
   #frameWriter = new FrameWriter();
+  readonly #batcher = new RequestBatcher((message) => this.#encode(message));
+  /** True once the connection and the cluster use protocol 3. */
+  #supportsBatches = false;
   readonly #socket: Socket;
   readonly #inFlightLimit = new RequestWindow();
   #lastRequestId = 0;
@@ -99,7 +108,8 @@ export class Connection {
   /** Whether the node is up and the connection has capacity for another request. */
   get isUsable(): boolean {
     if (!this.isUp || this.#pendingRequests.size >= this.#inFlightLimit.size) return false;
-    return this.#socket.bufferedBytes + this.#frameWriter.bufferedBytes <= bufferedBytesMax;
+    const unsentBytes = this.#frameWriter.bufferedBytes + this.#batcher.bufferedBytes;
+    return this.#socket.bufferedBytes + unsentBytes <= bufferedBytesMax;
   }
 
   /** Moving average of the reply latency, but at least `minRoundTripMs`. */
@@ -177,14 +187,25 @@ export class Connection {
   }
 
   #enqueue(message: ClientMessage): void {
-    const isAdded = this.#frameWriter.add(message);
-    assert(isAdded, "a validated request must fit in a frame");
+    if (this.#supportsBatches && message.kind === "request" && isKeyCommand(message.command))
+      this.#batcher.add(message, message.command);
+    else {
+      // Messages keep their order.
+      this.#batcher.flush();
+      this.#encode(message);
+    }
     this.#unsentCount += 1;
     if (this.#unsentCount === 1) setImmediate(() => this.#flush());
   }
 
+  #encode(message: ClientMessage): void {
+    const isAdded = this.#frameWriter.add(message);
+    assert(isAdded, "a validated request must fit in a frame");
+  }
+
   #flush(): void {
     this.#unsentCount = 0;
+    this.#batcher.flush();
     if (this.#isClosed || !this.#isOpen) return;
     for (const bytes of this.#frameWriter.take()) this.#socket.send(bytes);
   }
@@ -210,6 +231,8 @@ export class Connection {
         break;
       case "ring-news":
         this.#hasRing = true;
+        this.#supportsBatches =
+          Math.min(this.#socket.version, clusterProtocolOf(message.state)) >= 3;
         this.#minRoundTripMs = Math.min(this.#minRoundTripMs, performance.now() - this.#openedAt);
         this.#deps.onRingUpdate(message.state, message.down);
         break;

@@ -168,6 +168,13 @@ export function isWrite(command: Command): command is WriteCommand {
   return commandTraits[command.kind].access === "write";
 }
 
+/** The commands that a batch can carry. */
+export type KeyCommand = Extract<Command, { readonly key: Key }>;
+
+export function isKeyCommand(command: Command): command is KeyCommand {
+  return "key" in command;
+}
+
 export function opOf(command: Command): Command["kind"] | "delete" {
   return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
 }

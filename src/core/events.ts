@@ -7,7 +7,7 @@ import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
 import type { Failed } from "./base/failure.ts";
 import type { Actor, Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
-import type { Command, Result } from "./commands.ts";
+import type { Command, KeyCommand, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
@@ -33,6 +33,8 @@ type EventBody =
       /** Name of the authenticated principal. Undefined if authentication is disabled. */
       readonly by?: string | undefined;
     }
+  /** Single-key requests that arrived together. Each gets its own `reply`. */
+  | { readonly kind: "request-batch"; readonly requests: readonly BatchedRequest[] }
   | { readonly kind: "stored"; readonly ticket: Ticket; readonly outcome: StoreOutcome }
   /** The event-loop turn is ending. Follows a `schedule-flush` effect. */
   | { readonly kind: "flush" }
@@ -44,6 +46,11 @@ type EventBody =
   | { readonly kind: "link"; readonly peer: NodeId; readonly up: boolean }
   /** The node is shutting down, and accepts no more work from peers in this role. */
   | { readonly kind: "drain"; readonly role: DrainRole };
+
+export interface BatchedRequest {
+  readonly id: RequestId;
+  readonly command: KeyCommand;
+}
 
 /** Shutdown drains the coordinator first, because its requests need the local replica. */
 export type DrainRole = "coordinator" | "replica";
@@ -72,7 +79,26 @@ export interface EffectSink {
   notice(notice: Notice): void;
 }
 
-/** An operation on the local store. A `write` reports two outcomes; other kinds report one. */
+interface ClientWrite {
+  readonly kind: "write";
+  readonly key: Key;
+  readonly context: CausalContext;
+  readonly change: Change;
+  /** Older siblings, written atomically with `change` and with the same causal context. */
+  readonly olderChanges?: readonly Change[] | undefined;
+  readonly targets: readonly NodeId[];
+  /** The write is rejected if the key's sibling count or total size would exceed these limits. */
+  readonly siblingsMax: number;
+  readonly siblingBytesMax: number;
+}
+
+/** An outcome of the write at `index` of a `write-batch`. */
+export interface BatchedOutcome {
+  readonly index: number;
+  readonly outcome: StoreOutcome;
+}
+
+/** An operation on the local store. A `write` and a `write-batch` report several outcomes; other kinds report one. */
 export type StoreWork =
   /** Reads the versions of one or more keys. Outcome: `read-results`. */
   | { readonly kind: "read-batch"; readonly reads: readonly KeyRead[] }
@@ -80,20 +106,9 @@ export type StoreWork =
    * Applies a client write as a new version. The store reports `written` when replication can
    * start, and `durable` later. If `targets` is not empty, it stores hints for those nodes.
    */
-  | {
-      readonly kind: "write";
-      readonly key: Key;
-      readonly context: CausalContext;
-      readonly change: Change;
-      /** Older siblings, written atomically with `change` and with the same causal context. */
-      readonly olderChanges?: readonly Change[] | undefined;
-      readonly targets: readonly NodeId[];
-      /**
-       * The write is rejected if the key's sibling count or total size would exceed these limits.
-       */
-      readonly siblingsMax: number;
-      readonly siblingBytesMax: number;
-    }
+  | ClientWrite
+  /** Runs independent writes. Outcomes: `write-results`, until one has `isLast`. */
+  | { readonly kind: "write-batch"; readonly writes: readonly ClientWrite[] }
   /** Merges a peer's entries into local data. Outcome: `merged`, once durable. */
   | ({
       readonly kind: "merge";
@@ -253,6 +268,11 @@ export type StoreOutcome =
       readonly round: number;
     }
   | { readonly kind: "durable" }
+  | {
+      readonly kind: "write-results";
+      readonly results: readonly BatchedOutcome[];
+      readonly isLast: boolean;
+    }
   /** `changed` counts entries that altered local data; `stale` counts outdated entries. */
   | { readonly kind: "merged"; readonly changed: number; readonly stale: number }
   /** Every write that is not in `rejected` is durable. */

@@ -255,12 +255,9 @@ export interface ContextKeysMessage {
  * (protocol/signed-context.ts). The `context` field of the command or result is left empty.
  */
 export type ClientMessage =
-  | {
-      readonly kind: "request";
-      readonly request: RequestId;
-      readonly command: Command;
-      readonly signedContext: Uint8Array | undefined;
-    }
+  | ClientRequestMessage
+  /** Single-key requests that the node runs together. Each gets its own `result`. Needs protocol 3. */
+  | { readonly kind: "request-batch"; readonly requests: readonly ClientRequestMessage[] }
   | {
       readonly kind: "result";
       readonly request: RequestId;
@@ -276,6 +273,13 @@ export type ClientMessage =
   | { readonly kind: "ring-news"; readonly state: RingState; readonly down: readonly NodeId[] }
   /** The node is shutting down, so the client must stop sending it requests. */
   | { readonly kind: "go-away" };
+
+interface ClientRequestMessage {
+  readonly kind: "request";
+  readonly request: RequestId;
+  readonly command: Command;
+  readonly signedContext: Uint8Array | undefined;
+}
 
 export type Message =
   | ReplicaMessage

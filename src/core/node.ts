@@ -11,10 +11,10 @@ import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./background-budget.ts";
 import type { RefillState } from "./base/damage.ts";
 import { failed } from "./base/failure.ts";
-import type { Millis, NodeId, Partition, Ticket } from "./base/ids.ts";
+import type { Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
-import { type Result, versionRequiredByCommand } from "./commands.ts";
+import { type Command, type Result, versionRequiredByCommand } from "./commands.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
@@ -44,6 +44,7 @@ import { isInGroup } from "./protocol/kinds.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
+import { LocalWriteBatcher } from "./requests/local-write-batcher.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { ReadBatcher } from "./requests/read-batcher.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
@@ -99,6 +100,7 @@ export class Node implements EffectSink {
   readonly #tombstoneGc: TombstoneGc;
   readonly #backgroundBudget = new BackgroundBudget();
   readonly #readBatcher = new ReadBatcher((effect) => this.#effects.push(effect));
+  readonly #localWrites = new LocalWriteBatcher((work, done) => this.#startStoreWork(work, done));
   readonly #writeBatcher = new WriteBatcher((effect) => this.#effects.push(effect));
 
   constructor({ self, started, ring, random, r, w, gcTuning, certificateExpiry }: NodeOptions) {
@@ -256,7 +258,10 @@ export class Node implements EffectSink {
         this.#onStoreOutcome(now, event.ticket, event.outcome);
         break;
       case "request":
-        this.#onRequest(event);
+        this.#onRequest(now, event.id, event.command, event.by);
+        break;
+      case "request-batch":
+        for (const { id, command } of event.requests) this.#onRequest(now, id, command);
         break;
       case "flush":
         this.#readBatcher.flush();
@@ -300,6 +305,15 @@ export class Node implements EffectSink {
   }
 
   store(work: StoreWork, callback: StoreCallback): void {
+    if (work.kind === "write") this.#localWrites.add(work, callback);
+    else {
+      // Store operations keep their order.
+      this.#localWrites.flush();
+      this.#startStoreWork(work, callback);
+    }
+  }
+
+  #startStoreWork(work: StoreWork, callback: StoreCallback): void {
     const ticket = ++this.#lastTicket;
     this.#storeCallbacks.add(ticket, callback);
     this.#effects.push({ kind: "store", ticket, work: withMergeRules(work, this.#ring.state) });
@@ -310,13 +324,14 @@ export class Node implements EffectSink {
   }
 
   #takeEffects(): readonly Effect[] {
+    this.#localWrites.flush();
     const effects = this.#effects;
     if (effects.length === 0) return noEffects;
     this.#effects = [];
     return effects;
   }
 
-  #onRequest({ now, id, command, by = "" }: Extract<Event, { kind: "request" }>): void {
+  #onRequest(now: Millis, id: RequestId, command: Command, by = ""): void {
     const answer = (result: Result): void => {
       this.#effects.push({ kind: "reply", id, result });
     };
@@ -409,7 +424,7 @@ export class Node implements EffectSink {
   /** Runs a store operation's callback. Ignores outcomes from before a restart. */
   #onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
     // A write has two outcomes, `written` and then `durable`, so keep its callback after the first.
-    const isLast = outcome.kind !== "written";
+    const isLast = outcome.kind === "write-results" ? outcome.isLast : outcome.kind !== "written";
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
     callback?.(outcome, now);
   }

@@ -8,7 +8,15 @@ import { clearInterval, setInterval } from "../../native-free-engine/base/real-t
 import { failed } from "../core/base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
 import type { Command, Result } from "../core/commands.ts";
-import type { DrainRole, Effect, Event, Notice, StoreOutcome, StoreWork } from "../core/events.ts";
+import type {
+  BatchedRequest,
+  DrainRole,
+  Effect,
+  Event,
+  Notice,
+  StoreOutcome,
+  StoreWork,
+} from "../core/events.ts";
 import type { Message } from "../core/messages.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { isError } from "../errors.ts";
@@ -84,6 +92,14 @@ export class Driver {
     this.#deps.counters.requests.increment(command.kind);
     this.#ticker.markActive();
     this.#dispatchInBatch({ kind: "request", now: this.#now(), id, command, by });
+  }
+
+  onRequestBatch(requests: readonly BatchedRequest[]): void {
+    const { counters } = this.#deps;
+    counters.requests.increment("batch");
+    for (const { command } of requests) counters.requests.increment(command.kind);
+    this.#ticker.markActive();
+    this.#dispatchInBatch({ kind: "request-batch", now: this.#now(), requests });
   }
 
   /** Reports that the local store found unreadable data in `partition`. */
@@ -212,9 +228,10 @@ export class Driver {
   #onCoreError(event: Event, error: unknown): void {
     const what = isError(error) ? (error.stack ?? error.message) : String(error);
     this.#deps.log.error("core.failed", { during: event.kind, what });
-    if (event.kind !== "request") return;
+    if (event.kind !== "request" && event.kind !== "request-batch") return;
     const message = "internal error; see the node's log for details";
-    this.#deps.reply(event.id, failed("INTERNAL", message, { applied: "maybe" }));
+    for (const { id } of event.kind === "request" ? [event] : event.requests)
+      this.#deps.reply(id, failed("INTERNAL", message, { applied: "maybe" }));
   }
 
   #logNotice(notice: Notice): void {

@@ -192,6 +192,7 @@ export class NodeServer implements RunningNode {
       isReady: () => deps.barrier.isOpen,
       ring: () => this.#ring,
       submit: (id, command, by) => this.#driver.onRequest(id, command, by),
+      submitBatch: (batch) => this.#driver.onRequestBatch(batch),
       handleLocally: (command, by, answer) => runLocalCommand(localNode, command, by, answer),
     });
     this.#peers = new Peers({

@@ -68,7 +68,7 @@ export interface StoreOptions {
 
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
-  | ("read-batch" | "write" | "merge" | "replicate" | "store-hints" | "drop-hints")
+  | ("read-batch" | "write" | "write-batch" | "merge" | "replicate" | "store-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
 const defaultClock: StoreClock = { now: () => dateNow(), elapsed: () => performance.now() };
@@ -194,6 +194,9 @@ export class Store {
         return;
       case "write":
         this.#writer.write(work, done);
+        return;
+      case "write-batch":
+        this.#writer.writeBatch(work, done);
         return;
       case "merge":
         this.#writer.merge(work, done);

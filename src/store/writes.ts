@@ -5,7 +5,13 @@
 
 import type { NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
-import type { MergeRules, RejectedWrite, StoreOutcome, StoreWorkOf } from "../core/events.ts";
+import type {
+  BatchedOutcome,
+  MergeRules,
+  RejectedWrite,
+  StoreOutcome,
+  StoreWorkOf,
+} from "../core/events.ts";
 import { digestOf, isSameHash } from "../core/versions/digest.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
 import {
@@ -53,12 +59,29 @@ export class StoreWriter {
   }
 
   write(work: StoreWorkOf<"write">, done: OutcomeCallback): void {
-    const { key, targets } = work;
-    this.#deps.records.enqueue({
-      key,
-      targets: targets.length === 0 ? selfOnly : targets,
-      run: (state) => this.#applyClientWrite(state, work, done),
-      fail: (error) => this.#deps.outcomes.fail(done, error),
+    this.#enqueueWrite(work, (outcome) => this.#deps.outcomes.deliver(done, outcome));
+  }
+
+  /** Delivers the outcomes that arise together as one. A write that fails does not affect the others. */
+  writeBatch({ writes }: StoreWorkOf<"write-batch">, done: OutcomeCallback): void {
+    let unfinished = writes.length;
+    let undelivered:
+      | { kind: "write-results"; results: BatchedOutcome[]; isLast: boolean }
+      | undefined;
+    const onDelivery: OutcomeCallback = (results) => {
+      undelivered = undefined;
+      done(results);
+    };
+    writes.forEach((write, index) => {
+      this.#enqueueWrite(write, (outcome) => {
+        if (undelivered === undefined) {
+          undelivered = { kind: "write-results", results: [], isLast: false };
+          this.#deps.outcomes.deliver(onDelivery, undelivered);
+        }
+        undelivered.results.push({ index, outcome });
+        if (outcome.kind !== "written") unfinished -= 1;
+        undelivered.isLast = unfinished === 0;
+      });
     });
   }
 
@@ -154,7 +177,18 @@ export class StoreWriter {
     for (const key of keys) this.#deleteIf(key, selfTarget, shouldDelete, onCommit);
   }
 
-  #applyClientWrite(state: KeyState, work: StoreWorkOf<"write">, done: OutcomeCallback): void {
+  /** Calls `report` with each outcome as it arises, possibly synchronously. */
+  #enqueueWrite(work: StoreWorkOf<"write">, report: OutcomeCallback): void {
+    const { key, targets } = work;
+    this.#deps.records.enqueue({
+      key,
+      targets: targets.length === 0 ? selfOnly : targets,
+      run: (state) => this.#applyClientWrite(state, work, report),
+      fail: (error) => report(this.#deps.outcomes.toFailure(error)),
+    });
+  }
+
+  #applyClientWrite(state: KeyState, work: StoreWorkOf<"write">, report: OutcomeCallback): void {
     const { outcomes, watermarks, dotAllocator, partitions, vectorEntriesMax } = this.#deps;
     const { key, change, olderChanges = noChanges, targets } = work;
     const { pruner, clock } = this.#deps;
@@ -183,7 +217,7 @@ export class StoreWriter {
     if (siblings > 1 + olderChanges.length && siblings > current.siblings.length) {
       const bytes = versions.siblings.reduce((sum, { value }) => sum + value.length, 0);
       if (siblings > work.siblingsMax || bytes > work.siblingBytesMax) {
-        outcomes.deliver(done, { kind: "too-many-siblings", siblings, bytes });
+        report({ kind: "too-many-siblings", siblings, bytes });
         return;
       }
     }
@@ -197,15 +231,14 @@ export class StoreWriter {
         this.#deps.records.write(state, cached, versions);
     }
     const { isDuplicate, context: seen } = written;
-    outcomes.deliver(done, { kind: "written", versions, context: seen, isDuplicate, round });
+    report({ kind: "written", versions, context: seen, isDuplicate, round });
     const first = state.recordFor(recordTargets[0]!);
     const cachedVersions = first.versions;
     whenDurable(state, recordTargets, (failure) => {
       // After a failure, switch to a new actor: peers may have a write that this node did not
       // store.
       if (failure !== undefined) dotAllocator.renewActor(partition, targets);
-      outcomes.deliver(
-        done,
+      report(
         failure === undefined
           ? { kind: "durable" }
           : toFailedWrite(outcomes.toFailure(failure), first.versions !== cachedVersions),

@@ -71,6 +71,7 @@ export function page(bucket: string, keys: readonly string[], next?: string): Re
 
 export class FakeNode {
   readonly address: string;
+  readonly batchSizes: number[] = [];
   readonly requests: RequestMessage[] = [];
   /** Number of connections that the node has admitted. */
   admitted = 0;
@@ -150,7 +151,12 @@ export class FakeNode {
   #receive(socket: Socket, bytes: Uint8Array): void {
     const frame = decodeFrame(bytes, socket.version);
     if (frame.kind === "invalid") throw new Error(frame.why);
-    for (const message of frame.messages) {
+    const messages = frame.messages.flatMap((message): readonly Message[] => {
+      if (message.kind !== "request-batch") return [message];
+      this.batchSizes.push(message.requests.length);
+      return message.requests;
+    });
+    for (const message of messages) {
       if (message.kind === "watch-ring" && this.sendsRing) {
         send(socket, { kind: "ring-news", state: this.ring, down: this.down });
       }

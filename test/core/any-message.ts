@@ -403,6 +403,17 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
   "watch-ring": {},
   "ring-news": { state: anyRing, down: nodes },
   "go-away": {},
+  "request-batch": {
+    requests: fc.array(
+      fc.record({
+        kind: fc.constant("request"),
+        request: safeInteger,
+        command: command.filter((one) => "key" in one),
+        signedContext,
+      }),
+      { maxLength: 4 },
+    ),
+  },
 };
 
 export const everyKind = Object.keys(fields) as readonly MessageKind[];

@@ -32,7 +32,8 @@ const sampleSeed = 1;
 
 export const wireDecoders: readonly FuzzTarget[] = [
   { name: "frames", weight: 320_000, prepare: () => frameCases(1) },
-  { name: "frames-v2", weight: 320_000, prepare: () => frameCases(2) },
+  { name: "frames-v2", weight: 160_000, prepare: () => frameCases(2) },
+  { name: "frames-v3", weight: 160_000, prepare: () => frameCases(3) },
   { name: "rings", weight: 30_000, prepare: ringCases },
   { name: "votes", weight: 20_000, prepare: voteCases },
   { name: "lives", weight: 30_000, prepare: incarnationCases },

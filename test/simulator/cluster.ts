@@ -7,7 +7,7 @@ import { loadFilterPackage } from "../../native-free-engine/sstable/bloom-filter
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
-import type { Command, Result } from "../../src/core/commands.ts";
+import type { Command, KeyCommand, Result } from "../../src/core/commands.ts";
 import type { Effect, Notice } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import type { JoinCandidate, RingState } from "../../src/core/ring/ring-state.ts";
@@ -319,6 +319,39 @@ export class SimCluster {
     const request = ++this.#requests;
     host.incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
     this.#driver.step(host, host.incarnation, { kind: "request", id: request, command });
+  }
+
+  /** Like `submit`, but passes the commands as one event. */
+  submitBatch(
+    id: NodeId,
+    batch: readonly (readonly [KeyCommand, (result: Result) => void])[],
+  ): void {
+    const host = this.#host(id);
+    const { incarnation } = host;
+    if (incarnation === undefined) return;
+    const requests = batch.map(([command, onReply]) => {
+      const request = ++this.#requests;
+      incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
+      return { id: request, command };
+    });
+    this.#driver.step(host, incarnation, { kind: "request-batch", requests });
+  }
+
+  /** Like `request`, but sends the commands as one batch. */
+  requestBatch(id: NodeId, commands: readonly KeyCommand[]): Promise<Result | undefined>[] {
+    const batch: [KeyCommand, (result: Result) => void][] = [];
+    const results = commands.map(
+      (command) =>
+        new Promise<Result | undefined>((resolve) => {
+          batch.push([command, resolve]);
+          this.timeline.afterSync(command.deadlineMs + 500, () => {
+            this.timeline.markAsyncWork();
+            resolve(undefined);
+          });
+        }),
+    );
+    this.submitBatch(id, batch);
+    return results;
   }
 
   /** Returns the node's machine, or undefined if it was destroyed. */

@@ -90,6 +90,14 @@ export class InvariantMonitor {
   }
 
   onStoreResult(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
+    if (work.kind === "write-batch") {
+      if (outcome.kind !== "write-results")
+        for (const write of work.writes) this.onStoreResult(node, write, outcome);
+      else
+        for (const result of outcome.results)
+          this.onStoreResult(node, work.writes[result.index]!, result.outcome);
+      return;
+    }
     if (work.kind === "write" && outcome.kind === "written") {
       this.#checkDots(work.key, outcome.versions, `node ${node} writes`);
     }

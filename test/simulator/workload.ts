@@ -7,7 +7,7 @@ import { retryPolicyOf } from "../../src/client/call.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Random } from "../../src/core/base/random.ts";
-import type { Command, PutCommand, Result } from "../../src/core/commands.ts";
+import type { KeyCommand, PutCommand, Result } from "../../src/core/commands.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import type { SimCluster } from "./cluster.ts";
 import { guaranteesWCopies } from "./disk-loss-budget.ts";
@@ -40,6 +40,11 @@ interface SetOutcome {
   readonly mayBeApplied: boolean;
 }
 
+interface BatchedAttempt {
+  readonly command: KeyCommand;
+  resolve(result: Promise<Result | undefined>): void;
+}
+
 const avoidMs = 2_000;
 const attemptsMax = 3;
 const burstKeys = 4;
@@ -57,6 +62,7 @@ export class SimClient {
   readonly #writesByValue = new Map<string, ObservedWrite[]>();
   #indexedCount = 0;
   #writes = 0;
+  #batch: BatchedAttempt[] | undefined;
   answered = 0;
   acknowledgedSets = 0;
   failedAttempts = 0;
@@ -92,19 +98,42 @@ export class SimClient {
   }
 
   /**
-   * Sends requests for several keys to one node at once, so that the node batches its replica
-   * requests. Models either `setMany`, or `getMany` followed by `putMany`.
+   * Sends a batch of requests for several keys to one node. Models either `setMany`, or `getMany` followed by `putMany`.
    */
   async #burst(): Promise<void> {
     const { random, keys } = this.#options;
     const start = random.below(keys.length);
     const chosen = [...keys.slice(start), ...keys.slice(0, start)].slice(0, burstKeys);
     const via = this.#chooseNode();
-    if (random.below(3) === 0) await Promise.all(chosen.map((key) => this.#set(key, via)));
+    if (via === undefined) return;
+    if (random.below(3) === 0)
+      await this.#inBatch(via, () => chosen.map((key) => this.#set(key, via)));
     else {
-      const seen = await Promise.all(chosen.map((key) => this.read(key, via)));
-      await Promise.all(chosen.map((key, i) => seen[i] && this.write(key, seen[i], via)));
+      const seen = await this.#inBatch(via, () => chosen.map((key) => this.read(key, via)));
+      await this.#inBatch(via, () =>
+        chosen.map((key, i) => seen[i] && this.write(key, seen[i], via)),
+      );
     }
+  }
+
+  /** Sends the first attempts of the calls that `start` makes to `via` as one batch. */
+  #inBatch<T>(via: NodeId, start: () => readonly T[]): Promise<Awaited<T>[]> {
+    const batch: BatchedAttempt[] = [];
+    this.#batch = batch;
+    const calls = start();
+    this.#batch = undefined;
+    const results = this.#options.cluster.requestBatch(
+      via,
+      batch.map(({ command }) => command),
+    );
+    for (const [i, { resolve }] of batch.entries()) resolve(results[i]!);
+    return Promise.all(calls);
+  }
+
+  #request(node: NodeId, command: KeyCommand): Promise<Result | undefined> {
+    const batch = this.#batch;
+    if (batch === undefined) return this.#options.cluster.request(node, command);
+    return new Promise((resolve) => batch.push({ command, resolve }));
   }
 
   /**
@@ -288,7 +317,7 @@ export class SimClient {
         const operation = { ...set.operation, retried: refused < tried.length };
         tried.push(node);
         pending += 1;
-        void cluster.request(node, { ...set, operation }).then((result) => {
+        void this.#request(node, { ...set, operation }).then((result) => {
           if (!isDone) this.#recordAttempt(node, result);
           onResult(result);
         });
@@ -303,13 +332,13 @@ export class SimClient {
   /** Makes up to `attemptsMax` attempts: the first at `via` if given, the others at random nodes. */
   async #sendWithRetries(
     via: NodeId | undefined,
-    command: () => Command,
+    command: () => KeyCommand,
   ): Promise<Result | undefined> {
     let last: Result | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const node = attempt === 0 && via !== undefined ? via : this.#chooseNode();
       if (node === undefined) return last;
-      last = await this.#options.cluster.request(node, command());
+      last = await this.#request(node, command());
       this.#recordAttempt(node, last);
       if (last !== undefined && last.kind !== "failed") return last;
     }

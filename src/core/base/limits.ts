@@ -32,6 +32,10 @@ export const pageBytesTarget = 64 << 10;
 export const writesPerBatchMax = 256;
 /** Maximum replica reads in one `read-batch` message. */
 export const readsPerBatchMax = 256;
+/** Maximum client requests in one `request-batch` message. */
+export const requestsPerBatchMax = 256;
+/** A client starts a new `request-batch` before its keys, values and contexts exceed this size. */
+export const requestBatchBytesMax = 128 << 10;
 /** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
 export const skewMsMax = 60_000;
 export const membersMax = 1000;

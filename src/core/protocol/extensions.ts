@@ -41,6 +41,7 @@ const tags = {
 export function versionRequiredBy(message: Message): number {
   if (message.kind === "write-batch" || message.kind === "write-batch-reply") return 2;
   if (message.kind === "read-batch" || message.kind === "read-batch-reply") return 2;
+  if (message.kind === "request-batch") return 3;
   const command = commandOf(message);
   if (command !== undefined) return versionRequiredByCommand(command);
   const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);
@@ -103,10 +104,18 @@ function readWatermark(reader: WireReader, message: Message): boolean {
   return true;
 }
 
-/** Reads the extension fields at the end of a message, and sets the known ones on `message`. */
-export function readExtensions(reader: WireReader, message: Message): void {
-  for (let previous = 0; reader.at < reader.end; ) {
+/**
+ * Reads the extension fields at the end of a message, and sets the known ones on `message`. The
+ * fields of an entry in a batch end at tag 0.
+ */
+export function readExtensions(
+  reader: WireReader,
+  message: Message,
+  until: "end" | "zero-tag" = "end",
+): void {
+  for (let previous = 0; until === "zero-tag" || reader.at < reader.end; ) {
     const tag = reader.varint();
+    if (tag === 0 && until === "zero-tag") return;
     if (tag <= previous) reader.fail(`extension field ${tag} is out of order`);
     previous = tag;
     const length = reader.length();

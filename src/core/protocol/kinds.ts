@@ -46,6 +46,7 @@ export const kinds = {
   "watch-ring": 0x62,
   "ring-news": 0x63,
   "go-away": 0x64,
+  "request-batch": 0x65,
   "transfer-ask": 0x70,
   "transfer-chunk": 0x71,
   "transfer-close": 0x72,

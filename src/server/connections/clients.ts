@@ -152,11 +152,15 @@ export class Clients {
     message: Message,
   ): string | undefined {
     if (message.kind === "request") {
-      const request = new WebSocketRequest(connection, client, message, this.#deps.stats);
-      const refusal = this.#admitRequest(connection, message.request);
-      if (refusal !== undefined) request.refuse(refusal);
-      else if (isRead(message.command)) request.queueRead(this.#deps.requests);
-      else this.#deps.requests.run(request);
+      this.#runRequest(connection, client, message, performance.now());
+      return undefined;
+    }
+    if (message.kind === "request-batch") {
+      const receivedAt = performance.now();
+      this.#deps.requests.inBatch(() => {
+        for (const request of message.requests)
+          this.#runRequest(connection, client, request, receivedAt);
+      });
       return undefined;
     }
     if (message.kind !== "watch-ring") return `clients may not send ${message.kind} messages`;
@@ -165,6 +169,19 @@ export class Clients {
       client.writeAges.setClientClock(message.wallTime, performance.now());
     connection.send({ kind: "ring-news", state: this.#ring, down: this.#downNodes });
     return undefined;
+  }
+
+  #runRequest(
+    connection: ClientConnection,
+    client: ConnectedClient,
+    message: MessageOf<"request">,
+    receivedAt: number,
+  ): void {
+    const request = new WebSocketRequest(connection, client, message, receivedAt, this.#deps.stats);
+    const refusal = this.#admitRequest(connection, message.request);
+    if (refusal !== undefined) request.refuse(refusal);
+    else if (isRead(message.command)) request.queueRead(this.#deps.requests);
+    else this.#deps.requests.run(request);
   }
 
   #admitRequest(connection: ClientConnection, id: RequestId): Failed | undefined {
@@ -190,7 +207,7 @@ class WebSocketRequest implements ClientRequest {
   readonly caller: Caller;
   readonly command: Command;
   readonly context: Uint8Array | undefined;
-  readonly receivedAt = performance.now();
+  readonly receivedAt: number;
   readonly writeAges: WriteAgeEstimator;
   readonly concealsNextKey = false;
   readonly #connection: ClientConnection;
@@ -203,8 +220,10 @@ class WebSocketRequest implements ClientRequest {
     connection: ClientConnection,
     { caller, writeAges }: ConnectedClient,
     { request, command, signedContext }: MessageOf<"request">,
+    receivedAt: number,
     stats: ProtocolStats,
   ) {
+    this.receivedAt = receivedAt;
     this.caller = caller;
     this.command = withImpliedWatermark(command);
     this.context = signedContext;

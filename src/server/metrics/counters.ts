@@ -12,7 +12,7 @@ class CountsByKind extends Map<string, number> {
 }
 
 export class NodeCounters {
-  /** Client requests received, including admin commands. */
+  /** Client requests received, including admin commands. A batch and its entries all count. */
   readonly requests = new CountsByKind();
   /** Messages sent to peers. Excludes messages that the node sends to itself. */
   readonly sent = new CountsByKind();

@@ -12,7 +12,7 @@ import { statusJson } from "../../client/status-json.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
 import type { Failed } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
-import { deadlineMsDefault } from "../../core/base/limits.ts";
+import { deadlineMsDefault, requestsPerBatchMax } from "../../core/base/limits.ts";
 import type { Command, PutCommand, SendTime } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
@@ -37,6 +37,13 @@ export interface Write {
   readonly ttlMs?: number | undefined;
   /** A caller that has closed its connection may have given up, and written on another node. */
   readonly hasCallerClosed?: boolean;
+}
+
+/** An entry of `writeMany`. */
+export interface BatchWrite extends Omit<Write, "key"> {
+  readonly key: Uint8Array;
+  /** The signed context of a read. Empty for a blind write, and undefined to overwrite the key. */
+  readonly context?: Uint8Array | undefined;
 }
 
 export interface Read extends SignedResult<"found"> {
@@ -80,6 +87,37 @@ export class Operations {
     const isLww = findBucket(ring, bucket)?.resolver === "lww";
     const expiresAt = expiryOf({ values, written, expiries }, isLww);
     return { result, context, value, ttlMs: Math.max(1, expiresAt - dateNow()) };
+  }
+
+  /** Reads the keys in batches. Returns a result for each, in input order, and never rejects. */
+  getMany(
+    bucket: string,
+    keys: readonly Uint8Array[],
+    options: CallOptions,
+  ): Promise<PromiseSettledResult<Read>[]> {
+    return this.#runBatches(keys, (key) => this.get(bucket, key, options));
+  }
+
+  /**
+   * Runs `put` for each entry that has a context and `overwrite` for the others, in batches. Returns
+   * a result for each, in input order, and never rejects. Entries with the same key run one after
+   * another, so the last one wins. The timeout applies to each key.
+   */
+  writeMany(
+    bucket: string,
+    entries: readonly BatchWrite[],
+    options: CallOptions,
+  ): Promise<PromiseSettledResult<SignedResult<"stored">>[]> {
+    const lastWrites = new Map<string, Promise<unknown>>();
+    return this.#runBatches(entries, async ({ key: keyBytes, context, ...fields }) => {
+      const write = { ...fields, key: checkedKey(bucket, keyBytes) };
+      const run = () =>
+        context === undefined ? this.overwrite(write, options) : this.put(write, context, options);
+      const name = toMapKey(write.key);
+      const stored = lastWrites.get(name)?.then(run, run) ?? run();
+      lastWrites.set(name, stored);
+      return stored;
+    });
   }
 
   /** Validates and authorizes a key, so that a forbidden write neither buffers its value nor reads. */
@@ -169,6 +207,19 @@ export class Operations {
   /** Returns what `kvctl status --json` prints. */
   async status(): Promise<object> {
     return statusJson(await this.admin("status"));
+  }
+
+  /** Runs one batch at a time, so that a long list does not overload the coordinator. */
+  async #runBatches<Item, T>(
+    items: readonly Item[],
+    start: (item: Item) => Promise<T>,
+  ): Promise<PromiseSettledResult<T>[]> {
+    const results: PromiseSettledResult<T>[] = [];
+    while (results.length < items.length) {
+      const batch = items.slice(results.length, results.length + requestsPerBatchMax);
+      results.push(...(await Promise.allSettled(this.#requests.inBatch(() => batch.map(start)))));
+    }
+    return results;
   }
 
   #execute<C extends Command>(

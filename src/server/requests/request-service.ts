@@ -15,12 +15,14 @@ import {
   type Command,
   type CommandOf,
   copyPut,
+  isKeyCommand,
   isWrite,
   type Result,
   type ResultCallback,
   type ResultOf,
   type SendTime,
 } from "../../core/commands.ts";
+import type { BatchedRequest } from "../../core/events.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { emptyContext } from "../../core/versions/versions.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
@@ -40,6 +42,8 @@ export interface ServingNode {
   ring(): RingState;
   /** Passes a command to the core, which calls `reply`. `by` names the caller in the audit log. */
   submit(id: RequestId, command: Command, by: string): void;
+  /** Like `submit`, but the core runs the commands as one event. */
+  submitBatch(requests: readonly BatchedRequest[]): void;
   /** Handles commands that the server intercepts, such as join. Returns false for others. */
   handleLocally(command: CommandOf<"admin">, by: string, answer: ResultCallback): boolean;
 }
@@ -77,6 +81,8 @@ export class RequestService {
   readonly #submitted = new NumberTable<ClientRequest | ResultCallback>();
   #node: ServingNode | undefined;
   #lastRequestId: RequestId = 0;
+  /** Collects the single-key commands during `inBatch`. */
+  #batch: BatchedRequest[] | undefined;
   #heldCount = 0;
   #state: "serving" | "draining" | "closed" = "serving";
   #onDrained: (() => void) | undefined;
@@ -157,7 +163,25 @@ export class RequestService {
   submit(command: Command, by: string, target: ClientRequest | ResultCallback): void {
     this.#lastRequestId += 1;
     this.#submitted.add(this.#lastRequestId, target);
-    this.node.submit(this.#lastRequestId, command, by);
+    if (this.#batch !== undefined && isKeyCommand(command))
+      this.#batch.push({ id: this.#lastRequestId, command });
+    else this.node.submit(this.#lastRequestId, command, by);
+  }
+
+  /**
+   * Calls `start`, and passes the single-key commands that it runs synchronously to the core as one
+   * batch. Each command is still authorized and answered by itself.
+   */
+  inBatch<T>(start: () => T): T {
+    if (this.#batch !== undefined) return start();
+    const batch: BatchedRequest[] = [];
+    this.#batch = batch;
+    try {
+      return start();
+    } finally {
+      this.#batch = undefined;
+      if (batch.length > 0) this.node.submitBatch(batch);
+    }
   }
 
   reply(id: RequestId, result: Result): void {

@@ -51,6 +51,16 @@ export class MemoryStore {
       this.#deferred.push(() => this.submit(work, done));
       return;
     }
+    if (work.kind === "write-batch") {
+      let unfinished = work.writes.length;
+      work.writes.forEach((write, index) => {
+        this.submit(write, (outcome) => {
+          if (outcome.kind !== "written") unfinished -= 1;
+          done({ kind: "write-results", results: [{ index, outcome }], isLast: unfinished === 0 });
+        });
+      });
+      return;
+    }
     let outcome = this.run(work);
     if (outcome.kind === "written") {
       done(outcome);

@@ -32,7 +32,7 @@ function frameOf(...messages: readonly Message[]): Uint8Array {
 }
 
 /** Asserts that the frame is rejected at a valid offset or re-encodes to the same bytes. */
-function checkDecode(bytes: Uint8Array, versionMax = 2): Frame {
+function checkDecode(bytes: Uint8Array, versionMax = 3): Frame {
   const frame = decodeFrame(bytes, versionMax);
   if (frame.kind === "invalid") {
     expect(frame.at).toBeGreaterThanOrEqual(0);
@@ -41,7 +41,7 @@ function checkDecode(bytes: Uint8Array, versionMax = 2): Frame {
     return frame;
   }
   // Version 2 skips unknown messages and fields, so its frames may re-encode to fewer bytes.
-  if (bytes[0] === 2) return frame;
+  if (bytes[0] !== 1) return frame;
   const writer = new FrameWriter(1, () => frame);
   for (const message of frame.messages) writer.add(message);
   const [again = bytes.subarray(0, headerBytes)] = writer.take();

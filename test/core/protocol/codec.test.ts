@@ -28,7 +28,7 @@ function frameOf(...messages: readonly Message[]): Uint8Array {
 }
 
 function messagesIn(frame: Uint8Array): readonly Message[] {
-  const decoded = decodeFrame(frame, 2);
+  const decoded = decodeFrame(frame, protocolVersionMax);
   if (decoded.kind === "invalid") throw new Error(`at byte ${decoded.at}: ${decoded.why}`);
   return decoded.messages;
 }

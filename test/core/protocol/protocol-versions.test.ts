@@ -9,6 +9,7 @@ import { withCommonProtocol } from "../../../src/core/admin/protocol-upgrade.ts"
 import { keyOf } from "../../../src/core/base/key.ts";
 import { releaseVersion } from "../../../src/core/base/protocol-version.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
+import { versionRequiredBy } from "../../../src/core/protocol/extensions.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
 import { ringOf } from "../../server/network-fixture.ts";
@@ -70,13 +71,27 @@ test("the example Dockerfile installs this release", () => {
   expect(dockerfile).toContain(`ARG TARBALL=everwrite-${releaseVersion}.tgz`);
 });
 
-test("every message round-trips in version 2", () => {
+test("every message round-trips with extension fields", () => {
   const roundTrips = (message) => {
-    expect(decodeFrame(encode(2, message), 2).messages).toEqual([message]);
+    const version = Math.max(2, versionRequiredBy(message));
+    expect(decodeFrame(encode(version, message), version).messages).toEqual([message]);
   };
   fc.assert(fc.property(fc.oneof(...everyKind.map(anyMessageOf)), roundTrips), { numRuns: 300 });
   for (const message of needVersion2) roundTrips(message);
   expect(decodeRing(encodeRing(ring))).toEqual(ring);
+});
+
+test("a request batch needs version 3, and holds only single-key commands", () => {
+  const batchOf = (command) => ({
+    kind: "request-batch",
+    requests: [{ kind: "request", request: 1, command, signedContext: undefined }],
+  });
+  expect(new FrameWriter(2).add(batchOf(put))).toBe(false);
+  const admin = { kind: "admin", name: "status", arguments: "{}", deadlineMs: 100 };
+  expect(decodeFrame(encode(3, batchOf(admin)), 3)).toMatchObject({
+    kind: "invalid",
+    why: "a batch may not contain a command of kind admin",
+  });
 });
 
 test("a message that would change its meaning is not sent in version 1", () => {

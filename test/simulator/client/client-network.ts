@@ -163,6 +163,11 @@ export class ClientNetwork {
       ring: () => ring,
       submit: (id, command) =>
         this.cluster.submit(host.id, command, (result) => requests.reply(id, result)),
+      submitBatch: (batch) =>
+        this.cluster.submitBatch(
+          host.id,
+          batch.map(({ id, command }) => [command, (result) => requests.reply(id, result)]),
+        ),
       handleLocally: () => false,
     });
     const clients = new Clients({

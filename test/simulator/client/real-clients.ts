@@ -6,6 +6,7 @@ import {
   CallOrder,
   LastWriteWins,
   lwwBucket,
+  MultiKeyCalls,
   SessionReads,
   timeoutMs,
   type Workload,
@@ -47,7 +48,12 @@ export class RealClients {
     await network.cluster.pollUntil(() => network.cluster.isStable, 10_000);
     const lastWriteWins = new LastWriteWins(lww);
     const callOrder = new CallOrder(order, rival.client);
-    this.#workloads = [lastWriteWins, callOrder, new SessionReads(session)];
+    this.#workloads = [
+      lastWriteWins,
+      callOrder,
+      new SessionReads(session),
+      new MultiKeyCalls(rival),
+    ];
     await lastWriteWins.overtakeTimedOutWrite();
     if (this.#seed % 4 === 3) await lastWriteWins.overtakeHedgedWrite();
     await network.settle(lastWriteWins.verify());

@@ -223,6 +223,43 @@ export class SessionReads implements Workload {
   }
 }
 
+/** Each key of a multi-key call has its own result, and an acknowledged one is not lost. */
+export class MultiKeyCalls implements Workload {
+  readonly #deps: WorkloadDeps;
+  readonly #bucket: Bucket<string>;
+  readonly #registers: Register[] = [];
+
+  constructor(deps: WorkloadDeps) {
+    this.#deps = deps;
+    this.#bucket = deps.client.bucket(plainBucket, utf8);
+  }
+
+  /** Writes new keys, so that no later write hides a lost or repeated one. */
+  async step(): Promise<void> {
+    const { network, random } = this.#deps;
+    const first = this.#registers.length;
+    const registers = [0, 1, 2].map((i) => new Register(`batch-${first + i}`));
+    const entries = registers.map((one) => [one.key, one.nextValue()] as const);
+    const results = await this.#bucket[random.below(2) === 0 ? "putMany" : "setMany"](entries);
+    for (const [i, result] of results.entries())
+      await registers[i]!.record(
+        entries[i]![1],
+        result.ok ? Promise.resolve() : Promise.reject(result.error),
+      );
+    this.#registers.push(...registers);
+    await unlessFailed(this.#bucket.getMany(registers.map(({ key }) => key)));
+    await network.cluster.pause(timeoutMs / 4);
+  }
+
+  async verify(): Promise<void> {
+    const found = await this.#bucket.getMany(this.#registers.map(({ key }) => key));
+    for (const [i, register] of this.#registers.entries()) {
+      const { values } = found[i]!;
+      this.#deps.violations.push(...register.check(values, "getMany"));
+    }
+  }
+}
+
 /** Waits until a paused owner is reported down, then overwrites the key until its old IDs are gone. */
 export async function evictOperationIds(
   cluster: SimCluster,
