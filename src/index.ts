@@ -49,8 +49,9 @@ export {
   type WrittenValue,
 } from "./client/resolvers.ts";
 export type { DescribedVersions } from "./core/admin/describe.ts";
+export type { KeyCount } from "./core/admin/key-counts.ts";
 export type { Plan } from "./core/admin/plan.ts";
-export type { NodeStatus, Status } from "./core/admin/status.ts";
+export type { NodeStatus, NodeUsage, Status } from "./core/admin/status.ts";
 export type { DamagedTable } from "./core/base/damage.ts";
 export type { BucketRecord, Member, RingState } from "./core/ring/ring-state.ts";
 export {

@@ -7,6 +7,7 @@ import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
 import type { Failed } from "./base/failure.ts";
 import type { Actor, Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
+import type { KeyCounts } from "./base/key-counts.ts";
 import type { Command, KeyCommand, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
@@ -143,6 +144,8 @@ export type StoreWork =
       readonly partitions: readonly Partition[];
       readonly now: Millis;
     }
+  /** Reports the keys and bytes of the partitions, without reading data. Outcome: `key-counts`. */
+  | { readonly kind: "count-keys"; readonly partitions: readonly Partition[]; readonly now: Millis }
   /** Reads engine statistics, after starting a compaction if `compact`. Outcome: `storage`. */
   | { readonly kind: "storage"; readonly compact: boolean }
   /** Reads Merkle hashes: the root, its children, or the leaves of `parents`. Outcome: `tree`. */
@@ -290,6 +293,7 @@ export type StoreOutcome =
     }
   | { readonly kind: "scrubbed"; readonly report: ScrubReport }
   | { readonly kind: "buckets"; readonly names: readonly string[]; readonly complete: boolean }
+  | ({ readonly kind: "key-counts" } & KeyCounts)
   | { readonly kind: "storage"; readonly report: StorageReport }
   | {
       readonly kind: "checkpointed";

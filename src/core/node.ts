@@ -68,6 +68,8 @@ export interface NodeOptions {
   readonly gcTuning?: Partial<GcTuning> | undefined;
   /** Returns the expiry times that `status` reports for this node. Default: none. */
   readonly certificateExpiry?: ReportDeps["certificateExpiry"];
+  /** Supplies the resource use in `status` and the history in `activity`. Default: none. */
+  readonly monitor?: ReportDeps["monitor"];
 }
 
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
@@ -103,7 +105,8 @@ export class Node implements EffectSink {
   readonly #localWrites = new LocalWriteBatcher((work, done) => this.#startStoreWork(work, done));
   readonly #writeBatcher = new WriteBatcher((effect) => this.#effects.push(effect));
 
-  constructor({ self, started, ring, random, r, w, gcTuning, certificateExpiry }: NodeOptions) {
+  constructor(options: NodeOptions) {
+    const { self, started, ring, random, r, w, gcTuning, certificateExpiry } = options;
     this.#self = self;
     this.#ring = new Ring(ring, self);
     this.#liveness = new Liveness(self);
@@ -193,6 +196,7 @@ export class Node implements EffectSink {
       force: (lost, done) => this.#epochs.force(lost, done),
       isAddressChangePending: () => this.#addressUpdater.isPending,
       certificateExpiry,
+      monitor: options.monitor,
       clockSkews: () => this.#gossip.clockSkew.fromMedian(),
       isConnected: (node) => this.#liveness.isConnected(node),
       hasForgottenVotes: () => !this.#epochs.recovery.isDone,

@@ -28,10 +28,12 @@ import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
 import { Driver } from "./driver.ts";
+import { readFreeBytes } from "./files.ts";
 import type { Admission, IncomingConnection, MainListener } from "./listener/listener.ts";
 import type { Listeners } from "./listener/listeners.ts";
 import { JobAudit } from "./logging/job-audit.ts";
 import type { Log } from "./logging/log.ts";
+import type { RecentEvents } from "./logging/recent-events.ts";
 import type { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import { bootstrapRefusal } from "./membership/bootstrap-poll.ts";
 import { CertificateRecorder } from "./membership/certificate-recorder.ts";
@@ -46,7 +48,9 @@ import { MembershipStatus } from "./membership/membership-status.ts";
 import { PeerDiscovery } from "./membership/peer-discovery.ts";
 import { alreadyRunningError } from "./membership/restart-checks.ts";
 import type { Membership } from "./membership/startup.ts";
+import { ActivityMonitor } from "./metrics/activity-monitor.ts";
 import { NodeCounters } from "./metrics/counters.ts";
+import { readLocalCounts } from "./metrics/data-metrics.ts";
 import type { NodePhase } from "./metrics/health.ts";
 import type { NodeMonitor } from "./metrics/node-monitor.ts";
 import { runLocalCommand } from "./requests/local-commands.ts";
@@ -70,6 +74,7 @@ export interface NodeServerDeps {
   readonly barrier: BootstrapBarrier;
   readonly settings: Settings;
   readonly log: Log;
+  readonly events: RecentEvents;
   readonly clock: NodeClock;
 }
 
@@ -91,6 +96,7 @@ export class NodeServer implements RunningNode {
   readonly #deps: NodeServerDeps;
   readonly #keepAlive = new KeepAlive();
   readonly #diskMonitor: DiskMonitor;
+  readonly #activity: ActivityMonitor;
   readonly #peers: Peers;
   readonly #discovery: PeerDiscovery;
   readonly #clients: Clients;
@@ -228,7 +234,28 @@ export class NodeServer implements RunningNode {
     const random = seededRandom(randomBytes(4).readUInt32LE());
     const gcTuning = extractTuning("cleanup", gcDefaults, settings.tuning);
     const certificateExpiry = () => auth.files.certificateExpiry;
-    const core = new Node({ self, started, ring, random, r, w, gcTuning, certificateExpiry });
+    this.#activity = new ActivityMonitor({
+      self,
+      clock,
+      events: deps.events,
+      requestTotals: () => deps.monitor.requestTotals(),
+      backlog: () => {
+        const { hintsPending, transfers } = this.#core.localStatus();
+        return { hints: hintsPending, transfers };
+      },
+      readDiskFreeBytes: () => readFreeBytes(settings.data),
+    });
+    const core = new Node({
+      self,
+      started,
+      ring,
+      random,
+      r,
+      w,
+      gcTuning,
+      certificateExpiry,
+      monitor: this.#activity,
+    });
     this.#core = core;
     this.#driver = new Driver({
       self,
@@ -245,6 +272,7 @@ export class NodeServer implements RunningNode {
     });
     deps.monitor.attach({
       phase: () => this.#phase(),
+      countKeys: () => readLocalCounts(core, deps.healer, clock.wall()),
       snapshot: () => ({
         ...core.localStatus(),
         ...deps.healer.statistics(),
@@ -309,6 +337,7 @@ export class NodeServer implements RunningNode {
   #serve(): void {
     const { listener, log, auth } = this.#deps;
     this.#driver.start();
+    this.#activity.start();
     this.#driver.onAddresses(this.#peers.confirmedAddresses());
     this.#discovery.start(this.#deps.membership.reports ?? []);
     listener.setAdmit((incoming) => this.#admit(incoming));
@@ -396,6 +425,7 @@ export class NodeServer implements RunningNode {
     this.#peers.close();
     this.#keepAlive.stop();
     this.#diskMonitor.stop();
+    this.#activity.stop();
     try {
       await this.#deps.healer.close();
     } finally {

@@ -17,6 +17,7 @@ import { Router } from "./http/router.ts";
 import { listen } from "./listener/listener.ts";
 import { Listeners } from "./listener/listeners.ts";
 import { openLog } from "./logging/log.ts";
+import { RecentEvents } from "./logging/recent-events.ts";
 import { bootstrapWithSeeds } from "./membership/bootstrap.ts";
 import { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import type { Identity } from "./membership/identity.ts";
@@ -37,8 +38,9 @@ export type { NodeConfig } from "./config/config.ts";
  */
 export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const settings = await checkConfig(withAbsolutePaths(config, pathSettings));
-  const log = await openLog(settings.logLevel);
   const clock = new NodeClock();
+  const events = new RecentEvents(clock);
+  const log = events.wrap(await openLog(settings.logLevel));
   const openResources: { close(): Promise<void> }[] = [];
   try {
     const auth = new Authenticator(settings, { log, now: clock.wall });
@@ -93,6 +95,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       barrier: await BootstrapBarrier.load(deps),
       settings,
       log,
+      events,
       clock,
     });
     await node.waitForPeerContact();

@@ -19,6 +19,7 @@ import { VectorPruner } from "../core/versions/vector-pruner.ts";
 import { merge, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
+import { countKeys } from "./count-keys.ts";
 import { DotAllocator } from "./dot-allocator.ts";
 import { GcStatistics } from "./gc-statistics.ts";
 import { GcWatermarks } from "./gc-watermarks.ts";
@@ -249,6 +250,8 @@ export class Store {
         return this.#measureSize();
       case "list-buckets":
         return this.#listBuckets(work);
+      case "count-keys":
+        return countKeys(this.#context, work);
       case "storage":
         if (work.compact) this.#compaction.start();
         return { kind: "storage", report: this.#compaction.report() };

@@ -1,45 +1,63 @@
 /**
- * Lists the buckets that were created or hold data. Each node reports bucket names from memory, so
- * a listing costs one message per node and reads no keys.
+ * Lists the buckets that were created or hold data. Nodes report names and sizes from memory, so a
+ * listing reads no keys. It costs one message per node, or two with sizes.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { NodeContext } from "../node-context.ts";
 import { bucketDefaults } from "../ring/bucket-changes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { type BucketRecord, currentMemberIds, type RingState } from "../ring/ring-state.ts";
-import { selectListed } from "./report.ts";
+import {
+  type KeyCount,
+  type KeyCountReport,
+  reportedBucketsMax,
+  reportKeyCounts,
+} from "./key-counts.ts";
+import { type ReportDeps, selectListed } from "./report.ts";
 
 export interface BucketsQuestion {
   readonly ask: "buckets";
   /** Looks for data only in these buckets. Created buckets are always listed. */
   readonly only?: readonly string[] | undefined;
+  /** Asks for `keyCounts`. Releases before 0.3.0 ignore this field. */
+  readonly withUsage?: boolean;
 }
 
 export interface BucketsReport {
   readonly names: readonly string[];
   readonly complete: boolean;
+  readonly keyCounts?: KeyCountReport;
+}
+
+/** `keys` and `bytes` are present if they were requested and the caller may read the whole bucket. */
+export interface ListedBucket extends BucketRecord, Partial<KeyCount> {
+  readonly created: boolean;
+  /** Omitted for a created bucket that `only` excludes. */
+  readonly hasData?: boolean;
 }
 
 export interface BucketListing {
-  /** `hasData` is omitted for a created bucket that `only` excludes. */
-  readonly buckets: readonly (BucketRecord & { created: boolean; hasData?: boolean })[];
+  /** The named buckets. */
+  readonly buckets: readonly ListedBucket[];
+  readonly defaultBucket?: KeyCount;
   /** False if a node did not report all of its buckets. */
   readonly complete: boolean;
 }
 
-/** Limit on reported names, which keeps a listing within one message. */
-const namesMax = 4_000;
-
 export function reportBuckets(
-  { effects, ring, wallTime }: NodeContext,
+  deps: ReportDeps,
   now: Millis,
-  { only }: BucketsQuestion,
+  { only, withUsage }: BucketsQuestion,
   reply: (report: BucketsReport) => void,
 ): void {
+  const { effects, ring, wallTime } = deps;
   const partitions = ring().heldPartitions();
   effects.store({ kind: "list-buckets", partitions, now: wallTime(now) }, (outcome) => {
-    if (outcome.kind !== "buckets") reply({ names: [], complete: false });
-    else reply(truncate(selectListed(outcome.names, only), outcome.complete));
+    const report =
+      outcome.kind === "buckets"
+        ? truncate(selectListed(outcome.names, only), outcome.complete)
+        : { names: [], complete: false };
+    if (withUsage) reportKeyCounts(deps, now, (keyCounts) => reply({ ...report, keyCounts }));
+    else reply(report);
   });
 }
 
@@ -62,7 +80,21 @@ export function buildBucketListing(
   return { buckets, complete };
 }
 
+/** Adds the sizes of the buckets that `only` lists, or of all buckets by default. */
+export function withBucketSizes(
+  { buckets, complete }: BucketListing,
+  sizeOf: (bucket: string) => KeyCount,
+  only: readonly string[] | undefined,
+): BucketListing {
+  const isListed = (name: string): boolean => only?.includes(name) ?? true;
+  return {
+    buckets: buckets.map((one) => (isListed(one.name) ? { ...one, ...sizeOf(one.name) } : one)),
+    ...(isListed("") && { defaultBucket: sizeOf("") }),
+    complete,
+  };
+}
+
 function truncate(names: readonly string[], complete: boolean): BucketsReport {
-  if (names.length <= namesMax) return { names, complete };
-  return { names: [...names].sort().slice(0, namesMax), complete: false };
+  if (names.length <= reportedBucketsMax) return { names, complete };
+  return { names: [...names].sort().slice(0, reportedBucketsMax), complete: false };
 }

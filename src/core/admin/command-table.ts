@@ -7,13 +7,15 @@ import { failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { createBucket, setBucket } from "../ring/bucket-changes.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
-import { type BucketListing, buildBucketListing } from "./bucket-listing.ts";
+import type { ActivityReply } from "./activity.ts";
+import type { BucketListing } from "./bucket-listing.ts";
 import { type BucketSettings, bucketSettingsOf, changeBucket, dropBucket } from "./buckets.ts";
 import { handleBindCertificate } from "./certificates.ts";
 import { checkpointReply, parseCheckpointArguments } from "./checkpoint.ts";
 import { type AdminCommandEntry, local, serverCommand, survey } from "./command-entry.ts";
 import type { AdminRequest } from "./handler.ts";
 import { locateKey, parseKeyArguments, versionsReply } from "./key-queries.ts";
+import { listBuckets } from "./list-buckets.ts";
 import {
   changeMember,
   handleAbort,
@@ -25,7 +27,7 @@ import {
 import { transfersReply } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
 import { buildStatus } from "./status.ts";
-import { selectMembers, storageReply } from "./storage.ts";
+import { membersSince, selectMembers, storageReply } from "./storage.ts";
 import { parseQuestion, previousStatusOf } from "./survey-schema.ts";
 
 const scrubProtocol = {
@@ -41,8 +43,27 @@ const adminCommands = {
   status: {
     role: "read",
     run: survey({
-      question: ({ args }) => ({ ask: "state", partitions: previousStatusOf(args)?.differing }),
-      reply: (reports, { deps, args }) => buildStatus(deps, reports, previousStatusOf(args)),
+      question: ({ args }) => ({
+        ask: "state",
+        partitions: previousStatusOf(args)?.differing,
+        withUsage: args["withUsage"] !== false,
+      }),
+      reply: (reports, { deps, args, question }) =>
+        buildStatus(deps, reports, previousStatusOf(args), question.withUsage),
+    }),
+  },
+  activity: {
+    role: "read",
+    run: survey({
+      question: ({ args }) =>
+        parseQuestion("activity", { lastMs: args["lastMs"] }) ??
+        failed("INVALID_ARGUMENT", '"lastMs" must be a number of milliseconds'),
+      recipients: ({ deps, state }) => membersSince(3, state, deps.self),
+      reply: (reports, { args }): ActivityReply => ({
+        nodes: byNode(reports).map(({ node, samples, events }) =>
+          args["withEvents"] === false ? { node, samples } : { node, samples, events },
+        ),
+      }),
     }),
   },
   ring: { role: "read", joiningNode: "allowed", run: local((deps) => deps.ring().state) },
@@ -145,7 +166,7 @@ const adminCommands = {
   "bucket-list": {
     role: "read",
     run: (deps, request: AdminRequest<BucketSettings | BucketListing>) => {
-      if (request.args["withData"] === true) listBucketsWithData(deps, request);
+      if (request.args["withData"] === true) listBuckets(deps, request);
       else request.answer(bucketSettingsOf(deps.ring().state));
     },
   },
@@ -181,16 +202,6 @@ export function adminCommandEntry(name: string): AdminCommandEntry {
   const entries: Readonly<Record<string, AdminCommandEntry>> = adminCommands;
   return Object.hasOwn(entries, name) ? entries[name]! : { role: "admin" };
 }
-
-const listBucketsWithData = survey({
-  question: ({ args }) =>
-    parseQuestion("buckets", { only: args["only"] }) ??
-    failed("INVALID_ARGUMENT", '"only" must be a list of bucket names'),
-  // Protocol 1 peers do not know this question.
-  recipients: ({ deps, state }) =>
-    clusterProtocolOf(state) >= 2 ? undefined : state.members.filter(({ id }) => id === deps.self),
-  reply: (reports, { state, question }) => buildBucketListing(state, question, reports),
-});
 
 function storageSurvey({ compact }: { compact: boolean }) {
   return survey({

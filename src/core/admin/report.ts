@@ -13,7 +13,9 @@ import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
+import type { ProcessMonitor, ResourceReport } from "./activity.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
+import { type KeyCountReport, reportKeyCounts } from "./key-counts.ts";
 
 export interface VersionsQuestion {
   readonly ask: "versions";
@@ -24,6 +26,11 @@ export interface VersionsQuestion {
 
 export interface PartitionSelection {
   readonly partitions?: readonly Partition[] | undefined;
+}
+
+export interface StateQuestion extends PartitionSelection {
+  /** Asks for `keyCounts` and `resources`. Releases before 0.3.0 ignore this field. */
+  readonly withUsage?: boolean;
 }
 
 /** Expiry times of a node's certificate chain, in milliseconds since the Unix epoch. */
@@ -59,6 +66,8 @@ export interface StateReport extends CertificateExpiry {
   readonly timeLeftMs: Millis | null;
   /** Merkle root of each requested partition; null while the tree is being built. */
   readonly roots: Readonly<Record<string, string | null>>;
+  readonly keyCounts?: KeyCountReport | undefined;
+  readonly resources?: ResourceReport | undefined;
 }
 
 /** `standing` says whether the node's replica is current, catching up on hints, or rebuilding. */
@@ -77,13 +86,15 @@ export interface ReportDeps extends NodeContext {
   isConnected(node: NodeId): boolean;
   isAddressChangePending(): boolean;
   readonly certificateExpiry?: (() => CertificateExpiry | undefined) | undefined;
+  readonly monitor?: ProcessMonitor | undefined;
   transfers(): readonly TransferReport[];
 }
 
 /** Reports Merkle roots only for `partitions`, or for all local partitions by default. */
 export function reportState(
   deps: ReportDeps,
-  { partitions }: PartitionSelection,
+  now: Millis,
+  { partitions, withUsage = false }: StateQuestion,
   answer: (report: StateReport) => void,
 ): void {
   const ring = deps.ring();
@@ -96,7 +107,8 @@ export function reportState(
     bytes: 0,
     diskFull: false,
   };
-  let waiting = reported.length + 2;
+  let keyCounts: KeyCountReport | undefined;
+  let waiting = reported.length + (withUsage ? 3 : 2);
   const done = (): void => {
     waiting -= 1;
     if (waiting > 0) return;
@@ -115,6 +127,8 @@ export function reportState(
       damagedTables: measured.damagedTables,
       timeLeftMs: estimateTransferTime(deps.transfers()),
       roots,
+      keyCounts,
+      resources: withUsage ? deps.monitor?.resources() : undefined,
       ...deps.certificateExpiry?.(),
     });
   };
@@ -126,6 +140,12 @@ export function reportState(
     if (outcome.kind === "measured") measured = outcome;
     done();
   });
+  if (withUsage) {
+    reportKeyCounts(deps, now, (report) => {
+      keyCounts = report;
+      done();
+    });
+  }
   for (const partition of reported) {
     deps.effects.store(rootQuery(partition), (outcome) => {
       const root = rootOf(outcome);

@@ -15,6 +15,7 @@ import {
   type RingState,
 } from "../ring/ring-state.ts";
 import { diagnoseQuorumLoss, type Reports } from "./force.ts";
+import { countClusterKeys, type KeyCount, unknownCount } from "./key-counts.ts";
 import { type CertificateExpiry, estimateRebalanceTime, type StateReport } from "./report.ts";
 
 export interface NodeStatus extends CertificateExpiry {
@@ -42,6 +43,24 @@ export interface NodeStatus extends CertificateExpiry {
   readonly partitions: number;
   /** Number of hints that other nodes have stored for this node. */
   readonly hints: number;
+  /** Absent for a token that is limited to key prefixes, and if an older release answers. */
+  readonly usage?: NodeUsage;
+}
+
+/**
+ * A node's data and resources. `keys` and `bytes` cover all its replicas. A field is null if the
+ * node is down, is still counting or runs a release that does not report it.
+ */
+export interface NodeUsage extends KeyCount {
+  /** Estimated size of the node's data on disk. */
+  readonly diskBytes: number | null;
+  /** Free space on the file system of the data directory. */
+  readonly diskFreeBytes: number | null;
+  /** Resident memory of the node's process. */
+  readonly memoryBytes: number | null;
+  readonly uptimeMs: Millis | null;
+  /** The longest time for which a running node has seen this node down; null if it is live. */
+  readonly downForMs: Millis | null;
 }
 
 export interface Status {
@@ -80,6 +99,8 @@ export interface Status {
   readonly rootsAgree: boolean;
   /** Partitions for which a replica reported a different Merkle root, or no root. */
   readonly differing: readonly Partition[];
+  /** The approximate size of all buckets, with each key counted once. Absent like a node's `usage`. */
+  readonly usage?: KeyCount;
 }
 
 /** The result of an earlier status call. Only its differing partitions are compared again. */
@@ -94,7 +115,12 @@ export interface StatusDeps extends NodeContext {
 }
 
 /** `earlier` is the previous status result, if the caller is polling until the replicas agree. */
-export function buildStatus(deps: StatusDeps, reports: Reports, earlier?: PreviousStatus): Status {
+export function buildStatus(
+  deps: StatusDeps,
+  reports: Reports,
+  earlier: PreviousStatus | undefined,
+  withUsage: boolean,
+): Status {
   const { state } = deps.ring();
   const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
   const clockSkews = deps.clockSkews();
@@ -126,6 +152,7 @@ export function buildStatus(deps: StatusDeps, reports: Reports, earlier?: Previo
       ...(clockSkews.has(id) && { clockSkewMs: clockSkews.get(id)! }),
       partitions: owned.get(id) ?? 0,
       hints: hintsFor.get(id) ?? 0,
+      ...(withUsage && { usage: usageOf(id, reports, isLive(id)) }),
     })),
     n: state.n,
     r: deps.r,
@@ -146,7 +173,19 @@ export function buildStatus(deps: StatusDeps, reports: Reports, earlier?: Previo
     ),
     rootsAgree: owning.every(({ id }) => reports.has(id)) && differing.length === 0,
     differing,
+    ...(withUsage && { usage: countClusterKeys(state, reports) }),
   };
+}
+
+function usageOf(id: NodeId, reports: Reports, isLive: boolean): NodeUsage {
+  const { keyCounts, resources, bytes: diskBytes = null } = reports.get(id) ?? {};
+  const { keys, bytes } = keyCounts?.total ?? unknownCount;
+  const { diskFreeBytes = null, memoryBytes = null, uptimeMs = null } = resources ?? {};
+  const downTimes = [...reports.values()]
+    .flatMap((report) => report.resources?.downPeers ?? [])
+    .flatMap(({ node, forMs }) => (node === id ? forMs : []));
+  const downForMs = isLive || downTimes.length === 0 ? null : Math.max(...downTimes);
+  return { keys, bytes, diskBytes, diskFreeBytes, memoryBytes, uptimeMs, downForMs };
 }
 
 /** The part of the status that a node knows without a survey. */

@@ -2,7 +2,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { StorageReport } from "../events.ts";
-import type { Member, RingState } from "../ring/ring-state.ts";
+import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
 
 /** Returns the member with this ID or address, or all members if `node` is undefined. */
 export function selectMembers({ members }: RingState, node?: unknown): readonly Member[] | Failed {
@@ -16,6 +16,12 @@ export function selectMembers({ members }: RingState, node?: unknown): readonly 
     "NODE_UNKNOWN",
     `node ${JSON.stringify(node).slice(0, 100)} is not a member of the cluster`,
   );
+}
+
+/** Returns the recipients of a question that needs `protocol`: all members, or before that only `self`. */
+export function membersSince(protocol: number, state: RingState, self: NodeId): readonly Member[] {
+  const isSupported = clusterProtocolOf(state) >= protocol;
+  return state.members.filter((one) => (isSupported ? one.state !== "left" : one.id === self));
 }
 
 export function storageReply(

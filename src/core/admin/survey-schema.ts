@@ -11,6 +11,7 @@ import { expiresAtMax, keyBytesMax } from "../base/limits.ts";
 import type { StorageReport } from "../events.ts";
 import { validateBucketName } from "../ring/buckets.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
+import type { ActivityQuestion, ActivityReport } from "./activity.ts";
 import { type BucketsQuestion, type BucketsReport, reportBuckets } from "./bucket-listing.ts";
 import {
   answerCheckpoint,
@@ -20,10 +21,16 @@ import {
 } from "./checkpoint.ts";
 import { isObject } from "./handler.ts";
 import {
+  type BucketSizesQuestion,
+  type BucketSizesReport,
+  reportBucketSizes,
+} from "./key-counts.ts";
+import {
   type PartitionSelection,
   type ReportDeps,
   reportState,
   reportVersions,
+  type StateQuestion,
   type StateReport,
   selectListed,
   type TransfersReport,
@@ -48,13 +55,15 @@ export interface AnswerDeps extends ReportDeps {
 
 /** The fields of each question, and its answer. */
 interface QuestionTypes {
-  state: [PartitionSelection, StateReport];
+  state: [StateQuestion, StateReport];
   transfers: [object, TransfersReport];
   versions: [VersionsQuestion, VersionsReport];
   checkpoint: [CheckpointQuestion, CheckpointReport];
   repair: [PartitionSelection, RepairTotals];
   scrub: [{ readonly action: ScrubAction }, ScrubReport];
   buckets: [BucketsQuestion, BucketsReport];
+  "bucket-sizes": [BucketSizesQuestion, BucketSizesReport];
+  activity: [ActivityQuestion, ActivityReport];
   /** `compact` starts a full compaction before the report. */
   storage: [{ readonly compact: boolean }, StorageReport];
   cleanup: [object, GcReport];
@@ -84,7 +93,11 @@ export const questions: {
     isAnswer(value: unknown): boolean;
   };
 } = {
-  state: { isValid: isPartitionSelection, answer: reportState, isAnswer: isStateReport },
+  state: {
+    isValid: isPartitionSelection,
+    answer: (deps, question, reply) => reportState(deps, deps.now(), question, reply),
+    isAnswer: isStateReport,
+  },
   transfers: {
     answer: (deps, _, reply) => reply({ transfers: deps.transfers() }),
     isAnswer: (value) => isObject(value) && isListOf(value["transfers"], isTransfer),
@@ -115,12 +128,30 @@ export const questions: {
     isAnswer: isScrubReport,
   },
   buckets: {
-    isValid: ({ only }) => only === undefined || isListOf(only, isBucket),
+    isValid: ({ only }) => only === undefined || isBucketList(only),
     answer: (deps, question, reply) => reportBuckets(deps, deps.now(), question, reply),
     isAnswer: (value) =>
       isObject(value) &&
       isListOf(value["names"], isBucket) &&
-      typeof value["complete"] === "boolean",
+      typeof value["complete"] === "boolean" &&
+      isOptionalKeyCounts(value["keyCounts"]),
+  },
+  "bucket-sizes": {
+    isValid: ({ countedBy }) => isListOf(countedBy, isCountOrNull),
+    answer: (deps, question, reply) => reportBucketSizes(deps, deps.now(), question, reply),
+    isAnswer: (value) =>
+      isObject(value) &&
+      isNonNegativeNumber(value["partitions"]) &&
+      isListOf(value["buckets"], isBucketSize),
+  },
+  activity: {
+    isValid: ({ lastMs }) => lastMs === undefined || isNonNegativeNumber(lastMs),
+    answer: ({ monitor }, question, reply) =>
+      reply(monitor?.activity(question) ?? { samples: [], events: [] }),
+    isAnswer: (value) =>
+      isObject(value) &&
+      isListOf(value["samples"], isActivitySample) &&
+      isListOf(value["events"], isClusterEvent),
   },
   storage: {
     isValid: ({ compact }) => typeof compact === "boolean",
@@ -180,6 +211,10 @@ export function isBucket(value: unknown): value is string {
   return value === "" || (typeof value === "string" && validateBucketName(value) === undefined);
 }
 
+export function isBucketList(value: unknown): value is readonly string[] {
+  return isListOf(value, isBucket);
+}
+
 export function isHexKey(value: unknown): value is string {
   const isHex = typeof value === "string" && /^([0-9a-f]{2})+$/.test(value);
   return isHex && value.length <= 2 * keyBytesMax;
@@ -195,6 +230,8 @@ function isStateReport(value: unknown): value is StateReport {
     typeof diskFull === "boolean" &&
     isOptionalTime(value["certificateExpiresAt"]) &&
     isOptionalTime(value["caExpiresAt"]) &&
+    isOptionalKeyCounts(value["keyCounts"]) &&
+    isOptionalResources(value["resources"]) &&
     isListOf(value["damagedTables"] ?? [], isTableProblem) &&
     hasNonNegativeFields(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
     typeof hasForgottenVotes === "boolean" &&
@@ -203,6 +240,58 @@ function isStateReport(value: unknown): value is StateReport {
     isObject(roots) &&
     Object.values(roots).every((root) => root === null || typeof root === "string")
   );
+}
+
+function isOptionalKeyCounts(value: unknown): boolean {
+  if (!isObject(value)) return value === undefined;
+  const { total, replicas } = value;
+  const isReplicaSize = (size: unknown): boolean =>
+    Array.isArray(size) && size.length >= 4 && size.slice(0, 3).every(isNonNegativeNumber);
+  return (
+    isObject(total) &&
+    [total["keys"], total["bytes"]].every(isCountOrNull) &&
+    isListOf(replicas, isReplicaSize)
+  );
+}
+
+function isBucketSize(value: unknown): boolean {
+  return (
+    isObject(value) && isBucket(value["name"]) && hasNonNegativeFields(value, ["keys", "bytes"])
+  );
+}
+
+function isOptionalResources(value: unknown): boolean {
+  if (!isObject(value)) return value === undefined;
+  return (
+    isCountOrNull(value["diskFreeBytes"]) &&
+    hasNonNegativeFields(value, ["memoryBytes", "uptimeMs"]) &&
+    isListOf(value["downPeers"], (peer) => hasNonNegativeFields(peer, ["node", "forMs"]))
+  );
+}
+
+function isActivitySample(value: unknown): boolean {
+  const isRequestSample = (sample: unknown): boolean =>
+    isObject(sample) &&
+    isNonNegativeNumber(sample["errors"]) &&
+    isListOf(sample["latencies"], isNonNegativeNumber);
+  return (
+    isObject(value) &&
+    hasNonNegativeFields(value, ["ageMs", "durationMs", "hints", "transfers"]) &&
+    isObject(value["requests"]) &&
+    Object.values(value["requests"]).every(isRequestSample)
+  );
+}
+
+function isClusterEvent(value: unknown): boolean {
+  return (
+    isObject(value) &&
+    typeof value["time"] === "number" &&
+    ["level", "event", "message"].every((name) => typeof value[name] === "string")
+  );
+}
+
+function isCountOrNull(value: unknown): boolean {
+  return value === null || isNonNegativeNumber(value);
 }
 
 function isOptionalTime(value: unknown): boolean {

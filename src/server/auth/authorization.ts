@@ -69,14 +69,25 @@ function authorizeAdminCommand(principal: Principal, command: string): Failed | 
   return forbidden(`${name} has the role ${role}, but "${command}" requires ${required}`);
 }
 
-/** Restricts a listing of buckets with data to the caller's scopes. Other commands are unchanged. */
+/**
+ * Keeps reports within the caller's scopes. Such a caller gets the size of a bucket only if it may
+ * read the whole bucket, and no node usage or events. Other commands are unchanged.
+ */
 export function restrictToScopes({ scopes }: Principal, command: Command): Command {
-  if (scopes === undefined || command.kind !== "admin" || command.name !== "bucket-list")
-    return command;
-  const args = tryParseJson(command.arguments);
+  if (scopes === undefined || command.kind !== "admin") return command;
+  const limits = reportLimits(command.name, scopes);
+  const args = limits && tryParseJson(command.arguments || "{}");
+  // The core refuses arguments that are not an object.
   if (!isObject(args)) return command;
-  const only = scopes.map(({ bucket }) => bucket);
-  return { ...command, arguments: JSON.stringify({ withData: args["withData"] === true, only }) };
+  return { ...command, arguments: JSON.stringify({ ...args, ...limits }) };
+}
+
+function reportLimits(command: string, scopes: readonly Scope[]): object | undefined {
+  if (command === "status") return { withUsage: false };
+  if (command === "activity") return { withEvents: false };
+  if (command !== "bucket-list") return undefined;
+  const whole = scopes.filter(({ prefix }) => prefix.length === 0);
+  return { only: scopes.map(({ bucket }) => bucket), usageOnly: whole.map(({ bucket }) => bucket) };
 }
 
 /** `action` names no command, because a put or delete is often refused at its preceding read. */

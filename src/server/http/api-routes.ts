@@ -84,7 +84,18 @@ const table: readonly ApiRoute[] = [
     parameters: [],
     responses: responses.buckets,
     handle: async ({ operations }) =>
-      jsonResponse(await operations.admin("bucket-list", { withData: true })),
+      jsonResponse(await operations.admin("bucket-list", { withData: true, withUsage: true })),
+  },
+  {
+    method: "GET",
+    path: "/v1/activity",
+    op: "admin",
+    operationId: "getActivity",
+    summary: "Show each node's recent requests and events",
+    parameters: ["lastMs"],
+    responses: responses.activity,
+    handle: async ({ operations }, { lastMs }) =>
+      jsonResponse(await operations.admin("activity", { lastMs })),
   },
 ];
 

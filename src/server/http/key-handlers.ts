@@ -35,7 +35,8 @@ export async function readKey(request: AuthenticatedRequest, query: Query): Prom
   if (value !== undefined) return { status: 200, headers, body: value };
   headers["Content-Type"] = "application/json";
   const encoded = values.map((sibling) => Buffer.from(sibling).toString("base64"));
-  return { status: 300, headers, body: `${JSON.stringify({ values: encoded })}\n` };
+  const writtenAt = result.written.map(({ time }) => Math.round(time));
+  return { status: 300, headers, body: `${JSON.stringify({ values: encoded, writtenAt })}\n` };
 }
 
 /** Handles PUT and DELETE. Without a context, it reads the key first to supersede its values. */

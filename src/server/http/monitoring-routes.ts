@@ -5,7 +5,7 @@ import type { NodeMonitor } from "../metrics/node-monitor.ts";
 import { metricsContentType } from "../metrics/registry.ts";
 import { commonErrors } from "./openapi.ts";
 import { contentHeaders, textResponse } from "./responses.ts";
-import type { Route } from "./route.ts";
+import type { AuthenticatedRequest, Route } from "./route.ts";
 
 export function monitoringRoutes(monitor: NodeMonitor): Route[] {
   const probe = (path: string, summary: string, check: typeof livenessFailure): Route => ({
@@ -36,10 +36,10 @@ export function monitoringRoutes(monitor: NodeMonitor): Route[] {
         summary: "Read this node's metrics",
         responses: { ...commonErrors, 200: describeText("Prometheus text format 0.0.4.") },
       }),
-      handle: async () => ({
+      handle: async ({ principal }: AuthenticatedRequest) => ({
         status: 200,
         headers: contentHeaders(metricsContentType),
-        body: await monitor.scrape(),
+        body: await monitor.scrape({ withKeyCounts: principal.scopes === undefined }),
       }),
     },
   ];

@@ -1,4 +1,5 @@
 /** Generates the OpenAPI 3.1 document from the route table, and defines the response schemas. */
+import { latencyBoundsMs } from "../../core/admin/activity.ts";
 import { keyBytesMax, valueBytesMax } from "../../core/base/limits.ts";
 import { releaseVersion } from "../../core/base/protocol-version.ts";
 import { describeParameter, type ParameterName } from "./parameters.ts";
@@ -22,9 +23,9 @@ const object = (properties: object, optional: object = {}) => ({
   properties: { ...properties, ...optional },
   required: Object.keys(properties),
 });
-const json = (description: string, properties: object) => ({
+const json = (description: string, properties: object, optional?: object) => ({
   description,
-  content: { "application/json": { schema: object(properties) } },
+  content: { "application/json": { schema: object(properties, optional) } },
 });
 const problem = (description: string) => ({
   description,
@@ -62,6 +63,34 @@ const writeHeaders = {
   },
 };
 const member = { id: integer, address: string, state: string, dc: string };
+const integerOrNull = { type: ["integer", "null"] };
+const keyCount = {
+  keys: { ...integerOrNull, description: "Approximate number of keys; null if unknown." },
+  bytes: { ...integerOrNull, description: "Approximate size of the keys and values." },
+};
+const nodeUsage = object({
+  ...keyCount,
+  diskBytes: integerOrNull,
+  diskFreeBytes: integerOrNull,
+  memoryBytes: integerOrNull,
+  uptimeMs: integerOrNull,
+  downForMs: integerOrNull,
+});
+const requestSample = object({
+  errors: integer,
+  latencies: {
+    ...array(integer),
+    description: `Requests that took up to ${latencyBoundsMs.join(", ")} ms, or longer. Not cumulative.`,
+  },
+});
+const activitySample = object({
+  ageMs: integer,
+  durationMs: integer,
+  requests: { type: "object", additionalProperties: requestSample },
+  hints: integer,
+  transfers: integer,
+});
+const clusterEvent = object({ time: integer, level: string, event: string, message: string });
 
 export const responses = {
   read: {
@@ -69,6 +98,7 @@ export const responses = {
     300: {
       ...json("Differing siblings from concurrent writes.", {
         values: array({ type: "string", contentEncoding: "base64" }),
+        writtenAt: { ...array(integer), description: "Each value's write time in Unix ms." },
       }),
       headers: readHeaders,
     },
@@ -89,16 +119,27 @@ export const responses = {
     }),
   },
   status: {
-    200: json("The output of `kvctl status --json`.", {
-      clusterId: string,
-      epoch: integer,
-      n: integer,
-      r: integer,
-      w: integer,
-      nodes: array(object({ ...member, live: boolean })),
-      underReplicated: integer,
-      hintsPending: integer,
-      transfers: integer,
+    200: json(
+      "The output of `kvctl status --json`.",
+      {
+        clusterId: string,
+        epoch: integer,
+        n: integer,
+        r: integer,
+        w: integer,
+        nodes: array(object({ ...member, live: boolean }, { usage: nodeUsage })),
+        underReplicated: integer,
+        hintsPending: integer,
+        transfers: integer,
+      },
+      { usage: object(keyCount) },
+    ),
+  },
+  activity: {
+    200: json("The samples and events of each node that answered, oldest first.", {
+      nodes: array(
+        object({ node: integer, samples: array(activitySample) }, { events: array(clusterEvent) }),
+      ),
     }),
   },
   ring: {
@@ -111,22 +152,29 @@ export const responses = {
     }),
   },
   buckets: {
-    200: json("The output of `kvctl bucket list --json`.", {
-      buckets: array(
-        object(
-          {
-            name: string,
-            r: integer,
-            w: integer,
-            resolver: string,
-            ttlMs: integer,
-            created: boolean,
-          },
-          { hasData: { type: "boolean", description: "Omitted outside the token's scope." } },
+    200: json(
+      "The output of `kvctl bucket list --json`.",
+      {
+        buckets: array(
+          object(
+            {
+              name: string,
+              r: integer,
+              w: integer,
+              resolver: string,
+              ttlMs: integer,
+              created: boolean,
+            },
+            {
+              hasData: { type: "boolean", description: "Omitted outside the token's scope." },
+              ...keyCount,
+            },
+          ),
         ),
-      ),
-      complete: boolean,
-    }),
+        complete: boolean,
+      },
+      { defaultBucket: object(keyCount) },
+    ),
   },
 };
 

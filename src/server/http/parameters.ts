@@ -96,6 +96,13 @@ const parameters = {
     rule: `an integer from 1 to ${listLimitMax}`,
     code: "RANGE_INVALID",
   },
+  lastMs: {
+    purpose: "Report only this last period, instead of all that the nodes keep",
+    decode: decodeScalar,
+    schema: z.int().min(0),
+    rule: "a whole number of milliseconds",
+    code: "INVALID_ARGUMENT",
+  },
   cursor: {
     purpose: "Where to resume the listing",
     decode: String,

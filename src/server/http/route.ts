@@ -1,5 +1,6 @@
 /** The entries of the HTTP route table, and the requests and responses of their handlers. */
 import type { IncomingMessage } from "node:http";
+import type { Principal } from "../auth/authorization.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
 import type { Operations } from "../requests/operations.ts";
 
@@ -12,6 +13,7 @@ export interface HttpRequest {
 }
 
 export interface AuthenticatedRequest extends HttpRequest {
+  readonly principal: Principal;
   readonly operations: Operations;
   /** Reads the whole body. Rejects if it is oversized or truncated. */
   readBody(): Promise<Uint8Array>;

@@ -137,8 +137,9 @@ export class Router {
     connection.markAuthenticated();
     if (route === undefined) return noRouteResponse(match);
     if (route.op !== undefined) requests.checkServing();
-    const operations = new Operations(requests, callerOf(grant.principal, connection.remote));
-    return route.handle({ message, rest, query, operations, readBody });
+    const { principal } = grant;
+    const operations = new Operations(requests, callerOf(principal, connection.remote));
+    return route.handle({ message, rest, query, principal, operations, readBody });
   }
 
   #send(response: ServerResponse, { status, headers, body = "" }: HttpResponse): void {

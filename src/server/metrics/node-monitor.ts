@@ -6,11 +6,18 @@ import type { Engine } from "../../../native-free-engine/index.ts";
 import type { CertificateExpiry } from "../../core/admin/report.ts";
 import type { LocalStatus } from "../../core/admin/status.ts";
 import { releaseVersion } from "../../core/base/protocol-version.ts";
+import type { RequestTotals } from "./activity-monitor.ts";
+import { dataMetrics, type LocalCounts } from "./data-metrics.ts";
 import { type NodePhase, readinessFailure } from "./health.ts";
 import { counter, gauge, type Metric } from "./metric.ts";
 import { processMetrics } from "./process-metrics.ts";
 import { createRegistry } from "./registry.ts";
-import { createProtocolStats, type ProtocolStats, requestMetrics } from "./request-metrics.ts";
+import {
+  createProtocolStats,
+  type ProtocolStats,
+  requestMetrics,
+  requestTotals,
+} from "./request-metrics.ts";
 
 interface NodeSnapshot extends LocalStatus {
   readonly clockSkewMs: number;
@@ -26,6 +33,7 @@ interface NodeSnapshot extends LocalStatus {
 interface MonitoredNode {
   phase(): NodePhase;
   snapshot(): NodeSnapshot;
+  countKeys(): Promise<LocalCounts | undefined>;
 }
 
 interface NodeMonitorDeps {
@@ -41,6 +49,8 @@ export class NodeMonitor {
   /** Taken once per scrape, because it visits every partition. */
   #snapshot: NodeSnapshot | undefined;
   #registry: ReturnType<typeof createRegistry> | undefined;
+  #counts: LocalCounts | undefined;
+  #dataRegistry: ReturnType<typeof createRegistry> | undefined;
 
   readonly nativeStats = this.addProtocol("native", () => this.#snapshot?.nativeConnections ?? 0);
 
@@ -65,8 +75,12 @@ export class NodeMonitor {
     this.#node = node;
   }
 
+  requestTotals(): RequestTotals {
+    return requestTotals(this.#protocols.map(({ stats }) => stats));
+  }
+
   /** Returns all metrics in the Prometheus text format. The first call loads prom-client. */
-  async scrape(): Promise<string> {
+  async scrape({ withKeyCounts }: { withKeyCounts: boolean }): Promise<string> {
     this.#registry ??= createRegistry([
       ...requestMetrics(this.#protocols.map(({ stats }) => stats)),
       ...this.#nodeMetrics(),
@@ -76,7 +90,11 @@ export class NodeMonitor {
     ]);
     const registry = await this.#registry;
     this.#snapshot = this.#node?.snapshot();
-    return registry.metrics();
+    const text = await registry.metrics();
+    if (!withKeyCounts) return text;
+    this.#dataRegistry ??= createRegistry(dataMetrics(() => this.#counts));
+    this.#counts = await this.#node?.countKeys();
+    return `${text}\n${await (await this.#dataRegistry).metrics()}`;
   }
 
   #nodeMetrics(): Metric[] {

@@ -2,6 +2,7 @@
  * Counts client requests and their durations. Recording only increments plain numbers, because
  * prom-client would validate and hash the labels of every request.
  */
+import { latencyBoundsMs, type RequestSample } from "../../core/admin/activity.ts";
 import { commandTraits } from "../../core/commands.ts";
 import type { ClusterCode } from "../../errors.ts";
 import { counter, type Metric, type Sample } from "./metric.ts";
@@ -13,25 +14,7 @@ export type RequestOp = (typeof requestOps)[number];
 export type ProtocolStats = Readonly<Record<RequestOp, RequestStats>>;
 
 /** Inclusive upper bounds of the histogram buckets. */
-const bucketBoundsSeconds = [
-  0.0001,
-  0.00025,
-  0.0005,
-  0.001,
-  0.0025,
-  0.005,
-  0.01,
-  0.025,
-  0.05,
-  0.1,
-  0.25,
-  0.5,
-  1,
-  2.5,
-  5,
-  10,
-  Number.POSITIVE_INFINITY,
-];
+const bucketBoundsSeconds = [...latencyBoundsMs.map((ms) => ms / 1000), Number.POSITIVE_INFINITY];
 /**
  * The error codes that are exported at 0 from startup. Prometheus computes a rate from two samples,
  * so it would miss the first burst of a series that appears with its first error. These are the
@@ -83,6 +66,14 @@ export class RequestStats {
     else this.#errorCounts.set(code, (this.#errorCounts.get(code) ?? 0) + 1);
   }
 
+  /** Adds the requests since startup to `sum`. */
+  addTo(sum: { errors: number; readonly latencies: number[] }): void {
+    for (const [code, count] of this.#errorCounts) if (code !== "NOT_FOUND") sum.errors += count;
+    this.#bucketCounts.forEach((count, bucket) => {
+      sum.latencies[bucket] = (sum.latencies[bucket] ?? 0) + count;
+    });
+  }
+
   countSamples(): Sample[] {
     const counts = [["OK", this.#successCount] as const, ...this.#errorCounts];
     return counts.map(([code, value]) => ({ labels: { ...this.#labels, code }, value }));
@@ -107,6 +98,18 @@ export class RequestStats {
 export function createProtocolStats(protocol: string): ProtocolStats {
   const entries = requestOps.map((op) => [op, new RequestStats(protocol, op)]);
   return Object.fromEntries(entries) as ProtocolStats;
+}
+
+/** Sums the requests of all protocols by operation. Omits admin requests, such as the console's. */
+export function requestTotals(protocols: readonly ProtocolStats[]): Map<string, RequestSample> {
+  const totals = new Map<string, RequestSample>();
+  for (const op of requestOps) {
+    if (op === "admin") continue;
+    const sum = { errors: 0, latencies: [] };
+    for (const protocol of protocols) protocol[op].addTo(sum);
+    totals.set(op, sum);
+  }
+  return totals;
 }
 
 export function requestMetrics(protocols: readonly ProtocolStats[]): Metric[] {

@@ -270,6 +270,8 @@ function fixedOutcomeOf(work: StoreWork): StoreOutcome {
   switch (work.kind) {
     case "measure":
       return { kind: "measured", bytes: 5, diskFull: false };
+    case "count-keys":
+      return { kind: "key-counts", partitions: [], buckets: [] };
     case "checkpoint":
       return { kind: "checkpointed", path: work.name, bytes: 1, keys: 1 };
     case "read-gc-states":

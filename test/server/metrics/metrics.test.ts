@@ -55,6 +55,25 @@ test("native requests count once, and only on their own node", async () => {
   await eventually(node).toMatchObject({ 'connections{protocol="native"}': 0 });
 });
 
+test("key counts cover the node, and label only the 100 largest buckets", async () => {
+  const node = await fixture.start("a", { n: 1 });
+  const client = await fixture.connect(node);
+  await Promise.all(Array.from({ length: 120 }, (_, i) => client.bucket(`b${i}`).put("k", "v")));
+  await client.bucket('a"\\').put("key", "value");
+  await client.put("deleted", "value");
+  await client.delete("deleted");
+  const text = await scrapeText(node);
+  expect(text.match(/^everwrite_bucket_keys\{/gm)).toHaveLength(100);
+  expect(text.split("\n")).toEqual(
+    expect.arrayContaining([
+      "everwrite_keys 121",
+      "everwrite_data_bytes 248",
+      'everwrite_bucket_keys{bucket=""} 0',
+      'everwrite_bucket_bytes{bucket="a\\"\\\\"} 8',
+    ]),
+  );
+});
+
 test("HTTP requests count once, even if they need several internal requests", async () => {
   const node = await fixture.start("a", { n: 1 });
   const url = `http://${node.address}/v1/kv/key`;

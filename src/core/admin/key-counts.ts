@@ -1,0 +1,134 @@
+/**
+ * Approximate key counts, from the totals that each store keeps in memory. A partition is counted
+ * at one of its owners, so a key counts once however many replicas are live.
+ */
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { BucketSize, DataSize, KeyCounts } from "../base/key-counts.ts";
+import { extrapolate, sumSizes } from "../base/key-counts.ts";
+import type { NodeContext, ReplicaStateView } from "../node-context.ts";
+import type { RingState } from "../ring/ring-state.ts";
+
+/** The number of keys with a value, and the bytes of those keys and values. Null if unknown. */
+export interface KeyCount {
+  readonly keys: number | null;
+  readonly bytes: number | null;
+}
+
+export interface KeyCountReport {
+  /** All replicas on the node, including incomplete ones. */
+  readonly total: KeyCount;
+  /** The complete replicas that the node has counted. */
+  readonly replicas: readonly ReplicaSize[];
+}
+
+/** `isCurrent` is false for a replica that may be waiting for hints. */
+type ReplicaSize = readonly [partition: Partition, keys: number, bytes: number, isCurrent: boolean];
+
+/** Releases before 0.3.0 omit `keyCounts`. */
+type KeyCountReports = ReadonlyMap<NodeId, { readonly keyCounts?: KeyCountReport | undefined }>;
+
+export interface BucketSizesQuestion {
+  readonly ask: "bucket-sizes";
+  /** The node that counts each partition, or null if no node can. */
+  readonly countedBy: readonly (NodeId | null)[];
+}
+
+export interface BucketSizesReport {
+  /** The number of partitions that the sizes cover. */
+  readonly partitions: number;
+  readonly buckets: readonly BucketSize[];
+}
+
+interface KeyCountDeps extends NodeContext {
+  readonly replicaState: ReplicaStateView;
+}
+
+export const unknownCount: KeyCount = { keys: null, bytes: null };
+/** Limit on reported buckets, which keeps a report within one message. */
+export const reportedBucketsMax = 4_000;
+
+export function reportKeyCounts(
+  deps: KeyCountDeps,
+  now: Millis,
+  reply: (report: KeyCountReport) => void,
+): void {
+  const held = deps.ring().heldPartitions();
+  countKeys(deps, now, held, ({ partitions }) => {
+    const replicas = partitions.flatMap(({ partition, keys, bytes }): ReplicaSize[] => {
+      const state = deps.replicaState.of(partition);
+      return state === "rebuilding" ? [] : [[partition, keys, bytes, state !== "catching-up"]];
+    });
+    const total = extrapolate(sumSizes(partitions), partitions.length, held.length);
+    reply({ total: total ?? unknownCount, replicas });
+  });
+}
+
+export function reportBucketSizes(
+  deps: KeyCountDeps,
+  now: Millis,
+  { countedBy }: BucketSizesQuestion,
+  reply: (report: BucketSizesReport) => void,
+): void {
+  const assigned = deps
+    .ring()
+    .heldPartitions()
+    .filter((one) => countedBy[one] === deps.self);
+  countKeys(deps, now, assigned, ({ partitions, buckets }) => {
+    if (buckets.length > reportedBucketsMax) reply({ partitions: 0, buckets: [] });
+    else reply({ partitions: partitions.length, buckets });
+  });
+}
+
+/** Returns the size of the whole cluster's data. */
+export function countClusterKeys(state: RingState, reports: KeyCountReports): KeyCount {
+  const sizes = chooseReplicas(state, reports).flatMap((chosen) => chosen ?? []);
+  return extrapolate(sumSizes(sizes), sizes.length, state.owners.length) ?? unknownCount;
+}
+
+export function bucketSizesQuestion(
+  state: RingState,
+  reports: KeyCountReports,
+): BucketSizesQuestion {
+  const countedBy = chooseReplicas(state, reports).map((chosen) => chosen?.node ?? null);
+  return { ask: "bucket-sizes", countedBy };
+}
+
+/** Returns a function that gives the size of a bucket. */
+export function combineBucketSizes(
+  state: RingState,
+  reports: readonly BucketSizesReport[],
+): (bucket: string) => KeyCount {
+  const counted = reports.reduce((sum, { partitions }) => sum + partitions, 0);
+  const sizes = new Map<string, DataSize>();
+  const sizeOf = (name: string): DataSize => sizes.get(name) ?? { keys: 0, bytes: 0 };
+  for (const bucket of reports.flatMap(({ buckets }) => buckets))
+    sizes.set(bucket.name, sumSizes([sizeOf(bucket.name), bucket]));
+  return (name) => extrapolate(sizeOf(name), counted, state.owners.length) ?? unknownCount;
+}
+
+/** Chooses for each partition the first owner with a current replica, or else a complete one. */
+function chooseReplicas(state: RingState, reports: KeyCountReports) {
+  const byNode = new Map<NodeId, Map<Partition, ReplicaSize>>();
+  for (const [node, { keyCounts }] of reports)
+    byNode.set(node, new Map(keyCounts?.replicas.map((replica) => [replica[0], replica])));
+  return state.owners.map((owners, partition) => {
+    const replicas = owners.flatMap((node) => {
+      const replica = byNode.get(node)?.get(partition);
+      if (replica === undefined) return [];
+      const [, keys, bytes, isCurrent] = replica;
+      return [{ node, keys, bytes, isCurrent }];
+    });
+    return replicas.find(({ isCurrent }) => isCurrent) ?? replicas.at(0);
+  });
+}
+
+function countKeys(
+  { effects, wallTime }: NodeContext,
+  now: Millis,
+  partitions: readonly Partition[],
+  done: (counts: KeyCounts) => void,
+): void {
+  effects.store({ kind: "count-keys", partitions, now: wallTime(now) }, (outcome) =>
+    done(outcome.kind === "key-counts" ? outcome : { partitions: [], buckets: [] }),
+  );
+}

@@ -1,0 +1,99 @@
+/** The key counts of a node and its buckets, from the totals that the store keeps in memory. */
+import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import type { Millis, Partition } from "../../core/base/ids.ts";
+import {
+  type BucketSize,
+  type DataSize,
+  extrapolate,
+  type KeyCounts,
+  sumSizes,
+} from "../../core/base/key-counts.ts";
+import type { Node } from "../../core/node.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
+import type { DriverDeps } from "../driver.ts";
+import { gauge, type Metric } from "./metric.ts";
+
+export interface LocalCounts {
+  readonly ring: RingState;
+  /** The number of partitions that the node holds. */
+  readonly heldCount: number;
+  readonly held: KeyCounts;
+  /** Without the replicas that are rebuilding. */
+  readonly complete: KeyCounts;
+}
+
+/** Limit on `bucket` labels, because clients can use any number of bucket names. */
+const labelledBucketsMax = 100;
+
+/** The store queues all work while it quarantines a damaged file. A scrape does not wait for that. */
+const storeWaitMsMax = 500;
+
+/** Resolves with undefined if the store does not answer. */
+export async function readLocalCounts(
+  core: Pick<Node, "ring" | "refillState">,
+  store: DriverDeps["store"],
+  now: Millis,
+): Promise<LocalCounts | undefined> {
+  const count = (partitions: readonly Partition[]) =>
+    new Promise<KeyCounts | undefined>((resolve) => {
+      const timer = setTimeout(() => resolve(undefined), storeWaitMsMax);
+      store.run({ kind: "count-keys", partitions, now }, (outcome) => {
+        clearTimeout(timer);
+        resolve(outcome.kind === "key-counts" ? outcome : undefined);
+      });
+    });
+  const { ring } = core;
+  const all = ring.heldPartitions();
+  const rebuilt = all.filter((partition) => core.refillState(partition) !== "rebuilding");
+  const held = await count(all);
+  const complete = held && rebuilt.length < all.length ? await count(rebuilt) : held;
+  return held && complete && { ring: ring.state, heldCount: all.length, held, complete };
+}
+
+/** `read` returns undefined while the node starts. A count that is unknown has no sample. */
+export function dataMetrics(read: () => LocalCounts | undefined): Metric[] {
+  const ofNode = (field: keyof DataSize) => () => {
+    const size = nodeSize(read());
+    return size === undefined ? [] : [{ value: size[field] }];
+  };
+  const ofBuckets = (field: keyof DataSize) => () =>
+    bucketSizes(read()).map((size) => ({ labels: { bucket: size.name }, value: size[field] }));
+  return [
+    gauge("everwrite_keys", "Keys with a value on this node.", ofNode("keys")),
+    gauge("everwrite_data_bytes", "Bytes of the keys and values on this node.", ofNode("bytes")),
+    gauge(
+      "everwrite_bucket_keys",
+      "Keys of a bucket in the whole cluster, estimated from this node's replicas.",
+      ofBuckets("keys"),
+    ),
+    gauge(
+      "everwrite_bucket_bytes",
+      "Bytes of a bucket's keys and values in the whole cluster, estimated from this node's replicas.",
+      ofBuckets("bytes"),
+    ),
+  ];
+}
+
+function nodeSize(counts: LocalCounts | undefined): DataSize | undefined {
+  if (counts === undefined) return undefined;
+  const { partitions } = counts.held;
+  return extrapolate(sumSizes(partitions), partitions.length, counts.heldCount);
+}
+
+/** Returns the default bucket and the largest named buckets. */
+function bucketSizes(counts: LocalCounts | undefined): BucketSize[] {
+  const counted = counts?.complete.partitions.length ?? 0;
+  if (counts === undefined || counted === 0) return [];
+  const { ring, heldCount, complete } = counts;
+  const names = ["", ...ring.buckets.map(({ name }) => name)];
+  const sizes = new Map(names.map((name) => [name, { name, keys: 0, bytes: 0 }]));
+  for (const bucket of complete.buckets) sizes.set(bucket.name, bucket);
+  const [defaultBucket, ...named] = sizes.values();
+  const largest = named.sort((a, b) => b.bytes - a.bytes).slice(0, labelledBucketsMax - 1);
+  // The average over all nodes corrects each node's error, so even a small bucket is scaled.
+  const scale = (value: number): number => Math.round((value * ring.owners.length) / heldCount);
+  return [defaultBucket!, ...largest].flatMap(({ name, ...sample }) => {
+    const size = extrapolate(sample, counted, heldCount);
+    return size === undefined ? [] : [{ name, keys: scale(size.keys), bytes: scale(size.bytes) }];
+  });
+}
