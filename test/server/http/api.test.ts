@@ -114,7 +114,7 @@ test("blind writes stop at the sibling limit", async () => {
 test("a bucket's resolver and TTL apply, and ttlMs overrides the TTL", async () => {
   await client.createBucket("sets", { resolver: "union", ttlMs: 1e6 });
   expect((await send(b, "GET /v1/buckets")).json).toEqual(
-    await client.admin("bucket-list", { withData: true }),
+    await client.admin("bucket-list", { withData: true, withUsage: true }),
   );
   for (const body of ["[1]", "[2]"]) await send(a, "PUT /v1/kv/s?bucket=sets&blind=true", { body });
   expect(await send(b, "GET /v1/kv/s?bucket=sets")).toMatchObject({ status: 200, text: "[1,2]" });
