@@ -1,6 +1,6 @@
-/** Parses durations, and formats counts, sizes, durations and rates. */
+/** Parses durations and byte rates, and formats counts, sizes, durations and rates. */
 
-import { CommandError } from "./exit.ts";
+import { CommandError, usageError } from "./exit.ts";
 
 const unitMs: Readonly<Record<string, number>> = {
   ms: 1,
@@ -26,6 +26,25 @@ function parseMs(text: string, code: string, noun: string, examples: string): nu
   if (ms > 0 && Number.isSafeInteger(ms)) return ms;
   const hint = `use a positive number with a unit: ${examples}`;
   throw new CommandError(code, `invalid ${noun}: ${JSON.stringify(text)}`, { hint });
+}
+
+const unitBytes: Readonly<Record<string, number>> = {
+  b: 1,
+  kb: 1e3,
+  mb: 1e6,
+  gb: 1e9,
+  kib: 2 ** 10,
+  mib: 2 ** 20,
+  gib: 2 ** 30,
+};
+
+/** Parses the value of --rate, such as "50MiB" or "1.5GB/s", to bytes per second. 0 is no limit. */
+export function parseByteRate(text: string): number {
+  const match = /^(\d+(?:\.\d+)?) ?(b|[kmg]i?b)?(?:\/s)?$/.exec(text.trim().toLowerCase());
+  const bytes = match ? Math.ceil(Number(match[1]) * unitBytes[match[2] ?? "b"]!) : Number.NaN;
+  if (Number.isSafeInteger(bytes)) return bytes;
+  const hint = "give bytes per second, such as 500KiB, 50MB or 1GiB, or 0 for no limit";
+  throw usageError(`invalid --rate: ${JSON.stringify(text)}`, hint);
 }
 
 /** Formats an integer with thousands separators: "171,075". */

@@ -1,28 +1,48 @@
-/** transfers: progress of partition transfers. */
+/** transfers: progress and rate limit of partition transfers. */
 
 import { setTimeout } from "node:timers/promises";
 import type { Client } from "../../src/client/api.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
+import { warn } from "../cli/output.ts";
 import { createProgress, progressBar } from "../cli/progress.ts";
 import { formatTable } from "../cli/table.ts";
-import { count, duration, plural, size } from "../cli/units.ts";
-import {
-  type AdminReply,
-  printAdminReply,
-  sendAdminRequest,
-  withClient,
-} from "../cluster/connection.ts";
+import { count, duration, parseByteRate, plural, size } from "../cli/units.ts";
+import { type AdminReply, sendAdminRequest, withClient } from "../cluster/connection.ts";
 
 export const transfersCommand: CommandSpec = {
   name: "transfers",
   summary: "show the progress and remaining time of partition transfers",
-  options: [["--watch", "show progress until all transfers have finished"], flags.timeout],
-  examples: ["kvctl -e localhost:7400 transfers"],
-  run: (invocation) =>
-    invocation.options["watch"] === true
-      ? withClient(invocation, (client) => watchTransfers(invocation, client))
-      : printAdminReply(invocation, "transfers", transfersText),
+  options: [
+    ["--watch", "show progress until all transfers have finished"],
+    [
+      "--rate <bytes>",
+      "limit each running node to this many bytes per second until it restarts, such as 50MiB; 0 for no limit",
+    ],
+    flags.timeout,
+  ],
+  examples: ["kvctl -e localhost:7400 transfers", "kvctl -e localhost:7400 transfers --rate 50MiB"],
+  run: transfers,
 };
+
+async function transfers(invocation: Invocation): Promise<void> {
+  const { rate, watch } = invocation.options;
+  const bytesPerSecond = typeof rate === "string" ? parseByteRate(rate) : undefined;
+  await withClient(invocation, async (client) => {
+    if (bytesPerSecond !== undefined) await setRate(invocation, client, bytesPerSecond);
+    if (watch === true) return watchTransfers(invocation, client);
+    const reply = await sendAdminRequest(invocation, client, "transfers");
+    await invocation.output.result(reply, transfersText(reply));
+  });
+}
+
+async function setRate(invocation: Invocation, client: Client, bytesPerSecond: number) {
+  const args = { bytesPerSecond };
+  const { missing } = await sendAdminRequest(invocation, client, "transfer-rate", args);
+  for (const node of missing) {
+    const message = `node ${node} is down or did not answer, and may keep its rate limit`;
+    warn(invocation.output, { code: "RATE_NOT_SET", message });
+  }
+}
 
 const displayedTransfersMax = 20;
 const pollIntervalMs = 500;
@@ -52,7 +72,19 @@ async function watchTransfers(invocation: Invocation, client: Client): Promise<v
   }
 }
 
-function transfersText({ moves, timeLeftMs, transfers: all }: AdminReply<"transfers">): string {
+function transfersText(reply: AdminReply<"transfers">): string {
+  const nodesByRate = new Map<number, number[]>();
+  // Releases before 0.3.0 omit `rateLimits`.
+  for (const { node, bytesPerSecond } of reply.rateLimits ?? [])
+    nodesByRate.set(bytesPerSecond, [...(nodesByRate.get(bytesPerSecond) ?? []), node]);
+  const limits = [...nodesByRate].map(
+    ([rate, nodes]) =>
+      `rate limit: ${size(rate)}/s on ${nodes.length === 1 ? "node" : "nodes"} ${nodes.join(", ")}\n`,
+  );
+  return progressText(reply) + limits.join("");
+}
+
+function progressText({ moves, timeLeftMs, transfers: all }: AdminReply<"transfers">): string {
   if (all.length === 0 && moves === 0) return "no transfers in progress\n";
   if (all.length === 0) return `${plural(moves, "partition")} about to change owners\n`;
   const inPhase = (wanted: (typeof all)[number]["phase"]) =>

@@ -1,6 +1,7 @@
 /**
  * Throttles hinted handoff, anti-entropy and transfers when the node is busy (Dynamo, section 6.5).
- * Their share of time grows linearly and is halved when a tick arrives late.
+ * Their share of time grows linearly and is halved when a tick arrives late while the node serves
+ * clients. Without clients, the background work would only throttle itself.
  */
 import type { Millis } from "./base/ids.ts";
 
@@ -11,6 +12,8 @@ const tuning = {
   growthPerSecond: 0.25,
   /** Minimum interval between halvings of the background time share, so a stall counts once. */
   decreaseIntervalMs: 250,
+  /** The node counts as serving clients for this long after their last request. */
+  servingMs: 1_000,
 } as const;
 
 export class BackgroundBudget {
@@ -18,6 +21,13 @@ export class BackgroundBudget {
   #lastTickAt: Millis | undefined;
   #nextTickAt: Millis = 0;
   #lastDecreaseAt: Millis = 0;
+  #hasNewRequests = false;
+  #servingUntil: Millis = 0;
+
+  /** Records that the node coordinates a client request, or serves one as a replica. */
+  onClientRequest(): void {
+    this.#hasNewRequests = true;
+  }
 
   /** Returns the fraction of time available to background work, in (0, 1]. */
   share(): number {
@@ -29,7 +39,9 @@ export class BackgroundBudget {
     const isLate = elapsedMs > 0 && now - this.#nextTickAt > tuning.lateMs;
     this.#lastTickAt = now;
     this.#nextTickAt = now + everyMs;
-    if (isLate) this.#halveTimeShare(now);
+    if (this.#hasNewRequests) this.#servingUntil = now + tuning.servingMs;
+    this.#hasNewRequests = false;
+    if (isLate && now < this.#servingUntil) this.#halveTimeShare(now);
     else
       this.#timeShare = Math.min(1, this.#timeShare + (tuning.growthPerSecond * elapsedMs) / 1_000);
   }

@@ -115,6 +115,8 @@ export type StoreWork =
       readonly kind: "merge";
       readonly entries: readonly Entry[];
       readonly round: number;
+      /** Set if the entries are a sorted key range that this node mostly lacks, which saves reads. */
+      readonly isRange?: true;
     } & MergeRules)
   /** Like `merge`, but each write has its own GC round and result. Outcome: `replicated`. */
   | ({ readonly kind: "replicate"; readonly writes: readonly ReplicatedWrite[] } & MergeRules)

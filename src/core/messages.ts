@@ -152,6 +152,8 @@ export type TransferMessage =
       /** Number of chunks to send. If 0, the source only compares the Merkle roots. */
       readonly chunks: number;
       readonly after: Key | undefined;
+      /** The hash of each leaf in `skip`. The source only compares them. Used from protocol 3. */
+      readonly leafHashes?: readonly Hash[];
     }
   | {
       readonly kind: "transfer-chunk";
@@ -169,6 +171,8 @@ export type TransferMessage =
       readonly transfer: number;
       readonly partition: Partition;
       readonly outcome: "equal" | "differs" | "busy" | "refused";
+      /** Answers `leafHashes` with a bitmap of the leaves that need no transfer. */
+      readonly equalLeaves?: Uint8Array;
     }
   /** Asks the receiver which of these partitions it holds a complete replica of. */
   | {

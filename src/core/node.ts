@@ -66,6 +66,8 @@ export interface NodeOptions {
   readonly w: number;
   /** Overrides tombstone GC timing, so that tests need not wait ten minutes for a round. */
   readonly gcTuning?: Partial<GcTuning> | undefined;
+  /** The initial rate limit of partition transfers. Default: 0, for no limit. */
+  readonly transferBytesPerSecond?: number | undefined;
   /** Returns the expiry times that `status` reports for this node. Default: none. */
   readonly certificateExpiry?: ReportDeps["certificateExpiry"];
   /** Supplies the resource use in `status` and the history in `activity`. Default: none. */
@@ -159,6 +161,7 @@ export class Node implements EffectSink {
     this.#addressUpdater = new AddressUpdater(context, propose);
     this.#rebalancer = new Rebalancer({
       propose,
+      bytesPerSecond: options.transferBytesPerSecond,
       handOver: (pair, done) => this.#antiEntropy.handOver(pair, done),
       hasNoHints: () => this.#handoff.hasNoHints,
       replicaState,
@@ -202,6 +205,7 @@ export class Node implements EffectSink {
       hasForgottenVotes: () => !this.#epochs.recovery.isDone,
       expectForcedGeneration: (generation) => this.#epochs.recovery.expectGeneration(generation),
       transfers: () => this.#rebalancer.transfers.report(),
+      transferLimit: this.#rebalancer.transfers,
       gcReport: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
       repair: (done, partitions) => this.#antiEntropy.exchangeNow(done, partitions),
@@ -318,6 +322,8 @@ export class Node implements EffectSink {
   }
 
   #startStoreWork(work: StoreWork, callback: StoreCallback): void {
+    if (work.kind === "read-batch" || work.kind === "replicate")
+      this.#backgroundBudget.onClientRequest();
     const ticket = ++this.#lastTicket;
     this.#storeCallbacks.add(ticket, callback);
     this.#effects.push({ kind: "store", ticket, work: withMergeRules(work, this.#ring.state) });
@@ -339,6 +345,7 @@ export class Node implements EffectSink {
     const answer = (result: Result): void => {
       this.#effects.push({ kind: "reply", id, result });
     };
+    if (command.kind !== "admin") this.#backgroundBudget.onClientRequest();
     const state = this.#ring.selfState;
     if (state === undefined || state === "left") {
       answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));

@@ -10,6 +10,7 @@ import { isSameKey, type Key } from "../core/base/key.ts";
 import { NumberTable } from "../core/base/number-table.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
+import { selfTarget } from "./keyspace.ts";
 import type { PendingCommit } from "./pending-writes.ts";
 
 /** A key's cached record: local data if `target` is `selfTarget`, else a hint for node `target`. */
@@ -33,6 +34,8 @@ export interface KeyTask {
    * The records to load: `selfTarget` for the data record, or a node ID for a hint to that node.
    */
   readonly targets: readonly NodeId[];
+  /** True if the engine has no data record of the key, which saves the read if the key is idle. */
+  readonly isAbsent?: boolean;
   /** Called when the task is first in the queue and the records of `targets` are loaded. */
   run(state: KeyState): void;
   fail(error: unknown): void;
@@ -48,6 +51,12 @@ export interface KeyQueueDeps {
   reconcile(key: Key, cached: CachedRecord, actual: RecordState): void;
 }
 
+/** Collects the low 32 token bits of each key whose tasks and writes have completed. */
+export interface CompletedKeys {
+  readonly tokens: ReadonlySet<number>;
+  stop(): void;
+}
+
 const queuedTasksMax = 65_536;
 const queuedTasksPerKeyMax = 1_024;
 
@@ -57,6 +66,7 @@ export class KeyQueue {
   readonly #keyStates = new NumberTable<KeyState>();
   #queuedTaskCount = 0;
   #idleWaiters: (() => void)[] = [];
+  #watchers: readonly Set<number>[] = [];
 
   constructor(deps: KeyQueueDeps) {
     this.#deps = deps;
@@ -70,6 +80,8 @@ export class KeyQueue {
       this.#evictIfIdle(state);
       return;
     }
+    if (task.isAbsent === true && state.isIdle && state.records.length === 0)
+      this.#cache(state, selfTarget, undefined);
     this.#queuedTaskCount += 1;
     state.tasks = append(state.tasks, task);
     this.#runTasks(state);
@@ -80,6 +92,15 @@ export class KeyQueue {
     cached.pendingWrite = pendingWrite;
     state.writesInFlight += 1;
     pendingWrite.onComplete((failure) => this.#onWriteComplete(state, failure));
+  }
+
+  watchCompletedKeys(): CompletedKeys {
+    const tokens = new Set<number>();
+    this.#watchers = [...this.#watchers, tokens];
+    const stop = (): void => {
+      this.#watchers = this.#watchers.filter((other) => other !== tokens);
+    };
+    return { tokens, stop };
   }
 
   /** Resolves when there are no queued tasks or pending writes. */
@@ -136,22 +157,26 @@ export class KeyQueue {
 
   #onLoaded(state: KeyState, target: NodeId, record: Uint8Array | undefined): void {
     try {
-      const { versions, digest, bytes } = this.#deps.decode(record);
-      const cached = {
-        target,
-        versions,
-        digest,
-        bytes,
-        pendingWrite: undefined,
-        indexWrite: undefined,
-      };
-      state.records = append(state.records, cached);
+      this.#cache(state, target, record);
     } catch (error) {
       this.#onLoadError(state, error);
       return;
     }
     state.isLoading = false;
     this.#runTasks(state);
+  }
+
+  #cache(state: KeyState, target: NodeId, record: Uint8Array | undefined): void {
+    const { versions, digest, bytes } = this.#deps.decode(record);
+    const cached = {
+      target,
+      versions,
+      digest,
+      bytes,
+      pendingWrite: undefined,
+      indexWrite: undefined,
+    };
+    state.records = append(state.records, cached);
   }
 
   /** Fails the key's first queued task after a read error. The next task retries the read. */
@@ -188,7 +213,8 @@ export class KeyQueue {
   }
 
   #evictIfIdle(state: KeyState): void {
-    if (state.writesInFlight > 0 || state.tasks.length > 0 || state.isLoading) return;
+    if (!state.isIdle) return;
+    for (const tokens of this.#watchers) tokens.add(state.key.low);
     const others = unlink(this.#keyStates.take(state.key.low), state);
     if (others !== undefined) this.#keyStates.add(state.key.low, others);
     if (this.#keyStates.size > 0 || this.#idleWaiters.length === 0) return;
@@ -218,6 +244,10 @@ export class KeyState {
 
   constructor(key: Key) {
     this.key = key;
+  }
+
+  get isIdle(): boolean {
+    return this.writesInFlight === 0 && this.tasks.length === 0 && !this.isLoading;
   }
 
   recordFor(target: NodeId): CachedRecord {

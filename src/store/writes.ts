@@ -31,6 +31,7 @@ import {
   type Versions,
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
+import { type IsAbsent, withAbsentKeys } from "./bulk-merge.ts";
 import type { KeyState } from "./key-queue.ts";
 import { selfTarget } from "./keyspace.ts";
 import type { FailedOutcome, OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
@@ -86,12 +87,16 @@ export class StoreWriter {
   }
 
   /** Like `replicate`, but the batch has one GC round, and fails as a whole if any entry fails. */
-  merge({ entries, round, ...rules }: StoreWorkOf<"merge">, done: OutcomeCallback): void {
+  merge(work: StoreWorkOf<"merge">, done: OutcomeCallback): void {
+    const { entries, round, isRange, ...rules } = work;
     const writes = entries.map(({ key, versions }) => ({ key, versions, round }));
-    this.replicate({ ...rules, kind: "replicate", writes }, done, (rejected, changed) => {
-      for (const { reason } of rejected) if (reason.kind === "failed") return reason;
-      return { kind: "merged", changed, stale: rejected.length };
-    });
+    const run = (isAbsent?: IsAbsent): void =>
+      this.replicate({ ...rules, kind: "replicate", writes }, done, toMerged, isAbsent);
+    if (!isRange) run();
+    else {
+      const { outcomes } = this.#deps;
+      withAbsentKeys(this.#deps, entries, run).catch((error) => outcomes.fail(done, error));
+    }
   }
 
   /** Merges a batch of replica writes. A write that fails does not affect the others. */
@@ -99,6 +104,7 @@ export class StoreWriter {
     { writes, lwwBuckets }: StoreWorkOf<"replicate">,
     done: OutcomeCallback,
     toOutcome: (rejected: RejectedWrite[], changed: number) => StoreOutcome = toReplicated,
+    isAbsent?: IsAbsent,
   ): void {
     const { records, outcomes } = this.#deps;
     const rejected: RejectedWrite[] = [];
@@ -116,6 +122,7 @@ export class StoreWriter {
       records.enqueue({
         key,
         targets: selfOnly,
+        isAbsent: isAbsent?.(key) === true,
         run: (state) => {
           accepted = this.#dropStaleVersions(state, versions, round);
           if (this.#mergeRecord(state, selfTarget, accepted, lwwBuckets)) changed += 1;
@@ -325,6 +332,11 @@ export class StoreWriter {
       else outcomes.fail(done, failure);
     });
   }
+}
+
+function toMerged(rejected: readonly RejectedWrite[], changed: number): StoreOutcome {
+  for (const { reason } of rejected) if (reason.kind === "failed") return reason;
+  return { kind: "merged", changed, stale: rejected.length };
 }
 
 function toReplicated(rejected: readonly RejectedWrite[]): StoreOutcome {

@@ -5,9 +5,15 @@
 import { expect, test } from "vitest";
 import { BackgroundBudget } from "../../src/core/background-budget.ts";
 
-function shareAfter(ticks: readonly (readonly [now: number, everyMs: number])[]): number {
+function shareAfter(
+  ticks: readonly (readonly [now: number, everyMs: number])[],
+  hasClients = true,
+): number {
   const budget = new BackgroundBudget();
-  for (const [now, everyMs] of ticks) budget.tick(now, everyMs);
+  for (const [now, everyMs] of ticks) {
+    if (hasClients) budget.onClientRequest();
+    budget.tick(now, everyMs);
+  }
   return budget.share();
 }
 
@@ -27,6 +33,11 @@ test("one stall halves the budget once, even if it delays several ticks", () => 
       [480, 10],
     ]),
   ).toBe(0.5);
+});
+
+test("a stall does not reduce the budget of a node without clients", () => {
+  const ticks = [0, 400].map((now) => [now, 10] as const);
+  expect(shareAfter(ticks, false)).toBe(1);
 });
 
 test("a long or changing tick interval does not reduce the budget", () => {

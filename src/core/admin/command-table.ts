@@ -89,7 +89,20 @@ const adminCommands = {
     role: "admin",
     run: survey({
       question: () => ({ ask: "transfers" }),
-      reply: (reports, { deps }) => transfersReply(deps.ring().state, [...reports.values()]),
+      reply: (reports, { deps }) => transfersReply(deps.ring().state, reports),
+    }),
+  },
+  "transfer-rate": {
+    role: "admin",
+    audit: true,
+    protocol: 3,
+    run: survey({
+      question: ({ args }) =>
+        parseQuestion("transfer-rate", { bytesPerSecond: args["bytesPerSecond"] }) ??
+        failed("INVALID_ARGUMENT", '"bytesPerSecond" must be a whole number, or 0 for no limit'),
+      reply: (answers, { recipients }) => ({
+        missing: recipients.map(({ id }) => id).filter((id) => !answers.has(id)),
+      }),
     }),
   },
   cleanup: {

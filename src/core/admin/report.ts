@@ -77,6 +77,8 @@ export type VersionsReport =
 
 export interface TransfersReport {
   readonly transfers: readonly TransferReport[];
+  /** The node's rate limit, or 0 for none. Releases before 0.3.0 omit this field. */
+  readonly bytesPerSecond?: number;
 }
 
 export interface ReportDeps extends NodeContext {
@@ -88,6 +90,7 @@ export interface ReportDeps extends NodeContext {
   readonly certificateExpiry?: (() => CertificateExpiry | undefined) | undefined;
   readonly monitor?: ProcessMonitor | undefined;
   transfers(): readonly TransferReport[];
+  readonly transferLimit: { bytesPerSecond: number };
 }
 
 /** Reports Merkle roots only for `partitions`, or for all local partitions by default. */
@@ -161,10 +164,13 @@ export function selectListed<T>(items: readonly T[], only = items): readonly T[]
   return items.filter((item) => wanted.has(item));
 }
 
-export function transfersReply(state: RingState, reports: readonly TransfersReport[]) {
-  const byNode = reports.map(({ transfers }) => transfers);
+export function transfersReply(state: RingState, reports: ReadonlyMap<NodeId, TransfersReport>) {
+  const rateLimits = [...reports]
+    .flatMap(([node, { bytesPerSecond }]) => (bytesPerSecond ? [{ node, bytesPerSecond }] : []))
+    .sort((a, b) => a.node - b.node);
+  const byNode = [...reports.values()].map(({ transfers }) => transfers);
   const timeLeftMs = estimateRebalanceTime(state, byNode.map(estimateTransferTime));
-  return { moves: state.moves.length, timeLeftMs, transfers: byNode.flat() };
+  return { moves: state.moves.length, timeLeftMs, transfers: byNode.flat(), rateLimits };
 }
 
 /** Estimates the time left, assuming that queued transfers take as long as running transfers. */

@@ -57,6 +57,8 @@ export interface AnswerDeps extends ReportDeps {
 interface QuestionTypes {
   state: [StateQuestion, StateReport];
   transfers: [object, TransfersReport];
+  /** Sets the node's rate limit for transfers until it restarts. */
+  "transfer-rate": [{ readonly bytesPerSecond: number }, object];
   versions: [VersionsQuestion, VersionsReport];
   checkpoint: [CheckpointQuestion, CheckpointReport];
   repair: [PartitionSelection, RepairTotals];
@@ -99,8 +101,18 @@ export const questions: {
     isAnswer: isStateReport,
   },
   transfers: {
-    answer: (deps, _, reply) => reply({ transfers: deps.transfers() }),
+    answer: (deps, _, reply) =>
+      reply({ transfers: deps.transfers(), bytesPerSecond: deps.transferLimit.bytesPerSecond }),
     isAnswer: (value) => isObject(value) && isListOf(value["transfers"], isTransfer),
+  },
+  "transfer-rate": {
+    isValid: ({ bytesPerSecond }) =>
+      Number.isSafeInteger(bytesPerSecond) && isNonNegativeNumber(bytesPerSecond),
+    answer: ({ transferLimit }, { bytesPerSecond }, reply) => {
+      transferLimit.bytesPerSecond = bytesPerSecond;
+      reply({});
+    },
+    isAnswer: isObject,
   },
   versions: {
     isValid: ({ bucket, key }) => isBucket(bucket) && isHexKey(key),

@@ -34,7 +34,7 @@ const tuning = {
    * Maximum fraction of time that a rebuild may spend syncing keys, even on an idle node. Without
    * pauses, client requests would queue behind back-to-back merges during a join.
    */
-  rebuildShareMax: 0.12,
+  rebuildShareMax: 0.5,
 } as const;
 
 /** Exchanges start in batches at this interval, so that their messages can be sent together. */

@@ -17,6 +17,7 @@ import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readDots, writeDots } from "./tombstone-gc.ts";
+import { readTransferLeaves, writeTransferLeaves } from "./transfer.ts";
 import { WireWriter } from "./writer.ts";
 
 const tags = {
@@ -31,6 +32,7 @@ const tags = {
   wallTime: 11,
   sent: 13,
   watermark: 15,
+  transferLeaves: 25,
 } as const;
 
 /**
@@ -74,6 +76,10 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     writeNumbers(writer, tags.sent, times);
   }
   writeWatermark(writer, message);
+  if (message.kind === "transfer-ask" || message.kind === "transfer-close") {
+    scratch.at = 0;
+    if (writeTransferLeaves(scratch, message)) writeField(writer, tags.transferLeaves, scratch);
+  }
 }
 
 /** Writes whether a read wants the GC watermark, or the watermark in the reply. */
@@ -161,6 +167,8 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
   } else if (tag === tags.sent && message.kind === "forward" && isWrite(message.command)) {
     const sent = { at: reader.varint(), deadlineAt: reader.varint(), isAwaited: false };
     mutable(message.command).sent = sent;
+  } else if (tag === tags.transferLeaves) {
+    return readTransferLeaves(reader, message);
   } else return tag === tags.watermark && readWatermark(reader, message);
   return true;
 }

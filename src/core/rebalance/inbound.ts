@@ -3,8 +3,8 @@
  * makes them durable before requesting more. Merging is idempotent, so a lost, duplicate or late
  * chunk costs only a retry.
  *
- * Progress is not saved. After a restart, the transfer skips Merkle leaves that already have keys,
- * and the anti-entropy exchange that follows completes any partly transferred leaf.
+ * Progress is not saved. After a restart, the transfer skips the Merkle leaves that equal the
+ * source's. Before protocol 3 it skips all non-empty leaves, and anti-entropy completes them.
  */
 
 import { leavesPerTree } from "../anti-entropy/merkle.ts";
@@ -12,8 +12,10 @@ import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
+import { clusterProtocolOf } from "../ring/ring-state.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
-import { countSetLeaves } from "./leaves.ts";
+import { countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
+import type { TransferThrottle } from "./throttle.ts";
 
 /**
  * The outcome of an inbound transfer or of its initial check. `skipped`: no stream is needed,
@@ -27,16 +29,13 @@ export interface InboundTuning {
   /** Chunks per request. */
   readonly chunks: number;
   readonly timeoutMs: Millis;
-  /**
-   * Maximum duty cycle of a transfer, from 0 to 1. The transfer pauses between chunks, even on an
-   * idle node, so that a client request waits for at most one chunk.
-   */
-  readonly shareMax: number;
+  readonly chunkBytes: number;
 }
 
 export interface InboundTransferDeps extends NodeContext {
   readonly partition: Partition;
   readonly tuning: InboundTuning;
+  readonly throttle: TransferThrottle;
   nextRequestId(): number;
   onEnd(now: Millis, end: InboundResult): void;
 }
@@ -46,6 +45,7 @@ type CloseMessage = MessageOf<"transfer-close">;
 
 interface ChunkRequest {
   readonly requestId: number;
+  readonly chunkCount: number;
   /** When the request was sent, or when a chunk was last received or merged. */
   lastActivityAt: Millis;
   /** Index of the next chunk to merge. */
@@ -54,14 +54,14 @@ interface ChunkRequest {
 }
 
 /**
- * Minimum number of empty local Merkle leaves for a bulk transfer. With fewer, the replica already
- * has most of its data, and anti-entropy is cheaper.
+ * Before protocol 3, a bulk transfer needs this many empty local Merkle leaves. With fewer, the
+ * replica is assumed to have most of its data.
  */
 const emptyLeavesMin = leavesPerTree / 4;
 const requestAttemptsMax = 3;
-/** Limit on the pause after a chunk, so that the source does not time out the transfer. */
-const pauseMsMax = 500;
-const dutyCycleMin = 0.01;
+/** Under a rate limit, one request asks for about this much time's worth of chunks. */
+const limitedRequestMs = 100;
+const noLeaves = new Uint8Array(0);
 
 export class InboundTransfer {
   readonly #deps: InboundTransferDeps;
@@ -75,14 +75,14 @@ export class InboundTransfer {
   receivedKeyCount = 0;
   receivedBytes = 0;
   #localMerkleRoot: Hash = { high: 0, low: 0 };
-  #occupiedLeaves: Uint8Array = new Uint8Array(0);
+  #skippedLeaves: Uint8Array = noLeaves;
+  /** The hashes of `#skippedLeaves`, until the source has compared them with its own. */
+  #leafHashes: readonly Hash[] | undefined;
   #hasStartedStream = false;
   #request: ChunkRequest | undefined;
   #isMerging = false;
   #timeoutCount = 0;
-  /** When work on the current chunk began. For the first chunk, when the request was sent. */
-  #busySince: Millis = 0;
-  #resumeAt: Millis | undefined;
+  #isThrottled = false;
 
   constructor(deps: InboundTransferDeps) {
     this.#deps = deps;
@@ -101,10 +101,29 @@ export class InboundTransfer {
         return;
       }
       this.#localMerkleRoot = outcome.root;
-      this.#occupiedLeaves = outcome.leaves;
-      const empty = leavesPerTree - countSetLeaves(this.#occupiedLeaves);
-      if (empty < emptyLeavesMin) this.#end(now, "skipped");
+      this.#skippedLeaves = outcome.leaves;
+      this.#leafHashes = undefined;
+      const occupied = countSetLeaves(outcome.leaves);
+      if (occupied > 0 && clusterProtocolOf(this.#deps.ring().state) >= 3)
+        this.#probeLeaves(source);
+      else if (leavesPerTree - occupied < emptyLeavesMin) this.#end(now, "skipped");
       else this.#sendRequest(now);
+    });
+  }
+
+  /**
+   * Has the source compare the non-empty leaves. A leaf may hold only the keys that writes, hints
+   * and read repair have delivered since the rebuild began.
+   */
+  #probeLeaves(source: NodeId): void {
+    this.#deps.effects.store(leavesQuery(this.partition), (outcome, now) => {
+      if (this.source !== source) return;
+      if (outcome.kind !== "tree" || !outcome.ready) {
+        this.#end(now, "store");
+        return;
+      }
+      this.#leafHashes = outcome.hashes.filter((_, leaf) => isLeafSet(this.#skippedLeaves, leaf));
+      this.#sendRequest(now);
     });
   }
 
@@ -121,19 +140,23 @@ export class InboundTransfer {
   stop(): void {
     this.source = undefined;
     this.#request = undefined;
-    this.#resumeAt = undefined;
+    this.#isThrottled = false;
   }
 
   receive(now: Millis, from: NodeId, message: Chunk | CloseMessage): void {
     const request = this.#request;
     if (request?.requestId !== message.transfer || from !== this.source) return;
     if (message.kind === "transfer-close") {
+      if (message.outcome === "differs" && this.#leafHashes !== undefined) {
+        this.#skippedLeaves = message.equalLeaves ?? noLeaves;
+        this.#leafHashes = undefined;
+      }
       this.#end(now, message.outcome === "equal" ? "skipped" : message.outcome);
       return;
     }
     const ring = this.#deps.ring();
     const isValid = message.entries.every(({ key }) => ring.partitionOf(key) === this.partition);
-    if (!isValid || message.index >= this.#deps.tuning.chunks) {
+    if (!isValid || message.index >= request.chunkCount) {
       this.#end(now, "refused");
       return;
     }
@@ -144,68 +167,60 @@ export class InboundTransfer {
   }
 
   tick(now: Millis): void {
-    if (this.#resumeAt !== undefined) {
-      if (now < this.#resumeAt) return;
-      this.#resumeAt = undefined;
-      this.#resume(now);
-    }
+    if (this.#isThrottled) this.#resume(now);
     const request = this.#request;
-    if (request === undefined || this.#isMerging) return;
+    if (request === undefined || this.#isMerging || this.#isThrottled) return;
     if (now - request.lastActivityAt < this.#deps.tuning.timeoutMs) return;
     this.#timeoutCount += 1;
     if (this.#timeoutCount >= requestAttemptsMax) this.#end(now, "timeout");
     else this.#sendRequest(now);
   }
 
-  /** Returns how long to pause so that the transfer stays within its background time budget. */
-  pauseMs(now: Millis): Millis {
-    const share = Math.max(dutyCycleMin, this.#deps.tuning.shareMax * this.#deps.share());
-    return Math.min(pauseMsMax, (now - this.#busySince) * (1 / share - 1));
-  }
-
   #sendRequest(now: Millis): void {
     const { source, partition, resumeAfterKey } = this;
     if (source === undefined) return;
-    const { effects, tuning } = this.#deps;
+    const { effects, tuning, throttle } = this.#deps;
+    const allowedChunks = Math.ceil(throttle.bytesIn(limitedRequestMs) / tuning.chunkBytes);
+    const chunks = this.#hasStartedStream ? Math.min(tuning.chunks, allowedChunks) : 0;
     const requestId = this.#deps.nextRequestId();
     this.#request = {
       requestId,
+      chunkCount: chunks,
       lastActivityAt: now,
       nextChunkIndex: 0,
       bufferedChunks: new Map(),
     };
-    this.#busySince = now;
-    const [root, skip] = [this.#localMerkleRoot, this.#occupiedLeaves];
-    const chunks = this.#hasStartedStream ? tuning.chunks : 0;
     effects.send(source, {
       kind: "transfer-ask",
       transfer: requestId,
       partition,
-      root,
-      skip,
+      root: this.#localMerkleRoot,
+      skip: this.#skippedLeaves,
       chunks,
       after: resumeAfterKey,
+      ...(this.#leafHashes && { leafHashes: this.#leafHashes }),
     });
   }
 
   #mergeNext(now: Millis, request: ChunkRequest): void {
-    if (this.#isMerging || this.#resumeAt !== undefined) return;
+    if (this.#isMerging || this.#isThrottled) return;
     const chunk = request.bufferedChunks.get(request.nextChunkIndex);
     if (chunk === undefined) return;
     request.bufferedChunks.delete(request.nextChunkIndex);
-    if (request.nextChunkIndex > 0) this.#busySince = now;
     if (chunk.entries.length === 0) {
       this.#onMerged(now, request, chunk);
       return;
     }
     this.#isMerging = true;
     const { entries, round } = chunk;
-    this.#deps.effects.store({ kind: "merge", entries, round }, (outcome, later) => {
+    this.#deps.effects.store({ kind: "merge", entries, round, isRange: true }, (outcome, later) => {
       this.#isMerging = false;
+      const bytes = entries.reduce((sum, entry) => sum + payloadBytesOf(entry), 0);
+      this.#deps.throttle.record(later, bytes, later - now);
       if (outcome.kind === "merged") {
         this.changedKeyCount += outcome.changed;
         this.receivedKeyCount += entries.length;
-        for (const entry of entries) this.receivedBytes += payloadBytesOf(entry);
+        this.receivedBytes += bytes;
       }
       if (this.#request !== request) {
         // A new request was sent during the merge. Continue with the new request's chunks.
@@ -224,15 +239,17 @@ export class InboundTransfer {
       return;
     }
     this.resumeAfterKey = next;
-    const pause = this.pauseMs(now);
-    // Pause after every chunk, so that client requests wait for at most one merge.
-    if (pause >= 1) this.#resumeAt = now + pause;
-    else this.#resume(now);
+    this.#resume(now);
   }
 
+  /** Merges the next chunk or requests more. The rate limit delays only requests. */
   #resume(now: Millis): void {
+    const { throttle } = this.#deps;
     const request = this.#request;
-    if (request !== undefined && request.nextChunkIndex < this.#deps.tuning.chunks) {
+    const hasChunksLeft = request !== undefined && request.nextChunkIndex < request.chunkCount;
+    this.#isThrottled = hasChunksLeft ? throttle.isPaused(now) : !throttle.isReady(now);
+    if (this.#isThrottled) return;
+    if (hasChunksLeft) {
       request.lastActivityAt = now;
       this.#mergeNext(now, request);
     } else this.#sendRequest(now);
@@ -240,7 +257,7 @@ export class InboundTransfer {
 
   #end(now: Millis, end: InboundResult): void {
     this.#request = undefined;
-    this.#resumeAt = undefined;
+    this.#isThrottled = false;
     this.#deps.onEnd(now, end);
   }
 }

@@ -1,10 +1,41 @@
 /**
- * Helpers for transfer progress. A bitmap of non-empty Merkle leaves lets an interrupted transfer
- * resume without a saved position and without resending keys.
+ * Helpers for transfer progress. A bitmap of the Merkle leaves that the target already has lets an
+ * interrupted transfer resume without a saved position and without resending keys.
  */
 
-import { leavesPerTree } from "../anti-entropy/merkle.ts";
-import type { Hash, Partition } from "../base/ids.ts";
+import { fanOut, leafMapBytes, leavesPerTree } from "../anti-entropy/merkle.ts";
+import { type Hash, type Partition, zeroHash } from "../base/ids.ts";
+import type { StoreWork } from "../events.ts";
+import { isSameHash } from "../versions/digest.ts";
+
+const allParents = Array.from({ length: fanOut }, (_, parent) => parent);
+
+/** Returns the store operation that reads all leaf hashes of the partition. */
+export function leavesQuery(partition: Partition): StoreWork {
+  return { kind: "tree", partition, level: "leaves", parents: allParents };
+}
+
+/**
+ * Compares the source's leaves with the target's. `targetHashes` has one hash per set bit of
+ * `targetLeaves`. Returns a bitmap of the equal non-empty leaves, and the number of other non-empty
+ * leaves of the source.
+ */
+export function compareLeaves(
+  sourceHashes: readonly Hash[],
+  targetLeaves: Uint8Array,
+  targetHashes: readonly Hash[],
+): { readonly equalLeaves: Uint8Array; readonly differingCount: number } {
+  const equalLeaves = new Uint8Array(leafMapBytes);
+  let differingCount = 0;
+  let next = 0;
+  sourceHashes.forEach((hash, leaf) => {
+    const other = isLeafSet(targetLeaves, leaf) ? targetHashes[next++] : undefined;
+    if (isSameHash(hash, zeroHash)) return;
+    if (other !== undefined && isSameHash(hash, other)) equalLeaves[leaf >> 3]! |= 1 << (leaf & 7);
+    else differingCount += 1;
+  });
+  return { equalLeaves, differingCount };
+}
 
 /** The bitmap has one bit per leaf, least significant bit first. */
 export function isLeafSet(bitmap: Uint8Array, leaf: number): boolean {

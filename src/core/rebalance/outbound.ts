@@ -5,27 +5,30 @@
  */
 
 import { leafMapBytes, MerkleTree } from "../anti-entropy/merkle.ts";
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { Hash, Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import { pageBytesTarget } from "../base/limits.ts";
 import { rootOf, rootQuery, type StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { isSameHash } from "../versions/digest.ts";
-import { isLeafSet } from "./leaves.ts";
+import { payloadBytesOf } from "../versions/versions.ts";
+import { compareLeaves, countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
+import type { TransferThrottle } from "./throttle.ts";
 
 export interface OutboundTuning {
   /** Limit on concurrent outbound transfers. */
   readonly outboundMax: number;
   /** Idle timeout after which a transfer frees its slot in the `outboundMax` concurrency limit. */
   readonly leaseMs: Millis;
-  /** Keys per chunk. Small chunks avoid delaying client requests. A byte limit also applies. */
+  /** Limits on a chunk. The target stores it in one event-loop turn, while client requests wait. */
   readonly chunkKeys: number;
+  readonly chunkBytes: number;
 }
 
 export interface OutboundTransfersDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
   readonly tuning: OutboundTuning;
+  readonly throttle: TransferThrottle;
 }
 
 type TransferRequest = MessageOf<"transfer-ask">;
@@ -38,15 +41,17 @@ interface SendTask {
   readonly request: TransferRequest;
   after: Key | undefined;
   nextChunkIndex: number;
-  /** Earliest time to read the next chunk. */
-  notBefore: Millis;
   isReading: boolean;
 }
 
 /** Limit on chunks per request, well above the number that a receiver asks for. */
 const chunksPerRequestMax = 16;
-const throttlePauseMsMax = 1_000;
-const dutyCycleMin = 0.02;
+/** Under a rate limit, a chunk holds about this much time's worth of bytes. */
+const limitedChunkMs = 100;
+/** A transfer that is throttled for this long ends with `busy`, before the target times out. */
+const throttledMsMax = 1_500;
+/** Anti-entropy is cheaper than a stream if this many leaves are equal per differing leaf. */
+const equalLeavesPerDifferingMin = 15;
 
 export class OutboundTransfers {
   readonly #deps: OutboundTransfersDeps;
@@ -63,18 +68,46 @@ export class OutboundTransfers {
     const isValid =
       chunks <= chunksPerRequestMax && (skip.length === 0 || skip.length === leafMapBytes);
     if (!isHeld || !isValid) this.#sendClose(from, request, "refused");
+    else if (request.leafHashes !== undefined)
+      this.#compareLeaves(from, request, request.leafHashes);
     else if (request.after === undefined) this.#compareRoots(from, request);
     else this.#serveChunks(now, from, request);
   }
 
   tick(now: Millis): void {
-    for (const [leaseKey, lease] of this.#leases) {
-      const { at, task } = lease;
+    for (const [leaseKey, { at, task }] of this.#leases) {
       if (now - at >= this.#deps.tuning.leaseMs) this.#leases.delete(leaseKey);
-      else if (task !== undefined && !task.isReading && now >= task.notBefore) {
+      else if (task === undefined || task.isReading) continue;
+      else if (now - at < throttledMsMax || this.#deps.throttle.isReady(now))
         this.#readChunk(now, leaseKey, task);
+      else {
+        this.#leases.delete(leaseKey);
+        this.#sendClose(task.to, task.request, "busy");
       }
     }
+  }
+
+  /** Tells the target which leaves to skip. Without a complete tree, the source sends all keys. */
+  #compareLeaves(from: NodeId, request: TransferRequest, leafHashes: readonly Hash[]): void {
+    const { transfer, partition, skip } = request;
+    const { effects } = this.#deps;
+    effects.store(leavesQuery(partition), (outcome) => {
+      if (outcome.kind !== "tree" || !outcome.ready) {
+        this.#sendClose(from, request, "differs");
+        return;
+      }
+      const { equalLeaves, differingCount } = compareLeaves(outcome.hashes, skip, leafHashes);
+      if (countSetLeaves(equalLeaves) >= differingCount * equalLeavesPerDifferingMin)
+        this.#sendClose(from, request, "equal");
+      else
+        effects.send(from, {
+          kind: "transfer-close",
+          transfer,
+          partition,
+          outcome: "differs",
+          equalLeaves,
+        });
+    });
   }
 
   /** Skips the transfer if the Merkle roots match. */
@@ -96,26 +129,20 @@ export class OutboundTransfers {
       this.#sendClose(from, request, "refused");
     else if (isFull && !this.#leases.has(leaseKey)) this.#sendClose(from, request, "busy");
     else {
-      const task = {
-        to: from,
-        request,
-        after,
-        nextChunkIndex: 0,
-        notBefore: now,
-        isReading: false,
-      };
+      const task = { to: from, request, after, nextChunkIndex: 0, isReading: false };
       this.#leases.set(leaseKey, { at: now, task });
       this.#readChunk(now, leaseKey, task);
     }
   }
 
   #readChunk(now: Millis, leaseKey: string, task: SendTask): void {
-    if (this.#leases.get(leaseKey)?.task !== task) return;
-    const { tuning, effects } = this.#deps;
+    const { tuning, effects, throttle } = this.#deps;
+    if (!throttle.isReady(now)) return;
     const { partition } = task.request;
     const { after } = task;
     task.isReading = true;
-    const bounds = { limit: tuning.chunkKeys, bytes: pageBytesTarget };
+    const bytes = Math.min(tuning.chunkBytes, throttle.bytesIn(limitedChunkMs));
+    const bounds = { limit: tuning.chunkKeys, bytes };
     effects.store({ kind: "list", partition, after, ...bounds }, (outcome, later) => {
       task.isReading = false;
       const lease = this.#leases.get(leaseKey);
@@ -127,14 +154,15 @@ export class OutboundTransfers {
       }
       lease.at = later;
       const isEnd = outcome.isEnd || outcome.entries.length === 0;
-      this.#sendChunk(task, outcome, isEnd);
+      throttle.record(later, this.#sendChunk(task, outcome, isEnd), later - now);
       if (isEnd) this.#leases.delete(leaseKey);
       else if (task.nextChunkIndex >= task.request.chunks) lease.task = undefined;
-      else this.#throttle(later, later - now, task);
+      else this.#readChunk(later, leaseKey, task);
     });
   }
 
-  #sendChunk(task: SendTask, page: Page, isEnd: boolean): void {
+  /** Returns the bytes of keys and values that the chunk carries. */
+  #sendChunk(task: SendTask, page: Page, isEnd: boolean): number {
     const { transfer, partition, skip } = task.request;
     const tree = new MerkleTree({ partition, partitions: this.#deps.ring().partitions });
     const { entries: listed, round } = page;
@@ -146,12 +174,7 @@ export class OutboundTransfers {
     task.after = last;
     const header = { transfer, partition, index: nextChunkIndex, round } as const;
     this.#deps.effects.send(task.to, { kind: "transfer-chunk", ...header, entries, next });
-  }
-
-  /** Pauses before the next chunk to stay within the time budget for background work. */
-  #throttle(now: Millis, elapsedMs: Millis, task: SendTask): void {
-    const pause = elapsedMs * (1 / Math.max(dutyCycleMin, this.#deps.share()) - 1);
-    task.notBefore = now + Math.min(pause, throttlePauseMsMax);
+    return entries.reduce((sum, entry) => sum + payloadBytesOf(entry), 0);
   }
 
   #sendClose(to: NodeId, { transfer, partition }: TransferRequest, outcome: Outcome): void {

@@ -18,6 +18,8 @@ import { Transfers, transferDefaults } from "./transfers.ts";
 export interface RebalancerDeps extends NodeContext {
   readonly replicaState: RebuildView;
   readonly propose: Propose;
+  /** The initial rate limit of transfers. Default: 0, for no limit. */
+  readonly bytesPerSecond?: number | undefined;
   /** Copies a partition that this node no longer owns to a current owner. */
   readonly handOver: FormerOwnerCleanupDeps["handOver"];
   /** True if this node has no hinted writes left to deliver. */
@@ -35,8 +37,10 @@ export class Rebalancer {
    */
   readonly rebuildView: RebuildView;
 
-  constructor({ propose, handOver, hasNoHints, replicaState, ...context }: RebalancerDeps) {
-    this.transfers = new Transfers({ replicaState, tuning: transferDefaults, ...context });
+  constructor(deps: RebalancerDeps) {
+    const { propose, handOver, hasNoHints, replicaState, bytesPerSecond = 0, ...context } = deps;
+    const tuning = { ...transferDefaults, bytesPerSecond };
+    this.transfers = new Transfers({ replicaState, tuning, ...context });
     this.completeness = new PeerCompleteness({
       replicaState,
       isHandedOver: (partition) => hasNoHints() && this.formerOwnerCleanup.isHandedOver(partition),

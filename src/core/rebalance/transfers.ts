@@ -12,10 +12,13 @@ import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-cont
 import { type InboundResult, InboundTransfer, type InboundTuning } from "./inbound.ts";
 import { fractionBefore } from "./leaves.ts";
 import { OutboundTransfers, type OutboundTuning } from "./outbound.ts";
+import { TransferThrottle } from "./throttle.ts";
 
 export interface TransferTuning extends InboundTuning, OutboundTuning {
   /** Limit on concurrent inbound streams. */
   readonly inboundMax: number;
+  /** The initial rate limit, for sent and for received bytes each. 0 means no limit. */
+  readonly bytesPerSecond: number;
   /** Mean delay before retrying a source node that was busy or timed out. */
   readonly retryMs: Millis;
   /**
@@ -29,12 +32,13 @@ export const transferDefaults: TransferTuning = {
   inboundMax: 2,
   outboundMax: 2,
   chunks: 4,
-  chunkKeys: 64,
+  chunkKeys: 512,
+  chunkBytes: 256 << 10,
   timeoutMs: 3_000,
   leaseMs: 5_000,
   retryMs: 250,
-  startDelayMs: 500,
-  shareMax: 0.08,
+  startDelayMs: 100,
+  bytesPerSecond: 0,
 };
 
 export interface TransferDeps extends NodeContext {
@@ -82,21 +86,22 @@ export class Transfers {
   readonly #deps: TransferDeps;
   readonly #outbound: OutboundTransfers;
   readonly #tasks = new Map<Partition, TransferTask>();
-  /**
-   * End times of the throttling pauses that follow finished streams. Each stream counts towards the
-   * `inboundMax` concurrency limit until its pause ends.
-   */
-  #cooldownEndTimes: Millis[] = [];
+  readonly #inboundThrottle: TransferThrottle;
   readonly #backoffUntil = new Map<NodeId, Millis>();
   #lastRequestId: number;
   #nextCheckAt: Millis = 0;
   #now: Millis = 0;
+  /** The current rate limit. A change applies to running transfers. */
+  bytesPerSecond: number;
 
   constructor(deps: TransferDeps) {
     this.#deps = deps;
     // Start at a random ID, so that a reply from before a restart does not match a new request.
     this.#lastRequestId = deps.random.below(2 ** 30);
-    this.#outbound = new OutboundTransfers(deps);
+    this.bytesPerSecond = deps.tuning.bytesPerSecond;
+    const limits = { share: deps.share, bytesPerSecond: () => this.bytesPerSecond };
+    this.#inboundThrottle = new TransferThrottle(limits);
+    this.#outbound = new OutboundTransfers({ throttle: new TransferThrottle(limits), ...deps });
   }
 
   receive(now: Millis, from: NodeId, message: StreamMessage): void {
@@ -148,6 +153,7 @@ export class Transfers {
   #addTask(partition: Partition): void {
     const inbound = new InboundTransfer({
       partition,
+      throttle: this.#inboundThrottle,
       nextRequestId: () => ++this.#lastRequestId,
       onEnd: (now, end) => this.#onTransferEnd(now, task, end),
       ...this.#deps,
@@ -163,15 +169,14 @@ export class Transfers {
   }
 
   /**
-   * Starts waiting transfers, up to the concurrency limits. Runs once per tick, because rescanning
-   * a joining node's hundreds of tasks after each transfer blocked the event loop for 60 ms.
+   * Starts waiting transfers, up to the concurrency limits. Runs at each tick and when a stream
+   * ends. Probes end in bursts, and a scan of all tasks after each would block the event loop.
    */
   #startTransfers(now: Millis): void {
-    if (this.#cooldownEndTimes.length > 0)
-      this.#cooldownEndTimes = this.#cooldownEndTimes.filter((until) => now < until);
     if (this.#tasks.size === 0) return;
     const { inboundMax } = this.#deps.tuning;
-    const freeSlots = { streams: inboundMax - this.#cooldownEndTimes.length, probes: probesMax };
+    const streams = this.#inboundThrottle.isReady(now) ? inboundMax : 0;
+    const freeSlots = { streams, probes: probesMax };
     const streamsBySource = new Map<NodeId, number>();
     const takeSlot = (source: NodeId, isStream: boolean): void => {
       freeSlots[isStream ? "streams" : "probes"] -= 1;
@@ -219,7 +224,6 @@ export class Transfers {
     const { partition, source, changedKeyCount, receivedBytes } = inbound;
     inbound.stop();
     if (source === undefined) return;
-    if (task.needsStream) this.#cooldownEndTimes.push(now + inbound.pauseMs(now));
     const { retryMs } = this.#deps.tuning;
     const owners = this.#deps.ring().owners(partition);
     const pause = retryMs / 2 + this.#deps.random.below(retryMs);
@@ -253,6 +257,7 @@ export class Transfers {
       default:
         unreachable(end);
     }
+    if (end === "streamed") this.#startTransfers(now);
   }
 
   #reportProgress({ inbound, needsStream, isStreamed }: TransferTask): TransferReport {

@@ -6,6 +6,7 @@
 import { Exchanges } from "../../../src/core/anti-entropy/exchange.ts";
 import type { NodeId, Partition } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf, partitionOf } from "../../../src/core/base/key.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import { HintedHandoff } from "../../../src/core/hinted-handoff/handoff.ts";
@@ -42,6 +43,8 @@ export interface ReplicaClusterOptions extends NetworkOptions {
   readonly nodes: number;
   readonly n?: number;
   readonly partitions?: number;
+  /** The cluster's protocol version. Default: 1. */
+  readonly protocol?: number;
   readonly transfers?: Partial<TransferTuning>;
 }
 
@@ -85,7 +88,10 @@ export class ReplicaCluster extends Network<ClusterNode> {
     const owners = Array.from({ length: partitions }, (_, partition) =>
       members.slice(0, n).map((_member, i) => 1 + ((partition + i) % nodes)),
     );
-    const state = ringWith(members, owners, { n });
+    const state = ringWith(members, owners, {
+      n,
+      ...(options.protocol && { protocol: options.protocol }),
+    });
     for (const { id } of members) this.#addNode(id, state);
   }
 
@@ -245,7 +251,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
   }
 
   #send(host: ClusterNode, to: NodeId, message: Message): void {
-    const writer = new FrameWriter();
+    const writer = new FrameWriter(protocolVersionMax);
     if (!writer.add(message)) throw new Error("message does not fit in a frame");
     for (const bytes of writer.take()) {
       this.sent.push({ from: host.id, to, message, bytes: bytes.length });
@@ -256,7 +262,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
   #deliver(from: NodeId, to: NodeId, bytes: Uint8Array): void {
     const services = this.nodes.get(to)?.services;
     if (services === undefined) return;
-    const frame = decodeFrame(bytes);
+    const frame = decodeFrame(bytes, protocolVersionMax);
     if (frame.kind === "invalid") throw new Error(`a frame of ours is invalid: ${frame.why}`);
     for (const message of frame.messages) {
       if (message.kind.startsWith("tree-"))

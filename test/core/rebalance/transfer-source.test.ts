@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import type { StoreWork } from "../../../src/core/events.ts";
 import type { Message, ReplicaStatus, TransferMessage } from "../../../src/core/messages.ts";
 import { OutboundTransfers } from "../../../src/core/rebalance/outbound.ts";
+import { TransferThrottle } from "../../../src/core/rebalance/throttle.ts";
 import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext, stubEffects } from "../harness/node-context.ts";
@@ -33,6 +34,7 @@ function requestTransfer(status: ReplicaStatus, partition = 0): readonly Message
     ring: () => ring,
     replicaState: { of: () => status },
     tuning: transferDefaults,
+    throttle: new TransferThrottle({ share: () => 1, bytesPerSecond: () => 0 }),
   });
   outbound.receive(0, 2, { ...request, partition });
   return sent;

@@ -3,7 +3,6 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
-import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { isEqual } from "../../../src/core/versions/versions.ts";
 import { seed } from "../harness/network.ts";
 import {
@@ -17,7 +16,15 @@ const keys = 2_000;
 
 /** Creates three nodes with data, then starts moving all of node 1's replicas to node 4. */
 function startJoin(options: Partial<ReplicaClusterOptions> = {}, count = keys): ReplicaCluster {
-  const cluster = new ReplicaCluster({ nodes: 3, partitions: 8, ...options });
+  // Small chunks give each partition several requests.
+  const transfers = { chunkKeys: 64, ...options.transfers };
+  const cluster = new ReplicaCluster({
+    nodes: 3,
+    partitions: 8,
+    protocol: 3,
+    ...options,
+    transfers,
+  });
   for (let i = 0; i < count; i++) cluster.put(2, numberedKey(i), "x".repeat(200), [1, 2, 3]);
   cluster.start();
   cluster.run(4_000);
@@ -36,6 +43,14 @@ function startJoin(options: Partial<ReplicaClusterOptions> = {}, count = keys): 
 function runUntilRebuilt(cluster: ReplicaCluster, node: NodeId = 4): void {
   cluster.run(120_000, () => isRebuilt(cluster, node));
   expect(isRebuilt(cluster, node), `seed ${seed}`).toBe(true);
+}
+
+/** Returns the time until node 4 has `count` keys. */
+function runUntilCopied(cluster: ReplicaCluster, count: number): number {
+  const from = cluster.now;
+  cluster.run(120_000, () => cluster.store(4).data.size === count);
+  expect(cluster.store(4).data.size, `seed ${seed}`).toBe(count);
+  return cluster.now - from;
 }
 
 function isRebuilt(cluster: ReplicaCluster, node: NodeId): boolean {
@@ -129,15 +144,56 @@ describe("a transfer", () => {
     expect(keysSent(cluster)).toBe(0);
   });
 
+  test.each([true, false])(
+    "streams the leaves that recent writes have partly filled (source tree ready: %s)",
+    (isReady) => {
+      const cluster = startJoin({ partitions: 2 }, 8_000);
+      const entries = [...cluster.store(2).data.values()];
+      for (const entry of entries.slice(0, 4_000)) cluster.store(4).mergeEntry(entry);
+      for (const id of [1, 2, 3]) cluster.store(id).isBuildingTrees = !isReady;
+      runUntilCopied(cluster, entries.length);
+      expect(cluster.sent.filter(({ message }) => message.kind === "tree-push")).toEqual([]);
+      if (isReady) expect(keysSent(cluster)).toBeLessThan(entries.length);
+    },
+  );
+
+  test("sends no leaf hashes before protocol 3", () => {
+    const cluster = startJoin({ protocol: 2 });
+    const entries = [...cluster.store(2).data.values()];
+    for (const entry of entries.slice(0, keys / 2)) cluster.store(4).mergeEntry(entry);
+    runUntilRebuilt(cluster);
+    expect(cluster.store(4).data.size).toBe(keys);
+    expect(cluster.sent.filter(({ message }) => "leafHashes" in message)).toEqual([]);
+  });
+
   test("slows down when the background budget is low", () => {
-    const took = [1, 0.1].map((share) => {
+    const [idleMs, busyMs] = [1, 0.1].map((share) => {
       const cluster = startJoin({ partitions: 2 }, 6_000);
       cluster.share = share;
-      const from = cluster.now + transferDefaults.startDelayMs;
-      runUntilRebuilt(cluster);
-      return cluster.now - from;
+      return runUntilCopied(cluster, 6_000);
     });
-    expect(took[1]).toBeGreaterThan(2 * took[0]!);
+    expect(busyMs).toBeGreaterThan(1.2 * idleMs!);
+  });
+
+  test.each([
+    ["target", [4], 1],
+    ["sources", [1, 2, 3], 3],
+  ])("keeps to the rate limit of its %s", (_side, nodes, senders) => {
+    const cluster = startJoin();
+    for (const id of nodes) cluster.services(id).transfers.bytesPerSecond = 10_000;
+    const tookMs = runUntilCopied(cluster, keys);
+    const expectedMs = (keys * 200 * 1_000) / 10_000;
+    expect(tookMs).toBeGreaterThan((0.85 * expectedMs) / senders);
+    expect(tookMs).toBeLessThan(1.2 * expectedMs);
+    expect(keysSent(cluster)).toBe(keys);
+  });
+
+  test("speeds up when its rate limit is removed", () => {
+    const cluster = startJoin({ transfers: { bytesPerSecond: 10 } });
+    cluster.run(20_000);
+    expect(cluster.store(4).data.size).toBeLessThan(20);
+    for (const id of cluster.ids) cluster.services(id).transfers.bytesPerSecond = 0;
+    expect(runUntilCopied(cluster, keys)).toBeLessThan(2_000);
   });
 
   test("preserves concurrent writes", () => {

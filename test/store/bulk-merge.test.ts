@@ -1,0 +1,92 @@
+/** Tests the merge of a transferred key range, which skips the reads of absent keys. */
+import { afterEach, expect, test, vi } from "vitest";
+import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
+import { partitionOf } from "../../src/core/base/key.ts";
+import { rootOf, rootQuery } from "../../src/core/events.ts";
+import { digestOf } from "../../src/core/versions/digest.ts";
+import type { Entry } from "../../src/core/versions/versions.ts";
+import type { Store } from "../../src/store/store.ts";
+import {
+  change,
+  closeStore,
+  keyFrom,
+  type OpenStore,
+  openStore,
+  partitions,
+  readVersions,
+  remoteWrite,
+  runWork,
+  valuesIn,
+  writeDurably,
+} from "./store-fixture.ts";
+
+const entries: readonly Entry[] = Array.from({ length: 400 }, (_, i) => keyFrom(`key ${i}`))
+  .filter((key) => partitionOf(key, partitions) === 0)
+  .sort((a, b) => a.high - b.high)
+  .map((key) => ({ key, versions: remoteWrite("transferred") }));
+const { key } = entries[3]!;
+
+let opened: OpenStore;
+afterEach(() => closeStore(opened));
+
+async function open(): Promise<OpenStore> {
+  opened = await openStore();
+  await opened.store.ready();
+  return opened;
+}
+
+function mergeRange(store: Store, page = entries) {
+  return runWork(store, { kind: "merge", entries: page, round: 0, isRange: true });
+}
+
+/** Checks that the local write survived, and that the Merkle root matches the stored records. */
+async function expectBothValues(): Promise<void> {
+  const { store } = opened;
+  expect(valuesIn(await readVersions(store, key)).sort()).toEqual(["local", "transferred"]);
+  const root = rootOf(await runWork(store, rootQuery(0)));
+  const { entries: stored } = (await runWork(store, listAll)) as { entries: readonly Entry[] };
+  const tree = new MerkleTree({ partition: 0, partitions });
+  for (const one of stored) tree.replace(one.key, undefined, digestOf(one.versions));
+  expect(root).toEqual(tree.root());
+}
+
+const listAll = { kind: "list", partition: 0, after: undefined, limit: 400, bytes: 1e6 } as const;
+
+test("only the keys that the store has are read", async () => {
+  const { store, engine } = await open();
+  await writeDurably(store, key, change("local"));
+  const get = vi.spyOn(engine, "get");
+  expect(await mergeRange(store)).toEqual({ kind: "merged", changed: entries.length, stale: 0 });
+  expect(get).toHaveBeenCalledTimes(1);
+  await expectBothValues();
+});
+
+test("a write that is in flight survives", async () => {
+  const { store } = await open();
+  await Promise.all([writeDurably(store, key, change("local")), mergeRange(store)]);
+  await expectBothValues();
+});
+
+test("a write that completes during the range scan survives", async () => {
+  const { store, engine } = await open();
+  const startScan = engine.scan.bind(engine);
+  vi.spyOn(engine, "scan").mockImplementationOnce((options) => {
+    const scan = startScan(options);
+    const nextMany = scan.nextMany.bind(scan);
+    scan.nextMany = async (count) => {
+      const pairs = await nextMany(count);
+      await writeDurably(store, key, change("local"));
+      return pairs;
+    };
+    return scan;
+  });
+  await mergeRange(store);
+  await expectBothValues();
+});
+
+test("a stored key survives a page that is out of order", async () => {
+  const { store } = await open();
+  await writeDurably(store, key, change("local"));
+  await mergeRange(store, [entries[5]!, entries[3]!, entries[9]!]);
+  await expectBothValues();
+});
