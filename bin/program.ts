@@ -168,7 +168,11 @@ function makeProgram(output: Output): Commander.Command {
 function addCommand(program: Commander.Command, spec: CommandSpec): Commander.Command {
   const command = program.command(spec.name).description(spec.summary);
   for (const [form, description] of spec.arguments ?? []) command.argument(form, description);
-  for (const [flags, description] of spec.options ?? []) command.option(flags, description);
+  const collect = (value: string, earlier: string[] = []): string[] => [...earlier, value];
+  for (const [flags, description, kind] of spec.options ?? []) {
+    if (kind === "repeatable") command.option(flags, description, collect);
+    else command.option(flags, description);
+  }
   const examples = spec.examples.map((line) => `  ${line}\n`).join("");
   return command.addHelpText("after", `\nExamples:\n${examples}`);
 }

@@ -80,12 +80,13 @@ export class BackupReader {
   }
 
   /** Checks the signature, the checksum and every entry. Throws BACKUP_INVALID. */
-  async verify(): Promise<Manifest> {
+  async verify(onEntry?: (entry: EntryLine) => void): Promise<Manifest> {
     await this.#verifySignature();
     await this.#verifyChecksum();
     let keys = 0;
     for await (const entries of this.entryBatches()) {
       keys += entries.length;
+      if (onEntry !== undefined) entries.forEach(onEntry);
       this.#job.reportProgress("verified", keys, "keys");
     }
     if (this.#manifest === undefined) throw this.#invalid("the manifest is missing");

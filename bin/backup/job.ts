@@ -14,14 +14,17 @@ export class BackupJob {
   readonly signal: AbortSignal;
   /** The value of --wait, if given. */
   readonly waitMs: number | undefined;
+  /** The values of --bucket, if given. */
+  readonly selectedBuckets: ReadonlySet<string> | undefined;
   readonly progress: ReturnType<typeof createProgress>;
 
   constructor(invocation: Invocation, path: string, signal: AbortSignal) {
-    const { wait } = invocation.options;
+    const { wait, bucket } = invocation.options;
     this.invocation = invocation;
     this.path = path;
     this.signal = signal;
     this.waitMs = typeof wait === "string" ? parseTimeout(wait) : undefined;
+    this.selectedBuckets = Array.isArray(bucket) ? new Set(bucket) : undefined;
     this.progress = createProgress(invocation.output);
   }
 

@@ -1,7 +1,7 @@
 /** Restores a backup. The file and the target cluster are checked before the first write. */
 
 import { resolve } from "node:path";
-import type { Client } from "../../src/client/api.ts";
+import type { Client, ExportOptions } from "../../src/client/api.ts";
 import { runAuditedJob } from "../../src/client/audited-job.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
@@ -13,10 +13,12 @@ import { ClusterWriter } from "../data/cluster-writer.ts";
 import type { BackupReader } from "./file-reader.ts";
 import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
+import { verifySelection } from "./selection.ts";
 
 /** Returns undefined if the user declines to overwrite the cluster's data. */
 export async function restoreBackup(job: BackupJob, reader: BackupReader) {
-  const manifest = await reader.verify();
+  const selected = job.selectedBuckets;
+  const manifest = await (selected ? verifySelection(reader, selected) : reader.verify());
   const restore = async (client: Client) => {
     const { status, problem } = await waitUntilReady(job, client);
     if (problem !== undefined) {
@@ -27,7 +29,11 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
     if (!(await confirmOverwrite(job, client))) return undefined;
     const counts = await runAuditedJob(client, {
       name: "backup-restore",
-      subject: { keys: manifest.keys, file: resolve(job.path) },
+      subject: {
+        keys: manifest.keys,
+        file: resolve(job.path),
+        ...(selected && { buckets: JSON.stringify([...selected]) }),
+      },
       run: async () => {
         for (const { name, ...settings } of buckets) {
           job.signal.throwIfAborted();
@@ -75,18 +81,32 @@ function formatSettings({ r, w, ttlMs }: BucketRecord): string {
   return `r=${r} w=${w} ttlMs=${ttlMs}`;
 }
 
-/** Warns if the cluster has data, and asks for confirmation on a terminal. */
+/** Warns if the buckets to restore have data, and asks for confirmation on a terminal. */
 async function confirmOverwrite(job: BackupJob, client: Client): Promise<boolean> {
-  for await (const _ of client.exportEntries({ allBuckets: true, limit: 1, signal: job.signal })) {
-    const effect = "keys in the backup are overwritten, and other keys are kept";
-    job.warn("TARGET_NOT_EMPTY", `the cluster already has data; ${effect}`);
-    if (!isPromptVisible()) return true;
-    const question = "overwrite the current values, even if they are newer than the backup?";
-    const answer = await confirm(job.invocation, question, job.signal);
-    if (answer !== "interrupted") return answer === "yes";
-    throw new CommandError("INTERRUPTED", "interrupted; nothing was changed");
+  const target = await findTargetWithData(job, client);
+  if (target === undefined) return true;
+  const effect = "keys in the backup are overwritten, and other keys are kept";
+  job.warn("TARGET_NOT_EMPTY", `${target} already has data; ${effect}`);
+  if (!isPromptVisible()) return true;
+  const question = "overwrite the current values, even if they are newer than the backup?";
+  const answer = await confirm(job.invocation, question, job.signal);
+  if (answer !== "interrupted") return answer === "yes";
+  throw new CommandError("INTERRUPTED", "interrupted; nothing was changed");
+}
+
+/** Describes the cluster or the first selected bucket that has a key, if any. */
+async function findTargetWithData({ selectedBuckets, signal }: BackupJob, client: Client) {
+  const hasData = async (options: ExportOptions): Promise<boolean> => {
+    for await (const _ of client.exportEntries({ ...options, limit: 1, signal })) return true;
+    return false;
+  };
+  if (selectedBuckets === undefined)
+    return (await hasData({ allBuckets: true })) ? "the cluster" : undefined;
+  for (const name of selectedBuckets) {
+    if (await hasData({ bucket: name || undefined }))
+      return name === "" ? "the default bucket" : `bucket ${quote(name)}`;
   }
-  return true;
+  return undefined;
 }
 
 async function writeEntries(
@@ -105,6 +125,7 @@ async function writeEntries(
   const addAll = async (): Promise<void> => {
     for await (const entries of reader.entryBatches()) {
       for (const entry of entries) {
+        if (job.selectedBuckets?.has(entry.bucket ?? "") === false) continue;
         if (writer.add(entry)) await writer.waitForCapacity();
       }
       job.reportProgress("restored", counts.imported, "keys", totalKeys);

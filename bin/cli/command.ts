@@ -21,7 +21,8 @@ export interface CommandSpec {
   run(invocation: Invocation): Promise<number> | Promise<void>;
 }
 
-export type OptionSpec = readonly [flags: string, meaning: string];
+/** The value of a `repeatable` option is the list of its arguments. */
+export type OptionSpec = readonly [flags: string, meaning: string, kind?: "repeatable"];
 
 /** Options that every command accepts, before or after the command name. */
 export const globalOptions: readonly OptionSpec[] = [

@@ -15,5 +15,5 @@ export function formatTable<T>(
   return all.map((row) => `${row.map(pad).join("  ").trimEnd()}\n`).join("");
 }
 
-/** Matches numbers, the placeholder "-", and values such as "33.3%" and "4.0 KiB". */
-const numericCell = /^(-|[\d.,]*( ?%| ?[KMGT]?i?B)?)$/;
+/** Matches numbers, the placeholders "-" and "unknown", and values such as "33.3%" and "4.0 KiB". */
+const numericCell = /^(-|unknown|[\d.,]*( ?%| ?[KMGT]?i?B)?)$/;

@@ -23,6 +23,11 @@ export const backupCommand: CommandSpec = {
       "--allow-degraded",
       "create only: if the wait fails, read a quorum and exit 9; may miss acknowledged writes",
     ],
+    [
+      "--bucket <name>",
+      `restore only: restore just this bucket ("" is the default bucket); may be repeated`,
+      "repeatable",
+    ],
     ["--yes", "restore only: overwrite a cluster that has data without asking on a terminal"],
     ["--timeout <time>", "timeout of each request, including retries (default 60s)"],
   ],
@@ -30,6 +35,7 @@ export const backupCommand: CommandSpec = {
     "kvctl -e localhost:7400 backup create monday.backup",
     "kvctl backup verify monday.backup",
     "kvctl -e localhost:7400 backup restore monday.backup",
+    "kvctl -e localhost:7400 backup restore monday.backup --bucket carts --bucket sessions",
   ],
   run: backup,
 };
@@ -81,6 +87,9 @@ function parseArguments(invocation: Invocation): { verb: Verb; path: string } {
   }
   if (verb !== "create" && invocation.options["allowDegraded"] === true) {
     throw usageError('--allow-degraded applies only to "backup create"');
+  }
+  if (verb !== "restore" && invocation.options["bucket"] !== undefined) {
+    throw usageError('--bucket applies only to "backup restore"');
   }
   if (verb !== "verify" && !targetsCluster(invocation)) {
     const hint = 'use -e HOST:PORT; back up an embedded database with "kvctl checkpoint"';

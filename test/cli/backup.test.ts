@@ -43,8 +43,8 @@ async function newTarget(n = 1) {
   return {
     address: node.address,
     client: await fixture.connect(node, { timeoutMs: 60_000 }),
-    restore: (file: string) =>
-      kvctlInProcess(["-e", node.address, "backup", "restore", file, "--json"]),
+    restore: (file: string, ...flags: string[]) =>
+      kvctlInProcess(["-e", node.address, "backup", "restore", ...flags, file, "--json"]),
   };
 }
 
@@ -99,6 +99,24 @@ test.each([1, 5])("restores data and empty buckets into one node with n=%i", asy
     { name: "empty", r: Math.min(n, 3), w: Math.min(n, 3), ttlMs: 1000, resolver: "lww" },
     { name: "hits", r: 0, w: 0, ttlMs: 0, resolver: "counter" },
   ]);
+});
+
+test("restore --bucket restores only the settings and keys of those buckets", async () => {
+  const [file, target] = [await createBackup(), await newTarget()];
+  const unknown = await target.restore(file, "--bucket", "hits", "--bucket", "hit");
+  expect(outcome(unknown)).toEqual([3, "BUCKET_UNKNOWN"]);
+  expect(JSON.parse(unknown.stderr).error.message).toBe(
+    'the backup has no bucket "hit"; it has "" (the default bucket), "empty", "hits", "never created"',
+  );
+  await target.client.put("plain", "newer");
+  const result = await target.restore(file, "--bucket", "hits", "--bucket", "never created");
+  expect(outcome(result)).toEqual([0]);
+  expect(JSON.parse(result.stdout)).toMatchObject({ keys: 2, restored: 2 });
+  expect(await target.client.buckets()).toMatchObject([{ name: "hits" }]);
+  const { "/cart": _, ...others } = await contents(client);
+  expect(await contents(target.client)).toEqual({ ...others, "/plain": [["newer", undefined]] });
+  expect(outcome(await target.restore(file, "--bucket", ""))).toEqual([0, "TARGET_NOT_EMPTY"]);
+  expect(await contents(target.client)).toEqual(await contents(client));
 });
 
 test("rerunning a failed restore adds no siblings and does not double counters", async () => {
