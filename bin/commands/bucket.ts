@@ -1,12 +1,12 @@
 /** bucket create, set, list and drop: named key spaces and their properties. */
 
 import type { BucketProperties } from "../../src/client/api.ts";
-import type { BucketRecord } from "../../src/index.ts";
+import type { BucketRecord, KeyCount } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
 import { formatTable } from "../cli/table.ts";
-import { parseDuration, plural } from "../cli/units.ts";
+import { count, parseDuration, plural, size } from "../cli/units.ts";
 import {
   sendAdminRequest,
   timeoutOption,
@@ -14,6 +14,7 @@ import {
   withClient,
 } from "../cluster/connection.ts";
 import { exitCodeIfDeclined } from "../cluster/membership.ts";
+import { formatKnown } from "../cluster/usage-text.ts";
 
 export const bucketCommand: CommandSpec = {
   name: "bucket",
@@ -64,7 +65,7 @@ async function bucket(invocation: Invocation): Promise<number> {
     else await client.setBucket(name, properties, options);
     return (await client.buckets(options)).filter((one) => one.name === name);
   });
-  await invocation.output.result(records[0], bucketTable(records));
+  await invocation.output.result(records[0], formatTable(records, settingColumns));
   return exitCodes.ok;
 }
 
@@ -73,11 +74,12 @@ async function listBuckets(invocation: Invocation): Promise<number> {
   const { output } = invocation;
   // Release 0.1.0 lists only the created buckets, and omits `complete`.
   const reply = await withClient(invocation, (client) =>
-    sendAdminRequest(invocation, client, "bucket-list", { withData: true }),
+    sendAdminRequest(invocation, client, "bucket-list", { withData: true, withUsage: true }),
   );
   const { buckets } = reply;
   const complete = "complete" in reply && reply.complete;
-  await output.result({ buckets, complete }, bucketTable(buckets));
+  const defaultBucket = "defaultBucket" in reply ? reply.defaultBucket : undefined;
+  await output.result({ buckets, defaultBucket, complete }, listingText(buckets, defaultBucket));
   if (!complete && !output.json) {
     const cause = "a node is down, starting or not upgraded, or there are too many buckets";
     output.note(`warning: buckets that were never created may be missing: ${cause}`);
@@ -131,15 +133,25 @@ function parseBucketQuorum(text: unknown, name: string): number | undefined {
   throw new CommandError("QUORUM_INVALID", message);
 }
 
-function bucketTable(buckets: readonly BucketRecord[]): string {
-  if (buckets.length === 0) return "no buckets have been created\n";
-  return formatTable(buckets, {
-    bucket: ({ name }) => name,
-    r: ({ r }) => r || "default",
-    w: ({ w }) => w || "default",
-    resolver: ({ resolver }) => resolver,
-    ttl: ({ ttlMs }) => (ttlMs === 0 ? "never" : formatTtl(ttlMs)),
+const settingColumns = {
+  bucket: ({ name }) => name || "(default)",
+  r: ({ r }) => r || "default",
+  w: ({ w }) => w || "default",
+  resolver: ({ resolver }) => resolver,
+  ttl: ({ ttlMs }) => (ttlMs === 0 ? "never" : formatTtl(ttlMs)),
+} satisfies Record<string, (bucket: BucketRecord) => string | number>;
+
+function listingText(
+  named: readonly (BucketRecord & Partial<KeyCount>)[],
+  defaultBucket: KeyCount | undefined,
+): string {
+  const defaults = { name: "", r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
+  const table = formatTable([{ ...defaults, ...defaultBucket }, ...named], {
+    ...settingColumns,
+    keys: ({ keys }) => formatKnown(keys, count),
+    data: ({ bytes }) => formatKnown(bytes, size),
   });
+  return named.length === 0 ? `${table}no buckets have been created\n` : table;
 }
 
 /** Formats a TTL in --ttl syntax, using the largest unit that divides it exactly. */

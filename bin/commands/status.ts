@@ -7,14 +7,15 @@ import type { NodeStatus, Status } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { formatTable } from "../cli/table.ts";
-import { count, duration, parseTimeout, plural } from "../cli/units.ts";
+import { count, duration, parseTimeout, plural, size } from "../cli/units.ts";
 import { isConverged, isHealthy, nextPollArgs } from "../cluster/cluster-health.ts";
 import { sendAdminRequest, withClient } from "../cluster/connection.ts";
 import { damageLines } from "../cluster/damage-text.ts";
+import { formatKnown } from "../cluster/usage-text.ts";
 
 export const statusCommand: CommandSpec = {
   name: "status",
-  summary: "show node states, pending hints and replica health; exit 9 if degraded",
+  summary: "show node states, key counts, pending hints and replica health; exit 9 if degraded",
   options: [
     flags.timeout,
     [
@@ -92,8 +93,17 @@ export function statusText(cluster: Status): string {
     "pending hints": (node) => count(node.hints),
     // Nodes running release 0.1.0 do not report a software version.
     version: (node) => node.version ?? "-",
+    keys: ({ usage }) => formatKnown(usage?.keys, count),
+    data: ({ usage }) => formatKnown(usage?.bytes, size),
+    "on disk": ({ usage }) => formatKnown(usage?.diskBytes, size),
   });
-  return `${head}${table}${healthLines(cluster).join("\n")}\n`;
+  return `${head}${table}${[usageLine(cluster), ...healthLines(cluster)].join("\n")}\n`;
+}
+
+function usageLine({ usage }: Status): string {
+  const { keys = null, bytes = null } = usage ?? {};
+  if (keys === null || bytes === null) return "  the number of keys is unknown";
+  return `  about ${plural(keys, "key")} and ${size(bytes)} of data, before replication`;
 }
 
 function stateLabel({ live, state, diskFull, hasForgottenVotes }: NodeStatus): string {

@@ -15,7 +15,9 @@ afterAll(() => cluster.close());
 
 test("bucket create, set and list print text and JSON", async () => {
   const { run } = cluster;
-  expect((await run("bucket", "list")).stdout).toBe("no buckets have been created\n");
+  expect((await run("bucket", "list")).stdout).toMatch(
+    /^\(default\) .* 0 +0 B\nno buckets have been created\n$/m,
+  );
   const created = await run("bucket", "create", "sessions", "--ttl", "7d", "--resolver", "lww");
   expect(created).toMatchObject({ code: 0, stderr: "" });
   expect(created.stdout).toMatch(/sessions +default +default +lww +7d/);
@@ -29,6 +31,10 @@ test("bucket create, set and list print text and JSON", async () => {
   });
   const listed = JSON.parse((await run("bucket", "list", "--json")).stdout);
   expect(listed.buckets.map(({ name }: { name: string }) => name)).toEqual(["sessions"]);
+  await run("put", "key", "value", "--bucket", "sessions", "--w", "1");
+  await expect
+    .poll(async () => (await run("bucket", "list")).stdout)
+    .toMatch(/^sessions .* 1 +8 B$/m);
 });
 
 test("invalid bucket commands fail with the expected error code", async () => {

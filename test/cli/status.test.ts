@@ -81,3 +81,13 @@ test("status names each node whose clock is off by over a minute", () => {
     "! the clock of node 3 is 1 min 1 s behind the cluster's median",
   ]);
 });
+
+test("status shows key counts, and says when they are unknown", () => {
+  const usage = { keys: 1_500, bytes: 2_048 };
+  const [first, ...others] = healthy.nodes;
+  const nodes = [{ ...first, usage: { ...usage, diskBytes: 4_096 } }, ...others];
+  const text = statusText({ ...healthy, nodes, usage } as Status);
+  expect(text).toMatch(/^ 1 .* 1,500 +2.0 KiB +4.0 KiB\n 2 .*( +unknown){3}$/m);
+  expect(text).toContain("about 1,500 keys and 2.0 KiB of data");
+  expect(statusText(healthy)).toContain("the number of keys is unknown");
+});

@@ -76,6 +76,32 @@ test("a token lists created buckets and those in its scope, and a writer cannot 
   expect(json).not.toHaveProperty("buckets.0.hasData");
 });
 
+test("a prefix-limited token gets no counts or events beyond its whole buckets", async () => {
+  const token = fixture.token("mixed", "read", { prefixes: ["whole:", "part:a", ":a"] });
+  node.reload();
+  for (const name of ["whole", "part"])
+    await send(node, `PUT /v1/kv/a?bucket=${name}`, withToken(writer));
+  const read = async (path: string, as: string) =>
+    (await send(node, `GET ${path}`, withToken(as))).text;
+  const { buckets, defaultBucket } = JSON.parse(await read("/v1/buckets", token));
+  expect(buckets.filter((one: object) => "keys" in one)).toMatchObject([
+    { name: "whole", keys: 1 },
+  ]);
+  expect(defaultBucket).toBeUndefined();
+  for (const [path, text] of [
+    ["/v1/status", '"usage"'],
+    ["/v1/activity", "node 1 started"],
+    ["/metrics", 'everwrite_bucket_keys{bucket="part"} 1'],
+    ["/metrics", "everwrite_keys"],
+  ] as const) {
+    expect(await read(path, reader)).toContain(text);
+    expect(await read(path, token)).not.toContain(text);
+  }
+  const client = await node.client({ token });
+  const status = await client.admin("status", { withUsage: true }).finally(() => client.close());
+  expect(status).not.toHaveProperty("usage");
+});
+
 test("a revoked token fails on its open connection", async () => {
   const options = withToken(fixture.token("temporary", "read"));
   node.reload();
