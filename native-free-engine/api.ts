@@ -56,7 +56,10 @@ export interface EngineOptions<V = Uint8Array> {
    * 2 MiB with less than 1 GiB of memory.
    */
   readonly memtableBytes?: number;
-  /** Block cache capacity, up to 1 GiB. Default: one eighth of memory, at most 104 MiB. */
+  /**
+   * Block cache capacity, up to 256 GiB. Memory is allocated as the cache fills. Default: one
+   * eighth of memory, at most 104 MiB.
+   */
   readonly cacheBytes?: number;
   /**
    * Maximum number of open files, at least 14. Default 1000. Ten are reserved for WALs, the

@@ -9,12 +9,13 @@ export const valueBytesMax = 16 << 20;
 export const batchBytesMax = 128 << 20;
 export const memtableBytesMax = 128 << 20;
 export const memtableBytesMin = 1 << 10;
-/** Maximum block cache size: 1 GiB, so that cache offsets stay in V8's small integer range. */
-export const cacheBytesMax = 1 << 30;
+/** Maximum block cache size: 256 GiB, so that cache addresses stay in V8's small integer range. */
+export const cacheBytesMax = 256 * 2 ** 30;
 export const levelCount = 7;
 /**
- * Maximum number of full tables whose indexes and filters stay in memory. A smaller table counts as
- * a fraction, because level 0 can hold hundreds. The least recently used table is closed first.
+ * Maximum number of full tables whose indexes and filters stay in memory, unless more fit in half
+ * of the block cache's size. A smaller table counts as a fraction, because level 0 can hold
+ * hundreds. The least recently used table is closed first.
  */
 export const openTablesMax = 512;
 /** Range of the `maxOpenFiles` option. */

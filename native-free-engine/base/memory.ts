@@ -5,6 +5,14 @@ import { totalmem } from "node:os";
 const fullSizeMemoryBytes = 1 << 30;
 const bufferScaleMin = 1 / 8;
 
+/** Limits how the block cache fills. */
+export interface CachePolicy {
+  /** Prefetching and preloading stop once the cache holds this much. Default: its size limit. */
+  readonly prefetchBytesMax?: number;
+  /** Called before each further chunk is allocated. If false, the cache evicts instead. */
+  readonly mayGrow?: (usedBytes: number) => boolean;
+}
+
 /** Returns the container's memory limit, or else the machine's memory. */
 export function availableMemoryBytes(): number {
   return Math.min(process.constrainedMemory?.() || Number.POSITIVE_INFINITY, totalmem());

@@ -13,6 +13,8 @@ const capacityMin = 4;
 const reducedCapacityMs = 10_000;
 /** Maximum number of files with asynchronous reads in flight. Such files cannot be evicted. */
 const busyFilesMax = 16;
+/** An eviction compares at most this many idle files, those that were opened first. */
+const evictionCandidatesMax = 1024;
 
 interface CachedFile {
   readonly path: string;
@@ -128,8 +130,10 @@ export class DescriptorCache {
   /** Closes the least recently used idle file. Returns false if there is none. */
   #evict(): boolean {
     let oldest: CachedFile | undefined;
+    let candidates = 0;
     for (const entry of this.#openEntries) {
       if (entry.pendingReadCount > 0) continue;
+      if (++candidates > evictionCandidatesMax) break;
       if (oldest === undefined || entry.lastAccessNumber < oldest.lastAccessNumber) oldest = entry;
     }
     if (oldest !== undefined) this.#close(oldest);

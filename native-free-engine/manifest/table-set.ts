@@ -128,7 +128,7 @@ export class TableCache {
   trackOpen(handle: TableHandle): void {
     this.#openHandles.add(handle);
     this.#openWeight += this.#weightOf(handle);
-    if (this.#openWeight <= openTablesMax) return;
+    if (this.#openWeight <= openTablesMax || this.#deps.cache.hasRoomForMetadata) return;
     const oldest = [...this.#openHandles].sort((a, b) => a.lastAccess - b.lastAccess);
     for (const other of oldest.slice(0, openTablesMax / 8)) {
       if (other !== handle) this.#close(other);

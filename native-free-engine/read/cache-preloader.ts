@@ -15,7 +15,7 @@ const stepDelayMs = 1;
 const writtenBytesMax = 64 << 10;
 /** Reads cache a smaller database within milliseconds, so preloading would only cost memory. */
 const databaseBytesMin = 4 << 20;
-/** In a database over this multiple of the cache size, most reads would miss the cache anyway. */
+/** In a database over this multiple of `prefetchBytesMax`, most reads would miss anyway. */
 const databaseToCacheRatioMax = 2;
 
 interface CachePreloaderDeps {
@@ -41,7 +41,8 @@ export class CachePreloader {
   start(): void {
     const { tree, cache } = this.#deps;
     const bytes = totalTableBytes(tree.tableSet.version.levels.flat());
-    if (bytes < databaseBytesMin || bytes > databaseToCacheRatioMax * cache.bytesMax) return;
+    if (bytes < databaseBytesMin || bytes > databaseToCacheRatioMax * cache.prefetchBytesMax)
+      return;
     this.#pendingTables = [...tree.tableSet.handles]
       .filter((handle) => handle.isOpen)
       .map((handle) => ({ handle, nextBlock: 0 }));
@@ -60,7 +61,7 @@ export class CachePreloader {
     const { clock, cache, tree } = this.#deps;
     if (tree.sequence - this.#startSequence > writtenBytesMax) this.#pendingTables = [];
     this.#cancelTimer = undefined;
-    if (this.#pendingTables.length === 0 || !cache.hasRoom) return;
+    if (this.#pendingTables.length === 0 || !cache.wantsPrefetch) return;
     const buffer = previousBuffer ?? new Uint8Array(bytesPerStep);
     this.#cancelTimer = clock.setBackgroundTimer?.(stepDelayMs, () => {
       this.#runningStep = this.#step(buffer).then(() => this.#scheduleStep(buffer));

@@ -2,7 +2,8 @@
  * Block cache for one database, with a size limit and CLOCK eviction. Blocks are verified and
  * inflated before they are cached. Memory is allocated lazily in chunks, because a process may open
  * a thousand databases. A chunk is divided into extents, which are multiples of 512 bytes. An
- * extent is either free or holds one block. Blocks never move.
+ * extent is either free or holds one block. Blocks never move. All per-block state is in typed
+ * arrays, so that garbage collection takes no longer with a cache of many GiB.
  *
  * Each table has an array with one slot per block, so a cache hit costs two array loads. A positive
  * slot is the block's address in the cache (see `bytesAt`). A slot is 0 if the block is not cached,
@@ -13,6 +14,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { cacheBytesMax } from "../base/limits.ts";
+import type { CachePolicy } from "../base/memory.ts";
 
 const log2UnitBytes = 9;
 const allocationUnitBytes = 1 << log2UnitBytes;
@@ -23,6 +25,14 @@ const unitIndexMask = unitsPerChunk - 1;
 const typicalBlockBytes = 4 << 10;
 /** A cache that was full has room again once its usage falls to this fraction. */
 const refillBelowFraction = 7 / 8;
+/**
+ * An insert gives up after searching this many chunks, and the next one continues from there. A
+ * whole pass over a cache of many GiB would block the event loop.
+ */
+const searchedChunksMax = 32;
+const noExtent = -1;
+/** The owner ID of a free extent. */
+const noOwner = 0;
 
 /** The first two memory chunks are only 512 KiB and 2 MiB, to keep small databases cheap. */
 const firstChunkUnits = [(512 << 10) >>> log2UnitBytes, (2 << 20) >>> log2UnitBytes];
@@ -36,16 +46,17 @@ interface Chunk {
    */
   readonly extentStates: Int32Array;
   /**
-   * Each table has an array of the cache addresses of its blocks. This field points from a cached
-   * block (indexed by offset / 512) back to that array, so that eviction can clear the address.
+   * Each table has an array of the cache addresses of its blocks. This field gives the ID of that
+   * array for each cached block (indexed by offset / 512), so that eviction can clear the address.
    */
-  readonly ownerSlotArrays: (Int32Array | undefined)[];
+  readonly ownerIds: Int32Array;
   /** For each cached block, its index within its table. Indexed by offset / 512. */
   readonly blockIndexes: Int32Array;
 }
 
 export class BlockCache {
   readonly bytesMax: number;
+  readonly prefetchBytesMax: number;
   hits = 0;
   misses = 0;
   /** Lookups ruled out by a Bloom filter. Counted here because all tables share the cache. */
@@ -53,6 +64,8 @@ export class BlockCache {
   /** Size of each memory chunk in 512-byte units, including chunks not yet allocated. */
   readonly #chunkSizes: readonly number[];
   readonly #chunks: Chunk[] = [];
+  readonly #owners = new SlotArrayRegistry();
+  readonly #mayGrow: (usedBytes: number) => boolean;
   /** Larger blocks are not cached, because they would evict too many others. */
   readonly #blockBytesMax: number;
   readonly #missesPerAdmissionRound: number;
@@ -65,13 +78,16 @@ export class BlockCache {
   #clockHandUnit = 0;
   #hasFilledOnce = false;
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, { prefetchBytesMax, mayGrow }: CachePolicy = {}) {
     assert(bytesMax >= 0 && bytesMax <= cacheBytesMax, "block cache size is out of range");
     this.bytesMax = bytesMax;
+    this.prefetchBytesMax = Math.min(bytesMax, prefetchBytesMax ?? bytesMax);
+    this.#mayGrow = mayGrow ?? (() => true);
     this.#chunkSizes = computeChunkSizes(Math.floor(bytesMax / allocationUnitBytes));
     this.#chunkCount = this.#chunkSizes.length;
     this.#capacityBytes = bytesMax;
-    this.#blockBytesMax = Math.floor(Math.max(0, ...this.#chunkSizes) / 4) * allocationUnitBytes;
+    const chunkUnitsMax = this.#chunkSizes.reduce((max, units) => Math.max(max, units), 0);
+    this.#blockBytesMax = Math.floor(chunkUnitsMax / 4) * allocationUnitBytes;
     this.#missesPerAdmissionRound = Math.max(1, Math.floor(bytesMax / typicalBlockBytes));
   }
 
@@ -82,6 +98,16 @@ export class BlockCache {
   /** Whether blocks can still be inserted without eviction. */
   get hasRoom(): boolean {
     return !this.#hasFilledOnce && this.#chunkSizes.length > 0;
+  }
+
+  /** Whether to cache blocks that no read has requested yet. */
+  get wantsPrefetch(): boolean {
+    return this.hasRoom && this.#usedBytes < this.prefetchBytesMax;
+  }
+
+  /** Whether the indexes and filters of the open tables take less than half of the size limit. */
+  get hasRoomForMetadata(): boolean {
+    return this.#metadataBytes < this.bytesMax / 2;
   }
 
   /**
@@ -120,16 +146,20 @@ export class BlockCache {
     return state >>> 1;
   }
 
-  /** Caches a block, unless it is too large. Stores its cache address in `slots[block]`. */
+  /**
+   * Caches a block, unless it is too large or no extent is found for it. Stores its cache address
+   * in `slots[block]`.
+   */
   insert(slots: Int32Array, block: number, source: Uint8Array, at: number, length: number): void {
     if (length > this.#blockBytesMax || length === 0 || slots[block]! > 0) return;
     const units = bytesToUnits(length);
     const unit = this.#allocate(units);
+    if (unit === noExtent) return;
     const chunk = this.#chunks[this.#clockHandChunk]!;
     const view = new Uint8Array(source.buffer, source.byteOffset + at, length);
     chunk.bytes.set(view, unit << log2UnitBytes);
     chunk.extentStates[unit] = length << 1;
-    chunk.ownerSlotArrays[unit] = slots;
+    chunk.ownerIds[unit] = this.#owners.register(slots);
     chunk.blockIndexes[unit] = block;
     slots[block] = ((this.#clockHandChunk << log2UnitsPerChunk) | unit) + 1;
     this.#usedBytes += units * allocationUnitBytes;
@@ -141,6 +171,7 @@ export class BlockCache {
       const chunk = this.#chunks[(slot - 1) >>> log2UnitsPerChunk]!;
       this.#evict(chunk, (slot - 1) & unitIndexMask);
     }
+    this.#owners.unregister(slots);
     if (this.#usedBytes > refillBelowFraction * this.#capacityBytes) return;
     // Compactions have freed much of the cache. Refill it from its start, so that prefetching
     // resumes and allocated chunks are reused before new ones are added.
@@ -171,12 +202,11 @@ export class BlockCache {
   }
 
   /**
-   * Frees `need` contiguous 512-byte units by CLOCK eviction and returns the index of the first.
-   * Until the hand wraps around, only free extents are used. The loop ends because the next pass
-   * over the cache clears every referenced bit.
+   * Frees `need` contiguous 512-byte units by CLOCK eviction and returns the index of the first, or
+   * `noExtent`. Until the hand wraps around, only free extents are used.
    */
   #allocate(need: number): number {
-    for (;;) {
+    for (let searched = 0; searched < searchedChunksMax; searched++) {
       if (this.#clockHandChunk === this.#chunks.length) this.#addChunk();
       const chunk = this.#chunks[this.#clockHandChunk]!;
       const { hasRoom } = this;
@@ -185,7 +215,7 @@ export class BlockCache {
       while (to < chunk.unitCount && to - from < need) {
         const state = chunk.extentStates[to]!;
         const next = to + bytesToUnits(state >>> 1);
-        if (((state & 1) !== 0 || hasRoom) && chunk.ownerSlotArrays[to] !== undefined) {
+        if (((state & 1) !== 0 || hasRoom) && chunk.ownerIds[to] !== noOwner) {
           if (!hasRoom) chunk.extentStates[to] = state & ~1;
           from = next;
         }
@@ -197,23 +227,32 @@ export class BlockCache {
         this.#clockHandUnit = from + need;
         return from;
       }
-      this.#clockHandUnit = 0;
-      this.#clockHandChunk = (this.#clockHandChunk + 1) % this.#chunkCount;
-      if (this.#clockHandChunk === 0) this.#hasFilledOnce = true;
+      this.#moveHandToNextChunk();
     }
+    return noExtent;
+  }
+
+  #moveHandToNextChunk(): void {
+    const next = this.#clockHandChunk + 1;
+    const wrapsAround =
+      next === this.#chunkCount ||
+      (next === this.#chunks.length && !this.#mayGrow(this.#usedBytes));
+    this.#clockHandChunk = wrapsAround ? 0 : next;
+    this.#clockHandUnit = 0;
+    if (wrapsAround) this.#hasFilledOnce = true;
   }
 
   #evictRange(chunk: Chunk, from: number, to: number): void {
     for (let unit = from; unit < to; ) {
       const next = unit + bytesToUnits(chunk.extentStates[unit]! >>> 1);
-      if (chunk.ownerSlotArrays[unit] !== undefined) this.#evict(chunk, unit);
+      if (chunk.ownerIds[unit] !== noOwner) this.#evict(chunk, unit);
       unit = next;
     }
   }
 
   #evict(chunk: Chunk, unit: number): void {
-    chunk.ownerSlotArrays[unit]![chunk.blockIndexes[unit]!] = 0;
-    chunk.ownerSlotArrays[unit] = undefined;
+    this.#owners.slotsOf(chunk.ownerIds[unit]!)[chunk.blockIndexes[unit]!] = 0;
+    chunk.ownerIds[unit] = noOwner;
     this.#usedBytes -= bytesToUnits(chunk.extentStates[unit]! >>> 1) * allocationUnitBytes;
   }
 
@@ -223,11 +262,41 @@ export class BlockCache {
       unitCount,
       bytes: new Uint8Array(unitCount * allocationUnitBytes),
       extentStates: new Int32Array(unitCount),
-      ownerSlotArrays: new Array<Int32Array | undefined>(unitCount).fill(undefined),
+      ownerIds: new Int32Array(unitCount),
       blockIndexes: new Int32Array(unitCount),
     };
     markFree(chunk, 0, unitCount);
     this.#chunks.push(chunk);
+  }
+}
+
+/** Assigns a positive ID to each slot array that has cached blocks. IDs are reused. */
+class SlotArrayRegistry {
+  readonly #ids = new Map<Int32Array, number>();
+  /** Indexed by ID. Element 0 is `noOwner`. */
+  readonly #slotArrays: (Int32Array | undefined)[] = [undefined];
+  readonly #freeIds: number[] = [];
+
+  /** Returns the array's ID. Idempotent. */
+  register(slots: Int32Array): number {
+    let id = this.#ids.get(slots);
+    if (id !== undefined) return id;
+    id = this.#freeIds.pop() ?? this.#slotArrays.length;
+    this.#ids.set(slots, id);
+    this.#slotArrays[id] = slots;
+    return id;
+  }
+
+  unregister(slots: Int32Array): void {
+    const id = this.#ids.get(slots);
+    if (id === undefined) return;
+    this.#ids.delete(slots);
+    this.#slotArrays[id] = undefined;
+    this.#freeIds.push(id);
+  }
+
+  slotsOf(id: number): Int32Array {
+    return this.#slotArrays[id]!;
   }
 }
 
@@ -243,7 +312,7 @@ function computeChunkSizes(units: number): number[] {
 
 function markFree(chunk: Chunk, from: number, to: number): void {
   chunk.extentStates[from] = ((to - from) << log2UnitBytes) << 1;
-  chunk.ownerSlotArrays[from] = undefined;
+  chunk.ownerIds[from] = noOwner;
 }
 
 function bytesToUnits(length: number): number {

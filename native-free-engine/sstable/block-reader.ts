@@ -22,7 +22,7 @@ import { codecDeflate, codecValues, trailerBytes, validateBlock } from "./format
 import { openTableFile, tableReadError } from "./metadata.ts";
 import { hasCompressedValues, unpackBody } from "./packed-block.ts";
 
-/** Until the cache is full, each miss reads this many bytes (about 16 blocks) to warm it faster. */
+/** While the cache wants prefetching, each miss reads this many bytes (about 16 blocks). */
 const prefetchBytes = 64 << 10;
 const chunkBytes = 256 << 10;
 
@@ -229,7 +229,7 @@ export class BlockReader {
   }
 
   #readIntoCache(wanted: number): BlockBody {
-    const end = this.#cache.hasRoom ? this.#prefetchEnd(wanted, prefetchBytes) : wanted + 1;
+    const end = this.#cache.wantsPrefetch ? this.#prefetchEnd(wanted, prefetchBytes) : wanted + 1;
     const at = this.blockOffsets[wanted]!;
     const length = this.blockOffsets[end]! - at;
     if (length > sharedReadBuffer.length)
@@ -242,10 +242,10 @@ export class BlockReader {
       : this.decodeBody(range, wanted);
   }
 
-  /** Caches the blocks of `range` that start at block `from`, while the cache has room. */
+  /** Caches the blocks of `range` that start at block `from`, while the cache wants them. */
   #cachePrefetched(range: BlockRange, from: number): void {
     try {
-      for (let block = from; block < range.end && this.#cache.hasRoom; block++)
+      for (let block = from; block < range.end && this.#cache.wantsPrefetch; block++)
         this.#decodeAndCache(range, block);
     } catch (error) {
       // Corruption in a prefetched block is reported only when that block is requested.

@@ -9,6 +9,7 @@ const usingBuild = {
   compression: "./compression.mjs",
   "deploy-check": "./deploy.mjs",
   drill: "./drill.mjs",
+  "large-cache": "./large-cache.mjs",
   load: "./load.mjs",
   "metrics-overhead": "./metrics-overhead.mjs",
   nemesis: "../nemesis/run.mjs",

@@ -191,7 +191,7 @@ describe("options", () => {
     ["memtableBytes", 2 ** 28],
     ["memtableBytes", "1024"],
     ["cacheBytes", -1],
-    ["cacheBytes", 2 ** 31],
+    ["cacheBytes", 2 ** 38 + 1],
     ["createIfMissing", "yes"],
     ["errorIfExists", 1],
     ["readOnly", null],

@@ -60,7 +60,8 @@ test("a multi-step compaction opens each table once, even above the open table l
   await engine.compact();
   expect(engine.stats().levels.reduce((sum, level) => sum + level.tables, 0)).toBe(tables);
   await engine.close();
-  engine = await open(disk, clock, { limits });
+  // Without a cache, the limit on open tables applies.
+  engine = await open(disk, clock, { limits }, { cacheBytes: 0 });
   clock.advanceWall(10_000);
   const before = disk.reads;
   await engine.compact();

@@ -1,5 +1,6 @@
 /** Tests block cache capacity, eviction and admission. */
 import { describe, expect, test } from "vitest";
+import { cacheBytesMax } from "../../../native-free-engine/base/limits.ts";
 import { BlockCache } from "../../../native-free-engine/sstable/block-cache.ts";
 import { seededIntegers } from "../table-fixture.ts";
 
@@ -137,4 +138,53 @@ test("a full cache admits a block on its second recent miss", () => {
   // it has forgotten the miss on block 51 and does not admit that block.
   for (let block = 60; block < 76; block++) expect(miss(block)).toBe(false);
   expect(miss(51)).toBe(false);
+});
+
+describe("a large cache", () => {
+  const block = new Uint8Array(1 << 20);
+  const fill = (cache: BlockCache, slots: Int32Array, from: number, to: number): void => {
+    for (let i = from; i < to; i++) cache.insert(slots, i, block, 0, block.length);
+  };
+
+  test("allocates memory only for the blocks that it holds", () => {
+    const before = process.memoryUsage().arrayBuffers;
+    const cache = new BlockCache(cacheBytesMax);
+    fill(cache, new Int32Array(4), 0, 4);
+    expect(cache.usedBytes).toBe(4 << 20);
+    expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(16 << 20);
+  });
+
+  test("evicts while it may not grow, and grows again afterwards", () => {
+    let mayGrow = false;
+    const cache = new BlockCache(cacheBytesMax, { mayGrow: (used) => mayGrow || used < 8 << 20 });
+    const slots = new Int32Array(60);
+    fill(cache, slots, 0, 30);
+    expect(cache.usedBytes).toBe(10 << 20);
+    expect(slots[29]).toBeGreaterThan(0);
+    mayGrow = true;
+    fill(cache, slots, 30, 60);
+    expect(cache.usedBytes).toBeGreaterThanOrEqual(30 << 20);
+  });
+
+  test("stops prefetching at its prefetch limit, and still admits every block", () => {
+    const cache = new BlockCache(cacheBytesMax, { prefetchBytesMax: 2 << 20 });
+    const slots = new Int32Array(3);
+    fill(cache, slots, 0, 1);
+    expect(cache.wantsPrefetch).toBe(true);
+    fill(cache, slots, 1, 2);
+    expect(cache.wantsPrefetch).toBe(false);
+    expect(cache.shouldAdmit(slots, 2)).toBe(true);
+  });
+
+  test("spreads a pass over recently read blocks across several inserts", () => {
+    const cache = new BlockCache(300 << 20);
+    const slots = new Int32Array(400);
+    let next = 0;
+    for (; cache.hasRoom; next++) fill(cache, slots, next, next + 1);
+    for (const slot of slots) if (slot > 0) cache.touch(slot);
+    fill(cache, slots, next, next + 1);
+    expect(slots[next]).toBe(0);
+    fill(cache, slots, next, next + 1);
+    expect(slots[next]).toBeGreaterThan(0);
+  });
 });
