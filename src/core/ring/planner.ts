@@ -67,8 +67,11 @@ function planDataCentre(staying: Member[], n: number, present: Owners, moves: re
   for (const row of kept) for (const index of row) held[index] = (held[index] ?? 0) + 1;
   const partitions = present.length;
   const replicas = Math.min(n, staying.length);
-  const shares = roundShares(fairShares(staying, partitions, replicas), held, partitions, replicas);
-  const { racks, rackMax } = rackLimits(staying, shares, partitions);
+  const rackNames = [...new Set(staying.map(({ rack }) => rack))];
+  const racks = staying.map(({ rack }) => rackNames.indexOf(rack));
+  const fair = fairShares(staying, partitions, replicas);
+  const shares = roundShares(fair, held, racks, partitions, replicas);
+  const rackMax = sumByRack(shares, racks).map((total) => Math.ceil(total / partitions));
   const problem = { partitions, replicas, shares, racks, rackMax, present: kept, pending };
   const rows = placeReplicas(problem).map((row, partition) =>
     orderOwners(row, kept[partition] ?? [], partition),
@@ -78,13 +81,11 @@ function planDataCentre(staying: Member[], n: number, present: Owners, moves: re
   return owners;
 }
 
-function rackLimits(members: readonly Member[], shares: readonly number[], partitions: number) {
-  const names = [...new Set(members.map(({ rack }) => rack))];
-  const racks = members.map(({ rack }) => names.indexOf(rack));
-  const totals = names.map((_, rack) =>
-    shares.reduce((sum, share, i) => (racks[i] === rack ? sum + share : sum), 0),
-  );
-  return { racks, rackMax: totals.map((total) => Math.ceil(total / partitions)) };
+/** `racks` gives each member's rack, numbered from 0 without gaps. */
+function sumByRack(shares: readonly number[], racks: readonly number[]): number[] {
+  const totals: number[] = [];
+  for (const [i, rack] of racks.entries()) totals[rack] = (totals[rack] ?? 0) + (shares[i] ?? 0);
+  return totals;
 }
 
 /** Current owners keep their order. New owners follow, in an order that varies by partition. */
@@ -100,11 +101,18 @@ const tolerance = 1e-6;
 
 /**
  * Rounds each member's ideal replica count (`fair`) by the largest remainder method. A tie favours
- * the member that currently has more replicas (`held`), to avoid moving data.
+ * the member that currently has more replicas (`held`), to avoid moving data. Rounding never raises
+ * the number of a partition's replicas that a rack must hold.
  */
-function roundShares(fair: number[], held: number[], partitions: number, replicas: number) {
+function roundShares(
+  fair: number[],
+  held: number[],
+  racks: number[],
+  partitions: number,
+  replicas: number,
+) {
   const shares = fair.map((share) => Math.floor(share + tolerance));
-  const left = partitions * replicas - shares.reduce((sum, share) => sum + share, 0);
+  let left = partitions * replicas - shares.reduce((sum, share) => sum + share, 0);
   const remainder = (i: number): number =>
     Math.max(0, Math.round(((fair[i] ?? 0) - (shares[i] ?? 0)) / tolerance));
   const surplus = (i: number): number => (held[i] ?? 0) - (shares[i] ?? 0);
@@ -112,7 +120,17 @@ function roundShares(fair: number[], held: number[], partitions: number, replica
     .map((_, i) => i)
     .filter((i) => (shares[i] ?? 0) < partitions)
     .sort((a, b) => remainder(b) - remainder(a) || surplus(b) - surplus(a) || a - b);
-  for (const i of order.slice(0, left)) shares[i]! += 1;
+  const assigned = sumByRack(shares, racks);
+  const rackRoom = sumByRack(fair, racks).map(
+    (total, rack) => partitions * Math.ceil((total - tolerance) / partitions) - assigned[rack]!,
+  );
+  for (const i of order) {
+    const rack = racks[i]!;
+    if (left <= 0 || rackRoom[rack]! <= 0) continue;
+    shares[i]! += 1;
+    rackRoom[rack]! -= 1;
+    left -= 1;
+  }
   return shares;
 }
 

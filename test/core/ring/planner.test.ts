@@ -178,6 +178,21 @@ describe("racks", () => {
     expect(findRackConflicts(members, owners)).toEqual([]);
   });
 
+  test.each([3, 5, 7])("of %d equal nodes each hold one replica of every partition", (size) => {
+    const members = membersOf(3 * size).map((member, i) => ({
+      ...member,
+      rack: `r${Math.floor(i / size)}`,
+    }));
+    const created = planOwners(members, 3, emptyOwners(64));
+    let joined = emptyOwners(64);
+    for (let count = 1; count <= members.length; count++)
+      joined = planOwners(members.slice(0, count), 3, joined);
+    for (const owners of [created, joined]) {
+      expectBalanced(members, 3, owners);
+      expect(findRackConflicts(members, owners)).toEqual([]);
+    }
+  });
+
   test("that are too large cause reported conflicts, and the ring stays balanced", () => {
     const members = [1, 2, 3, 4, 5, 6].map((id) => memberOf(id, { rack: id < 5 ? "a" : `${id}` }));
     const owners = planOwners(members, 3, emptyOwners(64));
