@@ -14,6 +14,7 @@ const usingBuild = {
   "metrics-overhead": "./metrics-overhead.mjs",
   nemesis: "../nemesis/run.mjs",
   "node-memory": "./node-memory.mjs",
+  "node-sizing": "./node-sizing.mjs",
   "power-cut": "./power-cut.mjs",
   prometheus: "./prometheus.mjs",
   runtimes: "../runtimes/run.mjs",

@@ -1,0 +1,73 @@
+/**
+ * `npm run campaign -- node-sizing [KEYS]` loads one node with 16-byte keys and random values of
+ * several sizes, and compacts it. Prints the bytes a key on disk, and in memory for the indexes and
+ * Bloom filters of its tables.
+ */
+import { randomBytes } from "node:crypto";
+import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { openEngine, startNode } from "../../dist/src/index.js";
+
+const keyCount = Number(process.argv[2] ?? 100_000);
+const batchKeys = 500;
+setFlagsFromString("--expose-gc");
+const collectGarbage = runInNewContext("gc");
+
+async function load(data, valueBytes) {
+  const node = await startNode({ data, listen: "127.0.0.1:0", n: 1, durability: "os" });
+  try {
+    const client = await node.client({ timeoutMs: 60_000 });
+    for (let sent = 0; sent < keyCount; sent += batchKeys) {
+      const length = Math.min(batchKeys, keyCount - sent);
+      const entries = Array.from({ length }, () => [randomBytes(16), randomBytes(valueBytes)]);
+      for (const result of await client.putMany(entries)) if (!result.ok) throw result.error;
+    }
+    await client.close();
+  } finally {
+    await node.close();
+  }
+  const db = await openEngine(data);
+  await db.compact().finally(() => db.close());
+}
+
+async function bufferBytes() {
+  // Buffers are freed in the background after a collection.
+  for (let i = 0; i < 3; i++) {
+    collectGarbage();
+    await setImmediate();
+  }
+  return process.memoryUsage().arrayBuffers;
+}
+
+/** Opens every table without a cache. Returns the memory that closing the tables frees. */
+async function measureTableMemory(data) {
+  const db = await openEngine(data, { readOnly: true, cacheBytes: 0 });
+  let whileOpen;
+  try {
+    for await (const _ of db.keys());
+    whileOpen = await bufferBytes();
+  } finally {
+    await db.close();
+  }
+  const afterClose = await bufferBytes();
+  // Keeps the engine's other buffers alive until here.
+  await db.close();
+  return whileOpen - afterClose;
+}
+
+for (const valueBytes of [100, 900, 4096]) {
+  const data = mkdtempSync(join(tmpdir(), "everwrite-sizing-"));
+  try {
+    await load(data, valueBytes);
+    const disk = readdirSync(data).reduce((sum, name) => sum + statSync(join(data, name)).size, 0);
+    const memory = await measureTableMemory(data);
+    const [onDisk, inMemory] = [disk, memory].map((bytes) => (bytes / keyCount).toFixed(1));
+    console.log(`${valueBytes} B values: ${onDisk} B a key on disk, ${inMemory} B a key in memory`);
+  } finally {
+    rmSync(data, { recursive: true, force: true });
+  }
+}
