@@ -64,6 +64,11 @@ export interface EngineTuning {
   readonly idleMs: number;
   /** Consecutive periods of `idleMs` that must pass before the database counts as idle. */
   readonly idlePeriods: number;
+  /**
+   * Whether an open leaves the existing tables alone until writes or reads give a reason: no idle
+   * compaction starts for them, and the space reclaimer samples only one of them per check.
+   */
+  readonly opensLazily: boolean;
   /** Puts are rejected when free disk space falls below this. */
   readonly reserveBytes: number;
   /** Whether an open that has no disk space to rewrite the WALs succeeds, and defers the rewrite. */
@@ -116,6 +121,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
     sealedMax: 2,
     idleMs: 100,
     idlePeriods: 1,
+    opensLazily: false,
     reserveBytes: Math.min(64 << 20, 4 * memtableBytes),
     opensOnFullDisk: false,
     manifestRollBytes: 1 << 20,

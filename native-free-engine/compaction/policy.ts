@@ -9,7 +9,7 @@
 
 import type { TableSet } from "../manifest/table-set.ts";
 import type { Version } from "../manifest/version.ts";
-import type { LevelLimits } from "../options.ts";
+import type { EngineTuning, LevelLimits } from "../options.ts";
 import { baseLevel, level0Backlog } from "./level-sizes.ts";
 import {
   type CompactionPlan,
@@ -53,10 +53,14 @@ export class CompactionPolicy {
   /** The part of the total read cost that compactions have used, or that no compaction can lower. */
   #usedReadCostBytes = 0;
 
-  constructor(limits: LevelLimits, version: Version, readCounts: () => ReadCounts) {
+  constructor(
+    { limits, opensLazily }: EngineTuning,
+    version: Version,
+    readCounts: () => ReadCounts,
+  ) {
     this.#limits = limits;
     this.#readCounts = readCounts;
-    this.#idleBudgetBytes = level0Backlog(version) * inputBytesMax(limits);
+    this.#idleBudgetBytes = opensLazily ? 0 : level0Backlog(version) * inputBytesMax(limits);
   }
 
   get #readBudgetBytes(): number {

@@ -47,6 +47,8 @@ const busyMemtableFraction = 1 / 4;
 const fullCheckPauseFactor = 20;
 const fullCheckPauseMsMax = 40_000;
 const retryDelayMs = 30_000;
+/** With `opensLazily`, full checks sample all tables once this many bytes have been written. */
+const lazyWrittenBytesMax = 256 << 10;
 /** Garbage fraction at which a table is compacted: one half, less a margin for sampling error. */
 const garbageFractionMin = 0.4;
 /**
@@ -83,6 +85,8 @@ export class SpaceReclaimer {
   #lastFullCheckMs = 0;
   #fullChecksPausedUntilMs = 0;
   #lastCheckSequence = 0;
+  readonly #openedSequence: number;
+  #fullCheckCount = 0;
   /** The last full check that found no work. Checks are skipped while its result still holds. */
   #cleanCheck: { version: Version; readState: string; nextExpiry: number } | undefined;
   /** The last blob check that freed nothing. It holds until `untilMs`, or until the tables change. */
@@ -91,6 +95,7 @@ export class SpaceReclaimer {
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
     this.#estimator = new GarbageEstimator(deps.tree, deps.hashSeed, deps.repair);
+    this.#openedSequence = deps.tree.sequence;
   }
 
   start(): void {
@@ -215,14 +220,16 @@ export class SpaceReclaimer {
       return;
 
     if (isFull) this.#estimator.retryFailedReads();
-    const estimates = await this.#estimate(version, snapshots, now, isFull);
+    const tablesMax = isFull ? this.#nextTableLimit() : 0;
+    const estimates = await this.#estimate(version, snapshots, now, tablesMax);
     if (isFull)
       this.#pauseFullChecks(fullCheckPauseFactor * (clock.elapsed() - this.#lastFullCheckMs));
     const targets = selectTargets(estimates, version, settings.memtableBytes);
+    const isComplete = tablesMax >= version.levels.flat().length;
     if (targets.length > 0) {
       // Heavy writes flush the memtable anyway, and waiting for an empty flush queue could starve.
       await this.#reclaim(isBusy ? targets.filter(({ needsFlush }) => !needsFlush) : targets);
-    } else if (isFull && !this.#estimator.hasFailedReads) {
+    } else if (isFull && isComplete && !this.#estimator.hasFailedReads) {
       this.#cleanCheck = { version, readState, nextExpiry: nextExpiryAfter(now, estimates) };
     }
     if (isFull) this.#didLastCheckFail = false;
@@ -238,13 +245,29 @@ export class SpaceReclaimer {
     return true;
   }
 
-  async #estimate(version: Version, snapshots: SnapshotMark[], now: number, isFull: boolean) {
+  /**
+   * Returns how many tables a full check examines. The first sample of a table reads about 1 % of
+   * it, so after a lazy open each check adds one table.
+   */
+  #nextTableLimit(): number {
+    const { tree, settings } = this.#deps;
+    this.#fullCheckCount += 1;
+    const isLazy =
+      settings.tuning.opensLazily && tree.sequence - this.#openedSequence < lazyWrittenBytesMax;
+    return isLazy ? this.#fullCheckCount : Number.POSITIVE_INFINITY;
+  }
+
+  /** Examines the first `tablesMax` tables and those with expired entries. 0 is an expiry check. */
+  async #estimate(version: Version, snapshots: SnapshotMark[], now: number, tablesMax: number) {
+    const isFull = tablesMax > 0;
+    let tableCount = 0;
     const retention = new VersionRetention(snapshots, now);
     const estimates = isFull ? [this.#estimator.estimateMemtable(retention)] : [];
     for (const [level, tables] of version.levels.entries()) {
       for (const table of tables) {
         const hasExpiredEntries = table.firstExpiry > 0 && table.firstExpiry <= now;
-        if (!isFull && !hasExpiredEntries) continue;
+        tableCount += 1;
+        if (tableCount > tablesMax && !hasExpiredEntries) continue;
         await this.#yieldIfDue();
         if (!this.#isActive) return [];
         estimates.push(await this.#estimator.estimateTable(table, level, retention, isFull));

@@ -134,7 +134,7 @@ export class JobScheduler {
       compaction: new ShortageRetries(deps.clock),
     };
     const { settings, tree, cache } = deps;
-    this.#policy = new CompactionPolicy(settings.tuning.limits, tree.tableSet.version, () => ({
+    this.#policy = new CompactionPolicy(settings.tuning, tree.tableSet.version, () => ({
       filterSkips: cache.filterSkips,
       extraScanSeeks: tree.extraScanSeeks,
     }));

@@ -37,6 +37,8 @@ const nodeTuning = {
   // Delays idle compaction by 2 s (20 × 100 ms), so that a brief pause in writes cannot start it.
   idlePeriods: 20,
   opensOnFullDisk: true,
+  // The cost of a restart must not grow with the data.
+  opensLazily: true,
 };
 
 export async function openNodeEngine(settings: Settings, healer?: Healer): Promise<Engine> {
