@@ -245,6 +245,10 @@ export interface PartitionGcState {
   readonly expiresFrom: Millis;
   /** The latest expiry time in the partition. */
   readonly expiresUntil?: Millis;
+  /** Estimated size of the records that a sweep of the partition would read. */
+  readonly sweepBytes?: number;
+  /** Whether a key's version vector is long enough to be pruned. */
+  readonly hasLongVectors?: boolean;
   /** True while a background scan removes the tombstones and metadata that `round` covers. */
   readonly isSweeping: boolean;
 }

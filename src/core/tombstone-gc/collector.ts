@@ -12,10 +12,11 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { PartitionGcState } from "../events.ts";
 import type { GcMessage, MessageOf } from "../messages.ts";
 import { dataBearingMembers, GcRound, type GcRoundResult, type GcRoundTuning } from "./round.ts";
+import { roundDelayIntervals } from "./round-delay.ts";
 import { WatermarkSync, type WatermarkSyncDeps } from "./watermark-sync.ts";
 
 export interface GcTuning extends GcRoundTuning {
-  /** Interval between GC rounds of a partition with tombstones or metadata to remove. */
+  /** Interval between GC rounds of a partition. A round that frees little waits (round-delay.ts). */
   readonly intervalMs: Millis;
   /** Delay before retrying a failed round. */
   readonly retryMs: Millis;
@@ -83,6 +84,8 @@ export class TombstoneGc {
   /** Earliest time at which this node may lead each partition's next round. */
   readonly #nextRoundAt = new Map<Partition, Millis>();
   readonly #lastRoundEndedAt = new Map<Partition, Millis>();
+  /** When each partition first had something to remove after its last round. */
+  readonly #collectableSince = new Map<Partition, Millis>();
   #partitionStates: readonly PartitionGcState[] = [];
   #nextPollAt: Millis = 0;
   #isPolling = false;
@@ -183,7 +186,11 @@ export class TombstoneGc {
     const { intervalMs, retryMs } = this.#deps.tuning;
     const cutoff = this.#expiryCutoff(now);
     const hasExpired = expiresFrom > 0 && expiresFrom <= cutoff;
-    if (isSweeping || (reapable === 0 && !hasExpired)) return false;
+    if (isSweeping || (reapable === 0 && !hasExpired)) {
+      this.#collectableSince.delete(partition);
+      return false;
+    }
+    if (!hasExpired && this.#isDelayed(now, state)) return false;
     if (this.#runningRounds.has(partition) || !this.#canLeadRound(partition)) return false;
     // Once every value with a TTL has expired, one round frees them all, so skip the interval.
     const haveAllExpired = hasExpired && expiresUntil < cutoff;
@@ -194,6 +201,13 @@ export class TombstoneGc {
     // Delay each partition's first round by a random time, so that rounds do not all start at once.
     this.#nextRoundAt.set(partition, now + this.#deps.random.below(intervalMs + 1));
     return false;
+  }
+
+  #isDelayed(now: Millis, state: PartitionGcState): boolean {
+    const since = this.#collectableSince.get(state.partition);
+    if (since === undefined) this.#collectableSince.set(state.partition, now);
+    const intervals = roundDelayIntervals(state, this.#partitionStates.length);
+    return now < (since ?? now) + intervals * this.#deps.tuning.intervalMs;
   }
 
   /**
@@ -246,6 +260,7 @@ export class TombstoneGc {
     this.#lastFailure = end.kind === "failed" ? end.why : "";
     if (end.kind === "failed") return;
     this.#completedRounds += 1;
+    this.#collectableSince.delete(partition);
     // The clock may have been corrected during the round.
     const expiredBefore = Math.min(end.watermark.expiredBefore, this.#expiryCutoff(now));
     const watermark = { ...end.watermark, expiredBefore };
