@@ -26,6 +26,7 @@ import { SnapshotList } from "./read/snapshots.ts";
 import { LsmTree } from "./read/tree.ts";
 import { DeferredRecovery } from "./recovery/deferred-recovery.ts";
 import type { DatabaseIdentity, RecoveryResult } from "./recovery/recovery.ts";
+import { type ClosedState, SummaryFile } from "./recovery/summary-file.ts";
 import { BlockCache } from "./sstable/block-cache.ts";
 import { fileHeaderBytes } from "./wal/record.ts";
 import { GroupCommit } from "./write/group-commit.ts";
@@ -83,6 +84,7 @@ interface WritePath {
 export interface EngineComponents extends SharedState, WritePath {
   readonly reader: PointReader;
   readonly reclaimer: SpaceReclaimer;
+  readonly summaryFile: SummaryFile;
   /** Closes the engine after the `running` calls have settled. */
   shutDown(running: Iterable<Promise<void>>): Promise<void>;
 }
@@ -128,6 +130,10 @@ export function createComponents(
       flush: () => flushMemtables(components),
       repair: state.repair,
     }),
+    summaryFile: new SummaryFile(
+      { disk, directory, userBytes: () => writePath.commit.userBytes },
+      recovered.closedState,
+    ),
     shutDown: (running) => {
       const calls = deferredRecovery ? [...running, deferredRecovery.stop()] : running;
       return shutDown(components, calls, manifest, lock);
@@ -262,6 +268,14 @@ function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): M
   };
 }
 
+/** The state that the next recovery finds. Call after the WALs are sealed. */
+function closedState(state: SharedState): ClosedState {
+  const { firstSequence, end } = state.tree.activeSegment.memtable;
+  // An empty memtable has no WAL file.
+  const nextSequence = end > fileHeaderBytes ? firstSequence + end : firstSequence;
+  return { ...manifestState(state), nextSequence };
+}
+
 /**
  * Returns a callback to run after each write. It starts periodic WAL syncs, which stop when all
  * writes are durable.
@@ -321,6 +335,8 @@ async function shutDown(
     if (manifest !== undefined && commit.failure === undefined) {
       if (!components.diskSpace.isRecoveryPending) await sealLogs(components);
       await manifest.finish();
+      if (scheduler.failure === undefined)
+        await components.summaryFile.onClosed(closedState(components));
     }
     const lost = directoryGuard?.check();
     if (lost !== undefined && commit.userBytes > 0)

@@ -55,6 +55,7 @@ import {
 } from "./options.ts";
 import { decodeEntries, decodeKeys } from "./read/decoded-scan.ts";
 import { approximateBytes, openScan } from "./read/open-scan.ts";
+import { type HasSummaryFile, type SummaryFile, summaryFile } from "./recovery/summary-file.ts";
 import type { TableInfo } from "./sstable/table-info.ts";
 import { expiryOf, hasExpiryOption } from "./write/batch.ts";
 import {
@@ -75,7 +76,7 @@ const counterCodec = resolveValueCodec("json", viewCodec);
 /** Blob files span all keys, so the compaction of a range rewrites only those with this much garbage. */
 const rangeGarbageFractionMin = 0.1;
 
-export class LsmEngine implements Engine, HasFormatVersion {
+export class LsmEngine implements Engine, HasFormatVersion, HasSummaryFile {
   readonly #components: EngineComponents;
   readonly #syncByDefault: boolean;
   readonly #valueCodec: ValueCodec;
@@ -336,6 +337,10 @@ export class LsmEngine implements Engine, HasFormatVersion {
 
   [setFormatVersion](version: 2): void {
     this.#components.settings.formatVersion = version;
+  }
+
+  get [summaryFile](): SummaryFile {
+    return this.#components.summaryFile;
   }
 
   #write(

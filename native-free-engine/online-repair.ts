@@ -1,4 +1,10 @@
 /** Entry point for cluster nodes, which repair damaged tables online. Not part of the public API. */
 export { openLocalEngine } from "./open-local.ts";
+export { summaryFileOf } from "./recovery/summary-file.ts";
 export type { LostRange } from "./repair/lost-range.ts";
-export { type TableDamage, type TableLoss, TableRepair } from "./repair/table-repair.ts";
+export {
+  type ScrubbedFile,
+  type TableDamage,
+  type TableLoss,
+  TableRepair,
+} from "./repair/table-repair.ts";

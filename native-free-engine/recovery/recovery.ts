@@ -39,6 +39,7 @@ import { WalWriter } from "../wal/writer.ts";
 import { rejectForeignDatabase } from "./foreign-database.ts";
 import { preserveFiles } from "./lost-directory.ts";
 import { discardSegment, type LogRewriteDeps, newSegment, rewriteLogs } from "./rewrite-logs.ts";
+import type { ClosedState } from "./summary-file.ts";
 
 const salvageAdvice = 'run "kvctl salvage" to rebuild the database';
 
@@ -68,6 +69,8 @@ export interface RecoveryResult {
   readonly sealedLogs: readonly SealedLog[];
   readonly nextFile: number;
   readonly sequence: number;
+  /** What the directory held before recovery changed it. */
+  readonly closedState: ClosedState;
   /** WAL records and entries replayed, and bytes discarded as an incomplete write. */
   readonly report: { records: number; entries: number; droppedBytes: number };
 }
@@ -163,6 +166,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
     sealedLogs,
     nextFile,
     sequence: activeSegment.memtable.firstSequence + activeSegment.memtable.end,
+    closedState: { ...start, nextSequence: replay.nextSequence },
     report: summarizeReplay(replay),
   };
 }
@@ -214,6 +218,7 @@ export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
     sealedLogs: state.sealedLogs,
     nextFile: logNumber + 1,
     sequence: activeSegment.memtable.firstSequence + fileHeaderBytes,
+    closedState: { ...state, nextSequence: replay.nextSequence },
     report: summarizeReplay(replay),
   };
 }

@@ -11,16 +11,17 @@ import { checkFileSize } from "../recovery/recovery.ts";
 
 const chunkBytes = 256 << 10;
 
-/** Rejects with CORRUPTION or IO on the first problem. Awaits `onRead` after each read. */
+/** Like `scrubTable`. `startOffset` must be 0 or an offset that `onRead` received for this file. */
 export async function scrubBlobFile(
   { disk, directory, identity: { hashSeed } }: EngineComponents,
   { number, bytes }: BlobFileUsage,
-  onRead: (bytes: number) => Promise<void>,
+  onRead: (bytes: number, nextOffset: number) => Promise<void>,
+  startOffset: number,
 ): Promise<void> {
   const name = blobName(number);
   const reader = new BlobReader({ disk, directory, hashSeed });
   let buffer = new Uint8Array(chunkBytes);
-  let offset = 0;
+  let offset = startOffset;
   const damage = (problem: string) => corruptionError({ file: name, offset }, problem);
   try {
     const file = reader.open(number);
@@ -42,7 +43,7 @@ export async function scrubBlobFile(
         if (problem !== undefined) throw damage(problem);
         offset += nextRecordBytes;
       }
-      await onRead(offset - start);
+      await onRead(offset - start, offset);
     }
   } catch (cause) {
     throw fileReadError({ file: name, offset }, cause);

@@ -6,11 +6,15 @@ import { openTableFile, readMetadataAsync, tableReadError } from "../sstable/met
 import { checkAgainstManifest } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 
-/** Rejects with CORRUPTION or IO on the first problem. Awaits `onRead` after each read. */
+/**
+ * Rejects with CORRUPTION or IO on the first problem. Skips the blocks before `startOffset`. Awaits
+ * `onRead` after each read, with the offset at which a later scrub can resume.
+ */
 export async function scrubTable(
   { disk, directory, cache, tableCache }: EngineComponents,
   info: TableInfo,
-  onRead: (bytes: number) => Promise<void>,
+  onRead: (bytes: number, nextOffset: number) => Promise<void>,
+  startOffset: number,
 ): Promise<void> {
   const { number } = info;
   const path = tablePath(directory, number);
@@ -19,12 +23,13 @@ export async function scrubTable(
     const metadata = await readMetadataAsync(file, number);
     checkAgainstManifest(metadata, tableCache.tableOptions(info));
     const { offsets } = metadata;
-    await onRead(info.bytes - offsets.at(-1)!);
+    await onRead(info.bytes - offsets.at(-1)!, startOffset);
     const reader = new BlockReader({ disk, path, number, cache }, offsets, file);
     for (const [first, end] of reader.chunks()) {
+      if (offsets[end]! <= startOffset) continue;
       const range = await reader.readRangeAsync(first, end);
       for (let block = first; block < end; block++) reader.validate(range, block);
-      await onRead(offsets[end]! - offsets[first]!);
+      await onRead(offsets[end]! - offsets[first]!, offsets[end]!);
     }
   } catch (cause) {
     throw tableReadError(number, 0, cause);

@@ -11,7 +11,7 @@ import { type BlobFileUsage, blobUsage } from "../blob/usage.ts";
 import type { EngineComponents } from "../components.ts";
 import type { Clock } from "../env/clock.ts";
 import { corruptionError, type DamageLocation, EngineError, isTableDamage } from "../errors.ts";
-import { liveFiles, type Version } from "../manifest/version.ts";
+import { type LiveFile, liveFiles, type Version } from "../manifest/version.ts";
 import { removeTrimmedFiles } from "../recovery/lost-directory.ts";
 import { checkFileSize } from "../recovery/recovery.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
@@ -30,7 +30,15 @@ export interface TableLoss extends TableDamage {
   readonly ranges: readonly LostRange[];
 }
 
-type OnRead = (bytes: number) => Promise<void>;
+type OnRead = (bytes: number, nextOffset: number) => Promise<void>;
+
+/** A live table or blob file. */
+export interface ScrubbedFile extends LiveFile {
+  readonly kind: "table" | "blob";
+  readonly number: number;
+  /** Verifies the checksums from `startOffset` on. Reports and returns the damage, if any. */
+  scrub(onRead: OnRead, startOffset?: number): Promise<TableDamage | undefined>;
+}
 
 interface TableRepairOptions {
   /** Keys below this one are also saved outside the tables, and survive a quarantine. */
@@ -68,6 +76,18 @@ export class TableRepair implements RepairHooks {
     return [...blobUsage(this.tables).values()];
   }
 
+  /** The live tables and blob files. */
+  get files(): readonly ScrubbedFile[] {
+    const { components } = this.#engine;
+    const tables = this.tables.map((table) =>
+      this.#toScrubbedFile("table", table, (...args) => scrubTable(components, table, ...args)),
+    );
+    const blobFiles = this.blobFiles.map((file) =>
+      this.#toScrubbedFile("blob", file, (...args) => scrubBlobFile(components, file, ...args)),
+    );
+    return [...tables, ...blobFiles];
+  }
+
   /** The damaged files that await quarantine. */
   get pending(): readonly TableDamage[] {
     return [...this.#problems].map(([file, problem]) => ({ file, problem }));
@@ -93,18 +113,6 @@ export class TableRepair implements RepairHooks {
       if (file !== undefined && this.#isLive(file)) this.#markDamaged(file, error.message);
     }
     return this.#problems.size > 0;
-  }
-
-  /** Verifies a table's checksums. Reports and returns the damage, if any. */
-  scrub(table: TableInfo, onRead: OnRead): Promise<TableDamage | undefined> {
-    const scrubbed = scrubTable(this.#engine.components, table, onRead);
-    return this.#damageFrom(tableName(table.number), scrubbed);
-  }
-
-  /** Like `scrub`, for a blob file. */
-  scrubBlobFile(file: BlobFileUsage, onRead: OnRead): Promise<TableDamage | undefined> {
-    const scrubbed = scrubBlobFile(this.#engine.components, file, onRead);
-    return this.#damageFrom(blobName(file.number), scrubbed);
   }
 
   /**
@@ -192,6 +200,23 @@ export class TableRepair implements RepairHooks {
     return this.#liveFiles.names.has(file);
   }
 
+  #toScrubbedFile(
+    kind: ScrubbedFile["kind"],
+    { number, bytes }: TableInfo | BlobFileUsage,
+    verify: (onRead: OnRead, startOffset: number) => Promise<void>,
+  ): ScrubbedFile {
+    const name = kind === "table" ? tableName(number) : blobName(number);
+    const scrub = (onRead: OnRead, startOffset = 0) => {
+      const onReadIfLive: OnRead = async (...args) => {
+        await onRead(...args);
+        // An open file keeps its disk space, and a slow scrub can take minutes per file.
+        if (!this.#isLive(name)) throw new EngineError("CLOSED", `${name} has been deleted`);
+      };
+      return this.#damageFrom(name, verify(onReadIfLive, startOffset));
+    };
+    return { kind, name, number, bytes, scrub };
+  }
+
   async #damageFrom(file: string, scrubbed: Promise<void>): Promise<TableDamage | undefined> {
     try {
       await scrubbed;
@@ -208,6 +233,7 @@ export class TableRepair implements RepairHooks {
   #markDamaged(file: string, problem: string): void {
     if (this.#problems.has(file)) return;
     this.#problems.set(file, problem);
+    this.#engine.components.summaryFile.invalidate();
     this.#options.onDamage({ file, problem });
   }
 

@@ -21,6 +21,16 @@ interface KeyCounts {
 /** Limit on (partition, named bucket) pairs. Clients can use any number of bucket names. */
 const entriesMax = 500_000;
 
+export type SavedBucketCounts = readonly (readonly [
+  partition: Partition,
+  bucket: string,
+  permanent: number,
+  permanentBytes: number,
+  expiring: number,
+  expiringBytes: number,
+  latestExpiryAt: Millis,
+])[];
+
 export class BucketCounts {
   readonly #byPartition: Map<string, KeyCounts>[] = [];
   #entryCount = 0;
@@ -61,6 +71,30 @@ export class BucketCounts {
       buckets.delete(key.bucket);
       this.#entryCount -= 1;
     }
+  }
+
+  save(): SavedBucketCounts {
+    return this.#byPartition.flatMap((buckets, partition) =>
+      [...buckets].map(([bucket, counts]): SavedBucketCounts[number] => [
+        partition,
+        bucket,
+        counts.permanent,
+        counts.permanentBytes,
+        counts.expiring,
+        counts.expiringBytes,
+        counts.latestExpiryAt,
+      ]),
+    );
+  }
+
+  load(saved: SavedBucketCounts): void {
+    for (const [partition, bucket, ...counts] of saved) {
+      const [permanent, permanentBytes, expiring, expiringBytes, latestExpiryAt] = counts;
+      const entry = { permanent, permanentBytes, expiring, expiringBytes, latestExpiryAt };
+      this.#byPartition[partition] ??= new Map();
+      this.#byPartition[partition].set(bucket, entry);
+    }
+    this.#entryCount = saved.length;
   }
 
   /** Returns the named buckets that may have an unexpired value in one of the partitions. */

@@ -8,8 +8,9 @@ import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { hasCausalMetadata } from "../core/versions/gc-watermark.ts";
 import { collectableAt } from "../core/versions/last-write-wins.ts";
+import { prunerDefaults } from "../core/versions/vector-pruner.ts";
 import { isTombstone, type Versions } from "../core/versions/versions.ts";
-import { BucketCounts } from "./bucket-counts.ts";
+import { BucketCounts, type SavedBucketCounts } from "./bucket-counts.ts";
 
 class PartitionGcStats {
   /** The highest write counter seen from each actor (writer ID) in the partition. */
@@ -18,10 +19,24 @@ class PartitionGcStats {
   /** Number of keys, including tombstones, with version history that tombstone GC could remove. */
   collectableKeyCount = 0;
   tombstoneCount = 0;
+  /** Number of keys whose version vector is long enough to be pruned. */
+  longVectorCount = 0;
+  markedLeafCount = 0;
+  /** Whether the GC watermark has not been applied to every record, as after a stop in a sweep. */
+  needsSweep = false;
   /** The earliest time at which GC can remove an expired sibling, or 0 for never. */
   earliestExpiryAt: Millis = 0;
   /** The latest such time of any key. */
   latestExpiryAt: Millis = 0;
+}
+
+export interface SavedGcStatistics {
+  readonly byPartition: readonly (Omit<PartitionGcStats, "newestCounters"> & {
+    readonly newestCounters: readonly (readonly [Actor, number])[];
+  })[];
+  /** The bitmap of all partitions, in base64. */
+  readonly markedLeaves: string;
+  readonly buckets: SavedBucketCounts;
 }
 
 export class GcStatistics {
@@ -76,6 +91,7 @@ export class GcStatistics {
       if ((bitmap[leaf >> 3]! & (1 << (leaf & 7))) !== 0) marked.push(leaf);
     }
     bitmap.fill(0);
+    stats.markedLeafCount = 0;
     stats.earliestExpiryAt = 0;
     stats.latestExpiryAt = 0;
     return marked;
@@ -99,8 +115,36 @@ export class GcStatistics {
     for (const leaf of leaves) this.#markLeaf(partition, leaf);
   }
 
+  setNeedsSweep(partition: Partition, needsSweep: boolean): void {
+    this.#byPartition[partition]!.needsSweep = needsSweep;
+  }
+
+  save(): SavedGcStatistics {
+    return {
+      byPartition: this.#byPartition.map((stats) => ({
+        ...stats,
+        newestCounters: [...stats.newestCounters],
+      })),
+      markedLeaves: Buffer.from(this.#markedLeaves).toString("base64"),
+      buckets: this.buckets.save(),
+    };
+  }
+
+  load({ byPartition, markedLeaves, buckets }: SavedGcStatistics): void {
+    byPartition.forEach(({ newestCounters, ...counts }, partition) => {
+      const stats = Object.assign(this.#byPartition[partition]!, counts);
+      for (const [actor, counter] of newestCounters) stats.newestCounters.set(actor, counter);
+    });
+    this.#markedLeaves.set(Buffer.from(markedLeaves, "base64"));
+    this.buckets.load(buckets);
+  }
+
   #markLeaf(partition: Partition, leaf: number): void {
-    this.#markedLeaves[partition * leafMapBytes + (leaf >> 3)]! |= 1 << (leaf & 7);
+    const at = partition * leafMapBytes + (leaf >> 3);
+    const bit = 1 << (leaf & 7);
+    if ((this.#markedLeaves[at]! & bit) !== 0) return;
+    this.#markedLeaves[at]! |= bit;
+    this.#byPartition[partition]!.markedLeafCount += 1;
   }
 }
 
@@ -108,6 +152,7 @@ function adjustKeyCounts(stats: PartitionGcStats, versions: Versions, delta: 1 |
   stats.keyCount += delta;
   if (hasCausalMetadata(versions)) stats.collectableKeyCount += delta;
   if (isTombstone(versions)) stats.tombstoneCount += delta;
+  if (versions.vector.length > prunerDefaults.entriesMax) stats.longVectorCount += delta;
 }
 
 function raiseNewestCounter(

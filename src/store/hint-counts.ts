@@ -16,6 +16,11 @@ interface TargetHintStats {
   scanStartKey: Uint8Array | undefined;
 }
 
+export interface SavedHintCounts {
+  readonly targets: readonly (readonly [target: NodeId, keyCount: number, bytes: number])[];
+  readonly byPartition: readonly number[];
+}
+
 export class HintCounts {
   readonly #bytesMax: number;
   readonly #countsByTarget = new Map<NodeId, TargetHintStats>();
@@ -80,6 +85,19 @@ export class HintCounts {
       if (pendingWrites === 0 && count.totalWrites === totalWrites)
         count.scanStartKey = found.slice();
     };
+  }
+
+  save(): SavedHintCounts {
+    const targets = this.list().map(
+      ({ target, keys }) => [target, keys, this.#countsFor(target).bytes] as const,
+    );
+    return { targets, byPartition: [...this.#byPartition] };
+  }
+
+  load({ targets, byPartition }: SavedHintCounts): void {
+    for (const [target, keyCount, bytes] of targets)
+      Object.assign(this.#countsFor(target), { keyCount, bytes });
+    this.#byPartition.set(byPartition);
   }
 
   #countsFor(target: NodeId): TargetHintStats {

@@ -21,8 +21,8 @@ export class MerkleTrees {
    */
   readonly #updates = new Uint32Array(bufferedUpdatesMax * wordsPerUpdate);
   #updateWordCount = 0;
-  /** The startup scan has finished all partitions below this index. */
-  #scannedCount = 0;
+  /** The partitions that the startup scan has finished, or that were loaded from the summary. */
+  readonly #scanned = new Set<Partition>();
   /** Queued or running tombstone GC passes per partition. Anti-entropy skips these partitions. */
   readonly #pendingGcPasses = new Map<Partition, number>();
   /** Partitions whose Merkle trees are incomplete because the startup scan found corruption. */
@@ -46,8 +46,8 @@ export class MerkleTrees {
     return this.#trees[partition];
   }
 
-  setScannedPartitionCount(count: number): void {
-    this.#scannedCount = count;
+  markScanned(partition: Partition): void {
+    this.#scanned.add(partition);
   }
 
   markDamaged(partition: Partition): void {
@@ -66,7 +66,11 @@ export class MerkleTrees {
 
   /** Whether the startup scan has read the whole partition without errors. */
   isComplete(partition: Partition): boolean {
-    return partition < this.#scannedCount && !this.#damagedPartitions.has(partition);
+    return this.#scanned.has(partition) && !this.#damagedPartitions.has(partition);
+  }
+
+  get areAllComplete(): boolean {
+    return this.#scanned.size === this.#trees.length && this.#damagedPartitions.size === 0;
   }
 
   /** Reports the partition's root hash and its non-empty Merkle leaves. */

@@ -1,14 +1,14 @@
 /**
  * Reads the whole store in the background after opening, to build the hint counts, Merkle trees and
  * GC statistics. It reads a snapshot taken before the first write, so no write counts twice. The
- * scan reports corruption and continues.
+ * scan reports corruption and continues. A store that loads a summary (summary.ts) needs no scan.
  */
 
-import { setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import { isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError, type Pair, type Snapshot } from "../../native-free-engine/index.ts";
 import type { Partition } from "../core/base/ids.ts";
 import { digestOf } from "../core/versions/digest.ts";
+import { applyWatermark } from "../core/versions/gc-watermark.ts";
 import {
   decodeHintTarget,
   decodeRecordKey,
@@ -22,16 +22,32 @@ import type { StoreContext } from "./store-context.ts";
 
 export interface StartupScanDeps extends StoreContext {
   onDamage(partition: Partition | undefined, error: unknown): void;
+  onScanned(partition: Partition): void;
+  sleep(ms: number): Promise<void>;
 }
 
 /** Entries per engine read: few enough that a batch blocks the event loop for well under 1 ms. */
 const scanBatchSize = 128;
 const resourceShortageRetryMs = 100;
+const bytesPerMs = (64 << 20) / 1000;
+/** The rate limit adds this size to each record, which limits the CPU use with small records. */
+const recordOverheadBytes = 512;
+/** The scan pauses once it is this far ahead of its rate, and makes up at most this much delay. */
+const sliceMs = 20;
+/** Pauses are split into steps of this length, so that large values do not delay shutdown. */
+const sleepMsMax = 100;
 
 export class StartupScan {
   readonly #deps: StartupScanDeps;
   readonly #snapshot: Snapshot;
+  /** The partitions that are left, in the order of the scan. */
+  readonly #remaining: Set<Partition>;
+  readonly #urgent = new Set<Partition>();
+  /** The time at which the reads so far are within the rate limit. */
+  #nextReadAt = 0;
   #isStopped = false;
+  /** Stays false if a hint is unreadable. */
+  hasCountedAllHints = false;
   /** Resolves when the hints are counted. Never rejects. */
   readonly hintsCounted: Promise<void>;
   /** Resolves when the scan finishes or is stopped. Never rejects. */
@@ -40,6 +56,7 @@ export class StartupScan {
   constructor(deps: StartupScanDeps) {
     this.#deps = deps;
     this.#snapshot = deps.engine.snapshot();
+    this.#remaining = new Set(Array.from({ length: deps.partitions }, (_, partition) => partition));
     this.hintsCounted = this.#countHints();
     this.done = this.hintsCounted.then(() => this.#buildTrees());
   }
@@ -48,29 +65,41 @@ export class StartupScan {
     this.#isStopped = true;
   }
 
+  /** Scans the partition next, because a transfer or another node's GC round waits for it. */
+  prioritize(partition: Partition): void {
+    if (this.#remaining.delete(partition)) this.#urgent.add(partition);
+  }
+
   async #countHints(): Promise<void> {
     const { hints, onDamage } = this.#deps;
     try {
       await this.#scanRange(rangeOfKind(kindHint), ([engineKey, record]) => {
         hints.recordChange(decodeHintTarget(engineKey), engineKey, 0, record.length);
       });
+      this.hasCountedAllHints = !this.#isStopped;
     } catch (error) {
       if (!isEngineError(error, "CLOSED")) onDamage(undefined, error);
     }
   }
 
   async #buildTrees(): Promise<void> {
-    const { partitions, trees } = this.#deps;
-    for (let partition = 0; partition < partitions && !this.#isStopped; partition++) {
+    const { trees, onScanned } = this.#deps;
+    while (!this.#isStopped) {
+      const queue = this.#urgent.size > 0 ? this.#urgent : this.#remaining;
+      const [partition] = queue;
+      if (partition === undefined) break;
+      queue.delete(partition);
       await this.#buildTree(partition);
-      if (!this.#isStopped) trees.setScannedPartitionCount(partition + 1);
+      if (this.#isStopped) break;
+      trees.markScanned(partition);
+      onScanned(partition);
     }
     // Closing the snapshot is safe even if the engine has already closed.
     await this.#snapshot.close();
   }
 
   async #buildTree(partition: Partition): Promise<void> {
-    const { partitions, trees, gcStats, decode, onDamage } = this.#deps;
+    const { partitions, trees, gcStats, watermarks, decode, onDamage } = this.#deps;
     const reportDamage = (error: unknown): void => {
       if (isEngineError(error, "CLOSED")) return;
       trees.markDamaged(partition);
@@ -84,6 +113,8 @@ export class StartupScan {
           if (key === undefined) return;
           trees.replaceDigest(key, undefined, digestOf(versions));
           gcStats.recordChange(key, undefined, versions);
+          if (applyWatermark(versions, watermarks.get(partition)) !== versions)
+            gcStats.setNeedsSweep(partition, true);
         } catch (error) {
           reportDamage(error);
         }
@@ -102,14 +133,26 @@ export class StartupScan {
         for await (const pairs of scanBatches(scan, scanBatchSize)) {
           for (const pair of pairs) onPair(pair);
           last = pairs.at(-1)?.[0] ?? last;
+          await this.#throttle(pairs);
           if (this.#isStopped) break;
         }
         return;
       } catch (error) {
         // If the process ran out of file descriptors, wait and resume after the last counted key.
         if (!isResourceShortage(error)) throw error;
-        await new Promise((resolve) => setTimeout(resolve, resourceShortageRetryMs));
+        await this.#deps.sleep(resourceShortageRetryMs);
       }
     }
+  }
+
+  async #throttle(pairs: readonly Pair[]): Promise<void> {
+    const { clock, sleep } = this.#deps;
+    let bytes = 0;
+    for (const [key, record] of pairs) bytes += key.length + record.length + recordOverheadBytes;
+    const now = clock.elapsed();
+    this.#nextReadAt = Math.max(this.#nextReadAt, now - sliceMs) + bytes / bytesPerMs;
+    if (this.#nextReadAt - now < sliceMs) return;
+    for (let ms = this.#nextReadAt - now; ms > 0 && !this.#isStopped; ms -= sleepMsMax)
+      await sleep(Math.min(ms, sleepMsMax));
   }
 }

@@ -7,7 +7,7 @@
  */
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
-import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
+import { dateNow, performance, setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isTableDamage } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
@@ -33,8 +33,10 @@ import { PageReader } from "./pages.ts";
 import { RecordStore } from "./record-store.ts";
 import { scanBatches } from "./scan-batches.ts";
 import { StartupScan } from "./startup-scan.ts";
+import { storeBytesOf } from "./store-bytes.ts";
 import type { StoreClock, StoreContext } from "./store-context.ts";
 import { ensureStoreFormat, saveRing } from "./store-format.ts";
+import { loadSummary, saveSummary } from "./summary.ts";
 import { StoreGc } from "./tombstone-gc.ts";
 import { hintGcRound, StoreWriter } from "./writes.ts";
 
@@ -47,6 +49,10 @@ export interface StoreOptions {
   readonly newActor: () => Actor;
   /** Default: the system's clocks. */
   readonly clock?: StoreClock;
+  /** Paces the startup scan. Default: the system's timers. */
+  readonly sleep?: (ms: number) => Promise<void>;
+  /** A smaller store saves no summary, because a scan costs about as much. Default: 8 MiB. */
+  readonly summaryStoreBytesMin?: number;
   /** Called once if the engine can no longer write. The node must then restart. */
   readonly onFatal?: (error: unknown) => void;
   /** Called when the startup scan finds unreadable data. `partition` is undefined for hints. */
@@ -74,6 +80,9 @@ type CallbackWorkKind =
 
 const defaultClock: StoreClock = { now: () => dateNow(), elapsed: () => performance.now() };
 const hintBytesMaxDefault = 1 << 30;
+const summaryStoreBytesMinDefault = 8 << 20;
+/** A clean stop flushes a larger memtable, so that the next start does not replay its WAL. */
+const unflushedBytesMax = 1 << 20;
 const keysPerDeleteBatch = 256;
 
 export class Store {
@@ -88,9 +97,11 @@ export class Store {
   readonly #records: RecordStore;
   readonly #writer: StoreWriter;
   readonly #pageReader: PageReader;
-  readonly #startupScan: StartupScan;
-  /** Resolves when the startup scan has finished and interrupted GC passes are rescheduled. */
-  readonly #startupDone: Promise<void>;
+  /** Undefined if the store loaded the summary of a clean stop. */
+  readonly #startupScan: StartupScan | undefined;
+  readonly #summaryStoreBytesMin: number;
+  /** Set by a failed write, which the trees and counts may include although the engine does not. */
+  #hasFailedWrite = false;
   readonly #onFatal: (error: unknown) => void;
   #hasFailed = false;
   #isClosed = false;
@@ -114,6 +125,7 @@ export class Store {
     this.#outcomes = new OutcomeQueue(options.healing?.onCorruption);
     this.#compaction = new ManualCompaction(engine);
     this.#checkpoint = options.checkpoint;
+    this.#summaryStoreBytesMin = options.summaryStoreBytesMin ?? summaryStoreBytesMinDefault;
     const context: StoreContext = {
       engine,
       clock: options.clock ?? defaultClock,
@@ -130,6 +142,7 @@ export class Store {
     this.#context = context;
     const onFailure = (error: unknown): void => {
       context.pruner.clear();
+      if (!(error instanceof ClusterError && error.code === "CLOSED")) this.#hasFailedWrite = true;
       this.#reportIfFatal(error);
     };
     const keepTimes = vectorEntriesMax !== undefined;
@@ -137,21 +150,26 @@ export class Store {
     const [records, outcomes] = [this.#records, this.#outcomes];
     this.#writer = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
     this.#pageReader = new PageReader(context);
-    this.#startupScan = new StartupScan({
-      onDamage: (partition, error) => {
-        if (isTableDamage(error)) this.#healing?.onCorruption(error);
-        onDamage(partition, error);
-      },
-      ...context,
-    });
+    this.#startupScan = loadSummary(context)
+      ? undefined
+      : new StartupScan({
+          onDamage: (partition, error) => {
+            if (isTableDamage(error)) this.#healing?.onCorruption(error);
+            onDamage(partition, error);
+          },
+          onScanned: (partition) => this.#gc.resumeSweep(partition),
+          sleep: options.sleep ?? ((ms) => new Promise((resolve) => setTimeout(resolve, ms))),
+          ...context,
+        });
     this.#gc = new StoreGc({
       writes: this.#writer,
-      hintsCounted: this.#startupScan.hintsCounted,
+      hintsCounted: this.#startupScan?.hintsCounted ?? Promise.resolve(),
       isClosed: () => this.#isClosed,
       onFailure,
       ...context,
     });
-    this.#startupDone = this.#startupScan.done.then(() => this.#gc.resumeSweeps());
+    if (this.#startupScan !== undefined) return;
+    for (let partition = 0; partition < partitions; partition++) this.#gc.resumeSweep(partition);
   }
 
   /**
@@ -169,18 +187,34 @@ export class Store {
 
   /** Resolves when the startup scan and the build of the key index have finished. */
   async ready(): Promise<void> {
-    await this.#startupScan.done;
+    await this.#startupScan?.done;
     await this.#context.index.built();
   }
 
   /** Rejects new work and waits for pending writes and GC. The engine stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#startupScan.stop();
+    this.#startupScan?.stop();
     await this.#context.index.stop();
-    await this.#startupDone;
+    await this.#startupScan?.done;
     await this.#gc.idle();
     await this.#records.idle();
+  }
+
+  /** Closes the store, and prepares a fast start. Close the engine next, without another write. */
+  async shutDown(): Promise<void> {
+    // Since an earlier close, a quarantine may have changed the data.
+    const wasOpen = !this.#isClosed;
+    await this.close();
+    const { engine, trees, gcStats } = this.#context;
+    const stats = engine.stats();
+    if (!wasOpen || storeBytesOf(stats) < this.#summaryStoreBytesMin) return;
+    // If the flush fails, as on a full disk, the data stays in the WAL.
+    if (stats.memtableBytes + stats.flushQueueBytes > unflushedBytesMax)
+      await engine.flush().catch(() => {});
+    const isComplete = trees.areAllComplete && this.#startupScan?.hasCountedAllHints !== false;
+    if (isComplete && !this.#hasFailedWrite && !gcStats.buckets.hasOverflowed)
+      saveSummary(this.#context);
   }
 
   #run(work: StoreWork, done: OutcomeCallback): void {
@@ -223,6 +257,7 @@ export class Store {
         this.#outcomes.deliver(done, trees.readHashes(work, watermarks.get(work.partition).round));
         return;
       case "occupied":
+        this.#startupScan?.prioritize(work.partition);
         this.#outcomes.deliver(done, trees.occupiedLeaves(work.partition));
         return;
       case "read-gc-states":
@@ -244,7 +279,7 @@ export class Store {
       case "read-hints":
         return this.#pageReader.readHintPage(work);
       case "count-hints":
-        await this.#startupScan.hintsCounted;
+        await this.#startupScan?.hintsCounted;
         return { kind: "counts", hints: this.#context.hints.list() };
       case "measure":
         return this.#measureSize();
@@ -276,6 +311,7 @@ export class Store {
       case "actor-counters":
         return this.#gc.readActorCounters(work);
       case "stray-data":
+        if (!work.hintsOnly) this.#startupScan?.prioritize(work.partition);
         return this.#gc.checkForStrayData(work);
       case "promise-round":
         return this.#gc.promiseRound(work);
@@ -326,14 +362,15 @@ export class Store {
     return versions;
   }
 
-  /** Reports the bytes in SSTables, live blobs and memtables, including hints for other nodes. */
   #measureSize(): StoreOutcome {
-    const { levels, blobBytes, blobGarbageBytes, memtableBytes, diskFull } =
-      this.#context.engine.stats();
-    const liveBlobBytes = blobBytes - blobGarbageBytes;
-    const bytes = levels.reduce((sum, level) => sum + level.bytes, liveBlobBytes + memtableBytes);
+    const stats = this.#context.engine.stats();
     const damagedTables = this.#healing?.damagedTables();
-    return { kind: "measured", bytes, diskFull, damagedTables };
+    return {
+      kind: "measured",
+      bytes: storeBytesOf(stats),
+      diskFull: stats.diskFull,
+      damagedTables,
+    };
   }
 
   #listBuckets({ partitions, now }: StoreWorkOf<"list-buckets">): StoreOutcome {

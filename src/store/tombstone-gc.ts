@@ -4,6 +4,7 @@
  * removes the tombstones below it. A partition's Merkle tree is unavailable during a sweep.
  */
 
+import { leavesPerTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
 import type { PartitionGcState, StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import {
@@ -19,6 +20,7 @@ import { ClusterError } from "../errors.ts";
 import { decodeRecordKey, type EngineKeyRange, rangeOfPartition } from "./keyspace.ts";
 import { rangesOfLeaves } from "./pages.ts";
 import { scanBatches } from "./scan-batches.ts";
+import { storeBytesOf } from "./store-bytes.ts";
 import type { StoreContext } from "./store-context.ts";
 import type { StoreWriter } from "./writes.ts";
 
@@ -32,6 +34,8 @@ export interface StoreGcDeps extends StoreContext {
 }
 
 const sweepBatchSize = 128;
+/** The cost of a sweep adds this size to each record, to account for the CPU time of small ones. */
+const recordOverheadBytes = 512;
 
 export class StoreGc {
   readonly #deps: StoreGcDeps;
@@ -43,18 +47,15 @@ export class StoreGc {
     this.#deps = deps;
   }
 
-  /** Restarts the tombstone removal passes (sweeps) that a crash interrupted. */
-  resumeSweeps(): void {
-    const { partitions, watermarks, gcStats } = this.#deps;
-    for (let partition = 0; partition < partitions; partition++) {
-      const { round, expiredBefore } = watermarks.get(partition);
-      const { collectableKeyCount, earliestExpiryAt } = gcStats.get(partition);
-      // Check for expired values too. Other replicas have already removed them, so keeping them
-      // here would make the Merkle trees differ.
-      const hasExpiredValues = earliestExpiryAt > 0 && earliestExpiryAt <= expiredBefore;
-      if (round > 0 && (collectableKeyCount > 0 || hasExpiredValues))
-        this.#scheduleSweep(partition);
-    }
+  /** Restarts a sweep that a stop or a crash interrupted. Call once the statistics are complete. */
+  resumeSweep(partition: Partition): void {
+    const { watermarks, gcStats } = this.#deps;
+    const { round, expiredBefore } = watermarks.get(partition);
+    const { needsSweep, earliestExpiryAt } = gcStats.get(partition);
+    // Check for expired values too. Other replicas have already removed them, so keeping them
+    // here would make the Merkle trees differ.
+    const hasExpiredValues = earliestExpiryAt > 0 && earliestExpiryAt <= expiredBefore;
+    if (round > 0 && (needsSweep || hasExpiredValues)) this.#scheduleSweep(partition);
   }
 
   async idle(): Promise<void> {
@@ -68,6 +69,7 @@ export class StoreGc {
     for (const partition of watermarks.takeResumedCutoffs(clock.now()))
       this.#scheduleSweep(partition);
     const rounds: PartitionGcState[] = [];
+    const recordBytes = this.#meanRecordBytes() + recordOverheadBytes;
     for (let partition = 0; partition < partitions; partition++) {
       const { round } = watermarks.get(partition);
       const { collectableKeyCount, tombstoneCount, earliestExpiryAt } = gcStats.get(partition);
@@ -83,9 +85,26 @@ export class StoreGc {
         expiresFrom: earliestExpiryAt,
         expiresUntil: gcStats.get(partition).latestExpiryAt,
         isSweeping,
+        sweepBytes: this.#sweptKeyCount(partition) * recordBytes,
+        hasLongVectors: gcStats.get(partition).longVectorCount > 0,
       });
     }
     return { kind: "rounds", rounds };
+  }
+
+  #meanRecordBytes(): number {
+    const { engine, partitions, gcStats } = this.#deps;
+    let keyCount = 0;
+    for (let partition = 0; partition < partitions; partition++)
+      keyCount += gcStats.get(partition).keyCount;
+    return storeBytesOf(engine.stats()) / Math.max(1, keyCount);
+  }
+
+  /** Estimates the number of keys in the partition's marked Merkle leaves. */
+  #sweptKeyCount(partition: Partition): number {
+    const { keyCount, collectableKeyCount, markedLeafCount } = this.#deps.gcStats.get(partition);
+    const otherKeyCount = keyCount - collectableKeyCount;
+    return collectableKeyCount + (otherKeyCount * markedLeafCount) / leavesPerTree;
   }
 
   /**
@@ -157,6 +176,7 @@ export class StoreGc {
     // The key count is reliable only after the startup scan.
     const isEmpty = trees.isComplete(partition) && gcStats.get(partition).keyCount === 0;
     trees.adjustPendingGcPasses(partition, 1);
+    gcStats.setNeedsSweep(partition, true);
     try {
       const wasPromised = watermarks.promisedRound(partition) >= watermark.round;
       if (!wasPromised && !isEmpty) await this.#dropUntrustedValues(partition, watermark);
@@ -193,14 +213,19 @@ export class StoreGc {
 
   /** Removes the partition's tombstones, metadata and expired values below the GC watermark. */
   async #sweep(partition: Partition): Promise<void> {
-    const { gcStats, watermarks, trees, clock } = this.#deps;
+    const { gcStats, watermarks, trees, clock, isClosed } = this.#deps;
     const tree = trees.treeOf(partition);
     if (tree === undefined) return;
+    gcStats.setNeedsSweep(partition, true);
+    if (isClosed()) return;
+    const wasComplete = trees.isComplete(partition);
     const marked = gcStats.takeMarkedLeaves(partition);
     try {
       await this.#rewriteRecords(rangesOfLeaves(tree, marked), (versions) =>
         applyWatermark(versions, watermarks.effectiveAt(partition, clock.now())),
       );
+      // While the startup scan runs, it may mark leaves that this sweep did not read.
+      if (wasComplete) gcStats.setNeedsSweep(partition, false);
     } catch (error) {
       gcStats.markLeavesForGc(partition, marked);
       throw error;

@@ -162,12 +162,30 @@ export class SimCluster {
     const host = this.#host(id);
     if (host.incarnation === undefined) return;
     host.incarnation.engineClock.isStopped = true;
-    host.incarnation = undefined;
-    host.backlog = undefined;
-    this.monitor.onCrash(id);
-    this.network.onCrash(id);
     host.image = this.#copyImage(host, survival);
-    this.#setLinks(id, false);
+    this.#detach(host);
+  }
+
+  /**
+   * Closes the store and the engine as a stopping node does, and then cuts the power. Requests in
+   * flight are not drained. A failure to close, as on a failing disk, ends like a crash.
+   */
+  async stop(id: NodeId): Promise<void> {
+    const host = this.#host(id);
+    const { incarnation } = host;
+    if (incarnation === undefined) return;
+    const { store, engine } = incarnation;
+    let isClosed = false;
+    const onClosed = (): void => {
+      isClosed = true;
+    };
+    this.#detach(host);
+    void ("shutDown" in store ? store.shutDown() : store.close())
+      .finally(() => engine.close())
+      .then(onClosed, onClosed);
+    await this.runUntil(() => isClosed, 30_000);
+    incarnation.engineClock.isStopped = true;
+    host.image = this.#copyImage(host, 0);
   }
 
   /** Pauses the process until `thaw`. Its connections stay open. */
@@ -432,6 +450,15 @@ export class SimCluster {
     const { members } = this.ring;
     const left = new Set(members.filter(({ state }) => state === "left").map(({ id }) => id));
     return this.live.filter((id) => !left.has(id));
+  }
+
+  /** Stops the delivery of events to the process, and closes its connections. */
+  #detach(host: Host): void {
+    host.incarnation = undefined;
+    host.backlog = undefined;
+    this.monitor.onCrash(host.id);
+    this.network.onCrash(host.id);
+    this.#setLinks(host.id, false);
   }
 
   #copyImage({ image }: Host, survival: number): HostImage {

@@ -145,12 +145,21 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const engineClock = new EngineClock(timeline, host.clock);
   if (deps.selfHealing) engineClock.enableBackgroundTimers();
   const healer = deps.selfHealing ? new Healer({ warn() {}, error() {} }) : undefined;
-  // A simulated node never shuts down: it crashes, or the simulation ends.
+  // Most simulated nodes never shut down: they crash, or the simulation ends.
   const engine = abandon(await openDatabase(disk, engineClock, memtableBytes, healer));
   if (healer !== undefined) await healer.recover(engine);
   let actorCount = 0;
   const newActor = (): string => actorOf(engineClock.now(), deps.incarnation, ++actorCount);
-  const options = { engine, clock: engineClock, partitions, newActor, onDamage, onFatal };
+  const options = {
+    engine,
+    clock: engineClock,
+    partitions,
+    newActor,
+    onDamage,
+    onFatal,
+    sleep: (ms: number) => engineClock.sleep(ms),
+    summaryStoreBytesMin: 0,
+  };
   const healing = {
     scrub: { scrubBytesPerSecond: 1 << 20, scrubIntervalMs: 2_000 },
     onDataRemoved: deps.onDataRemoved,

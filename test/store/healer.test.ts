@@ -53,9 +53,7 @@ async function open(
     { memoryBytes: 1 << 26, newIdentity, repair, tuning: { idleMs: 1e12, ...tuning } },
   );
   const scrub = async (): Promise<void> => {
-    const { repair } = healer;
-    for (const table of repair.tables) await repair.scrub(table, async () => {});
-    for (const file of repair.blobFiles) await repair.scrubBlobFile(file, async () => {});
+    for (const file of healer.repair.files) await file.scrub(async () => {});
   };
   const heal = async (): Promise<void> => {
     await scrub();
@@ -327,9 +325,9 @@ test("the scrub reads records that cross or exceed its read size", async () => {
   const sizes = [(256 << 10) - 20, 100_000, 600_000, 200_000, 2_000];
   await engine.putMany(sizes.map((size, i) => [Uint8Array.of(9, i), new Uint8Array(size)]));
   await engine.flush();
-  const file = healer.repair.blobFiles[0]!;
+  const file = healer.repair.files.find(({ kind }) => kind === "blob")!;
   const onRead = vi.fn(async (_bytes: number) => {});
-  const scrub = () => healer.repair.scrubBlobFile(file, onRead);
+  const scrub = () => file.scrub(onRead);
   expect(await scrub()).toBeUndefined();
   expect(onRead.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0)).toBe(file.bytes);
   const path = `/db/${blobName(file.number)}`;

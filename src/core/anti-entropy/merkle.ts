@@ -30,7 +30,7 @@ const leafBits = 10;
 /** Offsets into `#hashWords`, which stores the root, then the root's children, then the leaves. */
 const childrenOffset = 2;
 const leavesOffset = childrenOffset + 2 * fanOut;
-const wordCount = leavesOffset + 2 * leavesPerTree;
+export const treeWordCount = leavesOffset + 2 * leavesPerTree;
 
 export class MerkleTree {
   readonly #partition: Partition;
@@ -58,10 +58,16 @@ export class MerkleTree {
 
   /** Replaces a key's version digest. `undefined` means that the key is absent. */
   replace(token: Hash, before: Hash | undefined, after: Hash | undefined): void {
-    this.#hashWords ??= new Int32Array(wordCount);
+    const words = this.words();
     const leaf = this.leafOf(token);
-    if (before !== undefined) toggleKeyHash(this.#hashWords, leaf, token, before);
-    if (after !== undefined) toggleKeyHash(this.#hashWords, leaf, token, after);
+    if (before !== undefined) toggleKeyHash(words, leaf, token, before);
+    if (after !== undefined) toggleKeyHash(words, leaf, token, after);
+  }
+
+  /** Returns the tree's own storage, through which a store saves and loads it. */
+  words(): Int32Array {
+    this.#hashWords ??= new Int32Array(treeWordCount);
+    return this.#hashWords;
   }
 
   root(): Hash {

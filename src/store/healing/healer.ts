@@ -89,7 +89,12 @@ export class Healer {
     await this.repair.saveMetadata();
     this.#entries = loadDamageLog(this.repair);
     await markRebuilding(engine, this.#entries, partitions);
-    const scrubber = new Scrubber(this.repair, scrub, (error) => this.#logFailure(error));
+    const scrubber = new Scrubber({
+      engine,
+      repair: this.repair,
+      settings: scrub,
+      onError: (error) => this.#logFailure(error),
+    });
     this.#opened = { store: await this.#openStore(options), options, scrubber };
     this.#scheduleTick(tickMs);
   }
@@ -116,9 +121,11 @@ export class Healer {
     this.#cancelTimer?.();
     this.repair.stop();
     await this.#runningTick;
-    await this.#state.scrubber.idle();
-    await this.#state.store.close();
+    const { scrubber, store } = this.#state;
+    await scrubber.close();
     await this.#saveEntries().catch((error: unknown) => this.#logFailure(error));
+    // Without a summary, the next start scans the data and finds the pending damage again.
+    await (this.repair.pending.length > 0 ? store.close() : store.shutDown());
   }
 
   get #state() {
@@ -150,7 +157,7 @@ export class Healer {
   }
 
   async #tick(): Promise<void> {
-    this.#state.scrubber.tick();
+    await this.#state.scrubber.tick();
     this.#updateEntries();
     await this.#saveEntries();
     if (this.repair.pending.length > 0) await this.#quarantineOnline();

@@ -24,7 +24,15 @@ import {
   slowReceivers,
   staggeredIsolations,
 } from "./network.ts";
-import { blackouts, clockDrifts, clockJumps, clockOffsets, crashes, freezes } from "./process.ts";
+import {
+  blackouts,
+  cleanRestarts,
+  clockDrifts,
+  clockJumps,
+  clockOffsets,
+  crashes,
+  freezes,
+} from "./process.ts";
 import { randomStream, type SimFaultKind } from "./schedule.ts";
 
 /**
@@ -70,6 +78,7 @@ function allKinds(operator: Operator): readonly SimFaultKind[] {
   return [
     crashes(operator, 3),
     blackouts(operator),
+    cleanRestarts(operator, 3),
     freezes,
     clockOffsets,
     clockJumps,

@@ -1,5 +1,6 @@
-/** Process faults: power cuts, pauses and clock errors. */
+/** Process faults: power cuts, clean restarts, pauses and clock errors. */
 import type { Operator } from "../operator.ts";
+import { checkSummary } from "../summary-checker.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 /** Fractions of unsynced data that may survive a power cut. */
@@ -21,6 +22,23 @@ export function crashes(operator: Operator, liveMin: number): SimFaultKind {
       if (isStart || live === undefined || cluster.live.length <= liveMin) return "";
       cluster.crash(live, survival);
       return `node ${live} loses power; ${survival} of its unsynced data survives`;
+    },
+  };
+}
+
+/** Stops a node cleanly, checks its summary, and starts it again. */
+export function cleanRestarts(operator: Operator, liveMin: number): SimFaultKind {
+  return {
+    name: "clean-restart",
+    everyMs: 8_000,
+    inject: async (cluster, random) => {
+      const node = pickNode(cluster.live, random);
+      if (node === undefined || cluster.live.length <= liveMin) return "";
+      await cluster.stop(node);
+      const hasSummary =
+        !operator.lossBudget.damaged.has(node) && (await checkSummary(cluster, node));
+      const started = await operator.start(cluster, node);
+      return `node ${node} stops cleanly${hasSummary ? " with a valid summary" : ""}; ${started}`;
     },
   };
 }

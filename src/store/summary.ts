@@ -1,0 +1,66 @@
+/**
+ * Saves at a clean stop what the startup scan would otherwise rebuild: the Merkle trees, the GC
+ * statistics, and the bucket and hint counts. The engine returns the summary only if the data has
+ * not changed since (recovery/summary-file.ts). docs/formats/node.md gives the layout.
+ */
+
+import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
+import { summaryFileOf } from "../../native-free-engine/online-repair.ts";
+import { treeWordCount } from "../core/anti-entropy/merkle.ts";
+import type { Partition } from "../core/base/ids.ts";
+import type { SavedGcStatistics } from "./gc-statistics.ts";
+import type { SavedHintCounts } from "./hint-counts.ts";
+import type { StoreContext } from "./store-context.ts";
+
+interface Header {
+  readonly version: number;
+  readonly partitions: number;
+  readonly gcStats: SavedGcStatistics;
+  readonly hints: SavedHintCounts;
+  /** The partitions whose trees follow the header. The other trees are empty. */
+  readonly trees: readonly Partition[];
+}
+
+/** Raise this if a saved field or the key digest changes. The next start then scans the data. */
+const summaryVersion = 1;
+const lengthBytes = 4;
+
+/** Has the engine save the summary when it closes. No write may be pending or follow. */
+export function saveSummary({ engine, partitions, trees, gcStats, hints }: StoreContext): void {
+  const all = Array.from({ length: partitions }, (_, partition) => partition);
+  const header: Header = {
+    version: summaryVersion,
+    partitions,
+    gcStats: gcStats.save(),
+    hints: hints.save(),
+    trees: all.filter((partition) => gcStats.get(partition).keyCount > 0),
+  };
+  const json = Buffer.from(JSON.stringify(header));
+  let offset = lengthBytes + json.length;
+  const bytes = new Uint8Array(offset + 4 * treeWordCount * header.trees.length);
+  writeU32(bytes, 0, json.length);
+  bytes.set(json, lengthBytes);
+  for (const partition of header.trees) {
+    const words = trees.treeOf(partition)!.words();
+    for (let i = 0; i < treeWordCount; i++, offset += 4) writeU32(bytes, offset, words[i]!);
+  }
+  summaryFileOf(engine).saveOnClose(bytes);
+}
+
+/** Fills an empty context from the saved summary. Returns false if there is no valid one. */
+export function loadSummary({ engine, partitions, trees, gcStats, hints }: StoreContext): boolean {
+  const bytes = summaryFileOf(engine).take();
+  if (bytes === undefined) return false;
+  let offset = lengthBytes + readU32(bytes, 0);
+  // The engine has verified the checksum.
+  const header: Header = JSON.parse(new TextDecoder().decode(bytes.subarray(lengthBytes, offset)));
+  if (header.version !== summaryVersion || header.partitions !== partitions) return false;
+  gcStats.load(header.gcStats);
+  hints.load(header.hints);
+  for (const partition of header.trees) {
+    const words = trees.treeOf(partition)!.words();
+    for (let i = 0; i < treeWordCount; i++, offset += 4) words[i] = readU32(bytes, offset);
+  }
+  for (let partition = 0; partition < partitions; partition++) trees.markScanned(partition);
+  return true;
+}
