@@ -184,7 +184,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     ...forwardingDisk(env.disk),
     openSync: (path, mode) => descriptorCache.openSync(path, mode),
   };
-  const cache = new BlockCache(settings.cacheBytes);
+  const cache = new BlockCache(settings.cacheBytes, settings.tuning.cachePolicy);
   const readLatency = new ReadLatencyMonitor(clock, { startsSlow: true });
   const { tableBytes } = settings.tuning.limits;
   const tableCache = new TableCache({ disk, directory, hashSeed, cache, readLatency, tableBytes });

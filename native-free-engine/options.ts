@@ -24,6 +24,7 @@ import {
   openFilesMin,
   valueBytesMax,
 } from "./base/limits.ts";
+import type { CachePolicy } from "./base/memory.ts";
 import { describeType } from "./base/text.ts";
 import {
   findValueCodec,
@@ -75,6 +76,7 @@ export interface EngineTuning {
   readonly opensOnFullDisk: boolean;
   /** Size above which the manifest may be rewritten as a new file. */
   readonly manifestRollBytes: number;
+  readonly cachePolicy?: CachePolicy;
 }
 
 const engineOptionNames: Readonly<Record<keyof EngineOptions, true>> = {

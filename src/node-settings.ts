@@ -34,6 +34,24 @@ const integer = (min: number, max: number, unit?: string): Setting => ({
   parse: parseNumber,
   argument: "<n>",
 });
+const bytesPerUnit: Readonly<Record<string, number>> = {
+  b: 1,
+  ...{ kb: 1e3, mb: 1e6, gb: 1e9 },
+  ...{ kib: 2 ** 10, mib: 2 ** 20, gib: 2 ** 30 },
+};
+
+/** Converts a size with a unit, such as "1.5GiB", to bytes. Returns any other value unchanged. */
+function parseSize(value: unknown): unknown {
+  const match = typeof value === "string" && /^(\d+(?:\.\d+)?) ?((?:[kmg]i?)?b)$/i.exec(value);
+  return match ? Math.round(Number(match[1]) * bytesPerUnit[match[2]!.toLowerCase()]!) : value;
+}
+
+const size = (min: number, max: number): Setting => ({
+  ...integer(min, max),
+  values: `a whole number of bytes from ${min} to ${max}, or such a size with a unit (kB, MB, GB, KiB, MiB or GiB)`,
+  schema: (z) => z.preprocess(parseSize, z.int().min(min).max(max)),
+  argument: "<size>",
+});
 const path = (of: string, argument = "<file>"): Setting => ({
   values: `the path of ${of}`,
   schema: (z) => z.string().min(1),
@@ -151,12 +169,13 @@ export const nodeSettings = {
     help: "close HTTP connections that are idle this long (default 65000)",
   },
   memtableBytes: {
-    ...integer(65_536, memtableBytesMax, "bytes"),
+    ...size(65_536, memtableBytesMax),
     defaultText: "16 MiB; less with under 1 GiB of memory",
   },
   cacheBytes: {
-    ...integer(0, cacheBytesMax, "bytes"),
-    defaultText: "1/8 of memory, at most 104 MiB",
+    ...size(0, cacheBytesMax),
+    defaultText: "1/4 of memory; 1/8 with under 2 GiB",
+    help: "block cache size, such as 512MiB or 16GiB (default: 1/4 of memory)",
   },
   vectorEntriesMax: { ...integer(1, 1000), defaultText: "unlimited" },
   scrubBytesPerSecond: {

@@ -15,6 +15,8 @@ interface DevClusterOptions {
   onFatal(error: Error): void;
 }
 
+/** The default cache size suits a dedicated host, not several nodes on a workstation. */
+const cacheBytes = 32 << 20;
 const healthyTimeoutMs = 30_000;
 const pollIntervalMs = 100;
 
@@ -55,7 +57,7 @@ export class DevCluster {
     if (this.#running.has(number)) return;
     const { directory, logLevel, onFatal } = this.#options;
     const data = join(directory, `n${number}`);
-    const flags = { data, listen: this.endpoints[number - 1], join: seeds, logLevel };
+    const flags = { data, listen: this.endpoints[number - 1], join: seeds, logLevel, cacheBytes };
     // Ignore EVERWRITE_* variables, which may hold the addresses of another cluster.
     const node = await serveNode(undefined, {}, flags);
     this.#running.set(number, node);

@@ -29,6 +29,7 @@ export class NodeProcess {
     const listen = ["--listen", this.address === "" ? "127.0.0.1:0" : this.address];
     const joinArgs = join === undefined ? [] : ["--join", join];
     const args = ["serve", "--json", "--log-level", "warn", "--data", this.directory];
+    args.push("--cache-bytes", "32MiB");
     const child = spawn(process.execPath, [kvctlPath, ...args, ...listen, ...joinArgs], {
       stdio: ["ignore", "pipe", "pipe"],
       // Keep Ctrl-C from reaching the node directly; the demo stops its nodes itself.

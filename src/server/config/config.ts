@@ -115,8 +115,9 @@ export interface NodeConfig {
    */
   readonly memtableBytes?: number | undefined;
   /**
-   * Size of the storage engine's cache in bytes. Default: 104 MiB or one eighth of the machine's
-   * memory, whichever is smaller.
+   * Size of the storage engine's cache in bytes, up to 256 GiB. Memory is allocated as the cache
+   * fills. Default: a quarter of the container's memory limit or else of the machine's memory, and
+   * an eighth if that is under 2 GiB.
    */
   readonly cacheBytes?: number | undefined;
   /**

@@ -13,7 +13,7 @@ import { ensureStoreFormat } from "../../store/store-format.ts";
 import type { Settings } from "../config/config.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import { openFileLimit } from "../metrics/process-metrics.ts";
-import { descriptorBudget } from "../resource-limits.ts";
+import { cacheBudget, descriptorBudget } from "../resource-limits.ts";
 import { prepareDirectory } from "./private-directory.ts";
 import { hasUnfinishedRestore } from "./restore-staging.ts";
 
@@ -53,7 +53,8 @@ export async function openNodeEngine(settings: Settings, healer?: Healer): Promi
     const message = `a restore into ${settings.data} has not finished; run "kvctl restore" again`;
     throw new ClusterError("DATA_DIR_INVALID", message);
   }
-  const { memtableBytes, cacheBytes, durability } = settings;
+  const { memtableBytes, durability } = settings;
+  const cache = cacheBudget(settings.cacheBytes);
   try {
     const options: EngineOptions = {
       durability,
@@ -62,9 +63,10 @@ export async function openNodeEngine(settings: Settings, healer?: Healer): Promi
       formatVersion: 1,
       maxOpenFiles: descriptorBudget(openFilesMax).engineFiles,
       ...(memtableBytes === undefined ? {} : { memtableBytes }),
-      ...(cacheBytes === undefined ? {} : { cacheBytes }),
+      cacheBytes: cache.bytes,
     };
-    const engine = await openLocalEngine(directory, options, healer?.repair, nodeTuning);
+    const tuning = { ...nodeTuning, cachePolicy: cache.policy };
+    const engine = await openLocalEngine(directory, options, healer?.repair, tuning);
     await healer?.recover(engine).catch(async (error: unknown) => {
       await engine.close();
       throw error;

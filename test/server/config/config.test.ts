@@ -245,3 +245,33 @@ test("either name of the checkpoint directory overrides the other from a weaker 
   });
   await expect(checkConfig({ ...file, backups: "b" })).rejects.toThrow("set only checkpoints");
 });
+
+describe("sizes", () => {
+  test.each([
+    ["1048576", 2 ** 20],
+    ["40GiB", 40 * 2 ** 30],
+    ["1.5 gib", 1.5 * 2 ** 30],
+    ["500MB", 5e8],
+    ["0B", 0],
+  ])("the flag value %s is %d bytes", async (text, bytes) => {
+    const merged = mergeConfigSources({ flags: { data: "d", cacheBytes: text } });
+    expect((await checkConfig(merged)).cacheBytes).toBe(bytes);
+  });
+
+  test("a settings file and a variable may give a unit", async () => {
+    const file = { data: "d", memtableBytes: "64MiB" };
+    const merged = mergeConfigSources({ file, environment: { EVERWRITE_CACHE_BYTES: "8GiB" } });
+    expect(await checkConfig(merged)).toMatchObject({
+      memtableBytes: 2 ** 26,
+      cacheBytes: 2 ** 33,
+    });
+  });
+
+  test.each(["8G", "-1GiB", "GiB", "257GiB", "25%"])(
+    "%s is rejected, with the units",
+    async (text) => {
+      const message = await validationMessage({ data: "d", cacheBytes: text });
+      expect(message).toContain(`KiB, MiB or GiB), got "${text}"`);
+    },
+  );
+});
