@@ -31,9 +31,12 @@ const tests = {
   // Stream the output of long steps. Other steps print their output when they finish.
   isLive: true,
 };
-const otherChecks = [
+/** These need no build, so they use the cores that the build leaves idle. */
+const sourceChecks = [
   { name: "lint and format", command: ["biome", "check", "--error-on-warnings", "."] },
   { name: "console types", command: ["tsc", "-p", "src/console"] },
+];
+const buildChecks = [
   { name: "unused code", command: ["knip"] },
   { name: "package", command: ["publint", "--strict", "--pack", "npm"] },
   {
@@ -52,8 +55,9 @@ const mutants = {
 const total = { passed: 0, failed: 0, skipped: 0 };
 const failures = [];
 const startedAt = Date.now();
+const sourceChecked = runInSequence(sourceChecks);
 await runInSequence([declarations, build]);
-await Promise.all([runInSequence([tests]), runInSequence(otherChecks)]);
+await Promise.all([runInSequence([tests]), sourceChecked.then(() => runInSequence(buildChecks))]);
 if (isLong) await runInSequence([mutants]);
 rmSync(scratch, { recursive: true, force: true });
 

@@ -27,10 +27,11 @@ const isolated = [
 ];
 
 /**
- * Matches test files that spend most of their time waiting for real clusters. They start early, so
- * that other tests run during the waits.
+ * Matches test files that wait for real clusters or child processes. They start early, so that
+ * other tests run during the waits and no long file runs alone at the end.
  */
-const slow = /\/test\/(cli|compat|nemesis|package|process-state|server)\b/;
+const slow =
+  /\/test\/(cli|compat|console|docs|leaks|nemesis|package|process-state|runtimes|server|client\/types|engine\/(kill|power-cut))\b/;
 
 class SlowFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
@@ -80,6 +81,9 @@ const trackEngines: Plugin = {
   },
 };
 
+/** Makes a project use the root's worker limit, which `--maxWorkers` can override. */
+const rootWorkerLimit = { maxWorkers: 0 };
+
 export default defineConfig({
   root: fileURLToPath(new URL("..", import.meta.url)),
   plugins: [trackEngines, plainExports],
@@ -93,11 +97,13 @@ export default defineConfig({
     testTimeout: 300_000,
     hookTimeout: 300_000,
     dangerouslyIgnoreUnhandledErrors: false,
+    // Compiles each source file once for both projects and for later runs.
+    experimental: { fsModuleCache: true },
     sequence: { sequencer: SlowFirst },
     projects: [
       {
         extends: true,
-        test: { name: "alone", include: isolated },
+        test: { name: "alone", include: isolated, ...rootWorkerLimit },
       },
       {
         extends: true,
@@ -106,6 +112,7 @@ export default defineConfig({
           include: ["test/**/*.test.ts"],
           exclude: isolated,
           isolate: false,
+          ...rootWorkerLimit,
         },
       },
     ],
