@@ -121,11 +121,19 @@ export class Port {
       return;
     }
     socket.on("error", ignore);
+    // If the peer closes a waiting connection without sending a byte, the protocol's handlers miss
+    // the event, and the connection would stay half-open until its idle timeout.
+    const closeUnused = (): void => void socket.destroy();
+    const begin = (): void => {
+      socket.off("end", closeUnused);
+      start();
+    };
+    socket.once("end", closeUnused);
     socket.once("close", () => {
       pending.delete(id);
-      this.#limiter.cancel(address, start);
+      this.#limiter.cancel(address, begin);
     });
-    this.#limiter.schedule(address, start);
+    this.#limiter.schedule(address, begin);
   }
 }
 
