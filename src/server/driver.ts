@@ -112,6 +112,7 @@ export class Driver {
   }
 
   onLinkChanged(peer: NodeId, up: boolean): void {
+    this.#ticker.markActive();
     this.#dispatch({ kind: "link", now: this.#now(), peer, up });
   }
 
@@ -273,9 +274,11 @@ export class Driver {
 
 /** Tick intervals. An idle node ticks less often, because wake-ups dominate its CPU use. */
 const activeTickMs = 10;
-const idleTickMs = 50;
-/** The node switches to `idleTickMs` after this many ticks without activity. */
-const ticksUntilIdle = 100;
+/** The next interval, by the number of ticks without activity: after 1 s, and after 11 s. */
+const idleTickMsByCount: ReadonlyMap<number, Millis> = new Map([
+  [100, 50],
+  [300, 200],
+]);
 
 /** Even idle nodes send these kinds of message, so sending one does not count as activity. */
 const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
@@ -313,7 +316,7 @@ class Ticker {
 
   markActive(): void {
     this.#ticksSinceActivity = 0;
-    if (this.#intervalMs === idleTickMs) this.#schedule(activeTickMs);
+    if (this.#intervalMs > activeTickMs) this.#schedule(activeTickMs);
   }
 
   #schedule(everyMs: Millis): void {
@@ -324,8 +327,8 @@ class Ticker {
 
   #onTimer(): void {
     this.#ticksSinceActivity += 1;
-    if (this.#ticksSinceActivity === ticksUntilIdle && this.#intervalMs === activeTickMs)
-      this.#schedule(idleTickMs);
+    const idleTickMs = idleTickMsByCount.get(this.#ticksSinceActivity);
+    if (idleTickMs !== undefined && this.#intervalMs > 0) this.#schedule(idleTickMs);
     this.#tick(this.#intervalMs);
   }
 }

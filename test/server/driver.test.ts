@@ -132,9 +132,9 @@ test("ticks arrive every 10 ms with monotonic time", () => {
   expect(times).toEqual([...times].sort((a, b) => a - b));
 });
 
-test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
+test("ticks slow to 50 ms and then 200 ms when idle and return to 10 ms on activity", () => {
   useFakeTimers();
-  const { driver, events } = createDriver((event) => (event.kind === "link" ? [ping(2)] : []));
+  const { driver, events } = createDriver((event) => (event.kind === "addresses" ? [ping(2)] : []));
   driver.start();
   const ticksWithin = (ms: number): number => {
     events.length = 0;
@@ -142,11 +142,13 @@ test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
     return events.filter(({ kind }) => kind === "tick").length;
   };
   expect(ticksWithin(1_000)).toBe(100);
-  // The new connection to node 2 triggers a ping. Pings do not count as activity, so the timer
+  // The new address triggers a ping. Pings do not count as activity, so the timer
   // still slows to its idle interval of 50 ms.
-  driver.onLinkChanged(2, true);
+  driver.onAddresses(new Map());
   expect(ticksWithin(1_000)).toBe(20);
   expect(events.at(-1)).toMatchObject({ everyMs: 50 });
+  expect(ticksWithin(9_000)).toBe(180);
+  expect(ticksWithin(1_000)).toBe(5);
   driver.onRequest(1, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
   expect(ticksWithin(1_000)).toBe(100);
   expect(ticksWithin(1_000)).toBe(20);

@@ -24,7 +24,7 @@ export interface ScheduleOptions {
 /** Limit on partitions per batch, which prevents a burst after a stall. */
 const partitionsPerBatchMax = 32;
 /** Partitions to accumulate before starting exchanges. Batching saves CPU on an idle node. */
-const partitionsPerBatchMin = 12;
+const partitionsPerBatchMin = 24;
 
 export class ExchangeSchedule {
   readonly #localDcRotation = new PartitionRotation();

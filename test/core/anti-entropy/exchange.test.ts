@@ -240,8 +240,9 @@ describe("anti-entropy cost", () => {
     cluster.sent.length = 0;
     cluster.run(10_000);
     const opens = countOf(cluster, "tree-open");
-    expect(opens).toBeGreaterThan(240);
-    expect(opens).toBeLessThan(270);
+    // Exchanges start in batches of about 24.
+    expect(opens).toBeGreaterThan(230);
+    expect(opens).toBeLessThan(282);
     expect(cluster.sent.filter(isTree)).toHaveLength(2 * opens);
     expect(treeBytes(cluster) / opens).toBeLessThanOrEqual(35);
   });
