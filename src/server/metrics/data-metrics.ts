@@ -10,7 +10,7 @@ import {
 } from "../../core/base/key-counts.ts";
 import type { Node } from "../../core/node.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
-import type { DriverDeps } from "../driver.ts";
+import type { Store } from "../../store/store.ts";
 import { gauge, type Metric } from "./metric.ts";
 
 export interface LocalCounts {
@@ -31,7 +31,7 @@ const storeWaitMsMax = 500;
 /** Resolves with undefined if the store does not answer. */
 export async function readLocalCounts(
   core: Pick<Node, "ring" | "refillState">,
-  store: DriverDeps["store"],
+  store: Pick<Store, "run">,
   now: Millis,
 ): Promise<LocalCounts | undefined> {
   const count = (partitions: readonly Partition[]) =>
