@@ -6,7 +6,7 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import ts from "typescript";
+import { parseSync, transformSync } from "rolldown/utils";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 /**
@@ -14,13 +14,11 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
  * the name "everwrite-programs".
  */
 const cacheDirectory = join(root, "node_modules", ".cache", "everwrite-programs");
-const compilerOptions = {
-  target: ts.ScriptTarget.ES2023,
-  module: ts.ModuleKind.ESNext,
-  verbatimModuleSyntax: true,
-  isolatedModules: true,
-  rewriteRelativeImportExtensions: true,
-  inlineSourceMap: true,
+const transformOptions = {
+  target: "es2023",
+  tsconfig: false,
+  typescript: { onlyRemoveTypeImports: true, rewriteImportExtensions: true },
+  sourcemap: true,
 };
 
 /** Returns the path of the compiled test/NAME/main.ts. */
@@ -52,13 +50,28 @@ function transpile(path) {
   const compiledAt = statSync(target, { throwIfNoEntry: false })?.mtimeMs ?? 0;
   if (compiledAt <= statSync(fileName).mtimeMs) {
     mkdirSync(dirname(target), { recursive: true });
-    writeAtomically(target, ts.transpileModule(text, { compilerOptions, fileName }).outputText);
+    writeAtomically(target, toJavaScript(fileName, text));
   }
-  return ts
-    .preProcessFile(text)
-    .importedFiles.map((imported) => imported.fileName)
+  return importsOf(fileName, text)
     .filter((imported) => /^\..*\.(ts|mjs)$/.test(imported))
     .map((imported) => join(dirname(path), imported));
+}
+
+function toJavaScript(fileName, text) {
+  const { code, map, errors } = transformSync(fileName, text, transformOptions);
+  if (errors.length > 0) throw new AggregateError(errors, `cannot compile ${fileName}`);
+  const encodedMap = Buffer.from(JSON.stringify(map)).toString("base64");
+  return `${code}//# sourceMappingURL=data:application/json;base64,${encodedMap}\n`;
+}
+
+/** Returns the specifiers of the file's imports, re-exports and dynamic imports. */
+function importsOf(fileName, text) {
+  const { staticImports, staticExports, dynamicImports } = parseSync(fileName, text).module;
+  const statements = [...staticImports, ...staticExports.flatMap(({ entries }) => entries)];
+  return [
+    ...statements.flatMap(({ moduleRequest }) => moduleRequest?.value ?? []),
+    ...dynamicImports.map(({ moduleRequest: { start, end } }) => text.slice(start + 1, end - 1)),
+  ];
 }
 
 /**
