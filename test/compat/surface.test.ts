@@ -11,16 +11,13 @@ import { collectSurface, sections } from "./surface.mjs";
 
 const snapshot = readFileSync(new URL("surface.txt", import.meta.url), "utf8").split("\n");
 
-/**
- * Runs `kvctl --help`, `kvctl status` and commands on a local database in this process, which is
- * cheaper than spawning kvctl.
- */
+/** Runs kvctl commands in this process, which is cheaper than spawning kvctl. Nodes are spawned. */
 class InProcessBuild extends Build {
   async kvctl(args: string[], options: { cwd?: string; env?: Record<string, string> } = {}) {
     const { cwd = ".", env = {} } = options;
     const needsBundle = args[0] === "bench" || args[0] === "--version";
-    const runsInProcess = args.includes("--help") || args[0] === "status" || "KVCTL_DB" in env;
-    if (needsBundle || !runsInProcess) return super.kvctl(args, options);
+    const startsNode = args[0] === "serve" && !args.includes("--help");
+    if (needsBundle || startsNode || "KVCTL_DEBUG" in env) return super.kvctl(args, options);
     for (const name of Object.keys(process.env)) {
       if (/^(KVCTL|EVERWRITE)_/.test(name)) vi.stubEnv(name, undefined);
     }
