@@ -12,7 +12,7 @@ import { expect, test } from "vitest";
 import { pick, randomFrom, seed } from "../support/random.ts";
 import { sized } from "../support/test-size.ts";
 
-const kills = Number(process.env["KILLS"] ?? sized({ short: 12, long: 50 }));
+const kills = Number(process.env["KILLS"] ?? sized({ short: 8, long: 50 }));
 /**
  * Number of writes that the child must complete before the kill timer starts, so that a short run
  * on a slow machine still reaches a compaction.

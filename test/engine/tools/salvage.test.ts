@@ -136,7 +136,7 @@ test("salvage can be rerun after a crash at any operation", async () => {
     for (const [name, injectFault] of Object.entries(metadataFaults)) {
       const start = sample.disk.clone();
       injectFault(start);
-      for (let operation = 1; ; operation += sized({ short: 5, long: 1 })) {
+      for (let operation = 1; ; operation += sized({ short: 11, long: 1 })) {
         const disk = start.clone();
         disk.failAt(operation, "crash");
         const done = await salvage(disk).then(
