@@ -14,7 +14,7 @@ import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
 
 /** Lines are batched, because each write to the compressor is a thread pool task. */
-const batchCharacters = 32 << 10;
+const batchCharacters = 100 << 10;
 
 type Created = Manifest & {
   readonly bytes: number;
@@ -24,7 +24,7 @@ type Created = Manifest & {
 
 export function createBackup(job: BackupJob): Promise<Created> {
   const create = async (client: Client): Promise<Created> => {
-    const { path, signal } = job;
+    const { path, signal, rateLimiter } = job;
     const source = await checkSource(job, client);
     const manifest = { ...source, keys: 0, buckets: await client.buckets() };
     async function* lines(): AsyncGenerator<string> {
@@ -33,6 +33,8 @@ export function createBackup(job: BackupJob): Promise<Created> {
       for await (const entry of client.exportEntries({ allBuckets: true, allOwners, signal })) {
         batch += jsonLine(entry, "text");
         manifest.keys += 1;
+        if (rateLimiter?.add([entry.key, ...entry.siblings.map(({ value }) => value)]))
+          await rateLimiter.wait();
         if (batch.length < batchCharacters) continue;
         yield batch;
         batch = "";

@@ -26,7 +26,7 @@ import {
 } from "./format.ts";
 import type { BackupJob } from "./job.ts";
 
-const chunkBytes = 64 << 10;
+const chunkBytes = 128 << 10;
 /** JSON may escape one byte as six. The extra 1 MiB is for field names and expiry times. */
 const lineBytesMax = 6 * (keyBytesMax + siblingSetBytesMax) + (1 << 20);
 
@@ -97,7 +97,7 @@ export class BackupReader {
   async *entryBatches(): AsyncGenerator<EntryLine[]> {
     const compressed = Readable.from(this.#compressedChunks(), { objectMode: false });
     // The callback can ignore errors, because reading `text` throws them.
-    const text = pipeline(compressed, createGunzip(), () => {});
+    const text = pipeline(compressed, createGunzip({ chunkSize: chunkBytes }), () => {});
     try {
       for await (const lines of readLineBatches(text, lineBytesMax)) {
         this.#job.signal.throwIfAborted();

@@ -4,9 +4,12 @@ import { createHash, randomBytes } from "node:crypto";
 import { link, lstat, open, realpath, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { createGzip } from "node:zlib";
+import { constants, createGzip } from "node:zlib";
 import { CommandError } from "../cli/exit.ts";
 import { checksumAlgorithm, signature } from "./format.ts";
+
+/** Compression limits a backup's rate, and each output chunk costs two thread pool tasks. */
+const gzipOptions = { level: constants.Z_BEST_SPEED, chunkSize: 128 << 10 };
 
 /**
  * Compresses `text` into the file. A failure leaves the old file in place. `keepsOld` is called once
@@ -69,7 +72,7 @@ async function writeContents(path: string, text: AsyncIterable<string>, signal: 
         await file.appendFile(chunk);
       }
     };
-    await pipeline(text, createGzip(), append, { signal });
+    await pipeline(text, createGzip(gzipOptions), append, { signal });
     await file.appendFile(hash.digest());
     await file.sync();
     return (await file.stat()).size;

@@ -3,7 +3,8 @@
 import type { Invocation } from "../cli/command.ts";
 import { warn } from "../cli/output.ts";
 import { createProgress, progressBar } from "../cli/progress.ts";
-import { count, parseTimeout } from "../cli/units.ts";
+import { count, parseByteRate, parseTimeout } from "../cli/units.ts";
+import { RateLimiter } from "./rate-limiter.ts";
 
 /** Timeout of one attempt of a request. A key may have 16 MiB of siblings, and all owners are read. */
 export const attemptMs = 30_000;
@@ -16,15 +17,19 @@ export class BackupJob {
   readonly waitMs: number | undefined;
   /** The values of --bucket, if given. */
   readonly selectedBuckets: ReadonlySet<string> | undefined;
+  /** Enforces --rate, if given. */
+  readonly rateLimiter: RateLimiter | undefined;
   readonly progress: ReturnType<typeof createProgress>;
 
   constructor(invocation: Invocation, path: string, signal: AbortSignal) {
-    const { wait, bucket } = invocation.options;
+    const { wait, bucket, rate } = invocation.options;
     this.invocation = invocation;
     this.path = path;
     this.signal = signal;
     this.waitMs = typeof wait === "string" ? parseTimeout(wait) : undefined;
     this.selectedBuckets = Array.isArray(bucket) ? new Set(bucket) : undefined;
+    const bytesPerSecond = typeof rate === "string" ? parseByteRate(rate) : 0;
+    this.rateLimiter = bytesPerSecond > 0 ? new RateLimiter(bytesPerSecond, signal) : undefined;
     this.progress = createProgress(invocation.output);
   }
 

@@ -126,6 +126,8 @@ async function writeEntries(
     for await (const entries of reader.entryBatches()) {
       for (const entry of entries) {
         if (job.selectedBuckets?.has(entry.bucket ?? "") === false) continue;
+        if (job.rateLimiter?.add([entry.key, entry.value, ...(entry.siblings ?? [])]))
+          await job.rateLimiter.wait();
         if (writer.add(entry)) await writer.waitForCapacity();
       }
       job.reportProgress("restored", counts.imported, "keys", totalKeys);

@@ -38,8 +38,10 @@ export function decode(text: string, encoding: "hex" | "base64"): Uint8Array | u
     return text.length % 2 === 0 && !/[^0-9a-f]/i.test(text) ? Buffer.from(text, "hex") : undefined;
   }
   const bytes = Buffer.from(text, "base64");
+  const encoded = bytes.toString("base64");
+  if (encoded === text) return bytes;
   const canonical = text.replace(/-/g, "+").replace(/_/g, "/").replace(/=+$/, "");
-  return bytes.toString("base64").replace(/=+$/, "") === canonical ? bytes : undefined;
+  return encoded.replace(/=+$/, "") === canonical ? bytes : undefined;
 }
 
 /** Returns undefined if the bytes are not valid UTF-8. */

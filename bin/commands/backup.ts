@@ -28,6 +28,10 @@ export const backupCommand: CommandSpec = {
       `restore only: restore just this bucket ("" is the default bucket); may be repeated`,
       "repeatable",
     ],
+    [
+      "--rate <bytes>",
+      "create and restore: bytes of keys and values per second, such as 20MiB (default: no limit)",
+    ],
     ["--yes", "restore only: overwrite a cluster that has data without asking on a terminal"],
     ["--timeout <time>", "timeout of each request, including retries (default 60s)"],
   ],
@@ -90,6 +94,9 @@ function parseArguments(invocation: Invocation): { verb: Verb; path: string } {
   }
   if (verb !== "restore" && invocation.options["bucket"] !== undefined) {
     throw usageError('--bucket applies only to "backup restore"');
+  }
+  if (verb === "verify" && invocation.options["rate"] !== undefined) {
+    throw usageError('--rate applies only to "backup create" and "backup restore"');
   }
   if (verb !== "verify" && !targetsCluster(invocation)) {
     const hint = 'use -e HOST:PORT; back up an embedded database with "kvctl checkpoint"';

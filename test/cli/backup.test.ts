@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { PassThrough } from "node:stream";
 import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { RateLimiter } from "../../bin/backup/rate-limiter.ts";
 import type { Client } from "../../src/client/api.ts";
 import { ClusterBucket } from "../../src/client/bucket.ts";
 import { ClusterError } from "../../src/errors.ts";
@@ -294,4 +295,21 @@ test("invalid arguments and paths exit 2", async () => {
     2,
     "USAGE",
   ]);
+});
+
+test("--rate delays a restore, and is rejected if invalid", async () => {
+  const target = await newTarget();
+  const file = buildBackup([{ key: "a", value: "x".repeat(1_000) }]);
+  const wait = vi.spyOn(RateLimiter.prototype, "wait").mockResolvedValue();
+  onTestFinished(() => wait.mockRestore());
+  expect((await target.restore(file, "--rate", "1GiB")).code).toBe(0);
+  expect(wait).not.toHaveBeenCalled();
+  expect((await target.restore(file, "--rate", "1KB/s")).code).toBe(0);
+  expect(wait).toHaveBeenCalledOnce();
+  const created = join(scratch(), "backup");
+  const create = ["-e", target.address, "backup", "create", created, "--rate", "100"];
+  expect((await kvctlInProcess(create)).code).toBe(0);
+  expect(wait).toHaveBeenCalledTimes(2);
+  const invalid = await target.restore(file, "--rate", "fast");
+  expect(invalid).toMatchObject({ code: 2, stderr: expect.stringContaining("invalid --rate") });
 });

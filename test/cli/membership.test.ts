@@ -61,6 +61,15 @@ test("a staged join appears in plan and is committed by plan ID", async () => {
   expect((await run("commit")).code).toBe(4);
 });
 
+test("transfers --rate sets, shows and removes the rate limit of every node", async () => {
+  const limited = await run("transfers", "--rate", "1.5MiB");
+  expect(limited.stdout).toMatch(/^rate limit: 1.5 MiB\/s on nodes 1, 2/m);
+  expect((await run("transfers", "--rate", "5 parsecs")).code).toBe(2);
+  const { rateLimits } = JSON.parse((await run("transfers", "--json")).stdout);
+  expect(rateLimits[0]).toEqual({ node: 1, bytesPerSecond: 1.5 * 2 ** 20 });
+  expect((await run("transfers", "--rate", "0")).stdout).not.toContain("rate limit");
+});
+
 test("abort cancels staged changes, and the joining node exits 2", async () => {
   const { run } = cluster;
   const node = await startStagedNode("n4");
