@@ -188,6 +188,12 @@ export const nodeSettings = {
     values: "a whole number of milliseconds, 0 or more",
     default: 30_000,
   },
+  transferBytesPerSecond: {
+    ...nonNegative,
+    values: "a whole number of bytes, or 0 for no limit",
+    defaultText: "no limit",
+    help: "rate limit of partition transfers to and from this node (default: no limit)",
+  },
   joinMsMax: {
     ...integer(0, 3_600_000, "milliseconds"),
     default: deadlineMsMax,

@@ -253,6 +253,7 @@ export class NodeServer implements RunningNode {
       r,
       w,
       gcTuning,
+      transferBytesPerSecond: settings.transferBytesPerSecond,
       certificateExpiry,
       monitor: this.#activity,
     });

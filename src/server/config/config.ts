@@ -134,6 +134,11 @@ export interface NodeConfig {
   /** Pause before each pass of the background scrub, in ms. Default: 30,000. */
   readonly scrubIntervalMs?: number | undefined;
   /**
+   * Limit on the bytes per second that partition transfers send, and on those that they receive.
+   * `kvctl transfers --rate` overrides it until the node restarts. Default: 0, for no limit.
+   */
+  readonly transferBytesPerSecond?: number | undefined;
+  /**
    * How long a new node retries joining, in ms, from 0 to 3,600,000. Default: 60,000, or unlimited
    * with `bootstrapExpect`.
    */
