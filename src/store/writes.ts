@@ -31,7 +31,7 @@ import {
   type Versions,
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
-import { type IsAbsent, withAbsentKeys } from "./bulk-merge.ts";
+import { findAbsentKeys } from "./bulk-merge.ts";
 import type { KeyState } from "./key-queue.ts";
 import { selfTarget } from "./keyspace.ts";
 import type { FailedOutcome, OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
@@ -90,13 +90,8 @@ export class StoreWriter {
   merge(work: StoreWorkOf<"merge">, done: OutcomeCallback): void {
     const { entries, round, isRange, ...rules } = work;
     const writes = entries.map(({ key, versions }) => ({ key, versions, round }));
-    const run = (isAbsent?: IsAbsent): void =>
-      this.replicate({ ...rules, kind: "replicate", writes }, done, toMerged, isAbsent);
-    if (!isRange) run();
-    else {
-      const { outcomes } = this.#deps;
-      withAbsentKeys(this.#deps, entries, run).catch((error) => outcomes.fail(done, error));
-    }
+    const isAbsent = isRange ? findAbsentKeys(this.#deps, entries) : undefined;
+    this.replicate({ ...rules, kind: "replicate", writes }, done, toMerged, isAbsent);
   }
 
   /** Merges a batch of replica writes. A write that fails does not affect the others. */
@@ -104,7 +99,7 @@ export class StoreWriter {
     { writes, lwwBuckets }: StoreWorkOf<"replicate">,
     done: OutcomeCallback,
     toOutcome: (rejected: RejectedWrite[], changed: number) => StoreOutcome = toReplicated,
-    isAbsent?: IsAbsent,
+    isAbsent?: readonly boolean[],
   ): void {
     const { records, outcomes } = this.#deps;
     const rejected: RejectedWrite[] = [];
@@ -122,7 +117,7 @@ export class StoreWriter {
       records.enqueue({
         key,
         targets: selfOnly,
-        isAbsent: isAbsent?.(key) === true,
+        isAbsent: isAbsent?.[index] === true,
         run: (state) => {
           accepted = this.#dropStaleVersions(state, versions, round);
           if (this.#mergeRecord(state, selfTarget, accepted, lwwBuckets)) changed += 1;

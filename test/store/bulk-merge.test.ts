@@ -5,6 +5,7 @@ import { partitionOf } from "../../src/core/base/key.ts";
 import { rootOf, rootQuery } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import type { Entry } from "../../src/core/versions/versions.ts";
+import { metaKey } from "../../src/store/keyspace.ts";
 import type { Store } from "../../src/store/store.ts";
 import {
   change,
@@ -67,26 +68,21 @@ test("a write that is in flight survives", async () => {
   await expectBothValues();
 });
 
-test("a write that completes during the range scan survives", async () => {
-  const { store, engine } = await open();
-  const startScan = engine.scan.bind(engine);
-  vi.spyOn(engine, "scan").mockImplementationOnce((options) => {
-    const scan = startScan(options);
-    const nextMany = scan.nextMany.bind(scan);
-    scan.nextMany = async (count) => {
-      const pairs = await nextMany(count);
-      await writeDurably(store, key, change("local"));
-      return pairs;
-    };
-    return scan;
-  });
-  await mergeRange(store);
+test("a stored key survives while the Merkle tree is being built", async () => {
+  const { store, disk, engine } = await open();
+  await writeDurably(store, key, change("local"));
+  await store.close();
+  // A write after the store has closed invalidates its saved trees.
+  await engine.put(metaKey("test"), "changed");
+  await engine.close();
+  opened = await openStore(disk);
+  await mergeRange(opened.store);
+  await opened.store.ready();
   await expectBothValues();
 });
 
-test("a stored key survives a page that is out of order", async () => {
+test("a key that a page repeats keeps both versions", async () => {
   const { store } = await open();
-  await writeDurably(store, key, change("local"));
-  await mergeRange(store, [entries[5]!, entries[3]!, entries[9]!]);
+  await mergeRange(store, [{ key, versions: remoteWrite("local") }, ...entries]);
   await expectBothValues();
 });

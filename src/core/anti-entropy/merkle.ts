@@ -85,6 +85,13 @@ export class MerkleTree {
     return hashes;
   }
 
+  /** True if the leaf that covers the token has no keys. */
+  isLeafEmpty(token: Hash): boolean {
+    const words = this.#hashWords;
+    const offset = leavesOffset + 2 * this.leafOf(token);
+    return words === undefined || (words[offset] === 0 && words[offset + 1] === 0);
+  }
+
   /** Returns a bitmap of the non-empty leaves, least significant bit first. */
   occupiedLeaves(): Uint8Array {
     const map = new Uint8Array(leafMapBytes);
