@@ -62,6 +62,7 @@ test("a staged join appears in plan and is committed by plan ID", async () => {
 });
 
 test("transfers --rate sets, shows and removes the rate limit of every node", async () => {
+  const { run } = cluster;
   const limited = await run("transfers", "--rate", "1.5MiB");
   expect(limited.stdout).toMatch(/^rate limit: 1.5 MiB\/s on nodes 1, 2/m);
   expect((await run("transfers", "--rate", "5 parsecs")).code).toBe(2);
