@@ -181,7 +181,7 @@ export const nodeSettings = {
   scrubBytesPerSecond: {
     ...nonNegative,
     values: "a whole number of bytes, or 0 to disable the scrub",
-    default: 8 << 20,
+    defaultText: "one pass a day, at least 128 KiB/s",
   },
   scrubIntervalMs: {
     ...nonNegative,

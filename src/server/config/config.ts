@@ -128,7 +128,7 @@ export interface NodeConfig {
   readonly vectorEntriesMax?: number | undefined;
   /**
    * Read rate of the background scrub, which verifies the checksums of all tables and blob files.
-   * 0 disables the scrub. Default: 8 MiB.
+   * 0 disables the scrub. Default: the rate that reads the store in 24 hours, at least 128 KiB/s.
    */
   readonly scrubBytesPerSecond?: number | undefined;
   /** Pause before each pass of the background scrub, in ms. Default: 30,000. */
@@ -171,7 +171,6 @@ export interface Settings extends NodeConfig {
   readonly durability: "sync" | "interval" | "os";
   readonly insecure: boolean;
   readonly stage: boolean;
-  readonly scrubBytesPerSecond: number;
   readonly scrubIntervalMs: number;
   readonly joinMsMax: number;
   readonly logLevel: LogLevel;

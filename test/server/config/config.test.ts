@@ -27,7 +27,6 @@ test("every setting except data has a default", async () => {
     insecure: false,
     joinMsMax: 60_000,
     logLevel: "silent",
-    scrubBytesPerSecond: 8 << 20,
     scrubIntervalMs: 30_000,
     stage: false,
     tuning: {},
