@@ -50,6 +50,11 @@ export const clusterCodes = {
   ),
   OVERLOADED: info(6, "no", "too many concurrent requests"),
   NOT_READY: info(6, "no", "the node is starting, or not yet a member"),
+  INDEX_BUILDING: info(
+    6,
+    "no",
+    "key order is unavailable until upgraded nodes have indexed their keys",
+  ),
   HINTS_FULL: info(6, "no", "the hint quota of an unreachable owner is full"),
   DISK_FULL: info(6, "no", "too little free space to accept writes safely"),
   WRITE_TIMEOUT: info(7, "maybe", "too few replicas acknowledged in time"),

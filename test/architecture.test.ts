@@ -28,7 +28,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "bin/backup/file-reader.ts",
     "src/node-settings.ts",
     "src/server/config/config.ts",
-    "src/server/http/parameters.ts",
+    "src/server/http/",
   ],
   "abstract-level": ["native-free-engine/level.ts", "native-free-engine/abstract-level/"],
   "prom-client": ["src/server/metrics/registry.ts"],

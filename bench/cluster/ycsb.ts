@@ -65,11 +65,11 @@ export class YcsbRecords {
     await this.#put(index, context);
   }
 
-  /** Scans the first `count` records in hash order, because a cluster has no key order. */
-  async scan(count: number): Promise<number> {
+  /** Scans up to `count` records in key order. */
+  async scan(index: number, count: number): Promise<number> {
     const { bucket, prefix } = this.#options;
     let seen = 0;
-    for await (const _ of bucket.scan({ prefix, limit: count })) seen += 1;
+    for await (const _ of bucket.scan({ prefix, gte: this.#key(index), limit: count })) seen += 1;
     return seen;
   }
 
@@ -114,7 +114,7 @@ export function createOperationGenerator(
       return { kind: "insert", done: records.insert(records.recordCount++) };
     }
     if (draw < read + update + insert + scan) {
-      return { kind: "scan", done: records.scan(1 + random.below(scanEntriesMax)) };
+      return { kind: "scan", done: records.scan(pick(), 1 + random.below(scanEntriesMax)) };
     }
     return { kind: "read-modify-write", done: records.readModifyWrite(pick()) };
   };

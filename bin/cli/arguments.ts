@@ -1,6 +1,5 @@
 /** Parsers for arguments and options that several commands share. */
 
-import type { ScanOptions } from "../../native-free-engine/index.ts";
 import { decodeArgument, parseEncoding, quote } from "./bytes.ts";
 import type { Invocation, Options } from "./command.ts";
 import { CommandError, usageError } from "./exit.ts";
@@ -86,13 +85,14 @@ export function parseKeyOption(options: Options, name: string): Uint8Array | und
   return decodeArgument(text, parseEncoding(options), `--${name}`);
 }
 
-/** Converts --prefix, --gte, --lt, --reverse and --limit to scan options. */
-export function parseRange(options: Options): ScanOptions {
+export const boundFlags = ["gte", "gt", "lt", "lte"] as const;
+
+/** Converts --prefix, the bounds, --reverse and --limit to scan options. */
+export function parseRange(options: Options) {
   const prefix = parseKeyOption(options, "prefix");
   const limits = { reverse: options["reverse"] === true, limit: parseLimit(options["limit"]) };
-  const gte = parseKeyOption(options, "gte");
-  const lt = parseKeyOption(options, "lt");
-  if (prefix !== undefined && (gte !== undefined || lt !== undefined))
-    throw usageError("--prefix cannot be combined with --gte or --lt");
-  return { ...limits, prefix, gte, lt };
+  const [gte, gt, lt, lte] = boundFlags.map((name) => parseKeyOption(options, name));
+  if (gte && gt) throw usageError("give either --gte or --gt, not both");
+  if (lt && lte) throw usageError("give either --lt or --lte, not both");
+  return { ...limits, prefix, gte, gt, lt, lte };
 }

@@ -54,12 +54,14 @@ export const flags = {
   blind: ["--blind", "cluster only: write without reading first; may create a sibling"],
   range: [
     ["--prefix <p>", "only keys with this prefix"],
-    ["--gte <a>", "--db only: start key (inclusive)"],
-    ["--lt <b>", "--db only: end key (exclusive)"],
+    ["--gte <a>", "start key (inclusive)"],
+    ["--gt <a>", "start key (exclusive)"],
+    ["--lt <b>", "end key (exclusive)"],
+    ["--lte <b>", "end key (inclusive)"],
   ],
   order: [
     ["--limit <n>", "maximum number of entries"],
-    ["--reverse", "--db only: descending key order"],
+    ["--reverse", "descending key order"],
   ],
   format: ["--format <form>", "ndjson (default) or tsv: key TAB value"],
   stage: ["--stage", 'stage the change for "kvctl plan" and "kvctl commit"'],
@@ -115,7 +117,7 @@ const clusterOnlyOptions = [
   "resolve",
   "node",
 ];
-const directoryOnlyOptions = ["sync", "gte", "lt", "reverse"];
+const directoryOnlyOptions = ["sync"];
 
 /** True if the target is a cluster. Throws USAGE if the options conflict with the target. */
 export function targetsCluster({ db, endpoints, options }: Invocation): boolean {

@@ -5,7 +5,7 @@ import type { Context } from "../../src/client/context.ts";
 import type { AdminCommandName, AdminReply } from "../../src/core/admin/command-table.ts";
 import { deadlineMsDefault, deadlineMsMax } from "../../src/core/base/limits.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
-import { parseKeyArgument, parseKeyOption, parseLimit } from "../cli/arguments.ts";
+import { parseKeyArgument, parseRange } from "../cli/arguments.ts";
 import type { Invocation } from "../cli/command.ts";
 import { CommandError, usageError } from "../cli/exit.ts";
 import { readSecret, readText } from "../cli/files.ts";
@@ -118,9 +118,7 @@ export async function printWriteResult(output: Output, fields: object, stored: S
 }
 
 export function parseClusterScanOptions(invocation: Invocation) {
-  const { options } = invocation;
-  const prefix = parseKeyOption(options, "prefix");
-  return { prefix, limit: parseLimit(options["limit"]), timeoutMs: timeoutOption(invocation) };
+  return { ...parseRange(invocation.options), timeoutMs: timeoutOption(invocation) };
 }
 
 export function selectBucket(client: Client, { options }: Invocation): Bucket {

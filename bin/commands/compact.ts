@@ -2,7 +2,7 @@
 
 import { setTimeout } from "node:timers/promises";
 import type { Client } from "../../src/client/api.ts";
-import { parseRange } from "../cli/arguments.ts";
+import { boundFlags, parseRange } from "../cli/arguments.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes, usageError } from "../cli/exit.ts";
 import { createProgress } from "../cli/progress.ts";
@@ -41,10 +41,10 @@ async function compact(invocation: Invocation): Promise<number> {
   if (invocation.endpoints) return compactCluster(invocation);
   rejectNodeFlag(invocation);
   const { options, output } = invocation;
-  const { prefix, gte, lt } = parseRange(options);
+  const { prefix, gte, gt, lt, lte } = parseRange(options);
   const [before, after] = await withDatabase(invocation, "write", async (engine) => {
     const first = engine.stats();
-    await engine.compact({ prefix, gte, lt });
+    await engine.compact({ prefix, gte, gt, lt, lte });
     return [diskBytes(first), diskBytes(engine.stats())] as const;
   });
   const text = `compacted: ${size(before)} before, ${size(after)} after\n`;
@@ -55,7 +55,7 @@ async function compact(invocation: Invocation): Promise<number> {
 /** Compacts one node at a time, so that at most one replica of a key is slowed down. */
 async function compactCluster(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
-  const rangeFlag = ["prefix", "gte", "lt"].find((name) => options[name] !== undefined);
+  const rangeFlag = ["prefix", ...boundFlags].find((name) => options[name] !== undefined);
   if (rangeFlag !== undefined) {
     throw usageError(
       `--${rangeFlag} requires --db, because nodes store keys in hash order`,

@@ -1,4 +1,4 @@
-/** scan: lists entries, in key order for an embedded database and otherwise in token order. */
+/** scan: lists entries, in key order, except that a node's directory is in token order. */
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
@@ -14,7 +14,7 @@ import { nodeEntryLine, scanNodeEntries } from "../data/node-directory.ts";
 
 export const scanCommand: CommandSpec = {
   name: "scan",
-  summary: "list entries, in key order with --db; --json prints one object per line",
+  summary: "list entries, in key order; --json prints one object per line",
   options: [
     ...flags.range,
     ...flags.order,
@@ -28,7 +28,7 @@ export const scanCommand: CommandSpec = {
     "kvctl --db data scan --prefix user: --limit 10",
     "kvctl --db data scan --gte 2024-01 --lt 2024-02 --keys-only",
     "kvctl --db data scan --count",
-    "kvctl -e localhost:7400 scan --prefix user:",
+    "kvctl -e localhost:7400 scan --prefix user: --reverse --limit 10",
   ],
   run: scan,
 };

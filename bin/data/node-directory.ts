@@ -1,7 +1,7 @@
 /** Reads user entries from a node's data directory, in token order. */
 
 import type { NodeDirectory, UserEntry } from "../../src/store/node-directory.ts";
-import { parseKeyOption, parseLimit } from "../cli/arguments.ts";
+import { boundFlags, parseKeyOption, parseLimit } from "../cli/arguments.ts";
 import { parseEncoding } from "../cli/bytes.ts";
 import type { Invocation } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
@@ -15,7 +15,7 @@ export async function* scanNodeEntries(
   { options }: Invocation,
   directory: NodeDirectory,
 ): AsyncGenerator<UserEntry, void, undefined> {
-  const misplaced = ["gte", "lt", "reverse"].find((name) => options[name] !== undefined);
+  const misplaced = [...boundFlags, "reverse"].find((name) => options[name] !== undefined);
   if (misplaced !== undefined) {
     throw usageError(
       `--${misplaced} requires key order, but a node's directory is in token order`,

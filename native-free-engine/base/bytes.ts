@@ -186,3 +186,12 @@ export function copySharedBytes(source: Uint8Array, target: Buffer, at: number):
   if (source.length < nativeCopyBytesMin) target.set(source, at);
   else target.fill(source, at, at + source.length);
 }
+
+/** Returns the smallest key above all keys with `prefix`, or undefined if there is none. */
+export function prefixEnd(prefix: Uint8Array): Uint8Array | undefined {
+  const last = prefix.findLastIndex((byte) => byte !== 0xff);
+  if (last === -1) return undefined;
+  const end = new Uint8Array(prefix.subarray(0, last + 1));
+  end[last] = prefix[last]! + 1;
+  return end;
+}

@@ -5,7 +5,7 @@
  */
 
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
-import { compare, compareBytes } from "../base/bytes.ts";
+import { compare, compareBytes, prefixEnd } from "../base/bytes.ts";
 import {
   allocateResultBytes,
   allocateScanValue,
@@ -300,15 +300,6 @@ function restrictToPrefix({ low, high }: ScanBounds, prefix: Uint8Array): ScanBo
     low: low !== undefined && compare(low, prefix) > 0 ? low : prefix,
     high: end === undefined || (high !== undefined && compare(high, end) < 0) ? high : end,
   };
-}
-
-/** Returns the smallest key above all keys with `prefix`, or undefined if there is none. */
-function prefixEnd(prefix: Uint8Array): Uint8Array | undefined {
-  const last = prefix.findLastIndex((byte) => byte !== 0xff);
-  if (last === -1) return undefined;
-  const end = prefix.slice(0, last + 1);
-  end[last] = prefix[last]! + 1;
-  return end;
 }
 
 export function isWithinBounds({ low, high }: ScanBounds, key: BytesInput): boolean {

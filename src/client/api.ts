@@ -173,7 +173,7 @@ export interface DroppedBucket {
   readonly complete: boolean;
 }
 
-export interface ClearOptions extends ReadWriteOptions {
+export interface ClearOptions extends ReadWriteOptions, KeyBounds {
   /** Deletes only keys that start with these bytes. Default: all keys of the bucket. */
   readonly prefix?: BytesInput | undefined;
 }
@@ -265,8 +265,26 @@ export interface ScanOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface KeyScanOptions<K extends KeyEncoding = "view"> extends ScanOptions {
-  /** Resumes from the `cursor` of an earlier scan of the same bucket and prefix, by any client. */
+/** Bounds on keys, which compare bytewise. They combine with `prefix`. */
+export interface KeyBounds {
+  /** Only keys above this one. Ignored if `gte` is set. */
+  readonly gt?: BytesInput | undefined;
+  /** Only keys from this one. */
+  readonly gte?: BytesInput | undefined;
+  /** Only keys below this one. Ignored if `lte` is set. */
+  readonly lt?: BytesInput | undefined;
+  /** Only keys up to this one. */
+  readonly lte?: BytesInput | undefined;
+}
+
+/** Bounds and `reverse` can fail with PROTOCOL_UNSUPPORTED during an upgrade; see docs/upgrading.md. */
+export interface OrderedScanOptions extends ScanOptions, KeyBounds {
+  /** Returns the keys in descending order. Default: false. */
+  readonly reverse?: boolean | undefined;
+}
+
+export interface KeyScanOptions<K extends KeyEncoding = "view"> extends OrderedScanOptions {
+  /** Resumes from the `cursor` of an earlier scan of the same bucket, range and direction. */
   readonly cursor?: string | undefined;
   /** `utf8` yields keys as strings, and fails with KEY_ENCODING on invalid UTF-8. Default: `view`. */
   readonly keyEncoding?: K | undefined;
@@ -283,10 +301,13 @@ export type ResumableScan<T> = AsyncIterable<T> & {
   readonly cursor: string | undefined;
 };
 
-export interface ExportOptions extends ScanOptions {
+export interface ExportOptions extends OrderedScanOptions {
   /** The named bucket to read. Default: the default bucket. */
   readonly bucket?: string | undefined;
-  /** Reads all buckets, including those used without `createBucket`. Not allowed with `bucket`. */
+  /**
+   * Reads all buckets, including those used without `createBucket`, in token order. Not allowed with
+   * `bucket`, bounds or `reverse`.
+   */
   readonly allBuckets?: boolean | undefined;
   /**
    * With `allBuckets`: reads every owner in every data centre instead of a read quorum. Fails with
@@ -467,7 +488,7 @@ export interface Bucket<V = Uint8Array> {
     options: EntryScanOptions<"utf8"> & { readonly keyEncoding: "utf8" },
   ): ResumableScan<[key: string, found: Found<V>]>;
   /**
-   * Yields every key once, in token order rather than key order. A scan is not a snapshot. Its
+   * Yields every key once, in key order. A scan is not a snapshot. Its
    * results have empty contexts, so `get` a key before overwriting it.
    */
   scan(options?: EntryScanOptions): ResumableScan<[key: Uint8Array, found: Found<V>]>;

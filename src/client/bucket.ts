@@ -36,6 +36,7 @@ import { deleteScannedKeys } from "./clear.ts";
 import { mapConcurrently } from "./concurrency.ts";
 import type { Incrementer } from "./increment.ts";
 import {
+  boundOptionNames,
   checkExpiry,
   checkedCodec,
   checkedKey,
@@ -223,8 +224,11 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 
   async clear(options: ClearOptions = {}): Promise<number> {
     checkOptions("clear", options);
-    if ("prefix" in options && options.prefix === undefined) {
-      throw invalidType("option prefix is undefined; to delete every key, call clear() without it");
+    for (const name of ["prefix", ...Object.keys(boundOptionNames)]) {
+      if (name in options && Reflect.get(options, name) === undefined)
+        throw invalidType(
+          `option ${name} is undefined; to delete every key, call clear() without it`,
+        );
     }
     const keys = scanBucket(this.#deps, this.#name, options, "keys", (key) => this.#keyOf(key));
     return deleteScannedKeys(keys, this.#deps.calls.batchConcurrency, (key) =>

@@ -7,7 +7,7 @@ import type { Stored } from "./api.ts";
 export async function deleteScannedKeys(
   keys: AsyncIterable<Key>,
   batchSize: number,
-  deleteKey: (key: Key) => Promise<Stored>,
+  deleteKey: (key: Key) => Promise<Pick<Stored, "degraded">>,
 ): Promise<number> {
   const batch: Key[] = [];
   let deleted = 0;

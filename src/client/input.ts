@@ -79,7 +79,9 @@ const connectOptionNames: OptionNames<ConnectOptions> = {
 const readOptionNames = { ...callOptionNames, r: true } as const;
 const readWriteOptionNames = { ...readOptionNames, w: true } as const;
 const valueOptionNames = { ttlMs: true, expiresAt: true, valueEncoding: true } as const;
-const keysOptionNames = { ...scanOptionNames, cursor: true, keyEncoding: true } as const;
+export const boundOptionNames = { gt: true, gte: true, lt: true, lte: true } as const;
+const orderedOptionNames = { ...scanOptionNames, ...boundOptionNames, reverse: true } as const;
+const keysOptionNames = { ...orderedOptionNames, cursor: true, keyEncoding: true } as const;
 const optionNamesByMethod = {
   connect: { ...connectOptionNames, valueEncoding: true },
   bucket: { valueEncoding: true },
@@ -94,13 +96,13 @@ const optionNamesByMethod = {
   expire: readWriteOptionNames,
   delete: deleteOptionNames,
   deleteMany: readWriteOptionNames,
-  clear: { prefix: true, ...readWriteOptionNames },
+  clear: { prefix: true, ...boundOptionNames, ...readWriteOptionNames },
   putSiblings: { ...writeOptionNames, valueEncoding: true },
   update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
   increment: { ...getOptionNames, ...putOptionNames },
   scan: { ...keysOptionNames, values: true, valueEncoding: true },
   keys: keysOptionNames,
-  exportEntries: { ...scanOptionNames, bucket: true, allBuckets: true, allOwners: true },
+  exportEntries: { ...orderedOptionNames, bucket: true, allBuckets: true, allOwners: true },
   bucketsWithData: scanOptionNames,
   dropBucket: callOptionNames,
   admin: callOptionNames,
@@ -154,10 +156,10 @@ export function checkedValue(input: BytesInput): Uint8Array {
   throw new ClusterError("VALUE_TOO_LARGE", `${problem}; split it across several keys`);
 }
 
-export function checkedPrefix(input: BytesInput | undefined): Uint8Array {
-  const bytes = input === undefined ? new Uint8Array(0) : copyInputBytes(input, "prefix");
-  if (bytes.length <= keyBytesMax) return bytes;
-  const message = `prefix is ${bytes.length} bytes, over the limit of ${keyBytesMax}`;
+export function checkedBound(input: BytesInput | undefined, name: string): Uint8Array | undefined {
+  const bytes = input === undefined ? undefined : copyInputBytes(input, name);
+  if (bytes === undefined || bytes.length <= keyBytesMax) return bytes;
+  const message = `${name} is ${bytes.length} bytes, over the limit of ${keyBytesMax}`;
   throw new ClusterError("KEY_TOO_LARGE", message);
 }
 

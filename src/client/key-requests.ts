@@ -34,7 +34,7 @@ import {
   foundFromReply,
   storedFromReply,
 } from "./results.ts";
-import type { ClientDeps } from "./scan.ts";
+import type { ClientDeps } from "./scan-pages.ts";
 
 /** The options of a write, with the internal ones that `expire` and `set` use. */
 export type WriteOptions = PutOptions & Pick<PutCommand, "writtenAt" | "readFirst">;

@@ -1,73 +1,46 @@
-/** Scans the cluster partition by partition. Each page is read from r replicas. */
+/** Implements `scan`, `keys` and exports: checks their options and selects the order of the scan. */
 
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
+import { describeType } from "../../native-free-engine/base/text.ts";
 import { decodeUtf8Key, type KeyEncoding } from "../../native-free-engine/base/value-encoding.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import { partitionsDefault } from "../core/base/limits.ts";
-import type { Command, ResultOf } from "../core/commands.ts";
-import type { RingState } from "../core/ring/ring-state.ts";
+import { keyRangeOf } from "../core/base/key-range.ts";
+import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
+import { clusterProtocolOf } from "../core/ring/ring-state.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Entry } from "../core/versions/versions.ts";
-import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
+import { ClusterError, invalidArgument, invalidType, isClusterError } from "../errors.ts";
 import type {
   BytesInput,
   ExportedEntry,
   ExportOptions,
   Found,
   KeyScanOptions,
+  OrderedScanOptions,
   ResumableScan,
   ScanOptions,
 } from "./api.ts";
-import type { CallRequest } from "./call.ts";
-import type { CallDispatcher } from "./call-dispatcher.ts";
 import {
   checkBucket,
+  checkedBound,
   checkedLimit,
-  checkedPrefix,
   checkedSignal,
   checkedTimeout,
   checkOptions,
 } from "./input.ts";
-import { foundFromScan, unexpectedReplyError } from "./results.ts";
-import { formatCursor, parseCursor } from "./scan-cursor.ts";
+import { foundFromScan } from "./results.ts";
+import { formatCursor, parseCursor, type ScanPosition } from "./scan-cursor.ts";
+import {
+  type ClientDeps,
+  keyOrderPages,
+  type Pages,
+  requestPage,
+  type ScanSpec,
+  tokenOrderPages,
+} from "./scan-pages.ts";
 
-const keysPerPage = 500;
-const prefetchPartitions = 8;
-/**
- * Maximum retries of an export page that timed out. A healthy replica can drop a reply when a large
- * key in another page fills its 8 MiB send queue.
- */
+/** An export cannot resume, so it requests a page that timed out again, up to this many times. */
 const exportRetries = 2;
-
-type Page = ResultOf<"page">;
-
-export interface ClientDeps {
-  readonly calls: CallDispatcher;
-  readonly timeoutMs: number;
-  ring(): RingState | undefined;
-}
-
-/** The validated options of a scan. */
-interface ScanSpec {
-  /** The bucket to scan, or undefined for all buckets. */
-  readonly bucket: string | undefined;
-  /** If true, each page lists one entry per bucket and no values. Only for scans of all buckets. */
-  readonly namesOnly?: boolean;
-  /** If true, each page is read from every owner. Only for scans of all buckets. */
-  readonly allOwners?: boolean | undefined;
-  /** Asks the node to omit values. A protocol 1 node sends them anyway. */
-  readonly keysOnly?: boolean;
-  /** How many times a page that timed out is requested again. Default 0. */
-  readonly retries?: number;
-  /** The key after which the scan resumes. */
-  readonly after?: Key | undefined;
-  /** Called at the end of the last partition, but not if the scan stops at its limit. */
-  readonly onComplete?: () => void;
-  readonly prefix: Uint8Array;
-  readonly limit: number;
-  readonly timeoutMs: number;
-  readonly signal: AbortSignal | undefined;
-}
 
 /** Scans a bucket. Copies the options before returning, so the caller can reuse `prefix`. */
 export function scanBucket<T>(
@@ -81,20 +54,26 @@ export function scanBucket<T>(
   if (keyEncoding !== "view" && keyEncoding !== "utf8") {
     throw invalidArgument(`keyEncoding must be "view" or "utf8", got ${String(keyEncoding)}`);
   }
-  const scan = { ...toScanSpec(deps, bucket, options), keysOnly: content === "keys" };
-  let lastKey = parseCursor(bucket, scan.prefix, options.cursor);
+  const scan = { ...toScanSpec(deps, bucket, options), bucket, keysOnly: content === "keys" };
+  const position = parseCursor(scan, options.cursor);
   let isComplete = false;
-  const onComplete = (): void => {
-    isComplete = true;
-  };
-  const items = scanEntries(deps, { ...scan, after: lastKey, onComplete }, (entry) => {
-    const { bytes } = entry.key;
-    const key = keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : copyForCaller(bytes);
-    const item = convert(key, entry);
-    lastKey = entry.key;
-    return item;
-  });
-  const get = () => (isComplete ? undefined : formatCursor(bucket, scan.prefix, lastKey?.bytes));
+  async function* run(): AsyncGenerator<T> {
+    let count = 0;
+    for await (const entries of bucketPages(deps, scan, bucket, position)) {
+      for (const entry of entries) {
+        const { bytes } = entry.key;
+        const key =
+          keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : copyForCaller(bytes);
+        const item = convert(key, entry);
+        position.after = entry.key;
+        count += 1;
+        yield item;
+      }
+    }
+    isComplete = count < scan.limit;
+  }
+  const items = run();
+  const get = () => (isComplete ? undefined : formatCursor(scan, position));
   return Object.defineProperty(items, "cursor", { get }) as typeof items & ResumableScan<T>;
 }
 
@@ -108,126 +87,98 @@ export function exportEntries(
   if (bucket !== undefined) checkBucket(bucket);
   if (bucket !== undefined && allBuckets)
     throw invalidArgument("set bucket or allBuckets, not both");
-  const scan = toScanSpec(deps, allBuckets ? undefined : (bucket ?? ""), options);
-  return scanEntries(deps, { ...scan, allOwners, retries: exportRetries }, ({ key, versions }) => ({
-    bucket: key.bucket,
-    key: copyForCaller(key.bytes),
-    siblings: oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
-      value: copyForCaller(value),
-      expiresAt: expiresAt === 0 ? undefined : expiresAt,
-      time,
-      actor: dot.actor,
-    })),
-  }));
+  const spec = toScanSpec(deps, allBuckets ? undefined : (bucket ?? ""), options);
+  if (allBuckets && spec.needsKeyOrder)
+    throw invalidArgument("gt, gte, lt, lte and reverse apply to one bucket; omit allBuckets");
+  const scan = { ...spec, allOwners, retries: exportRetries };
+  return toExportedEntries(
+    scan.bucket === undefined
+      ? tokenOrderPages(deps, scan)
+      : bucketPages(deps, scan, scan.bucket, { order: "key", after: undefined }),
+  );
+}
+
+async function* toExportedEntries(pages: Pages): AsyncGenerator<ExportedEntry> {
+  for await (const entries of pages) {
+    for (const { key, versions } of entries) {
+      const siblings = oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
+        value: copyForCaller(value),
+        expiresAt: expiresAt === 0 ? undefined : expiresAt,
+        time,
+        actor: dot.actor,
+      }));
+      yield { bucket: key.bucket, key: copyForCaller(key.bytes), siblings };
+    }
+  }
 }
 
 export async function bucketsWithData(deps: ClientDeps, options: ScanOptions): Promise<string[]> {
   checkOptions("bucketsWithData", options);
   const scan = { ...toScanSpec(deps, undefined, options), namesOnly: true, retries: exportRetries };
   const names = new Set<string>();
-  for await (const name of scanEntries(deps, scan, ({ key }) => key.bucket)) names.add(name);
+  for await (const entries of tokenOrderPages(deps, scan))
+    for (const { key } of entries) names.add(key.bucket);
   return [...names].sort();
 }
 
-function toScanSpec(deps: ClientDeps, bucket: string | undefined, options: ScanOptions): ScanSpec {
+/**
+ * Yields a bucket's pages in key order. During an upgrade the nodes have no key index yet. A scan
+ * that has not started and does not need key order then changes `position.order` to token order.
+ */
+async function* bucketPages(
+  deps: ClientDeps,
+  scan: ScanSpec,
+  bucket: string,
+  position: ScanPosition,
+): Pages {
+  const resumed = { ...scan, after: position.after };
+  const mayUseTokenOrder = (): boolean => !scan.needsKeyOrder && position.after === undefined;
+  const ring = deps.ring();
+  if (position.order === "key" && ring !== undefined && clusterProtocolOf(ring) >= 3) {
+    let hasYielded = false;
+    try {
+      for await (const entries of keyOrderPages(deps, resumed, bucket)) {
+        hasYielded ||= entries.length > 0;
+        yield entries;
+      }
+      return;
+    } catch (error) {
+      if (hasYielded || !isClusterError(error, "INDEX_BUILDING") || !mayUseTokenOrder())
+        throw error;
+    }
+  } else if (position.order === "key" && !mayUseTokenOrder()) {
+    const problem = "gt, gte, lt, lte and reverse need cluster protocol 3";
+    throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use prefix`);
+  }
+  position.order = "token";
+  yield* tokenOrderPages(deps, resumed);
+}
+
+function toScanSpec(
+  deps: ClientDeps,
+  bucket: string | undefined,
+  options: OrderedScanOptions,
+): ScanSpec {
+  const { reverse = false } = options;
+  if (typeof reverse !== "boolean")
+    throw invalidType(`reverse must be true or false, got ${describeType(reverse)}`);
+  const prefix = checkedBound(options.prefix, "prefix") ?? new Uint8Array(0);
+  const bounds = {
+    gt: checkedBound(options.gt, "gt"),
+    gte: checkedBound(options.gte, "gte"),
+    lt: checkedBound(options.lt, "lt"),
+    lte: checkedBound(options.lte, "lte"),
+  };
   return {
     bucket,
-    prefix: checkedPrefix(options.prefix),
+    prefix,
+    range: keyRangeOf({ ...bounds, prefix }),
+    reverse,
+    needsKeyOrder: reverse || Object.values(bounds).some((bound) => bound !== undefined),
     limit: checkedLimit(options.limit),
     timeoutMs: checkedTimeout(options.timeoutMs, deps.timeoutMs),
     signal: checkedSignal(options.signal),
   };
-}
-
-function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: Key): Command {
-  const { bucket, prefix, namesOnly, keysOnly, allOwners } = scan;
-  if (bucket !== undefined) {
-    return { kind: "scan", partition, after, limit, bucket, prefix, keysOnly, deadlineMs: 0 };
-  }
-  const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
-  const cursor = after && { bucket: after.bucket, key: hex(after.bytes) };
-  const args = { partition, after: cursor, limit, prefix: hex(prefix), namesOnly, allOwners };
-  return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };
-}
-
-async function requestPage(
-  calls: CallDispatcher,
-  { command, position, timeoutMs, signal }: Omit<CallRequest, "signedContext" | "preferred">,
-): Promise<Page> {
-  const request = { command, position, signedContext: undefined, preferred: 0, timeoutMs, signal };
-  const { result } = await calls.run(request).catch(rethrowPageError);
-  if (result.kind !== "page") throw unexpectedReplyError(result);
-  return result;
-}
-
-/** Rethrows a scan error. Throws PROTOCOL_UNSUPPORTED if the node does not know `scan-buckets`. */
-function rethrowPageError(cause: unknown): never {
-  if (!isClusterError(cause, "INVALID_ARGUMENT")) throw cause;
-  if (!cause.message.includes("there is no command")) throw cause;
-  const message =
-    "a node is too old to scan all buckets; upgrade it or connect to an upgraded node";
-  throw new ClusterError("PROTOCOL_UNSUPPORTED", message, { cause });
-}
-
-/**
- * Yields the entries of all partitions. While the client has spare capacity, it prefetches the
- * first page of the next partitions. Prefetching makes a scan of 600 keys four times as fast.
- */
-async function* scanEntries<T>(
-  { calls, ring }: ClientDeps,
-  scan: ScanSpec,
-  convert: (entry: Entry) => T,
-): AsyncGenerator<T> {
-  const { limit, timeoutMs, signal } = scan;
-  if (limit === 0) return;
-  const partitions = ring()?.owners.length ?? partitionsDefault;
-  // A scan with a limit may end early, so it does not prefetch.
-  const prefetchMax = limit === Number.POSITIVE_INFINITY ? prefetchPartitions : 1;
-  const prefetchQueue: Promise<Page>[] = [];
-  let remaining = limit;
-  const firstPartition = scan.after === undefined ? 0 : partitionOf(scan.after, partitions);
-  const startOf = (partition: number) => (partition === firstPartition ? scan.after : undefined);
-  let nextToFetch = firstPartition;
-  const fetchPage = async (partition: number, after: Key | undefined): Promise<Page> => {
-    const limit = Math.min(remaining, keysPerPage);
-    const command = pageCommand(scan, partition, limit, after);
-    const position = { high: partition * (0x100000000 / partitions) };
-    return requestPage(calls, { command, position, timeoutMs, signal });
-  };
-  // Reads a page, retrying on timeout. Retries run one at a time, because a page can time out when
-  // concurrent pages overflow the replica's send queue.
-  const read = async (partition: number, after?: Key, prefetched?: Promise<Page>) => {
-    let pending = prefetched ?? fetchPage(partition, after);
-    for (let retries = scan.retries ?? 0; retries > 0; retries--) {
-      try {
-        return await pending;
-      } catch (error) {
-        if (!isClusterError(error, "READ_TIMEOUT")) throw error;
-        pending = fetchPage(partition, after);
-      }
-    }
-    return pending;
-  };
-  for (let partition = firstPartition; partition < partitions; partition++) {
-    const end = Math.min(partitions, partition + prefetchMax);
-    while (nextToFetch < end && (nextToFetch === partition || calls.hasSpareCapacity)) {
-      const first = fetchPage(nextToFetch, startOf(nextToFetch));
-      nextToFetch += 1;
-      // Prevents an unhandled rejection if the scan ends before this page is awaited.
-      first.catch(() => undefined);
-      prefetchQueue.push(first);
-    }
-    let page: Page | undefined = await read(partition, startOf(partition), prefetchQueue.shift());
-    while (page !== undefined) {
-      for (const entry of page.entries) {
-        yield convert(entry);
-        remaining -= 1;
-        if (remaining === 0) return;
-      }
-      page = page.next === undefined ? undefined : await read(partition, page.next);
-    }
-  }
-  scan.onComplete?.();
 }
 
 /** Finds one key by scanning its partition, which is far slower than a `get`. */
@@ -239,23 +190,25 @@ export async function scanForKey(
 ): Promise<Found | undefined> {
   const partition = partitionOf(key, ring()?.owners.length ?? partitionsDefault);
   const { bucket, bytes: prefix } = key;
-  const limit = keysPerPage;
+  const scan = {
+    kind: "scan",
+    partition,
+    limit: pageKeysMax,
+    bucket,
+    prefix,
+    deadlineMs: 0,
+  } as const;
   let after: Key | undefined;
   do {
-    const timeoutMs = remainingMs();
-    const command: Command = {
-      kind: "scan",
-      partition,
-      after,
-      limit,
-      bucket,
-      prefix,
-      deadlineMs: 0,
-    };
-    const result = await requestPage(calls, { command, position: key, timeoutMs, signal });
-    const entry = result.entries.find((one) => one.key.bytes.length === prefix.length);
+    const page = await requestPage(
+      calls,
+      { timeoutMs: remainingMs(), signal },
+      { ...scan, after },
+      key,
+    );
+    const entry = page.entries.find((one) => one.key.bytes.length === prefix.length);
     if (entry !== undefined) return foundFromScan(entry.versions);
-    after = result.next;
+    after = page.next;
   } while (after !== undefined);
   return undefined;
 }

@@ -27,7 +27,8 @@ import {
   withDegraded,
   writtenValues,
 } from "./results.ts";
-import { type ClientDeps, scanForKey } from "./scan.ts";
+import { scanForKey } from "./scan.ts";
+import type { ClientDeps } from "./scan-pages.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
 /** Maximum read-merge-write rounds of one update while other clients keep creating siblings. */

@@ -1,7 +1,9 @@
 /** Client commands, their traits and their results. */
+
 import type { Failed } from "./base/failure.ts";
 import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
+import type { KeyRange } from "./base/key-range.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, Entry } from "./versions/versions.ts";
 
@@ -59,6 +61,8 @@ export type Command =
       readonly keysOnly?: boolean | undefined;
       readonly deadlineMs: number;
     }
+  /** One page of a key range, in key order. Needs protocol 3. */
+  | ({ readonly kind: "range"; readonly deadlineMs: number } & RangeQuery)
   /** An admin command such as `status` or `repair`. Its arguments and result are JSON. */
   | {
       readonly kind: "admin";
@@ -66,6 +70,14 @@ export type Command =
       readonly arguments: string;
       readonly deadlineMs: number;
     };
+
+export interface RangeQuery {
+  readonly bucket: string;
+  readonly range: KeyRange;
+  readonly reverse: boolean;
+  readonly keysOnly: boolean;
+  readonly limit: number;
+}
 
 interface ReadFirst {
   readonly r: number | undefined;
@@ -115,7 +127,7 @@ export type Result =
   | {
       readonly kind: "page";
       readonly entries: readonly Entry[];
-      /** The next page starts after this key. Undefined at the end of the partition. */
+      /** The next page starts after this key. Undefined at the end of the partition or range. */
       readonly next: Key | undefined;
     }
   | { readonly kind: "answer"; readonly json: string }
@@ -151,6 +163,7 @@ export const commandTraits = {
       (put.expiresAt ?? put.olderSiblings ?? put.readFirst) === undefined ? 1 : 2,
   },
   scan: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 1 },
+  range: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 3 },
   // Admin commands can run for a long time and are not idempotent.
   admin: { access: "admin", hedge: "never", ops: ["admin"], protocol: () => 1 },
 } as const satisfies { [K in Command["kind"]]: Traits<CommandOf<K>> };
@@ -175,7 +188,8 @@ export function isKeyCommand(command: Command): command is KeyCommand {
   return "key" in command;
 }
 
-export function opOf(command: Command): Command["kind"] | "delete" {
+export function opOf(command: Command): Exclude<Command["kind"], "range"> | "delete" {
+  if (command.kind === "range") return "scan";
   return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
 }
 

@@ -8,7 +8,8 @@ import type { Failed } from "./base/failure.ts";
 import type { Actor, Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyCounts } from "./base/key-counts.ts";
-import type { Command, KeyCommand, Result } from "./commands.ts";
+import type { ScanFilter } from "./base/scan-filter.ts";
+import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
@@ -177,6 +178,14 @@ export type StoreWork =
       readonly bytes: number;
       /** Set when a client is waiting. Such reads have priority over partition transfers. */
       readonly isAwaited?: boolean;
+      readonly filter?: ScanFilter | undefined;
+    }
+  /** Reads one page of a key range in key order, from the given partitions. Outcome: `entries`. */
+  | {
+      readonly kind: "range";
+      readonly query: RangeQuery;
+      readonly partitions: readonly Partition[];
+      readonly bytes: number;
     }
   /** Loads or saves node metadata, such as the ring. Outcome: `meta` or `durable`. */
   | { readonly kind: "load-meta"; readonly name: string }
@@ -327,6 +336,8 @@ export type StoreOutcome =
       readonly kind: "entries";
       readonly entries: readonly Entry[];
       readonly isEnd: boolean;
+      /** The last key that a `range` or a filtered `list` examined, unless `isEnd`. */
+      readonly scannedTo?: Key | undefined;
       readonly round: number;
     }
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionGcState[] }

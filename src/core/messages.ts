@@ -2,7 +2,8 @@
 
 import type { Actor, Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
-import type { Command, Result } from "./commands.ts";
+import type { ScanFilter } from "./base/scan-filter.ts";
+import type { Command, RangeQuery, Result } from "./commands.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { Dot, Entry, Versions } from "./versions/versions.ts";
@@ -74,12 +75,33 @@ type ReplicaBody =
       readonly partition: Partition;
       readonly after: Key | undefined;
       readonly limit: number;
+      /** Sent from protocol 3. Without it, the replica sends every record. */
+      readonly filter?: ScanFilter | undefined;
+    }
+  /** Requests one page of a key range in key order, from the given partitions. Needs protocol 3. */
+  | {
+      readonly kind: "range";
+      readonly query: RangeQuery;
+      readonly partitions: readonly Partition[];
+    }
+  | {
+      readonly kind: "range-reply";
+      readonly entries: readonly Entry[];
+      /** The last key that the replica examined, or undefined at the end of the range. */
+      readonly scannedTo: Key | undefined;
+      /** The requested partitions of which the replica may lack keys. */
+      readonly excluded: readonly Partition[];
+      /** True if a later request may succeed, or exclude fewer partitions. */
+      readonly isStarting: boolean;
+      readonly failure: string | undefined;
     }
   | {
       readonly kind: "list-reply";
       readonly replicaState: ReplicaStatus;
       readonly entries: readonly Entry[];
       readonly isEnd: boolean;
+      /** The last key that a replica with a filter examined, unless `isEnd`. */
+      readonly scannedTo?: Key | undefined;
       readonly failure: string | undefined;
     };
 

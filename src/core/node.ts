@@ -372,6 +372,7 @@ export class Node implements EffectSink {
       case "read":
       case "read-batch":
       case "list":
+      case "range":
         this.#replicaHandler.receive(now, from, message);
         return;
       case "write":
@@ -396,6 +397,7 @@ export class Node implements EffectSink {
       case "forward":
       case "forward-reply":
       case "list-reply":
+      case "range-reply":
         this.#coordinator.receive(now, from, message);
         return;
       default:

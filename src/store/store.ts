@@ -26,6 +26,7 @@ import { GcWatermarks } from "./gc-watermarks.ts";
 import { HintCounts } from "./hint-counts.ts";
 import { KeyIndex } from "./key-index.ts";
 import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./keyspace.ts";
+import { readFilteredPage, readRangePage } from "./listings.ts";
 import { ManualCompaction } from "./manual-compaction.ts";
 import { MerkleTrees } from "./merkle-trees.ts";
 import { isFatal, type OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
@@ -301,7 +302,10 @@ export class Store {
       case "by-token":
         return this.#pageReader.readByToken(work);
       case "list":
+        if (work.filter !== undefined) return readFilteredPage(this.#context, work, work.filter);
         return this.#pageReader.readPartitionPage(work);
+      case "range":
+        return readRangePage(this.#context, work);
       case "load-meta":
         return { kind: "meta", bytes: await this.#context.engine.get(metaKey(work.name)) };
       case "save-meta":

@@ -145,7 +145,17 @@ export const anyRing: fc.Arbitrary<RingState> = fc.integer({ min: 1, max: 4 }).c
 
 const quorum = fc.option(small, { nil: undefined });
 const requestOptions = { strict: fc.boolean(), trace: fc.boolean(), deadlineMs: safeInteger };
+const bound = fc.uint8Array({ maxLength: 8 });
+const rangeQuery = {
+  bucket,
+  range: fc.record({ gte: bound, lt: fc.option(bound, { nil: undefined }) }),
+  reverse: fc.boolean(),
+  keysOnly: fc.boolean(),
+  limit: small,
+};
+
 const command: fc.Arbitrary<Command> = fc.oneof(
+  fc.record({ kind: fc.constant("range" as const), ...rangeQuery, deadlineMs: safeInteger }),
   fc.record({ kind: fc.constant("get" as const), key: anyKey, r: quorum, ...requestOptions }),
   fc.record({
     kind: fc.constant("put" as const),
@@ -303,6 +313,15 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
     limit: safeInteger,
   },
   "list-reply": { request: safeInteger, replicaState, entries, isEnd: fc.boolean(), failure },
+  range: { request: safeInteger, query: fc.record(rangeQuery), partitions: fc.array(small) },
+  "range-reply": {
+    request: safeInteger,
+    entries,
+    scannedTo: fc.option(anyKey, { nil: undefined }),
+    excluded: fc.array(small),
+    isStarting: fc.boolean(),
+    failure,
+  },
   hints: {
     request: safeInteger,
     entries,

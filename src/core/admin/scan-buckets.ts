@@ -42,6 +42,7 @@ export function scanBuckets(
     after: after === undefined ? undefined : keyFromHex(after.bucket, after.key),
     prefix: keyFromHex("", prefix).bytes,
     limit,
+    keysOnly: namesOnly === true,
     deadlineMs,
   };
   deps.scan(now, command, (result) => {

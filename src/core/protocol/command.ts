@@ -1,13 +1,15 @@
 /** Encodes and decodes client commands. The coordinator validates their arguments. */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Command, PutCommand } from "../commands.ts";
 import { readBucket, readClientKey, writeClientKey } from "./key.ts";
 import { kindsByCode } from "./kinds.ts";
+import { readRangeQuery, writeRangeQuery } from "./range.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readContext, readOperation, writeContext } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
-const commandCodes = { get: 1, put: 2, scan: 3, admin: 4 } as const;
+const commandCodes = { get: 1, put: 2, scan: 3, admin: 4, range: 5 } as const;
 const commandKinds = kindsByCode(commandCodes);
 
 const strictFlag = 1;
@@ -36,6 +38,10 @@ export function writeCommand(writer: WireWriter, command: Command): void {
       writer.varint(command.limit);
       writer.text(command.bucket);
       writer.block(command.prefix);
+      writer.millis(command.deadlineMs);
+      break;
+    case "range":
+      writeRangeQuery(writer, command);
       writer.millis(command.deadlineMs);
       break;
     case "admin":
@@ -70,6 +76,8 @@ export function readCommand(reader: WireReader): Command {
       const deadlineMs = reader.varint();
       return { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs };
     }
+    case "range":
+      return { kind: "range", ...readRangeQuery(reader), deadlineMs: reader.varint() };
     case "admin": {
       const name = reader.text();
       return { kind: "admin", name, arguments: reader.text(), deadlineMs: reader.varint() };

@@ -15,6 +15,7 @@ import {
 import type { Message } from "../messages.ts";
 import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
+import { readBucket, readKey, writeKey } from "./key.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readDots, writeDots } from "./tombstone-gc.ts";
 import { readTransferLeaves, writeTransferLeaves } from "./transfer.ts";
@@ -32,6 +33,8 @@ const tags = {
   wallTime: 11,
   sent: 13,
   watermark: 15,
+  filter: 17,
+  scannedTo: 19,
   transferLeaves: 25,
 } as const;
 
@@ -44,6 +47,7 @@ export function versionRequiredBy(message: Message): number {
   if (message.kind === "write-batch" || message.kind === "write-batch-reply") return 2;
   if (message.kind === "read-batch" || message.kind === "read-batch-reply") return 2;
   if (message.kind === "request-batch") return 3;
+  if (message.kind === "range" || message.kind === "range-reply") return 3;
   const command = commandOf(message);
   if (command !== undefined) return versionRequiredByCommand(command);
   const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);
@@ -76,6 +80,7 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     writeNumbers(writer, tags.sent, times);
   }
   writeWatermark(writer, message);
+  writeScanFields(writer, message);
   if (message.kind === "transfer-ask" || message.kind === "transfer-close") {
     scratch.at = 0;
     if (writeTransferLeaves(scratch, message)) writeField(writer, tags.transferLeaves, scratch);
@@ -126,12 +131,38 @@ export function readExtensions(
     previous = tag;
     const length = reader.length();
     const end = reader.offset + length;
-    if (!readField(reader, tag, message)) {
+    if (!readField(reader, tag, message) && !readScanField(reader, tag, message)) {
       if (tag % 2 === 0) throw new UnsupportedError(reader.offset, `unknown required field ${tag}`);
       reader.at += length;
     }
     if (reader.offset !== end) reader.fail(`extension field ${tag} has the wrong length`);
   }
+}
+
+/** Writes the filter of a partition scan, or the position that the filtered scan reached. */
+function writeScanFields(writer: WireWriter, message: Message): void {
+  scratch.at = 0;
+  if (message.kind === "list" && message.filter !== undefined) {
+    const { bucket, prefix, keysOnly } = message.filter;
+    scratch.u8(Number(keysOnly) | (bucket === undefined ? 0 : 2));
+    if (bucket !== undefined) scratch.text(bucket);
+    scratch.block(prefix);
+    writeField(writer, tags.filter, scratch);
+  } else if (message.kind === "list-reply" && message.scannedTo !== undefined) {
+    writeKey(scratch, message.scannedTo);
+    writeField(writer, tags.scannedTo, scratch);
+  }
+}
+
+function readScanField(reader: WireReader, tag: number, message: Message): boolean {
+  if (tag === tags.filter && message.kind === "list") {
+    const flags = reader.u8Below(4, "filter flags");
+    const bucket = (flags & 2) === 0 ? undefined : readBucket(reader);
+    mutable(message).filter = { bucket, prefix: reader.block(), keysOnly: (flags & 1) !== 0 };
+  } else if (tag === tags.scannedTo && message.kind === "list-reply") {
+    mutable(message).scannedTo = readKey(reader);
+  } else return false;
+  return true;
 }
 
 /** Reads one extension field. Returns false if the tag is unknown for this kind of message. */

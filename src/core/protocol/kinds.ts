@@ -14,6 +14,8 @@ export const kinds = {
   "forward-reply": 0x06,
   list: 0x07,
   "list-reply": 0x08,
+  range: 0x09,
+  "range-reply": 0x0a,
   hints: 0x10,
   "hints-reply": 0x11,
   "no-hints": 0x12,
@@ -110,5 +112,6 @@ export function isInGroup<G extends keyof MessagesByGroup>(
 export function laneOf(kind: MessageKind): Lane {
   // Scan pages are large, so use the bulk connection, where they cannot delay point reads.
   if (kind === "list" || kind === "list-reply") return "bulk";
+  if (kind === "range" || kind === "range-reply") return "bulk";
   return groups[kinds[kind] >> 4]?.lane ?? "data";
 }

@@ -1,10 +1,18 @@
 /** Encodes and decodes messages between a coordinator and a replica. */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
 import { membersMax } from "../base/limits.ts";
 import type { MessageOf, ReplicaMessage, ReplicaStatus } from "../messages.ts";
 import { readCommand, writeCommand } from "./command.ts";
 import { readCursor, readHash, readKey, writeCursor, writeHash, writeKey } from "./key.ts";
+import {
+  readPartitions,
+  readRangeQuery,
+  readRangeReply,
+  writeRangeQuery,
+  writeRangeReply,
+} from "./range.ts";
 import type { WireReader } from "./reader.ts";
 import { readResult, writeResult } from "./result.ts";
 import { readEntries, readVersions, writeEntries, writeVersions } from "./versions.ts";
@@ -55,6 +63,13 @@ export function writeReplicaMessage(writer: WireWriter, message: ReplicaMessage)
       writer.u8(Number(message.isEnd) | (message.failure === undefined ? 0 : 2));
       writeEntries(writer, message.entries);
       if (message.failure !== undefined) writer.text(message.failure);
+      break;
+    case "range":
+      writeRangeQuery(writer, message.query);
+      writer.varints(message.partitions);
+      break;
+    case "range-reply":
+      writeRangeReply(writer, message);
       break;
     default:
       unreachable(message);
@@ -111,6 +126,10 @@ export function readReplicaMessage(
       const failure = (flags & 2) === 0 ? undefined : reader.text();
       return { kind, request, replicaState, entries, isEnd, failure };
     }
+    case "range":
+      return { kind, request, query: readRangeQuery(reader), partitions: readPartitions(reader) };
+    case "range-reply":
+      return readRangeReply(reader, request);
   }
 }
 

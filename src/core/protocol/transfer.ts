@@ -1,12 +1,13 @@
 /** Encodes and decodes partition transfer messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import { leavesPerTree } from "../anti-entropy/merkle.ts";
 import type { Message, MessageOf, TransferMessage } from "../messages.ts";
 import { readCursor, readHash, writeCursor, writeHash } from "./key.ts";
 import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
+/** The leaves of a Merkle tree. Clients load this codec, but not the tree. */
+const leavesMax = 1_024;
 const outcomes = ["equal", "differs", "busy", "refused"] as const;
 
 export function writeTransfer(writer: WireWriter, message: TransferMessage): void {
@@ -57,7 +58,7 @@ export function writeTransferLeaves(
 export function readTransferLeaves(reader: WireReader, message: Message): boolean {
   if (message.kind === "transfer-close") Object.assign(message, { equalLeaves: reader.block() });
   else if (message.kind === "transfer-ask") {
-    const length = reader.count(8, leavesPerTree);
+    const length = reader.count(8, leavesMax);
     Object.assign(message, { leafHashes: Array.from({ length }, () => readHash(reader)) });
   } else return false;
   return true;

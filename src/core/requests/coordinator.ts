@@ -22,6 +22,7 @@ import {
 } from "./pending-request.ts";
 import { PlacementCache } from "./placement-cache.ts";
 import { PendingPut } from "./put.ts";
+import { PendingRange } from "./range.ts";
 import { ReadRotation } from "./read-rotation.ts";
 import { PendingRelay, type RelayedWrite } from "./relay.ts";
 import { PendingScan } from "./scan.ts";
@@ -223,6 +224,7 @@ export class Coordinator {
     const id = ++this.#lastRequestId;
     if (command.kind === "get") return new PendingGet(this.#deps, id, command, answer);
     if (command.kind === "put") return new PendingPut(this.#deps, id, command, answer);
+    if (command.kind === "range") return new PendingRange(this.#deps, id, command, answer);
     return new PendingScan(this.#deps, id, command, answer);
   }
 

@@ -307,7 +307,11 @@ export function liveFallbacksOf(options: Omit<PlacementOptions, "strict">): read
 }
 
 /** Returns the live nodes: this node first, then by ascending latency. */
-function liveByLatency(nodes: readonly NodeId[], self: NodeId, liveness: LivenessView): NodeId[] {
+export function liveByLatency(
+  nodes: readonly NodeId[],
+  self: NodeId,
+  liveness: LivenessView,
+): NodeId[] {
   const live: NodeId[] = [];
   for (const node of nodes) {
     if (!liveness.isLive(node)) continue;

@@ -4,18 +4,20 @@
  */
 
 import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.ts";
-import { pageBytesTarget } from "../base/limits.ts";
 import type { KeyRead, StoreOutcome } from "../events.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { Message, MessageOf } from "../messages.ts";
-import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { digestOf } from "../versions/digest.ts";
-import type { Entry } from "../versions/versions.ts";
+import {
+  errorCodeOf,
+  type ReplicaDeps,
+  servePartitionPage,
+  serveRangePage,
+} from "./page-replica.ts";
 import { WriteReplies } from "./write-replies.ts";
 
 /** Read repairs are dropped while this many store operations are pending. */
 const repairBacklogMax = 512;
-const scanPageKeysMax = 1_000;
 
 /**
  * The reply to reads after startup, until the node has checked whether it missed a tombstone GC
@@ -40,11 +42,6 @@ interface AcceptedRead extends KeyRead {
 type Read = MessageOf<"read">;
 type ReadReply = MessageOf<"read-reply">;
 type Write = MessageOf<"write">;
-
-export interface ReplicaDeps extends NodeContext {
-  readonly replicaState: ReplicaStateView;
-  readonly watermarks: { isCurrent(partition: Partition): boolean };
-}
 
 export class ReplicaHandler {
   readonly #deps: ReplicaDeps;
@@ -72,7 +69,8 @@ export class ReplicaHandler {
     else if (message.kind === "read") this.#read(now, from, [message]);
     else if (message.kind === "write-batch") this.#write(from, message.writes);
     else if (message.kind === "write") this.#write(from, [message]);
-    else if (message.kind === "list") this.#serveScanPage(from, message);
+    else if (message.kind === "list") servePartitionPage(this.#deps, from, message);
+    else if (message.kind === "range") serveRangePage(this.#deps, from, message);
   }
 
   /** Serves a batch of reads: from data for this node's partitions, and otherwise from hints. */
@@ -188,39 +186,4 @@ export class ReplicaHandler {
       replies.endStoreOp();
     });
   }
-
-  #serveScanPage(
-    from: NodeId,
-    { request, partition, after, limit: requested }: MessageOf<"list">,
-  ): void {
-    const { effects, ring, replicaState, watermarks } = this.#deps;
-    const reply = (failure?: string, entries: readonly Entry[] = [], isEnd = true): void => {
-      const state = ring().holds(partition) ? replicaState.of(partition) : "rebuilding";
-      effects.send(from, {
-        kind: "list-reply",
-        request,
-        replicaState: state,
-        entries,
-        isEnd,
-        failure,
-      });
-    };
-    if (!ring().holds(partition)) reply("not-owner");
-    else if (!watermarks.isCurrent(partition)) reply("NOT_READY");
-    else {
-      const limit = Math.min(Math.max(1, requested), scanPageKeysMax);
-      const bytes = pageBytesTarget;
-      effects.store(
-        { kind: "list", partition, after, limit, bytes, isAwaited: true },
-        (outcome) => {
-          if (outcome.kind === "entries") reply(undefined, outcome.entries, outcome.isEnd);
-          else reply(errorCodeOf(outcome));
-        },
-      );
-    }
-  }
-}
-
-function errorCodeOf(outcome: StoreOutcome): string | undefined {
-  return outcome.kind === "failed" ? outcome.code : undefined;
 }

@@ -1,7 +1,9 @@
 /** Validates client commands before anything is sent or stored. */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Key } from "../base/key.ts";
+import type { KeyRange } from "../base/key-range.ts";
 import {
   bucketBytesMax,
   deadlineMsMax,
@@ -43,6 +45,8 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
       );
     case "scan":
       return validateScan(command, limits.partitions);
+    case "range":
+      return validateBounds(command.range) ?? validateLimit(command.limit);
     default:
       return unreachable(command);
   }
@@ -94,6 +98,17 @@ function validateScan(
     const range = `0..${partitions - 1}`;
     return failed("RANGE_INVALID", `partition ${partition} is out of range ${range}`);
   }
+  return validateLimit(limit);
+}
+
+/** An exclusive start or an inclusive end is sent as the key followed by a zero byte. */
+function validateBounds({ gte, lt }: KeyRange): Failed | undefined {
+  const length = Math.max(gte.length, lt?.length ?? 0) - 1;
+  if (length <= keyBytesMax) return undefined;
+  return failed("KEY_TOO_LARGE", `a bound is ${length} bytes, limit ${keyBytesMax}`);
+}
+
+function validateLimit(limit: number): Failed | undefined {
   if (Number.isInteger(limit) && limit >= 1) return undefined;
   return failed("RANGE_INVALID", `page limit must be at least 1, got ${limit}`);
 }

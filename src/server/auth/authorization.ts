@@ -6,7 +6,9 @@
 import { adminCommandEntry } from "../../core/admin/command-table.ts";
 import { isObject, tryParseJson } from "../../core/admin/handler.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
+import { hasPrefix, isWithinPrefix } from "../../core/base/key-range.ts";
 import { type Command, isWrite, opOf } from "../../core/commands.ts";
+import type { DataCommand } from "../../core/requests/validate.ts";
 
 export type Role = "read" | "write" | "admin";
 
@@ -46,9 +48,11 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
   if (command.kind === "admin") return authorizeAdminCommand(principal, command.name);
   if (principal.role === "read" && isWrite(command))
     return forbidden(`${principal.name} is read-only and may not ${opOf(command)}`);
-  return command.kind === "scan"
-    ? authorizeDataAccess(principal, "a scan of this prefix", command.bucket, command.prefix)
-    : authorizeDataAccess(principal, "access to this key", command.key.bucket, command.key.bytes);
+  if (principal.role === "newcomer") return forbidden("a joining node may not read or write data");
+  if (principal.scopes?.some((scope) => isWithinScope(command, scope)) !== false) return undefined;
+  // Name no command, because a put or delete is often refused at its preceding read.
+  const action = "key" in command ? "access to this key" : "a scan of this prefix";
+  return forbidden(`${principal.name} is limited to key prefixes that do not allow ${action}`);
 }
 
 function authorizeAdminCommand(principal: Principal, command: string): Failed | undefined {
@@ -90,21 +94,14 @@ function reportLimits(command: string, scopes: readonly Scope[]): object | undef
   return { only: scopes.map(({ bucket }) => bucket), usageOnly: whole.map(({ bucket }) => bucket) };
 }
 
-/** `action` names no command, because a put or delete is often refused at its preceding read. */
-function authorizeDataAccess(
-  { role, name, scopes }: Principal,
-  action: string,
-  bucket: string,
-  keyOrPrefix: Uint8Array,
-): Failed | undefined {
-  if (role === "newcomer") return forbidden("a joining node may not read or write data");
-  const allows = (scope: Scope) => scopeContains(scope, bucket, keyOrPrefix);
-  if (scopes === undefined || scopes.some(allows)) return undefined;
-  return forbidden(`${name} is limited to key prefixes that do not allow ${action}`);
+function isWithinScope(command: DataCommand, scope: Scope): boolean {
+  if (command.kind === "scan") return scopeContains(scope, command.bucket, command.prefix);
+  if (command.kind !== "range") return scopeContains(scope, command.key.bucket, command.key.bytes);
+  return command.bucket === scope.bucket && isWithinPrefix(command.range, scope.prefix);
 }
 
 export function scopeContains(scope: Scope, bucket: string, keyOrPrefix: Uint8Array): boolean {
-  return scope.bucket === bucket && scope.prefix.every((byte, i) => byte === keyOrPrefix[i]);
+  return scope.bucket === bucket && hasPrefix(keyOrPrefix, scope.prefix);
 }
 
 function forbidden(message: string): Failed {

@@ -1,7 +1,10 @@
 /** The route table of the `/v1` API. It drives both request handling and the OpenAPI document. */
-import { listKeys, readKey, writeKey } from "./key-handlers.ts";
+import { deleteBatch, entriesBody, getBatch, keysBody, putBatch } from "./batch-handlers.ts";
+import { bucketBody, createBucket } from "./bucket-handlers.ts";
+import { readKey, writeKey } from "./key-handlers.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
 import { parseQuery, type Query } from "./parameters.ts";
+import { deletePrefix, listKeys } from "./range-handlers.ts";
 import { jsonResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
 
@@ -47,10 +50,56 @@ const table: readonly ApiRoute[] = [
     path: "/v1/kv",
     op: "scan",
     operationId: "listKeys",
-    summary: "List keys in ring order",
-    parameters: ["prefix", "limit", "cursor", "bucket", "timeoutMs"],
+    summary: "List keys in key order",
+    parameters: [
+      ...(["prefix", "gt", "gte", "lt", "lte", "reverse", "limit", "cursor"] as const),
+      ...(["values", "details", "valueEncoding", "bucket", "timeoutMs"] as const),
+    ],
     responses: responses.list,
     handle: listKeys,
+  },
+  {
+    method: "DELETE",
+    path: "/v1/kv",
+    op: "delete",
+    operationId: "deletePrefix",
+    summary: "Delete the keys with a prefix",
+    parameters: ["prefix", "r", "w", "strict", "bucket", "timeoutMs"],
+    responses: responses.deletePrefix,
+    handle: deletePrefix,
+  },
+  {
+    method: "POST",
+    path: "/v1/batch/get",
+    op: "get",
+    operationId: "getBatch",
+    summary: "Read several keys",
+    parameters: ["r", "strict", "valueEncoding", "bucket", "timeoutMs"],
+    body: keysBody,
+    responses: responses.batch,
+    handle: getBatch,
+  },
+  {
+    method: "POST",
+    path: "/v1/batch/put",
+    op: "put",
+    operationId: "putBatch",
+    summary: "Write several keys",
+    parameters: ["r", "w", "strict", "ttlMs", "blind", "valueEncoding", "bucket", "timeoutMs"],
+    body: entriesBody,
+    responses: responses.batch,
+    handle: putBatch,
+  },
+  {
+    method: "POST",
+    path: "/v1/batch/delete",
+    op: "delete",
+    operationId: "deleteBatch",
+    summary: "Delete several keys",
+    parameters: ["r", "w", "strict", "bucket", "timeoutMs"],
+    body: keysBody,
+    responses: responses.batch,
+    handle: deleteBatch,
   },
   {
     method: "GET",
@@ -85,6 +134,17 @@ const table: readonly ApiRoute[] = [
     responses: responses.buckets,
     handle: async ({ operations }) =>
       jsonResponse(await operations.admin("bucket-list", { withData: true, withUsage: true })),
+  },
+  {
+    method: "PUT",
+    path: "/v1/buckets/{name}",
+    op: "admin",
+    operationId: "createBucket",
+    summary: "Create a bucket, unless it exists with the same settings",
+    parameters: [],
+    body: bucketBody,
+    responses: responses.createBucket,
+    handle: createBucket,
   },
   {
     method: "GET",

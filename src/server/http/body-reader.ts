@@ -23,11 +23,16 @@ export class BodyReader {
   #bufferedBytes = 0;
 
   /** Reads a whole body. Its memory counts towards the limit until `release` is called. */
-  read(id: RequestId, message: IncomingMessage, response: ServerResponse): Promise<Uint8Array> {
+  read(
+    id: RequestId,
+    message: IncomingMessage,
+    response: ServerResponse,
+    bytesMax = valueBytesMax,
+  ): Promise<Uint8Array> {
     if (message.destroyed) return Promise.reject(truncatedError());
     const { "content-length": declared, expect } = message.headers;
-    const lengthMax = declared === undefined ? valueBytesMax : Number(declared);
-    if (lengthMax > valueBytesMax) return Promise.reject(tooLargeError(`${lengthMax}`));
+    const lengthMax = declared === undefined ? bytesMax : Number(declared);
+    if (lengthMax > bytesMax) return Promise.reject(tooLargeError(`${lengthMax}`, bytesMax));
     if (expect?.toLowerCase() === "100-continue" && message.httpVersion === "1.1")
       response.writeContinue();
     return new Promise((resolve, reject) => {
@@ -59,7 +64,7 @@ export class BodyReader {
   #append(body: Body, chunk: Uint8Array, lengthMax: number): void {
     const length = body.length + chunk.length;
     if (length > lengthMax) {
-      body.abort(tooLargeError(`at least ${length}`));
+      body.abort(tooLargeError(`at least ${length}`, lengthMax));
       return;
     }
     if (length > body.buffer.length) {
@@ -89,7 +94,8 @@ function truncatedError(): ClusterError {
   return invalidArgument("the connection closed before the body was read");
 }
 
-function tooLargeError(bytes: string): ClusterError {
-  const problem = `value is ${bytes} bytes, over the limit of ${valueBytesMax}`;
-  return new ClusterError("VALUE_TOO_LARGE", `${problem}; split it across several keys`);
+function tooLargeError(bytes: string, bytesMax: number): ClusterError {
+  const [subject, parts] = bytesMax === valueBytesMax ? ["value", "keys"] : ["body", "requests"];
+  const problem = `${subject} is ${bytes} bytes, over the limit of ${bytesMax}`;
+  return new ClusterError("VALUE_TOO_LARGE", `${problem}; split it across several ${parts}`);
 }

@@ -1,12 +1,12 @@
-/** Handles GET, PUT and DELETE of one key, and the listing of keys. */
+/** Handles GET, PUT and DELETE of one key. */
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import { failedReadPrefix } from "../../core/requests/set.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { parseContext } from "../requests/operations.ts";
-import { listLimitDefault, type Query } from "./parameters.ts";
-import { percentDecode, percentEncode } from "./percent-encoding.ts";
-import { contentHeaders, jsonResponse, problemResponse, quote } from "./responses.ts";
+import type { Query } from "./parameters.ts";
+import { percentDecode } from "./percent-encoding.ts";
+import { contentHeaders, problemResponse, quote } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 
 /**
@@ -47,7 +47,7 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
   const key = operations.authorizeWrite(query.bucket ?? "", keyBytes, isDelete);
   const unsupported = refuseUnsupportedHeaders(message.headers);
   if (unsupported !== undefined) return unsupported;
-  const context = parseContextHeader(message.headers["everwrite-context"]);
+  const context = parseContextText(message.headers["everwrite-context"]);
   if (context !== undefined && query.blind)
     throw invalidArgument("pass either Everwrite-Context or blind=true, not both");
   // A DELETE also waits for its body, so that a truncated request has no effect.
@@ -55,7 +55,7 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
   const write = {
     key,
     value: isDelete ? undefined : body,
-    ttlMs: query.ttlMs === "Infinity" ? Number.POSITIVE_INFINITY : query.ttlMs,
+    ttlMs: ttlOf(query.ttlMs),
     hasCallerClosed: await hasCallerClosed(message),
   };
   const stored = await (context === undefined && !query.blind
@@ -69,13 +69,8 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
   return { status: 204, headers };
 }
 
-export async function listKeys(
-  { operations }: AuthenticatedRequest,
-  query: Query,
-): Promise<HttpResponse> {
-  const { bucket = "", prefix = noBytes, limit = listLimitDefault } = query;
-  const { keys, next = null } = await operations.scanPage({ bucket, prefix }, limit, query);
-  return jsonResponse({ keys: keys.map((key) => percentEncode(key)), next });
+export function ttlOf(ttlMs: Query["ttlMs"]): number | undefined {
+  return ttlMs === "Infinity" ? Number.POSITIVE_INFINITY : ttlMs;
 }
 
 function rethrowFailedRead(error: ClusterError): never {
@@ -94,7 +89,7 @@ function rethrowWithHttpRemedy(error: ClusterError): never {
 }
 
 /** The close is read one event-loop turn after a request that was queued with it. */
-async function hasCallerClosed({ socket }: IncomingMessage): Promise<boolean> {
+export async function hasCallerClosed({ socket }: IncomingMessage): Promise<boolean> {
   await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
   return socket.readableEnded || socket.destroyed;
 }
@@ -135,7 +130,7 @@ function refuseUnsupportedHeaders(headers: IncomingHttpHeaders): HttpResponse | 
   );
 }
 
-function parseContextHeader(header: string | string[] | undefined): Uint8Array | undefined {
+export function parseContextText(header: string | string[] | undefined): Uint8Array | undefined {
   if (header === undefined) return undefined;
   if (header === emptyContextText) return noBytes;
   if (header !== "") return parseContext(String(header));
@@ -143,6 +138,6 @@ function parseContextHeader(header: string | string[] | undefined): Uint8Array |
   throw new ClusterError("CONTEXT_INVALID", message);
 }
 
-function formatContext(context: Uint8Array | undefined): string {
+export function formatContext(context: Uint8Array | undefined): string {
   return context === undefined ? emptyContextText : Buffer.from(context).toString("base64url");
 }

@@ -1,7 +1,9 @@
 /** Generates the OpenAPI 3.1 document from the route table, and defines the response schemas. */
+import { z } from "zod";
 import { latencyBoundsMs } from "../../core/admin/activity.ts";
 import { keyBytesMax, valueBytesMax } from "../../core/base/limits.ts";
 import { releaseVersion } from "../../core/base/protocol-version.ts";
+import { jsonBodyBytesMax } from "./json-body.ts";
 import { describeParameter, type ParameterName } from "./parameters.ts";
 import { jsonResponse } from "./responses.ts";
 import type { Route } from "./route.ts";
@@ -10,6 +12,8 @@ export interface Operation extends Pick<Route, "method" | "path"> {
   readonly operationId: string;
   readonly summary: string;
   readonly parameters: readonly ParameterName[];
+  /** The schema of a JSON request body. */
+  readonly body?: z.ZodType;
   /** OpenAPI response objects by status, without the errors that every route can return. */
   readonly responses: object;
 }
@@ -92,6 +96,31 @@ const activitySample = object({
 });
 const clusterEvent = object({ time: integer, level: string, event: string, message: string });
 
+const applied = { type: "string", enum: ["no", "maybe", "yes"] };
+/** `values` replaces `value` if the key has differing siblings. */
+const content = { value: string, values: array(string) };
+const listedKey = object(
+  { key: string },
+  { ...content, bytes: integer, siblings: integer, expiresAt: integer },
+);
+const keyResult = object(
+  { key: string, status: { ...integer, description: "As for a request of this key alone." } },
+  {
+    ...content,
+    context: contextSchema,
+    ttlMs: { type: "number", description: "Omitted if the key does not expire." },
+    acks: integer,
+    degraded: boolean,
+    code: string,
+    detail: string,
+    applied,
+  },
+);
+const jsonBodyErrors = {
+  413: problem(`The body exceeds ${jsonBodyBytesMax} bytes.`),
+  415: problem("The body is not uncompressed application/json."),
+};
+
 export const responses = {
   read: {
     200: { description: "The value.", headers: readHeaders, content: rawBytes },
@@ -114,9 +143,31 @@ export const responses = {
   },
   list: {
     200: json("Percent-encoded keys. Pass `next` as `cursor` until it is null.", {
-      keys: array(string),
+      keys: array({ anyOf: [string, listedKey] }),
       next: { type: ["string", "null"] },
     }),
+  },
+  deletePrefix: {
+    200: json("The number of deleted keys.", { deleted: integer }),
+    413: problem("The request has a large body."),
+  },
+  batch: {
+    200: json("A result for each key, in order. `failed` counts those with a `code`.", {
+      results: array(keyResult),
+      failed: integer,
+    }),
+    ...jsonBodyErrors,
+  },
+  createBucket: {
+    200: json("The bucket.", {
+      name: string,
+      r: integer,
+      w: integer,
+      resolver: string,
+      ttlMs: integer,
+    }),
+    409: problem("The bucket exists with different settings."),
+    ...jsonBodyErrors,
   },
   status: {
     200: json(
@@ -205,6 +256,13 @@ const keyHeaderParameter = {
   description: "The percent-encoded key, instead of in the path, which a proxy may normalize.",
   schema: { type: "string", pattern: "^[!-~]+$" },
 };
+const nameParameter = {
+  name: "name",
+  in: "path",
+  required: true,
+  description: "The percent-encoded name of the bucket.",
+  schema: string,
+};
 const contextParameter = {
   name: "Everwrite-Context",
   in: "header",
@@ -215,9 +273,12 @@ const contextParameter = {
 export function describeOperation(operation: Operation): object {
   const { method, path, operationId, summary } = operation;
   const parameters = operation.parameters.map(describeParameter);
-  if (path.endsWith("{key}")) parameters.unshift(keyParameter, keyHeaderParameter);
-  if (method !== "GET") parameters.push(contextParameter);
-  const requestBody = method === "PUT" ? { content: rawBytes } : undefined;
+  const isKeyRoute = path.endsWith("{key}");
+  if (isKeyRoute) parameters.unshift(keyParameter, keyHeaderParameter);
+  if (isKeyRoute && method !== "GET") parameters.push(contextParameter);
+  if (path.endsWith("{name}")) parameters.unshift(nameParameter);
+  const rawBody = method === "PUT" ? { content: rawBytes } : undefined;
+  const requestBody = operation.body ? describeJsonBody(operation.body) : rawBody;
   return {
     operationId,
     summary,
@@ -225,6 +286,11 @@ export function describeOperation(operation: Operation): object {
     requestBody,
     responses: { ...commonErrors, ...operation.responses },
   };
+}
+
+function describeJsonBody(body: z.ZodType): object {
+  const { $schema: _dialect, ...schema } = z.toJSONSchema(body);
+  return { content: { "application/json": { schema } } };
 }
 
 /** Serves the document. It is built on the first request, so it includes routes added later. */
@@ -254,7 +320,6 @@ function buildDocument(routes: readonly Route[]): object {
     const head = op === "get" && { head: describeHead(operation) };
     paths[path] = { ...paths[path], [method.toLowerCase()]: operation, ...head };
   }
-  const applied = { type: "string", enum: ["no", "maybe", "yes"] };
   return {
     openapi: "3.1.0",
     info: { title: "Everwrite HTTP API", version: releaseVersion },

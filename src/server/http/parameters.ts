@@ -47,6 +47,15 @@ const flag = {
   rule: "true or false",
   code: "INVALID_ARGUMENT",
 } as const;
+const bound = {
+  decode: (bytes: Buffer) => bytes.toString("latin1"),
+  schema: z
+    .string()
+    .max(keyBytesMax)
+    .transform((text) => Buffer.from(text, "latin1")),
+  rule: `at most ${keyBytesMax} bytes`,
+  code: "KEY_TOO_LARGE",
+} as const;
 
 const parameters = {
   r: { ...quorum, purpose: "The read quorum" },
@@ -79,15 +88,20 @@ const parameters = {
     rule: `1 to ${bucketBytesMax} bytes of UTF-8 without control characters`,
     code: "INVALID_ARGUMENT",
   },
-  prefix: {
-    purpose: "List only the keys that start with these bytes",
-    decode: (bytes) => bytes.toString("latin1"),
-    schema: z
-      .string()
-      .max(keyBytesMax)
-      .transform((text) => Buffer.from(text, "latin1")),
-    rule: `at most ${keyBytesMax} bytes`,
-    code: "KEY_TOO_LARGE",
+  prefix: { ...bound, purpose: "Only the keys that start with these bytes" },
+  gt: { ...bound, purpose: "Only the keys above this one. Ignored with gte" },
+  gte: { ...bound, purpose: "Only the keys from this one" },
+  lt: { ...bound, purpose: "Only the keys below this one. Ignored with lte" },
+  lte: { ...bound, purpose: "Only the keys up to this one" },
+  reverse: { ...flag, purpose: "List the keys in descending order" },
+  values: { ...flag, purpose: "List each key as an object, with its value" },
+  details: { ...flag, purpose: "List each key as an object, with its size and expiry time" },
+  valueEncoding: {
+    purpose: "The form of values in JSON",
+    decode: String,
+    schema: z.enum(["base64", "utf8"]).default("base64"),
+    rule: "base64 or utf8",
+    code: "INVALID_ARGUMENT",
   },
   limit: {
     purpose: "The maximum number of keys in the page",

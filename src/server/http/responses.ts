@@ -23,6 +23,7 @@ const statusByCode: Partial<Record<ClusterCode, number>> = {
   NOT_FOUND: 404,
   ROUTE_UNKNOWN: 404,
   TOO_MANY_SIBLINGS: 409,
+  BUCKET_EXISTS: 409,
   VALUE_TOO_LARGE: 413,
   HOST_REFUSED: 421,
 };
@@ -30,14 +31,17 @@ const statusByCode: Partial<Record<ClusterCode, number>> = {
 /** Other errors map by kvctl's exit code: 2 is bad usage, 6 is unavailable and 7 is a timeout. */
 const statusByExitCode: Partial<Record<number, number>> = { 2: 400, 6: 503, 7: 504 };
 
+export function statusOf(code: ClusterCode): number {
+  return statusByCode[code] ?? statusByExitCode[clusterCodes[code].exit] ?? 500;
+}
+
 /** Builds an RFC 9457 error response. */
 export function problemResponse(
   error: Pick<ClusterError, "code" | "message"> & Partial<Pick<ClusterError, "applied">>,
   extra: Partial<Pick<HttpResponse, "status" | "headers">> = {},
 ): HttpResponse {
   const { code, message: detail, applied = "no" } = error;
-  const status =
-    extra.status ?? statusByCode[code] ?? statusByExitCode[clusterCodes[code].exit] ?? 500;
+  const status = extra.status ?? statusOf(code);
   const headers = { ...extra.headers, ...contentHeaders("application/problem+json") };
   if (status === 401) headers["WWW-Authenticate"] = "Bearer";
   if (status === 503) headers["Retry-After"] = "1";

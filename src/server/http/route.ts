@@ -15,8 +15,8 @@ export interface HttpRequest {
 export interface AuthenticatedRequest extends HttpRequest {
   readonly principal: Principal;
   readonly operations: Operations;
-  /** Reads the whole body. Rejects if it is oversized or truncated. */
-  readBody(): Promise<Uint8Array>;
+  /** Reads the whole body. Rejects if it is truncated, or over `bytesMax` (default: a value's limit). */
+  readBody(bytesMax?: number): Promise<Uint8Array>;
 }
 
 export interface HttpResponse {
@@ -30,7 +30,7 @@ export interface HttpResponse {
 
 interface RouteBase {
   /** A GET route also serves HEAD. */
-  readonly method: "GET" | "PUT" | "DELETE";
+  readonly method: "GET" | "PUT" | "POST" | "DELETE";
   /** An exact path, or a prefix and a placeholder for the rest, as in `/v1/kv/{key}`. */
   readonly path: string;
   /** The operation under which the request metrics count this route. Default: not counted. */

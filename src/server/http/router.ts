@@ -21,7 +21,7 @@ import { BodyReader } from "./body-reader.ts";
 import { checkHost, checkOrigin } from "./browser-guards.ts";
 import { applyPreconditions } from "./preconditions.ts";
 import { problemResponse, quote } from "./responses.ts";
-import type { HttpResponse, Route } from "./route.ts";
+import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
 
 interface RouterDeps {
   readonly auth: Pick<Authenticator, "authenticateClient" | "requiresClientAuth">;
@@ -74,7 +74,7 @@ export class Router {
     const startedAt = performance.now();
     const match = this.#match(message);
     const id = ++this.#lastRequestId;
-    const readBody = () => this.#bodies.read(id, message, response);
+    const readBody = (bytesMax?: number) => this.#bodies.read(id, message, response, bytesMax);
     const { requests, stats } = this.#deps;
     requests.hold();
     let result: HttpResponse;
@@ -113,7 +113,7 @@ export class Router {
   #dispatch(
     match: Match,
     message: IncomingMessage,
-    readBody: () => Promise<Uint8Array>,
+    readBody: AuthenticatedRequest["readBody"],
     connection: TrackedConnection,
   ): HttpResponse | Promise<HttpResponse> {
     const { auth, requests, insecure, advertisedName } = this.#deps;

@@ -1,7 +1,7 @@
 /**
  * Listing cursors. A page can end at a key outside the listed bucket and prefix, which the caller
  * may not be allowed to see, so cursors are encrypted with AES-256-GCM. The cipher key is derived
- * from the cluster's context key, the bucket and the prefix: any node can resume the same listing.
+ * from the cluster's context key, the bucket and the range: any node can resume the same listing.
  *
  * Layout: nonce, tag, ciphertext. Plaintext: partition (u16), bucket length (u8), key length (u16),
  * bucket, key, padding.
@@ -10,7 +10,6 @@ import { createCipheriv, createDecipheriv, createHmac, randomBytes } from "node:
 import { type Key, keyOf } from "../../core/base/key.ts";
 import { bucketBytesMax, keyBytesMax } from "../../core/base/limits.ts";
 import type { MacKey } from "../../core/protocol/signed-context.ts";
-import { invalidArgument } from "../../errors.ts";
 import { type Scope, scopeContains } from "../auth/authorization.ts";
 import type { MacKeys } from "../auth/context-keys.ts";
 
@@ -20,13 +19,18 @@ export interface ListPosition {
   readonly after: Key | undefined;
 }
 
+export interface CursorScope extends Scope {
+  /** Identifies the bounds and the direction of a listing in key order. */
+  readonly range?: string;
+}
+
 const nonceBytes = 12;
 const tagBytes = 16;
 const headerBytes = 5;
 
 export function encryptCursor(
   { partition, after }: ListPosition,
-  scope: Scope,
+  scope: CursorScope,
   [signingKey]: MacKeys,
 ): string {
   const bucket = Buffer.from(after?.bucket ?? "");
@@ -45,7 +49,12 @@ export function encryptCursor(
   return Buffer.concat([nonce, cipher.getAuthTag(), ...ciphertext]).toString("base64url");
 }
 
-export function decryptCursor(cursor: string, scope: Scope, keys: MacKeys): ListPosition {
+/** Returns undefined if the cursor is not from a listing with this scope. */
+export function decryptCursor(
+  cursor: string,
+  scope: CursorScope,
+  keys: MacKeys,
+): ListPosition | undefined {
   for (const macKey of keys) {
     const plaintext = tryDecrypt(Buffer.from(cursor, "base64url"), cipherKey(macKey, scope));
     if (plaintext === undefined) continue;
@@ -57,9 +66,7 @@ export function decryptCursor(cursor: string, scope: Scope, keys: MacKeys): List
       after: key.length === 0 ? undefined : keyOf(bucket, key),
     };
   }
-  throw invalidArgument(
-    "invalid cursor; pass the `next` of a page with the same bucket and prefix",
-  );
+  return undefined;
 }
 
 function tryDecrypt(bytes: Buffer, key: Buffer): Buffer | undefined {
@@ -74,6 +81,8 @@ function tryDecrypt(bytes: Buffer, key: Buffer): Buffer | undefined {
   }
 }
 
-function cipherKey({ bytes }: MacKey, { bucket, prefix }: Scope): Buffer {
-  return createHmac("sha256", bytes).update(`list cursor\0${bucket}\0`).update(prefix).digest();
+function cipherKey({ bytes }: MacKey, { bucket, prefix, range }: CursorScope): Buffer {
+  const hmac = createHmac("sha256", bytes);
+  if (range !== undefined) return hmac.update(`range cursor\0${bucket}\0${range}`).digest();
+  return hmac.update(`list cursor\0${bucket}\0`).update(prefix).digest();
 }

@@ -3,9 +3,11 @@
  * The node does the client's work for them: it validates keys, creates operation IDs and resolves
  * siblings. Each function rejects with a ClusterError.
  */
-import { dateNow, performance } from "../../../native-free-engine/base/real-timers.ts";
+
+import { dateNow, performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import { deleteScannedKeys } from "../../client/clear.ts";
 import { Context } from "../../client/context.ts";
-import { checkedKey, deadlineAfter, toWireTtl } from "../../client/input.ts";
+import { checkedKey, toWireTtl } from "../../client/input.ts";
 import { newOperation } from "../../client/operation-ids.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../client/results.ts";
 import { statusJson } from "../../client/status-json.ts";
@@ -13,12 +15,13 @@ import type { AdminCommandName, AdminReply } from "../../core/admin/command-tabl
 import type { Failed } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import { deadlineMsDefault, requestsPerBatchMax } from "../../core/base/limits.ts";
-import type { Command, PutCommand, SendTime } from "../../core/commands.ts";
+import type { Command, CommandOf, PutCommand, ResultOf, SendTime } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
-import { ClusterError, isClusterCode } from "../../errors.ts";
-import type { Caller, Scope } from "../auth/authorization.ts";
-import { decryptCursor, encryptCursor } from "./list-cursor.ts";
+import type { Entry } from "../../core/versions/versions.ts";
+import { ClusterError, isClusterCode, isClusterError } from "../../errors.ts";
+import type { Caller } from "../auth/authorization.ts";
+import { type Listing, type ListingPage, listPage } from "./key-listing.ts";
 import type { RequestService, SignedResult } from "./request-service.ts";
 
 export interface CallOptions {
@@ -57,8 +60,12 @@ interface SuccessKinds {
   get: "found";
   put: "stored";
   scan: "page";
+  range: "page";
   admin: "answer";
 }
+
+const deletesPerBatch = 128;
+const overloadRetryMs = 50;
 
 /** The operations of one authenticated caller. */
 export class Operations {
@@ -76,17 +83,8 @@ export class Operations {
     const deadlineMs = timeoutMsOf(options);
     const get = { kind: "get", key, r, strict, deadlineMs, trace: false } as const;
     const { result, context } = await this.#execute(get);
-    const { values, written } = result;
-    const ring = this.#requests.node.ring();
-    const resolver = values.length > 1 ? findBucketResolver(ring, bucket) : undefined;
-    const value =
-      resolver?.(writtenValues(result)) ?? (areAllEqual(values) ? values[0] : undefined);
-    if (values.length === 0 || !result.expiries)
-      return { result, context, value, ttlMs: undefined };
-    const expiries = result.expiries.map((time) => time || Number.POSITIVE_INFINITY);
-    const isLww = findBucket(ring, bucket)?.resolver === "lww";
-    const expiresAt = expiryOf({ values, written, expiries }, isLww);
-    return { result, context, value, ttlMs: Math.max(1, expiresAt - dateNow()) };
+    const { value, expiresAt } = this.#resolve(bucket, result);
+    return { result, context, value, ttlMs: expiresAt && Math.max(1, expiresAt - dateNow()) };
   }
 
   /** Reads the keys in batches. Returns a result for each, in input order, and never rejects. */
@@ -95,7 +93,9 @@ export class Operations {
     keys: readonly Uint8Array[],
     options: CallOptions,
   ): Promise<PromiseSettledResult<Read>[]> {
-    return this.#runBatches(keys, (key) => this.get(bucket, key, options));
+    return this.#runBatches(keys, (key) =>
+      retryIfOverloaded(() => this.get(bucket, key, options), options),
+    );
   }
 
   /**
@@ -111,12 +111,21 @@ export class Operations {
     const lastWrites = new Map<string, Promise<unknown>>();
     return this.#runBatches(entries, async ({ key: keyBytes, context, ...fields }) => {
       const write = { ...fields, key: checkedKey(bucket, keyBytes) };
-      const run = () =>
+      const attempt = () =>
         context === undefined ? this.overwrite(write, options) : this.put(write, context, options);
+      const run = () => retryIfOverloaded(attempt, options);
       const name = toMapKey(write.key);
       const stored = lastWrites.get(name)?.then(run, run) ?? run();
       lastWrites.set(name, stored);
       return stored;
+    });
+  }
+
+  /** Deletes the keys as the client's `clear` does, and returns their number. */
+  deleteAll(keys: AsyncIterable<Key>, options: CallOptions): Promise<number> {
+    return deleteScannedKeys(keys, deletesPerBatch, async (key) => {
+      const attempt = () => this.overwrite({ key, value: undefined }, options);
+      return (await retryIfOverloaded(attempt, options)).result;
     });
   }
 
@@ -156,43 +165,18 @@ export class Operations {
     return isSuperseded ? { result: stored.result, context: undefined } : stored;
   }
 
-  /** Fills a page of keys from consecutive partitions. `next` is the cursor of the next page. */
-  async scanPage(
-    scope: Scope,
-    limit: number,
-    options: CallOptions & { readonly cursor?: string | undefined },
-  ): Promise<{ keys: Uint8Array[]; next: string | undefined }> {
-    const { cursor } = options;
-    const timeoutMs = timeoutMsOf(options);
-    const { node } = this.#requests;
-    const { activeKeys } = node.contextKeys;
-    const partitions = node.ring().owners.length;
-    const remainingMs = deadlineAfter(timeoutMs);
-    // Return a short page after half the timeout, so that a rare prefix still makes progress.
-    const stopAt = performance.now() + timeoutMs / 2;
-    let { partition, after } =
-      cursor === undefined
-        ? { partition: 0, after: undefined }
-        : decryptCursor(cursor, scope, activeKeys);
-    const keys: Uint8Array[] = [];
-    do {
-      const { result } = await this.#execute({
-        kind: "scan",
-        partition,
-        after,
-        limit: limit - keys.length,
-        ...scope,
-        deadlineMs: remainingMs(),
-      });
-      for (const { key } of result.entries) keys.push(key.bytes);
-      after = result.next;
-      if (after === undefined) partition += 1;
-    } while (partition < partitions && keys.length < limit && performance.now() < stopAt);
-    const isLast = partition >= partitions;
-    return {
-      keys,
-      next: isLast ? undefined : encryptCursor({ partition, after }, scope, activeKeys),
-    };
+  listPage(listing: Omit<Listing, "timeoutMs"> & CallOptions): Promise<ListingPage> {
+    const read = async (command: CommandOf<"scan" | "range">) =>
+      (await this.#execute(command)).result;
+    return listPage(this.#requests.node, read, { ...listing, timeoutMs: timeoutMsOf(listing) });
+  }
+
+  /** Resolves the siblings of a listed key as `get` would. */
+  resolveEntry({ key, versions: { siblings } }: Entry) {
+    const values = siblings.map(({ value }) => value);
+    const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
+    const expiries = siblings.map(({ expiresAt }) => expiresAt);
+    return { values, ...this.#resolve(key.bucket, { values, written, expiries }) };
   }
 
   async admin<Name extends AdminCommandName>(
@@ -207,6 +191,18 @@ export class Operations {
   /** Returns what `kvctl status --json` prints. */
   async status(): Promise<object> {
     return statusJson(await this.admin("status"));
+  }
+
+  /** `expiresAt` is Infinity for never, and undefined if the key is absent or the replicas did not say. */
+  #resolve(bucket: string, found: Pick<ResultOf<"found">, "values" | "written" | "expiries">) {
+    const { values, written } = found;
+    const ring = this.#requests.node.ring();
+    const resolver = values.length > 1 ? findBucketResolver(ring, bucket) : undefined;
+    const value = resolver?.(writtenValues(found)) ?? (areAllEqual(values) ? values[0] : undefined);
+    if (values.length === 0 || !found.expiries) return { value, expiresAt: undefined };
+    const expiries = found.expiries.map((time) => time || Number.POSITIVE_INFINITY);
+    const isLww = findBucket(ring, bucket)?.resolver === "lww";
+    return { value, expiresAt: expiryOf({ values, written, expiries }, isLww) };
   }
 
   /** Runs one batch at a time, so that a long list does not overload the coordinator. */
@@ -246,6 +242,20 @@ export class Operations {
 /** Decodes the base64url form of a signed context. Throws CONTEXT_INVALID. */
 export function parseContext(text: string): Uint8Array {
   return Context.parse(text).bytes;
+}
+
+/** A busy node may admit only part of a batch. Its other keys wait, as they would in a client. */
+async function retryIfOverloaded<T>(attempt: () => Promise<T>, options: CallOptions): Promise<T> {
+  const giveUpAt = performance.now() + timeoutMsOf(options) / 2;
+  for (;;) {
+    try {
+      return await attempt();
+    } catch (error) {
+      const isRefused = isClusterError(error, "OVERLOADED") && error.applied === "no";
+      if (!isRefused || performance.now() >= giveUpAt) throw error;
+      await new Promise((resolve) => setTimeout(resolve, overloadRetryMs));
+    }
+  }
 }
 
 function timeoutMsOf({ timeoutMs = deadlineMsDefault }: CallOptions): number {

@@ -117,7 +117,7 @@ describe("the decoder rejects", () => {
 
   test("an unknown kind", () => {
     expect(decodeOutcome(0x7f)).toBe("1: unknown message kind 127");
-    expect(decodeOutcome(0x09, 0)).toBe("1: unknown message kind 9");
+    expect(decodeOutcome(0x0f, 0)).toBe("1: unknown message kind 15");
   });
 
   test("another version of the protocol", () => {

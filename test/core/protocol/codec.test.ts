@@ -74,7 +74,7 @@ test("a message sent to several peers decodes identically at any frame offset", 
   );
   fc.assert(
     fc.property(several, messages, (sends, any) => {
-      const writers = [new FrameWriter(), new FrameWriter(), new FrameWriter()];
+      const writers = [new FrameWriter(3), new FrameWriter(3), new FrameWriter(3)];
       const sent: Message[][] = [[], [], []];
       for (const [to, which] of sends) {
         writers[to]?.add(any[which] as Message);
@@ -103,6 +103,8 @@ test("scans and repairs use the bulk lane, separate from requests and control me
   expect(bulk).toEqual([
     "list",
     "list-reply",
+    "range",
+    "range-reply",
     "hints",
     "hints-reply",
     "no-hints",

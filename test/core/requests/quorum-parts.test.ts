@@ -7,6 +7,8 @@ import { HedgeBudget } from "../../../src/core/base/hedge-budget.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
+import { matchesFilter } from "../../../src/core/base/scan-filter.ts";
+import { compareKeys, mergePages } from "../../../src/core/requests/merge-pages.ts";
 import {
   currentOwnersBit,
   liveFallbacksOf,
@@ -15,7 +17,6 @@ import {
   readCandidatesOf,
   tallyOf,
 } from "../../../src/core/requests/placement.ts";
-import { compareKeys, mergePages } from "../../../src/core/requests/scan.ts";
 import { TimerWheel } from "../../../src/core/requests/timer-wheel.ts";
 import { Trace } from "../../../src/core/requests/trace.ts";
 import { toFoundResult, withoutHidden } from "../../../src/core/requests/visible.ts";
@@ -204,7 +205,11 @@ test("the hedge budget allows 1 hedge per 20 reads, with bursts of 16", () => {
 
 describe("scan pages", () => {
   const keys = Array.from({ length: 40 }, (_, i) => keyNamed(`key${i}`)).sort(compareKeys);
-  const spec = { bucket: "", prefix: new Uint8Array(0), limit: 100, now: 1_000, resolver };
+  const spec = { order: compareKeys, limit: 100, now: 1_000, resolverOf: () => resolver };
+  const only = (bucket: string, prefix = "") => ({
+    ...spec,
+    isWanted: (key: Key) => matchesFilter(key, { bucket, prefix: Buffer.from(prefix) }),
+  });
   const name = ({ key }: { key: Key }) => new TextDecoder().decode(key.bytes);
   const listReply = (list: readonly Key[], isEnd: boolean, versions = versionsWith("v", 1)) => ({
     entries: list.map((key) => ({ key, versions })),
@@ -216,6 +221,14 @@ describe("scan pages", () => {
     expect(page.entries.map(({ key }) => key)).toEqual(keys.slice(0, 10));
     expect(page.next).toBe(keys[9]);
     expect(mergePages([listReply(keys, true), listReply(keys, true)], spec).next).toBeUndefined();
+  });
+
+  test("end where a replica stopped, even if it sent no entry", () => {
+    const page = mergePages(
+      [{ ...listReply([], false), scannedTo: keys[4] }, listReply(keys, true)],
+      spec,
+    );
+    expect([page.entries.length, page.next]).toEqual([5, keys[4]]);
   });
 
   test("stop at the limit and resume without gaps or duplicates", () => {
@@ -239,7 +252,7 @@ describe("scan pages", () => {
     const [marked, plain] = [keyOf("\ufefforders", bytes), keyOf("orders", bytes)];
     const stored = [marked, plain, { ...marked, bucket: "orders" }].sort(compareKeys);
     for (const key of [marked, plain]) {
-      const page = mergePages([listReply(stored, true)], { ...spec, bucket: key.bucket });
+      const page = mergePages([listReply(stored, true)], only(key.bucket));
       expect(page.entries.map((entry) => entry.key)).toEqual([key]);
     }
   });
@@ -271,7 +284,7 @@ describe("scan pages", () => {
       { entries: [{ key: keyNamed("a3"), versions: old }], isEnd: true },
     ];
     for (const { entries } of lists) entries.sort((a, b) => compareKeys(a.key, b.key));
-    const page = mergePages(lists, { ...spec, prefix: new TextEncoder().encode("a") });
+    const page = mergePages(lists, only("", "a"));
     expect(page.entries.map(name)).toEqual(["a1"]);
     expect(page.entries[0]?.versions).toEqual(merge(first, sibling));
   });

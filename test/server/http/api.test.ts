@@ -126,7 +126,7 @@ test("a bucket's resolver and TTL apply, and ttlMs overrides the TTL", async () 
   expect(await ttl()).toBe(Number.POSITIVE_INFINITY);
 });
 
-test("a listing that alternates between nodes gives each key once, in ring order", async () => {
+test("a listing that alternates between nodes gives each key once, in key order", async () => {
   await client.setMany(Array.from({ length: 50 }, (_, i) => [`list é/+${i}`, ""] as const));
   const expected: string[] = [];
   for await (const key of client.keys({ prefix: "list ", keyEncoding: "utf8" }))

@@ -148,8 +148,7 @@ test("replacing the CA disconnects clients with its certificates", async () => {
 
 test("scan positions reveal no key outside a token's prefix", async () => {
   const client = await fixture.connect(node, { token: writer, tls: { ca } });
-  // Large values make the replica's pages end at keys outside the prefix.
-  for (let i = 0; i < 100; i++) await client.put(`secret/${i}`, Buffer.alloc(70_000));
+  await client.putMany(Array.from({ length: 100 }, (_, i) => [`secret/${i}`, ""]));
   for (let i = 0; i < 20; i++) await client.put(`cart/${i}`, "");
   const listed: string[] = [];
   for (let cursor = ""; ; ) {
@@ -166,11 +165,34 @@ test("scan positions reveal no key outside a token's prefix", async () => {
   const respond = vi.spyOn(ClientConnection.prototype, "respond");
   const scoped = await fixture.connect(node, { token: carts, tls: { ca } });
   const scanned: string[] = [];
-  for await (const key of scoped.keys({ prefix: "cart/", keyEncoding: "utf8" })) scanned.push(key);
+  for (let cursor: string | undefined; scanned.length < listed.length; ) {
+    const page = scoped.keys({ prefix: "cart/", keyEncoding: "utf8", limit: 3, cursor });
+    for await (const key of page) scanned.push(key);
+    cursor = page.cursor;
+  }
   const positions = respond.mock.calls.flatMap(([, result]) =>
     result.kind === "page" && result.next ? [Buffer.from(result.next.bytes).toString()] : [],
   );
   respond.mockRestore();
   expect(scanned).toEqual(listed);
   expect(new Set(positions.map((key) => key.split("/")[0]))).toEqual(new Set(["cart"]));
+});
+
+test("a token cannot read or delete outside its prefix through ranges and batches", async () => {
+  const options = withToken(carts);
+  const outcomeOf = async (line: string) => (await send(node, line, options)).outcome;
+  expect(await outcomeOf("GET /v1/kv?gte=cart/1&lte=cart/5")).toBe("200");
+  for (const query of [
+    "gte=cart/",
+    "gt=car&lt=cart/5",
+    "gte=cart/&lte=cart0",
+    "prefix=cart/&bucket=b",
+  ])
+    expect(await outcomeOf(`GET /v1/kv?${query}`), query).toBe("403 FORBIDDEN");
+  expect(await outcomeOf("DELETE /v1/kv?prefix=car")).toBe("403 FORBIDDEN");
+  expect(await outcomeOf("PUT /v1/buckets/mine")).toBe("403 FORBIDDEN");
+  const headers = { ...options.headers, "content-type": "application/json" };
+  const body = JSON.stringify({ keys: ["cart/none", "secret/1"] });
+  const { results } = (await send(node, "POST /v1/batch/get", { ...options, headers, body })).json;
+  expect(results.map(({ status }) => status)).toEqual([404, 403]);
 });

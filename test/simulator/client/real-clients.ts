@@ -1,7 +1,9 @@
 /** The real clients of a randomized run. */
+
 import type { Random } from "../../../src/core/base/random.ts";
 import { randomStream } from "../faults/schedule.ts";
 import type { ClientNetwork } from "./client-network.ts";
+import { Listings, listedBucket } from "./listings.ts";
 import {
   CallOrder,
   LastWriteWins,
@@ -45,6 +47,7 @@ export class RealClients {
       await this.#connect("session"),
     ];
     await network.settle(lww.client.createBucket(lwwBucket, { resolver: "lww" }));
+    await network.settle(lww.client.createBucket(listedBucket, { r: 1 }));
     await network.cluster.pollUntil(() => network.cluster.isStable, 10_000);
     const lastWriteWins = new LastWriteWins(lww);
     const callOrder = new CallOrder(order, rival.client);
@@ -53,6 +56,7 @@ export class RealClients {
       callOrder,
       new SessionReads(session),
       new MultiKeyCalls(rival),
+      new Listings(session),
     ];
     await lastWriteWins.overtakeTimedOutWrite();
     if (this.#seed % 4 === 3) await lastWriteWins.overtakeHedgedWrite();

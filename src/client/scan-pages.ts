@@ -1,0 +1,155 @@
+/** Fetches the pages of a scan: in key order from the nodes' key indexes, or in token order. */
+
+import { type Key, partitionOf } from "../core/base/key.ts";
+import { type KeyRange, rangeAfter } from "../core/base/key-range.ts";
+import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
+import type { Command, ResultOf } from "../core/commands.ts";
+import type { RingState } from "../core/ring/ring-state.ts";
+import type { Entry } from "../core/versions/versions.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
+import type { CallRequest } from "./call.ts";
+import type { CallDispatcher } from "./call-dispatcher.ts";
+import { unexpectedReplyError } from "./results.ts";
+
+export interface ClientDeps {
+  readonly calls: CallDispatcher;
+  readonly timeoutMs: number;
+  ring(): RingState | undefined;
+}
+
+/** The validated options of a scan. */
+export interface ScanSpec {
+  /** The bucket to scan, or undefined for all buckets. */
+  readonly bucket: string | undefined;
+  /** If true, each page lists one entry per bucket and no values. Only for scans of all buckets. */
+  readonly namesOnly?: boolean;
+  /** If true, each page is read from every owner. Only for scans of all buckets. */
+  readonly allOwners?: boolean | undefined;
+  /** Asks the node to omit values. A protocol 1 node sends them anyway. */
+  readonly keysOnly?: boolean;
+  /** How many times a page that timed out is requested again. Default 0. */
+  readonly retries?: number;
+  /** The key after which the scan resumes. */
+  readonly after?: Key | undefined;
+  readonly prefix: Uint8Array;
+  /** The keys that match the prefix and the bounds. */
+  readonly range: KeyRange;
+  readonly reverse: boolean;
+  /** True if the scan has bounds or is reversed, so that token order cannot serve it. */
+  readonly needsKeyOrder: boolean;
+  readonly limit: number;
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** Yields at most `limit` entries in all. */
+export type Pages = AsyncGenerator<readonly Entry[]>;
+type Page = ResultOf<"page">;
+
+const prefetchPartitions = 8;
+
+/** Yields a bucket's pages in key order. Fetches the next page while the caller reads one. */
+export async function* keyOrderPages({ calls }: ClientDeps, scan: ScanSpec, bucket: string): Pages {
+  const { reverse, keysOnly = false } = scan;
+  let remaining = scan.limit;
+  const fetchPage = (after: Key | undefined): Promise<Page> => {
+    const range = after === undefined ? scan.range : rangeAfter(scan.range, after.bytes, reverse);
+    const limit = Math.min(remaining, pageKeysMax);
+    const command = {
+      kind: "range",
+      bucket,
+      range,
+      reverse,
+      keysOnly,
+      limit,
+      deadlineMs: 0,
+    } as const;
+    return prefetch(requestPage(calls, scan, command, undefined));
+  };
+  let pending = remaining > 0 ? fetchPage(scan.after) : undefined;
+  while (pending !== undefined) {
+    const { entries, next } = await pending;
+    remaining -= entries.length;
+    pending = next !== undefined && remaining > 0 ? fetchPage(next) : undefined;
+    yield entries;
+  }
+}
+
+/**
+ * Yields the pages of all partitions. While the client has spare capacity, it prefetches the first
+ * page of the next partitions. Prefetching makes a scan of 600 keys four times as fast.
+ */
+export async function* tokenOrderPages({ calls, ring }: ClientDeps, scan: ScanSpec): Pages {
+  const partitions = ring()?.owners.length ?? partitionsDefault;
+  // A scan with a limit may end early, so it does not prefetch.
+  const prefetchMax = scan.limit === Number.POSITIVE_INFINITY ? prefetchPartitions : 1;
+  const firstPages: Promise<Page>[] = [];
+  let remaining = scan.limit;
+  const firstPartition = scan.after === undefined ? 0 : partitionOf(scan.after, partitions);
+  let nextToFetch = firstPartition;
+  const fetchPage = (partition: number, after: Key | undefined): Promise<Page> => {
+    const command = pageCommand(scan, partition, Math.min(remaining, pageKeysMax), after);
+    const position = { high: partition * (0x100000000 / partitions) };
+    return prefetch(requestPage(calls, scan, command, position));
+  };
+  for (let partition = firstPartition; partition < partitions && remaining > 0; partition++) {
+    const end = Math.min(partitions, partition + prefetchMax);
+    while (nextToFetch < end && (nextToFetch === partition || calls.hasSpareCapacity)) {
+      firstPages.push(
+        fetchPage(nextToFetch, nextToFetch === firstPartition ? scan.after : undefined),
+      );
+      nextToFetch += 1;
+    }
+    let pending = firstPages.shift();
+    while (pending !== undefined) {
+      const { entries, next } = await pending;
+      remaining -= entries.length;
+      pending = next !== undefined && remaining > 0 ? fetchPage(partition, next) : undefined;
+      yield entries;
+    }
+  }
+}
+
+/** Prevents an unhandled rejection if the scan ends before the page is awaited. */
+function prefetch(page: Promise<Page>): Promise<Page> {
+  page.catch(() => undefined);
+  return page;
+}
+
+function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: Key): Command {
+  const { bucket, prefix, namesOnly, keysOnly, allOwners } = scan;
+  if (bucket !== undefined) {
+    return { kind: "scan", partition, after, limit, bucket, prefix, keysOnly, deadlineMs: 0 };
+  }
+  const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
+  const cursor = after && { bucket: after.bucket, key: hex(after.bytes) };
+  const args = { partition, after: cursor, limit, prefix: hex(prefix), namesOnly, allOwners };
+  return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };
+}
+
+export async function requestPage(
+  calls: CallDispatcher,
+  { timeoutMs, signal, retries = 0 }: Pick<ScanSpec, "timeoutMs" | "signal" | "retries">,
+  command: Command,
+  position: CallRequest["position"],
+): Promise<Page> {
+  const request = { command, position, signedContext: undefined, preferred: 0, timeoutMs, signal };
+  for (let attempt = 0; ; attempt++) {
+    try {
+      const { result } = await calls.run(request);
+      if (result.kind !== "page") throw unexpectedReplyError(result);
+      return result;
+    } catch (error) {
+      if (attempt >= retries || !isClusterError(error, "READ_TIMEOUT")) throw toPageError(error);
+    }
+  }
+}
+
+/** Returns PROTOCOL_UNSUPPORTED if the node does not know `scan-buckets`, and otherwise `cause`. */
+function toPageError(cause: unknown): unknown {
+  if (!isClusterError(cause, "INVALID_ARGUMENT")) return cause;
+  if (!cause.message.includes("there is no command")) return cause;
+  const message =
+    "a node is too old to scan all buckets; upgrade it or connect to an upgraded node";
+  return new ClusterError("PROTOCOL_UNSUPPORTED", message, { cause });
+}

@@ -1,0 +1,80 @@
+/** Merges the pages that several replicas returned for one listing. */
+
+import { compare } from "../../../native-free-engine/base/bytes.ts";
+import type { Millis } from "../base/ids.ts";
+import { hasOwnToken, type Key } from "../base/key.ts";
+import type { BucketResolver } from "../ring/ring-state.ts";
+import { mergerFor } from "../versions/lww-merge.ts";
+import { type Entry, noVersions } from "../versions/versions.ts";
+import { withoutHidden } from "./visible.ts";
+
+export interface ReplicaPage {
+  readonly entries: readonly Entry[];
+  /** True if the page reaches the end of the listing. */
+  readonly isEnd: boolean;
+  /** The last key that the replica examined. Default: that of its last entry. */
+  readonly scannedTo?: Key | undefined;
+}
+
+export interface MergePagesOptions {
+  /** The order of the entries in each page. */
+  order(a: Key, b: Key): number;
+  resolverOf(bucket: string): BucketResolver;
+  /** Default: every key is wanted. */
+  isWanted?(key: Key): boolean;
+  readonly limit: number;
+  readonly keysOnly?: boolean | undefined;
+  readonly now: Millis;
+}
+
+export interface MergedPage {
+  readonly entries: readonly Entry[];
+  /** The next page starts after this key. Undefined at the end of the listing. */
+  readonly next: Key | undefined;
+}
+
+/**
+ * Merges the replicas' pages up to the last key that all of them cover. Beyond that key, a replica
+ * may hold versions or tombstones that it has not sent yet.
+ */
+export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOptions): MergedPage {
+  const { order, now } = options;
+  const [endKey] = pages
+    .flatMap(({ entries, isEnd, scannedTo }) =>
+      isEnd ? [] : (scannedTo ?? entries.at(-1)?.key ?? []),
+    )
+    .sort(order);
+  const all = pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
+  const merged: Entry[] = [];
+  let at = 0;
+  let last: Key | undefined;
+  while (at < all.length) {
+    const { key } = all[at]!;
+    if (endKey !== undefined && order(key, endKey) > 0) break;
+    if (merged.length === options.limit) return { entries: merged, next: last };
+    const resolver = options.resolverOf(key.bucket);
+    const merge = mergerFor(resolver === "lww", now);
+    let { versions } = all[at]!;
+    for (at += 1; at < all.length && order(all[at]!.key, key) === 0; at++) {
+      versions = merge(versions, all[at]!.versions);
+    }
+    last = key;
+    const visible = withoutHidden(versions, { now, resolver });
+    if (visible.siblings.length > 0 && options.isWanted?.(key) !== false && hasOwnToken(key))
+      merged.push({ key, versions: options.keysOnly ? noVersions : visible });
+  }
+  return { entries: merged, next: endKey };
+}
+
+const encoder = new TextEncoder();
+
+/** Orders keys as the store does: by token, then bucket, then key bytes. */
+export function compareKeys(a: Key, b: Key): number {
+  if (a.high !== b.high) return a.high - b.high;
+  if (a.low !== b.low) return a.low - b.low;
+  if (a.bucket !== b.bucket) {
+    const [left, right] = [encoder.encode(a.bucket), encoder.encode(b.bucket)];
+    return left.length - right.length || compare(left, right);
+  }
+  return compare(a.bytes, b.bytes);
+}

@@ -1,0 +1,77 @@
+/** Serves the pages of listings to coordinators: a partition in token order, or a key range. */
+
+import type { NodeId, Partition } from "../base/ids.ts";
+import { pageKeysMax, scanPageBytesTarget } from "../base/limits.ts";
+import type { StoreOutcome } from "../events.ts";
+import type { MessageOf } from "../messages.ts";
+import type { NodeContext, ReplicaStateView } from "../node-context.ts";
+
+export interface ReplicaDeps extends NodeContext {
+  readonly replicaState: ReplicaStateView;
+  readonly watermarks: { isCurrent(partition: Partition): boolean };
+}
+
+type Page = Extract<StoreOutcome, { kind: "entries" }>;
+
+export function servePartitionPage(
+  { effects, ring, replicaState, watermarks }: ReplicaDeps,
+  from: NodeId,
+  { request, partition, after, limit, filter }: MessageOf<"list">,
+): void {
+  const reply = (failure: string | undefined, page?: Page): void =>
+    effects.send(from, {
+      kind: "list-reply",
+      request,
+      replicaState: ring().holds(partition) ? replicaState.of(partition) : "rebuilding",
+      entries: page?.entries ?? [],
+      isEnd: page?.isEnd ?? true,
+      scannedTo: page?.scannedTo,
+      failure,
+    });
+  if (!ring().holds(partition)) reply("not-owner");
+  else if (!watermarks.isCurrent(partition)) reply("NOT_READY");
+  else {
+    const bounds = { limit: clampLimit(limit), bytes: scanPageBytesTarget };
+    const work = { kind: "list", partition, after, filter, isAwaited: true, ...bounds } as const;
+    effects.store(work, (outcome) =>
+      outcome.kind === "entries" ? reply(undefined, outcome) : reply(errorCodeOf(outcome)),
+    );
+  }
+}
+
+export function serveRangePage(
+  { effects, ring, replicaState, watermarks }: ReplicaDeps,
+  from: NodeId,
+  { request, query, partitions: requested }: MessageOf<"range">,
+): void {
+  const held = requested.filter((partition) => ring().holds(partition));
+  // Any other partition may hold values that were deleted elsewhere and have no tombstone left.
+  const partitions = held.filter((partition) => watermarks.isCurrent(partition));
+  const isComplete = (partition: Partition): boolean =>
+    ring().holds(partition) && replicaState.of(partition) !== "rebuilding";
+  const completeBefore = new Set(partitions.filter(isComplete));
+  const clamped = { ...query, limit: clampLimit(query.limit) };
+  const work = { kind: "range", query: clamped, partitions, bytes: scanPageBytesTarget } as const;
+  effects.store(work, (outcome) => {
+    const page = outcome.kind === "entries" ? outcome : undefined;
+    const failure = page === undefined ? errorCodeOf(outcome) : undefined;
+    effects.send(from, {
+      kind: "range-reply",
+      request,
+      entries: page?.entries ?? [],
+      scannedTo: page?.scannedTo,
+      excluded: requested.filter((one) => !completeBefore.has(one) || !isComplete(one)),
+      isStarting:
+        partitions.length < held.length || failure === "INDEX_BUILDING" || failure === "NOT_READY",
+      failure,
+    });
+  });
+}
+
+function clampLimit(limit: number): number {
+  return Math.min(Math.max(1, limit), pageKeysMax);
+}
+
+export function errorCodeOf(outcome: StoreOutcome): string | undefined {
+  return outcome.kind === "failed" ? outcome.code : undefined;
+}

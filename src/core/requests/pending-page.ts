@@ -1,0 +1,171 @@
+/**
+ * Coordinates one page of a listing. It queries owners until each partition of the page has a quorum
+ * of replies. Fallback nodes are not queried, because they have only hints.
+ */
+
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { CommandOf, Result } from "../commands.ts";
+import type { ReplicaMessage } from "../messages.ts";
+import type { MergedPage, ReplicaPage } from "./merge-pages.ts";
+import { PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
+
+/** An owner, and the partitions of the page that it owns. */
+export interface PageSource {
+  readonly node: NodeId;
+  readonly partitions: readonly Partition[];
+}
+
+export interface PagePlan {
+  /** The live owners, in the order in which to query them. */
+  readonly sources: readonly PageSource[];
+  /** The number of replies that each partition needs, indexed by partition. May be sparse. */
+  readonly quorums: readonly number[];
+}
+
+export interface PageReply {
+  /** Undefined if the replica failed. */
+  readonly page: ReplicaPage | undefined;
+  readonly failure: string | undefined;
+  /** Partitions that do not count towards a quorum, because the replica may lack their keys. */
+  readonly excluded: readonly Partition[];
+  /** True if the replica is starting, so that a later reply may count for more partitions. */
+  readonly isStarting: boolean;
+}
+
+interface Query extends PageSource {
+  sentAt: Millis;
+  isUnresponsive: boolean;
+  reply: PageReply | undefined;
+}
+
+/** A replica that does not reply is queried up to this many times before the deadline. */
+const requestsPerReplicaMax = 3;
+
+export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends PendingCommand<C> {
+  readonly #queries: Query[] = [];
+  #plan: PagePlan = { sources: [], quorums: [] };
+
+  protected abstract plan(): PagePlan;
+  protected abstract requestFor(source: PageSource): ReplicaMessage;
+  /** Returns undefined if the message is not a reply to `requestFor`. */
+  protected abstract replyOf(message: ReplicaMessage): PageReply | undefined;
+  protected abstract merge(pages: readonly ReplicaPage[], wallTime: Millis): MergedPage;
+  /** May end a request that still lacks a quorum, before its deadline. */
+  protected earlyFailure?(replies: readonly PageReply[], waitedMs: Millis): Failed | undefined;
+
+  start(now: Millis): Millis {
+    this.startedAt = now;
+    this.#plan = this.plan();
+    const missing = [...this.#plan.quorums];
+    for (const { partitions } of this.#plan.sources) subtract(missing, partitions);
+    if (missing.some(isPositive)) this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", missing);
+    else this.#checkQuorum(now);
+    return now + Math.min(timeoutCheckIntervalMs, this.command.deadlineMs);
+  }
+
+  receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
+    const query = this.#queries.find(({ node }) => node === from);
+    if (this.isDone || query === undefined || query.reply !== undefined) return;
+    query.reply = this.replyOf(message);
+    this.#checkQuorum(now);
+  }
+
+  onTimer(now: Millis): Millis {
+    const { deadlineMs } = this.command;
+    for (const query of this.#queries) this.#checkTimeout(now, query);
+    this.#checkQuorum(now);
+    if (!this.isDone && now - this.startedAt >= deadlineMs)
+      this.#failQuorum("READ_TIMEOUT", `answered within ${deadlineMs} ms`, this.#missingReplies());
+    return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
+  }
+
+  protected override reply(result: Result): void {
+    super.reply(result);
+    this.end();
+  }
+
+  #checkTimeout(now: Millis, query: Query): void {
+    const { deadlineMs } = this.command;
+    const { liveness, tuning } = this.deps;
+    const waitedMs = now - query.sentAt;
+    const isLive = liveness.isLive(query.node);
+    if (query.reply !== undefined) {
+      if (query.reply.isStarting && waitedMs >= tuning.notReadyRetryMs) this.#send(now, query);
+    } else if (query.isUnresponsive) {
+      // A restart or a closed connection may have dropped the request or its reply.
+      if (isLive && waitedMs > deadlineMs / requestsPerReplicaMax) this.#send(now, query);
+    } else if (!isLive || waitedMs >= Math.min(tuning.replicaTimeoutMs, deadlineMs / 2)) {
+      if (isLive) liveness.recordTimeout(query.node, now);
+      query.isUnresponsive = true;
+    }
+  }
+
+  #checkQuorum(now: Millis): void {
+    const missing = this.#missingReplies();
+    const replies = this.#queries.flatMap(({ reply }) => reply ?? []);
+    if (!missing.some(isPositive)) {
+      const pages = replies.flatMap(({ page }) => page ?? []);
+      this.reply({ kind: "page", ...this.merge(pages, this.deps.wallTime(now)) });
+      return;
+    }
+    this.#queryMoreOwners(now, [...missing]);
+    const isWaiting = this.#queries.some(
+      ({ reply, node }) => (reply?.isStarting ?? true) && this.deps.liveness.isLive(node),
+    );
+    const failure = this.earlyFailure?.(replies, now - this.startedAt);
+    if (failure !== undefined) this.reply(failure);
+    else if (!isWaiting) this.#failQuorum("QUORUM_UNAVAILABLE", "answered", missing);
+  }
+
+  /** Queries owners until the replies that are expected would complete every quorum. */
+  #queryMoreOwners(now: Millis, missing: number[]): void {
+    for (const { reply, isUnresponsive, partitions } of this.#queries)
+      if (reply === undefined && !isUnresponsive) subtract(missing, partitions);
+    for (const { node, partitions } of this.#plan.sources) {
+      if (this.#queries.some((query) => query.node === node)) continue;
+      if (!partitions.some((partition) => isPositive(missing[partition]))) continue;
+      subtract(missing, partitions);
+      const query = { node, partitions, sentAt: now, isUnresponsive: false, reply: undefined };
+      this.#queries.push(query);
+      this.#send(now, query);
+    }
+  }
+
+  /** Returns the number of replies that each partition still needs. */
+  #missingReplies(): number[] {
+    const missing = [...this.#plan.quorums];
+    for (const { reply, partitions } of this.#queries) {
+      if (reply?.page === undefined) continue;
+      const excluded = new Set(reply.excluded);
+      for (const partition of partitions) if (!excluded.has(partition)) missing[partition]! -= 1;
+    }
+    return missing;
+  }
+
+  #send(now: Millis, query: Query): void {
+    query.sentAt = now;
+    query.reply = undefined;
+    this.deps.effects.send(query.node, this.requestFor(query));
+  }
+
+  /** Reports the first partition that lacks a quorum. */
+  #failQuorum(code: string, condition: string, missing: readonly number[]): void {
+    const partition = missing.findIndex(isPositive);
+    const quorum = this.#plan.quorums[partition]!;
+    const failures = this.#queries.flatMap(({ node, reply }) =>
+      reply?.failure === undefined ? [] : [`node ${node}: ${reply.failure}`],
+    );
+    const details = failures.length === 0 ? "" : ` (${failures.join(", ")})`;
+    const got = quorum - missing[partition]!;
+    this.reply(failed(code, `${got} of ${quorum} required owners ${condition}${details}`));
+  }
+}
+
+function subtract(missing: number[], partitions: readonly Partition[]): void {
+  for (const partition of partitions) missing[partition]! -= 1;
+}
+
+function isPositive(count: number | undefined): boolean {
+  return count !== undefined && count > 0;
+}

@@ -1,0 +1,70 @@
+/**
+ * Coordinates one page of a key range, in key order. Neighbouring keys are in different partitions,
+ * so the page needs r owners of every partition. Each owner reads its key index once.
+ */
+
+import { compare } from "../../../native-free-engine/base/bytes.ts";
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
+import { pageKeysMax } from "../base/limits.ts";
+import type { CommandOf } from "../commands.ts";
+import type { ReplicaMessage } from "../messages.ts";
+import { type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
+import { type PagePlan, type PageReply, type PageSource, PendingPage } from "./pending-page.ts";
+import { requestDefaultsOf } from "./pending-request.ts";
+import { liveByLatency } from "./placement.ts";
+
+/** How long a listing waits for the first build of the key index, which is short on a small node. */
+const indexWaitMsMax = 1_000;
+
+export class PendingRange extends PendingPage<CommandOf<"range">> {
+  protected plan(): PagePlan {
+    const ring = this.deps.ring();
+    const { r } = requestDefaultsOf(this.deps, this.command.bucket);
+    const owned = new Map<NodeId, Partition[]>();
+    const quorums: number[] = [];
+    for (let partition = 0; partition < ring.partitions; partition++) {
+      const owners = ring.localOwners(partition);
+      quorums.push(Math.min(r, owners.length));
+      for (const node of owners) owned.get(node)?.push(partition) ?? owned.set(node, [partition]);
+    }
+    const nodes = liveByLatency([...owned.keys()], ring.self, this.deps.liveness);
+    return { sources: nodes.map((node) => ({ node, partitions: owned.get(node)! })), quorums };
+  }
+
+  protected requestFor({ partitions }: PageSource): ReplicaMessage {
+    const { bucket, range, reverse, keysOnly } = this.command;
+    const wanted = Math.min(this.command.limit, pageKeysMax);
+    // An owner has its share of the page's keys. The margin covers their uneven distribution.
+    const expected = (wanted * partitions.length) / this.deps.ring().partitions;
+    const limit = Math.min(wanted, Math.ceil(expected + 3 * Math.sqrt(expected) + 1));
+    const query = { bucket, range, reverse, keysOnly, limit };
+    return { kind: "range", request: this.id, query, partitions };
+  }
+
+  protected replyOf(message: ReplicaMessage): PageReply | undefined {
+    if (message.kind !== "range-reply") return undefined;
+    const { entries, scannedTo, failure, excluded, isStarting } = message;
+    const isEnd = scannedTo === undefined;
+    const page = failure === undefined ? { entries, isEnd, scannedTo } : undefined;
+    return { page, failure, excluded, isStarting };
+  }
+
+  protected merge(pages: readonly ReplicaPage[], now: Millis): MergedPage {
+    const { bucket, limit, keysOnly, reverse } = this.command;
+    const { resolver } = requestDefaultsOf(this.deps, bucket);
+    const order = (a: Key, b: Key): number => compare(a.bytes, b.bytes) * (reverse ? -1 : 1);
+    return mergePages(pages, { order, limit, keysOnly, now, resolverOf: () => resolver });
+  }
+
+  protected override earlyFailure(
+    replies: readonly PageReply[],
+    waitedMs: Millis,
+  ): Failed | undefined {
+    if (waitedMs < Math.min(indexWaitMsMax, this.command.deadlineMs / 4)) return undefined;
+    if (!replies.some(({ failure }) => failure === "INDEX_BUILDING")) return undefined;
+    const problem = "nodes are still building the key index after an upgrade";
+    return failed("INDEX_BUILDING", `${problem}; retry later, or scan without bounds and reverse`);
+  }
+}

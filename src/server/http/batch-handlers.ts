@@ -1,0 +1,142 @@
+/** Handles the batch routes. A malformed list does nothing; otherwise each key has its own result. */
+import { z } from "zod";
+import { ttlMsMax } from "../../core/base/limits.ts";
+import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../errors.ts";
+import type { BatchWrite, Read } from "../requests/operations.ts";
+import { decodeKey, decodeValue, encodeValue, withJsonBody } from "./json-body.ts";
+import { formatContext, hasCallerClosed, parseContextText, ttlOf } from "./key-handlers.ts";
+import type { Query } from "./parameters.ts";
+import { jsonResponse, statusOf } from "./responses.ts";
+import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+
+const batchKeysMax = 1_000;
+/** Keys are read in groups, and no group starts once the values have reached `responseBytesTarget`. */
+const keysPerGroup = 100;
+const responseBytesTarget = 16 << 20;
+
+const key = z.string().meta({ description: "Percent-encoded, as in a listing." });
+/** Checks the length first, because a long list of invalid items would produce as many errors. */
+const listOf = <Item extends z.ZodType>(item: Item) =>
+  z.array(z.unknown()).max(batchKeysMax).pipe(z.array(item).max(batchKeysMax));
+
+export const keysBody = z.strictObject({ keys: listOf(key) });
+export const entriesBody = z.strictObject({
+  entries: listOf(
+    z.strictObject({
+      key,
+      value: z.string(),
+      ttlMs: z.union([z.number().positive().max(ttlMsMax), z.literal("Infinity")]).optional(),
+      context: z.string().min(1).optional(),
+    }),
+  ),
+});
+
+interface KeyResult {
+  readonly status: number;
+}
+
+export const getBatch = withJsonBody(keysBody, async ({ operations }, query, body) => {
+  const keys = decodeEach(body.keys, decodeKey);
+  const results: KeyResult[] = [];
+  let bytes = 0;
+  const toResult = (read: Read): KeyResult => {
+    if (bytes >= responseBytesTarget) throw responseFullError();
+    for (const value of read.result.values) bytes += value.length;
+    return describeRead(read, query);
+  };
+  while (results.length < keys.length && bytes < responseBytesTarget) {
+    const group = keys.slice(results.length, results.length + keysPerGroup);
+    for (const read of await operations.getMany(query.bucket ?? "", group, query))
+      results.push(settle(read, toResult));
+  }
+  while (results.length < keys.length) results.push(describeError(responseFullError()));
+  return batchResponse(body.keys, results);
+});
+
+export const putBatch = withJsonBody(entriesBody, (request, query, { entries }) => {
+  const writes = decodeEach(entries, ({ key, value, ttlMs, context }): BatchWrite => {
+    if (context !== undefined && query.blind)
+      throw invalidArgument("pass either context or blind=true, not both");
+    return {
+      key: decodeKey(key),
+      value: decodeValue(value, query),
+      ttlMs: ttlOf(ttlMs ?? query.ttlMs),
+      context: query.blind ? new Uint8Array(0) : parseContextText(context),
+    };
+  });
+  return writeBatch(
+    request,
+    query,
+    entries.map(({ key }) => key),
+    writes,
+  );
+});
+
+export const deleteBatch = withJsonBody(keysBody, (request, query, { keys }) => {
+  const writes = decodeEach(keys, (key) => ({ key: decodeKey(key), value: undefined }));
+  return writeBatch(request, query, keys, writes);
+});
+
+async function writeBatch(
+  { operations, message }: AuthenticatedRequest,
+  query: Query,
+  keys: readonly string[],
+  writes: readonly BatchWrite[],
+): Promise<HttpResponse> {
+  const isClosed = await hasCallerClosed(message);
+  const entries = writes.map((write) => ({ ...write, hasCallerClosed: isClosed }));
+  const outcomes = await operations.writeMany(query.bucket ?? "", entries, query);
+  const results = outcomes.map((outcome) =>
+    settle(outcome, ({ result: { acks, degraded }, context }) => ({
+      status: 204,
+      context: formatContext(context),
+      acks,
+      degraded,
+    })),
+  );
+  return batchResponse(keys, results);
+}
+
+/** Names the list position in the error of a malformed item. */
+function decodeEach<Item, T>(items: readonly Item[], decode: (item: Item) => T): T[] {
+  return items.map((item, index) => {
+    try {
+      return decode(item);
+    } catch (error) {
+      if (!isClusterError(error)) throw error;
+      throw new ClusterError(error.code, `item ${index}: ${error.message}`);
+    }
+  });
+}
+
+function describeRead({ result, context, value, ttlMs }: Read, query: Query) {
+  const common = { context: formatContext(context), degraded: result.degraded || undefined };
+  if (result.values.length === 0) return { status: 404, ...common };
+  const found = { ...common, ttlMs: Number.isFinite(ttlMs) ? ttlMs : undefined };
+  if (value !== undefined) return { status: 200, value: encodeValue(value, query), ...found };
+  return { status: 300, values: result.values.map((one) => encodeValue(one, query)), ...found };
+}
+
+function settle<T>(outcome: PromiseSettledResult<T>, describe: (value: T) => KeyResult): KeyResult {
+  try {
+    return outcome.status === "fulfilled" ? describe(outcome.value) : describeError(outcome.reason);
+  } catch (error) {
+    return describeError(error);
+  }
+}
+
+function describeError(cause: unknown) {
+  const error = isClusterError(cause) ? cause : new ClusterError("INTERNAL", messageOf(cause));
+  const { code, message: detail, applied } = error;
+  return { status: statusOf(code), code, detail, applied };
+}
+
+function responseFullError(): ClusterError {
+  const problem = `the values before this key exceed ${responseBytesTarget >> 20} MiB`;
+  return new ClusterError("VALUE_TOO_LARGE", `${problem}; request the key in another batch`);
+}
+
+function batchResponse(keys: readonly string[], results: readonly KeyResult[]): HttpResponse {
+  const failed = results.filter((result) => "code" in result).length;
+  return jsonResponse({ results: results.map((one, at) => ({ key: keys[at], ...one })), failed });
+}

@@ -1,0 +1,69 @@
+/** Reads JSON request bodies, and converts the keys and values in JSON to and from bytes. */
+import { isUtf8 } from "node:buffer";
+import { z } from "zod";
+import { ClusterError, invalidArgument, messageOf } from "../../errors.ts";
+import type { Query } from "./parameters.ts";
+import { percentDecode } from "./percent-encoding.ts";
+import { problemResponse } from "./responses.ts";
+import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+
+export const jsonBodyBytesMax = 4 << 20;
+
+/** Builds a handler that receives the validated body. An empty body stands for `{}`. */
+export function withJsonBody<Schema extends z.ZodType>(
+  schema: Schema,
+  handle: (
+    request: AuthenticatedRequest,
+    query: Query,
+    body: z.output<Schema>,
+  ) => Promise<HttpResponse>,
+) {
+  return async (request: AuthenticatedRequest, query: Query): Promise<HttpResponse> => {
+    const { "content-type": type = "", "content-encoding": encoding } = request.message.headers;
+    const bytes = await request.readBody(jsonBodyBytesMax);
+    const isJson =
+      /^application\/json\s*(;|$)/i.test(type) && (encoding ?? "identity") === "identity";
+    if (bytes.length > 0 && !isJson) {
+      const message = "the body must be uncompressed JSON; send Content-Type: application/json";
+      return problemResponse(invalidArgument(message), { status: 415 });
+    }
+    const parsed = schema.safeParse(bytes.length === 0 ? {} : parseJson(bytes));
+    if (parsed.success) return handle(request, query, parsed.data);
+    const { path, message } = parsed.error.issues[0]!;
+    const problem = `${z.core.toDotPath(["body", ...path])}: ${message.slice(0, 200)}`;
+    throw invalidArgument(`${problem}; see /v1/openapi.json`);
+  };
+}
+
+function parseJson(bytes: Uint8Array): unknown {
+  try {
+    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+  } catch (error) {
+    throw invalidArgument(`the body is not JSON in UTF-8: ${messageOf(error).slice(0, 200)}`);
+  }
+}
+
+/** Decodes a percent-encoded key. Characters that are not escaped stand for their UTF-8 bytes. */
+export function decodeKey(text: string): Uint8Array {
+  const bytes = Buffer.from(text);
+  if (bytes.toString() !== text)
+    throw new ClusterError("KEY_ENCODING", "a key has an unpaired surrogate");
+  return percentDecode(bytes.toString("latin1"));
+}
+
+export function decodeValue(text: string, { valueEncoding = "base64" }: Query): Uint8Array {
+  const bytes = Buffer.from(text, valueEncoding);
+  // `Buffer.from` skips or replaces invalid input, so check that nothing was lost.
+  if (bytes.toString(valueEncoding) === text) return bytes;
+  const problem =
+    valueEncoding === "utf8"
+      ? "a value has an unpaired surrogate; send it in base64"
+      : "a value is not padded base64; encode it, or pass valueEncoding=utf8";
+  throw new ClusterError("VALUE_ENCODING", problem);
+}
+
+export function encodeValue(bytes: Uint8Array, { valueEncoding = "base64" }: Query): string {
+  if (valueEncoding === "utf8" && !isUtf8(bytes))
+    throw new ClusterError("VALUE_ENCODING", "a value is not UTF-8; read it without valueEncoding");
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(valueEncoding);
+}

@@ -1,0 +1,66 @@
+/** Handles the listing of keys and the deletion of a prefix. */
+import type { Key } from "../../core/base/key.ts";
+import { pageKeysMax } from "../../core/base/limits.ts";
+import type { Entry } from "../../core/versions/versions.ts";
+import { ClusterError, invalidArgument } from "../../errors.ts";
+import type { Operations } from "../requests/operations.ts";
+import { encodeValue } from "./json-body.ts";
+import { listLimitDefault, type Query } from "./parameters.ts";
+import { percentEncode } from "./percent-encoding.ts";
+import { jsonResponse } from "./responses.ts";
+import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+
+export async function listKeys(
+  { operations }: AuthenticatedRequest,
+  query: Query,
+): Promise<HttpResponse> {
+  const { bucket = "", limit = listLimitDefault } = query;
+  const keysOnly = !query.values && !query.details;
+  const { entries, next = null } = await operations.listPage({ ...query, bucket, limit, keysOnly });
+  const keys = entries.map((entry) =>
+    keysOnly ? percentEncode(entry.key.bytes) : describeEntry(operations, entry, query),
+  );
+  return jsonResponse({ keys, next });
+}
+
+function describeEntry(operations: Operations, entry: Entry, query: Query): object {
+  const { value, values, expiresAt } = operations.resolveEntry(entry);
+  const details = query.details && {
+    bytes: value?.length ?? values.reduce((sum, one) => sum + one.length, 0),
+    siblings: value === undefined ? values.length : 1,
+    expiresAt: Number.isFinite(expiresAt) ? expiresAt : undefined,
+  };
+  const content =
+    query.values &&
+    (value === undefined
+      ? { values: values.map((one) => encodeValue(one, query)) }
+      : { value: encodeValue(value, query) });
+  return { key: percentEncode(entry.key.bytes), ...content, ...details };
+}
+
+/** Deletes the keys with a prefix. Stops if the caller closes its connection. */
+export async function deletePrefix(
+  { operations, message, readBody }: AuthenticatedRequest,
+  query: Query,
+): Promise<HttpResponse> {
+  const { bucket = "", prefix } = query;
+  // An unset variable must not delete the whole bucket.
+  if (prefix === undefined || prefix.length === 0)
+    throw invalidArgument(
+      "prefix is missing or empty, and would match every key; give at least one byte",
+    );
+  operations.authorizeWrite(bucket, prefix, true);
+  if ((await readBody()).length > 0)
+    throw invalidArgument("this route takes no body; to delete listed keys, use /v1/batch/delete");
+  async function* scanKeys(): AsyncGenerator<Key> {
+    const listing = { ...query, bucket, limit: pageKeysMax, keysOnly: true };
+    let cursor: string | undefined;
+    do {
+      if (message.socket.destroyed) throw new ClusterError("ABORTED", "the connection was closed");
+      const page = await operations.listPage({ ...listing, cursor });
+      for (const { key } of page.entries) yield key;
+      cursor = page.next;
+    } while (cursor !== undefined);
+  }
+  return jsonResponse({ deleted: await operations.deleteAll(scanKeys(), query) });
+}

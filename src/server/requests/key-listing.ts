@@ -1,0 +1,125 @@
+/**
+ * Fills the pages of a listing for callers that have no Everwrite client. Keys are in key order.
+ * Token order serves the cursors of release 0.2.0, and clusters that have no key index yet.
+ */
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
+import { deadlineAfter } from "../../client/input.ts";
+import {
+  describeRange,
+  type KeyBounds,
+  keyRangeOf,
+  rangeAfter,
+} from "../../core/base/key-range.ts";
+import type { CommandOf, ResultOf } from "../../core/commands.ts";
+import { clusterProtocolOf } from "../../core/ring/ring-state.ts";
+import { type Entry, payloadBytesOf } from "../../core/versions/versions.ts";
+import { ClusterError, invalidArgument, isClusterError } from "../../errors.ts";
+import {
+  type CursorScope,
+  decryptCursor,
+  encryptCursor,
+  type ListPosition,
+} from "./list-cursor.ts";
+import type { ServingNode } from "./request-service.ts";
+
+export interface Listing extends KeyBounds {
+  readonly bucket: string;
+  readonly reverse?: boolean | undefined;
+  readonly keysOnly: boolean;
+  readonly limit: number;
+  readonly cursor?: string | undefined;
+  readonly timeoutMs: number;
+}
+
+export interface ListingPage {
+  readonly entries: readonly Entry[];
+  /** The cursor of the next page, or undefined at the end. */
+  readonly next: string | undefined;
+}
+
+type ReadPage = (command: CommandOf<"scan" | "range">) => Promise<ResultOf<"page">>;
+/** Reads the entries at `position`. The next position is undefined at the end of the listing. */
+type Step = (
+  position: ListPosition,
+  bounds: { readonly limit: number; readonly deadlineMs: number },
+) => Promise<[readonly Entry[], ListPosition | undefined]>;
+
+/** A page ends once its keys and values reach this size. */
+const pageBytesTarget = 4 << 20;
+const start: ListPosition = { partition: 0, after: undefined };
+
+export async function listPage(
+  node: ServingNode,
+  read: ReadPage,
+  listing: Listing,
+): Promise<ListingPage> {
+  const { bucket, prefix = new Uint8Array(0), reverse = false, keysOnly, cursor } = listing;
+  const { activeKeys } = node.contextKeys;
+  const range = keyRangeOf(listing);
+  const needsKeyOrder =
+    reverse || (listing.gt ?? listing.gte ?? listing.lt ?? listing.lte) !== undefined;
+  const tokenOrder: CursorScope = { bucket, prefix };
+  const keyOrder: CursorScope = { bucket, prefix, range: describeRange(range, reverse) };
+  const remainingMs = deadlineAfter(listing.timeoutMs);
+  // Return a short page after half the timeout, so that a slow listing still makes progress.
+  const stopAt = performance.now() + listing.timeoutMs / 2;
+
+  const fill = async (scope: CursorScope, step: Step, from: ListPosition): Promise<ListingPage> => {
+    const entries: Entry[] = [];
+    let position: ListPosition | undefined = from;
+    let bytes = 0;
+    do {
+      const bounds = { limit: listing.limit - entries.length, deadlineMs: remainingMs() };
+      const [found, next]: Awaited<ReturnType<Step>> = await step(position, bounds);
+      for (const entry of found) bytes += payloadBytesOf(entry);
+      entries.push(...found);
+      position = next;
+    } while (
+      position &&
+      entries.length < listing.limit &&
+      bytes < pageBytesTarget &&
+      performance.now() < stopAt
+    );
+    return { entries, next: position && encryptCursor(position, scope, activeKeys) };
+  };
+  const stepInKeyOrder: Step = async ({ after }, bounds) => {
+    const rest = after === undefined ? range : rangeAfter(range, after.bytes, reverse);
+    const page = await read({ kind: "range", bucket, range: rest, reverse, keysOnly, ...bounds });
+    return [page.entries, page.next && { partition: 0, after: page.next }];
+  };
+  const stepInTokenOrder: Step = async ({ partition, after }, bounds) => {
+    const page = await read({
+      kind: "scan",
+      partition,
+      after,
+      bucket,
+      prefix,
+      keysOnly,
+      ...bounds,
+    });
+    if (page.next !== undefined) return [page.entries, { partition, after: page.next }];
+    const isLast = partition + 1 === node.ring().owners.length;
+    return [page.entries, isLast ? undefined : { partition: partition + 1, after: undefined }];
+  };
+
+  if (cursor !== undefined) {
+    const inKeyOrder = decryptCursor(cursor, keyOrder, activeKeys);
+    if (inKeyOrder !== undefined) return fill(keyOrder, stepInKeyOrder, inKeyOrder);
+    const inTokenOrder = needsKeyOrder ? undefined : decryptCursor(cursor, tokenOrder, activeKeys);
+    if (inTokenOrder !== undefined) return fill(tokenOrder, stepInTokenOrder, inTokenOrder);
+    throw invalidArgument(
+      "invalid cursor; pass the `next` of a page with the same bucket and prefix, bounds and direction",
+    );
+  }
+  if (clusterProtocolOf(node.ring()) >= 3) {
+    try {
+      return await fill(keyOrder, stepInKeyOrder, start);
+    } catch (error) {
+      if (needsKeyOrder || !isClusterError(error, "INDEX_BUILDING")) throw error;
+    }
+  } else if (needsKeyOrder) {
+    const problem = "gt, gte, lt, lte and reverse need cluster protocol 3";
+    throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use prefix`);
+  }
+  return fill(tokenOrder, stepInTokenOrder, start);
+}

@@ -1,0 +1,137 @@
+/**
+ * Reads the pages of listings. Both kinds scan engine keys without values, and then read only the
+ * records that the listing wants.
+ */
+
+import { prefixEnd } from "../../native-free-engine/base/bytes.ts";
+import type { Scan } from "../../native-free-engine/index.ts";
+import { type Key, keyOf, partitionOf } from "../core/base/key.ts";
+import { pageKeysMax } from "../core/base/limits.ts";
+import { matchesFilter, type ScanFilter } from "../core/base/scan-filter.ts";
+import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
+import { applyWatermark } from "../core/versions/gc-watermark.ts";
+import { type Entry, isEmpty, isExpired, type Versions } from "../core/versions/versions.ts";
+import { ClusterError } from "../errors.ts";
+import {
+  decodeRecordKey,
+  encodeRecordKey,
+  indexPrefixOf,
+  rangeOfPartition,
+  selfTarget,
+} from "./keyspace.ts";
+import type { StoreContext } from "./store-context.ts";
+
+interface Listing {
+  /** Yields engine keys. */
+  readonly scan: Scan;
+  keyOf(engineKey: Uint8Array): Key;
+  isWanted(key: Key): boolean;
+  readonly keysOnly: boolean;
+  /** The page ends after this many keys with a value. Deleted and expired keys do not count. */
+  readonly limit: number;
+  readonly bytes: number;
+}
+
+/** Limits on the work for one page, of which the replica may send little. */
+const examinedKeysMax = 16_384;
+const readBytesMax = 16 << 20;
+const keysPerReadMax = 64;
+const noBytes = new Uint8Array(0);
+
+/** Reads one page of a key range from the key index. */
+export async function readRangePage(
+  context: StoreContext,
+  { query, partitions, bytes }: StoreWorkOf<"range">,
+): Promise<StoreOutcome> {
+  const { state } = context.index;
+  if (state !== "complete") {
+    const code = state === "building" ? "INDEX_BUILDING" : "NOT_READY";
+    throw new ClusterError(code, `the node is ${state} its key index`);
+  }
+  const { bucket, range, reverse, keysOnly, limit } = query;
+  const prefix = indexPrefixOf(bucket);
+  const gte = Buffer.concat([prefix, range.gte]);
+  const lt = range.lt === undefined ? prefixEnd(prefix) : Buffer.concat([prefix, range.lt]);
+  const wanted = new Set(partitions);
+  const page = await readPage(context, {
+    scan: context.engine.scan({ gte, lt, reverse, values: false }),
+    keyOf: (engineKey) => keyOf(bucket, engineKey.subarray(prefix.length)),
+    isWanted: (key) => wanted.has(partitionOf(key, context.partitions)),
+    keysOnly,
+    limit,
+    bytes,
+  });
+  return { kind: "entries", round: 0, ...page };
+}
+
+/** Reads one page of the keys of a partition that match the filter, in token order. */
+export async function readFilteredPage(
+  context: StoreContext,
+  { partition, after, limit, bytes }: StoreWorkOf<"list">,
+  filter: ScanFilter,
+): Promise<StoreOutcome> {
+  const { gte, lt } = rangeOfPartition(partition, context.partitions);
+  const start = after === undefined ? { gte } : { gt: encodeRecordKey(after, selfTarget).slice() };
+  const { round } = context.watermarks.get(partition);
+  const page = await readPage(context, {
+    scan: context.engine.scan({ ...start, lt, values: false }),
+    keyOf: (engineKey) => decodeRecordKey(engineKey) ?? throwMalformedKey(),
+    isWanted: (key) => matchesFilter(key, filter),
+    keysOnly: filter.keysOnly,
+    limit,
+    bytes,
+  });
+  return { kind: "entries", round, ...page };
+}
+
+async function readPage(
+  { engine, decode, watermarks, partitions, clock }: StoreContext,
+  { scan, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
+): Promise<{ entries: Entry[]; isEnd: boolean; scannedTo: Key | undefined }> {
+  const entries: Entry[] = [];
+  const now = clock.now();
+  let [liveKeys, examinedKeys, sentBytes, readBytes] = [0, 0, 0, 0];
+  let scannedTo: Key | undefined;
+  try {
+    // One key past the limit shows whether the listing has ended. Batches grow from a small size,
+    // because the records may be large.
+    for (let size = Math.min(limit + 1, 16); ; size = Math.min(2 * size, keysPerReadMax)) {
+      const keys = (await scan.nextMany(size)).map(([engineKey]) => keyOf(engineKey));
+      const wanted = keys.filter(isWanted);
+      const engineKeys = wanted.map((key) => encodeRecordKey(key, selfTarget).slice());
+      const records = wanted.length === 0 ? [] : await engine.getMany(engineKeys);
+      for (const [at, key] of wanted.entries()) {
+        const isFull = liveKeys >= limit || entries.length >= pageKeysMax;
+        if (isFull || sentBytes >= bytes || readBytes >= readBytesMax)
+          return { entries, isEnd: false, scannedTo };
+        scannedTo = key;
+        const record = records[at];
+        if (record === undefined) continue;
+        const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
+        const versions = applyWatermark(decode(record), watermark);
+        // Tombstones are sent too, because another replica may still have the deleted value.
+        if (isEmpty(versions)) continue;
+        entries.push({ key, versions: keysOnly ? withoutValues(versions) : versions });
+        if (versions.siblings.some((sibling) => !isExpired(sibling, now))) liveKeys += 1;
+        sentBytes += key.bytes.length + (keysOnly ? 0 : record.length);
+        readBytes += record.length;
+      }
+      if (keys.length < size) return { entries, isEnd: true, scannedTo: undefined };
+      scannedTo = keys.at(-1);
+      examinedKeys += keys.length;
+      if (examinedKeys >= examinedKeysMax) return { entries, isEnd: false, scannedTo };
+    }
+  } finally {
+    await scan.close();
+  }
+}
+
+/** Keeps what the coordinator needs to decide whether the key exists. */
+function withoutValues(versions: Versions): Versions {
+  const siblings = versions.siblings.map((sibling) => ({ ...sibling, value: noBytes }));
+  return { ...versions, siblings };
+}
+
+function throwMalformedKey(): never {
+  throw new ClusterError("CORRUPTION", "the store contains a malformed key");
+}
