@@ -31,6 +31,11 @@ const anyBytes = (minLength: number) =>
     fc.string({ unit: "binary", minLength }).map((value) => new TextEncoder().encode(value)),
   );
 const anyEncoding = fc.constantFrom<string[]>([], ["--hex"], ["--base64"]);
+/**
+ * Ends shrinking before the test times out. Otherwise it would go on starting nodes while other test
+ * files run in the same worker.
+ */
+const propertyLimits = { interruptAfterTimeLimit: 200_000, markInterruptAsFailure: true };
 
 function newWorld(): AuthFixture {
   const world = new AuthFixture();
@@ -126,7 +131,7 @@ test("--all-buckets round-trips settings, keys, siblings and expiry times", asyn
     }
     await Promise.all([source.node.close(), target.node.close()]);
   });
-  await fc.assert(property, { numRuns: sized({ short: 3, long: 8 }) });
+  await fc.assert(property, { ...propertyLimits, numRuns: sized({ short: 3, long: 8 }) });
 });
 
 test("expiry times survive a copy from an embedded database to a cluster and back", async () => {
@@ -164,7 +169,7 @@ test("expiry times survive a copy from an embedded database to a cluster and bac
       );
     },
   );
-  await fc.assert(property, { numRuns: sized({ short: 4, long: 10 }) });
+  await fc.assert(property, { ...propertyLimits, numRuns: sized({ short: 4, long: 10 }) });
 });
 
 test("sibling sets over the limits of a put round-trip, and errors name the key", async () => {
