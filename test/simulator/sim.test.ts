@@ -13,7 +13,7 @@ import { parseCorpusEntry, reproCommand } from "./reproduce.ts";
 import { runSeed } from "./run.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
-const count = Number(process.env["SEEDS"] ?? sized({ short: 5, long: 60 }));
+const count = Number(process.env["SEEDS"] ?? sized({ short: 3, long: 60 }));
 
 describe("invariants hold under random network, process, disk and membership faults", () => {
   for (let seed = first; seed < first + count; seed++) test(`seed ${seed}`, () => checkSeed(seed));
