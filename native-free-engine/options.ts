@@ -65,6 +65,8 @@ export interface EngineTuning {
   readonly idleMs: number;
   /** Consecutive periods of `idleMs` that must pass before the database counts as idle. */
   readonly idlePeriods: number;
+  /** Idle time empties level 0 only while all tables together are at most this large. */
+  readonly idleTableBytesMax: number;
   /**
    * Whether an open leaves the existing tables alone until writes or reads give a reason: no idle
    * compaction starts for them, and the space reclaimer samples only one of them per check.
@@ -123,6 +125,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
     sealedMax: 2,
     idleMs: 100,
     idlePeriods: 1,
+    idleTableBytesMax: Number.POSITIVE_INFINITY,
     opensLazily: false,
     reserveBytes: Math.min(64 << 20, 4 * memtableBytes),
     opensOnFullDisk: false,

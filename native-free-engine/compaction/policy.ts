@@ -8,7 +8,7 @@
  */
 
 import type { TableSet } from "../manifest/table-set.ts";
-import type { Version } from "../manifest/version.ts";
+import { totalTableBytes, type Version } from "../manifest/version.ts";
 import type { EngineTuning, LevelLimits } from "../options.ts";
 import { baseLevel, level0Backlog } from "./level-sizes.ts";
 import {
@@ -46,6 +46,7 @@ export interface PickedCompaction {
 
 export class CompactionPolicy {
   readonly #limits: LevelLimits;
+  readonly #idleTableBytesMax: number;
   readonly #readCounts: () => ReadCounts;
   readonly #pickState: PickState = { cursors: [] };
   #flushSplitKeys: readonly Uint8Array[] = [];
@@ -53,12 +54,10 @@ export class CompactionPolicy {
   /** The part of the total read cost that compactions have used, or that no compaction can lower. */
   #usedReadCostBytes = 0;
 
-  constructor(
-    { limits, opensLazily }: EngineTuning,
-    version: Version,
-    readCounts: () => ReadCounts,
-  ) {
+  constructor(tuning: EngineTuning, version: Version, readCounts: () => ReadCounts) {
+    const { limits, opensLazily } = tuning;
     this.#limits = limits;
+    this.#idleTableBytesMax = tuning.idleTableBytesMax;
     this.#readCounts = readCounts;
     this.#idleBudgetBytes = opensLazily ? 0 : level0Backlog(version) * inputBytesMax(limits);
   }
@@ -82,7 +81,10 @@ export class CompactionPolicy {
 
   /** Empties level 0 first, because each of its sublevels slows every read. */
   pickWhenIdle(version: Version): PickedCompaction | undefined {
-    const emptiesLevel0 = version.levels[0]!.length > 0 && this.#idleBudgetBytes > 0;
+    const emptiesLevel0 =
+      version.levels[0]!.length > 0 &&
+      this.#idleBudgetBytes > 0 &&
+      totalTableBytes(version.levels.flat()) <= this.#idleTableBytesMax;
     const plan = (emptiesLevel0 ? pickNewestRun : pickTombstoneCompaction)(version, this.#limits);
     return plan && { plan, reason: emptiesLevel0 ? "idle" : "tombstones" };
   }

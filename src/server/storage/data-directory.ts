@@ -36,6 +36,9 @@ const openFilesMin = 1024;
 const nodeTuning = {
   // Delays idle compaction by 2 s (20 × 100 ms), so that a brief pause in writes cannot start it.
   idlePeriods: 20,
+  // Above this size, every pause after a load would rewrite up to 1 GiB to save each read a few
+  // filter probes. Reads still start that compaction once it pays.
+  idleTableBytesMax: 256 << 20,
   opensOnFullDisk: true,
   // The cost of a restart must not grow with the data.
   opensLazily: true,

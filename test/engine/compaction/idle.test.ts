@@ -1,6 +1,7 @@
 /** Tests that idle compaction empties level 0, but only after writes stop. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
+import type { Engine } from "../../../native-free-engine/index.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import type { EngineTuning } from "../../../native-free-engine/options.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
@@ -82,3 +83,39 @@ for (const [mode, isParallel, concurrency] of [
     await engine.close();
   });
 }
+
+async function writeTwoTables(engine: Engine): Promise<void> {
+  for (let table = 0; table < 2; table++) {
+    for (let i = 0; i < 20; i++) await engine.put(`key-${i}-${table}`, value);
+    await engine.flush();
+  }
+}
+
+test("idle time leaves level 0 alone in a database over `idleTableBytesMax`", async () => {
+  const clock = new ModelClock();
+  const engine = await open(new MemoryDisk(), clock, { idleTableBytesMax: 100 });
+  await writeTwoTables(engine);
+  await clock.sleep(5 * idleMs);
+  expect(engine.stats().levels[0]?.tables).toBe(2);
+  await engine.close();
+});
+
+test("a lazy open starts no compaction, and each check samples one more table", async () => {
+  const disk = new MemoryDisk();
+  const clock = new ModelClock();
+  const writer = await open(disk, clock, { idleTableBytesMax: 0 });
+  await writeTwoTables(writer);
+  await writer.close();
+  const openSync = vi.spyOn(disk, "openSync");
+  const engine = await open(disk, clock, { opensLazily: true });
+  openSync.mockClear();
+  const openedTables = () =>
+    new Set(openSync.mock.calls.map(([path]) => path).filter((path) => path.endsWith(".sst"))).size;
+  await clock.sleep(5 * idleMs);
+  await clock.runFor(15);
+  expect(openedTables()).toBe(1);
+  await clock.runFor(10);
+  expect(openedTables()).toBe(2);
+  expect(engine.stats().levels[0]?.tables).toBe(2);
+  await engine.close();
+});
