@@ -86,7 +86,7 @@ for (const [mode, isParallel, concurrency] of [
 
 async function writeTwoTables(engine: Engine): Promise<void> {
   for (let table = 0; table < 2; table++) {
-    for (let i = 0; i < 20; i++) await engine.put(`key-${i}-${table}`, value);
+    for (let i = 0; i < 20; i++) await engine.put(`key-${table}-${i}`, value);
     await engine.flush();
   }
 }
