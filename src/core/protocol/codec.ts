@@ -146,9 +146,12 @@ export class FrameWriter {
   }
 }
 
-/** Decodes a frame into messages. `versionMax` is the protocol version of the connection. */
+/**
+ * Decodes a frame into messages. `versionMax` is the protocol version of the connection. The caller
+ * must not change `bytes` afterwards, because the keys and values of a large message are views of it.
+ */
 export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
-  const reader = new WireReader(bytes);
+  const reader = new WireReader(bytes, true);
   const messages: Message[] = [];
   const rejections: Message[] = [];
   try {

@@ -4,7 +4,8 @@
  *
  * A view of a frame would retain the whole 64 KiB socket buffer. The first `block()` call therefore
  * copies the rest of the message (into a slab if small), and all blocks are views of that copy. A
- * view costs 30 ns, against 600 ns for a separate copy of 100 bytes.
+ * view costs 30 ns, against 600 ns for a separate copy of 100 bytes. A large message that fills much
+ * of its buffer is not copied, if the caller never changes that buffer.
  */
 
 import { readU32 } from "../../../native-free-engine/base/bytes.ts";
@@ -47,6 +48,10 @@ const cachedActorHighWords = new Int32Array(actorCacheSize);
 const cachedActorLowWords = new Int32Array(actorCacheSize);
 const cachedActorIds: string[] = new Array(actorCacheSize).fill("0".repeat(16));
 
+/** A message is decoded in place if it has at least this size and this share of its buffer. */
+const inPlaceBytesMin = 16 << 10;
+const inPlaceFractionMin = 0.25;
+
 export class WireReader {
   bytes: Uint8Array;
   /** Offset in `bytes` of the next byte to read. */
@@ -55,10 +60,12 @@ export class WireReader {
   end: number;
   /** Add to an offset in `bytes` to get the offset in the original input. */
   #inputOffsetDelta = 0;
-  /** The buffer behind `bytes`, once the current message has been copied out of the frame. */
-  #copyBuffer: ArrayBuffer | undefined;
+  /** The buffer behind `bytes`, from the first block of the current message on. */
+  #blockBuffer: ArrayBufferLike | undefined;
+  readonly #isInputImmutable: boolean;
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Uint8Array, isInputImmutable = false) {
+    this.#isInputImmutable = isInputImmutable;
     this.bytes = bytes;
     this.at = 0;
     this.end = bytes.length;
@@ -84,7 +91,7 @@ export class WireReader {
     this.at = at;
     this.end = end;
     this.#inputOffsetDelta = 0;
-    this.#copyBuffer = undefined;
+    this.#blockBuffer = undefined;
   }
 
   u8(): number {
@@ -193,13 +200,13 @@ export class WireReader {
     return float64Scratch[0]!;
   }
 
-  /** Reads length-prefixed bytes. The result stays valid after the frame buffer is reused. */
+  /** Reads length-prefixed bytes. The result stays valid after a mutable input is reused. */
   block(): Uint8Array {
     const length = this.length();
     if (length === 0) return emptyBytes;
-    this.#copyBuffer ??= this.#copyRemaining();
+    this.#blockBuffer ??= this.#useInPlace() ?? this.#copyRemaining();
     this.at += length;
-    return new Uint8Array(this.#copyBuffer, this.at - length, length);
+    return new Uint8Array(this.#blockBuffer, this.at - length, length);
   }
 
   text(): string {
@@ -227,6 +234,19 @@ export class WireReader {
 
   #requireBytes(length: number): void {
     if (this.end - this.at < length) this.fail("unexpected end of message");
+  }
+
+  /** Moves the reader to the input's whole buffer and returns it, unless the message needs a copy. */
+  #useInPlace(): ArrayBufferLike | undefined {
+    const length = this.end - this.at;
+    if (length < inPlaceBytesMin || !this.#isInputImmutable) return undefined;
+    const { buffer, byteOffset } = this.bytes;
+    if (length < inPlaceFractionMin * buffer.byteLength) return undefined;
+    this.bytes = new Uint8Array(buffer);
+    this.at += byteOffset;
+    this.end += byteOffset;
+    this.#inputOffsetDelta -= byteOffset;
+    return buffer;
   }
 
   /** Moves the reader to a copy of the rest of the message. Returns the copy's buffer. */

@@ -186,7 +186,22 @@ describe("frames", () => {
     expect(writer.take().flatMap(messagesIn)).toEqual([pull(1), pull(2)]);
   });
 
-  test("can be overwritten without changing decoded keys and values", () => {
+  test.each([
+    [40_000, true],
+    [400_000, false],
+  ])("a large message in a buffer of %i bytes is decoded in place: %s", (size, isInPlace) => {
+    const signedContext = new Uint8Array(20_000).map((_, i) => i);
+    const result = { kind: "answer", json: "1" } as const;
+    const messages: Message[] = [{ kind: "result", request: 1, result, signedContext }, pull(1)];
+    const frame = frameOf(...messages);
+    const buffer = new Uint8Array(size);
+    buffer.set(frame, 7);
+    const decoded = messagesIn(buffer.subarray(7, 7 + frame.length));
+    expect(decoded).toEqual(messages);
+    expect(decoded[0].signedContext.buffer === buffer.buffer).toBe(isInPlace);
+  });
+
+  test("are not retained by the keys and values of small messages", () => {
     const key = keyOf("carts", new Uint8Array([1, 2, 3]));
     const value = new Uint8Array(5000).fill(9);
     const sibling = { dot: { actor: "0".repeat(15).concat("1"), counter: 1 }, value };
