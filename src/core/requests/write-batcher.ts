@@ -4,7 +4,7 @@
  */
 
 import type { NodeId } from "../base/ids.ts";
-import { frameBytesTarget, writesPerBatchMax } from "../base/limits.ts";
+import { requestBatchBytesMax, writesPerBatchMax } from "../base/limits.ts";
 import type { Effect } from "../events.ts";
 import type { Message, MessageOf } from "../messages.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
@@ -12,7 +12,7 @@ import { payloadBytesOf } from "../versions/versions.ts";
 type Write = MessageOf<"write">;
 
 /** Limit on the keys and values in a batch. A larger write is sent alone. */
-const batchBytesMax = frameBytesTarget / 2;
+const batchBytesMax = requestBatchBytesMax;
 
 interface Batch {
   readonly to: NodeId;

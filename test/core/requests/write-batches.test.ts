@@ -55,7 +55,7 @@ describe("a coordinator", () => {
   });
 
   test("sends read repairs, relay requests and large values alone", () => {
-    const large = writeOf(4, { versions: remoteWrite("x".repeat(40_000)) });
+    const large = writeOf(4, { versions: remoteWrite("x".repeat(140_000)) });
     const writes = [
       writeOf(1, { repair: true }),
       writeOf(2, { relay: [3] }),
