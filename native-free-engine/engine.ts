@@ -54,6 +54,7 @@ import {
   writeOptionNames,
 } from "./options.ts";
 import { decodeEntries, decodeKeys } from "./read/decoded-scan.ts";
+import { directGet, type HasDirectGet } from "./read/direct-get.ts";
 import { approximateBytes, openScan } from "./read/open-scan.ts";
 import { type HasSummaryFile, type SummaryFile, summaryFile } from "./recovery/summary-file.ts";
 import type { TableInfo } from "./sstable/table-info.ts";
@@ -76,7 +77,7 @@ const counterCodec = resolveValueCodec("json", viewCodec);
 /** Blob files span all keys, so the compaction of a range rewrites only those with this much garbage. */
 const rangeGarbageFractionMin = 0.1;
 
-export class LsmEngine implements Engine, HasFormatVersion, HasSummaryFile {
+export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSummaryFile {
   readonly #components: EngineComponents;
   readonly #syncByDefault: boolean;
   readonly #valueCodec: ValueCodec;
@@ -104,6 +105,10 @@ export class LsmEngine implements Engine, HasFormatVersion, HasSummaryFile {
     } catch (error) {
       return Promise.reject(error);
     }
+  }
+
+  [directGet](key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined> {
+    return this.#components.reader.getDirect(key, this.#prepareRead(noOptions));
   }
 
   getSync<T = Uint8Array>(

@@ -85,12 +85,18 @@ export class PointReader {
 
   /** Returns the value that the key has now. Later writes do not affect the result. */
   get(key: Key, mark: SnapshotMark | undefined): Promise<Value> {
+    const value = this.getDirect(key, mark);
+    if (value instanceof Promise) return value;
+    const units = value === undefined ? 1 : 1 + (value.length >>> log2BytesPerWorkUnit);
+    return this.#resolveNowOrNextTurn(value, units);
+  }
+
+  /** Like `get`, but returns a promise only if the read would block on a slow disk. */
+  getDirect(key: Key, mark: SnapshotMark | undefined): Value | Promise<Value> {
     const outcome = this.#find(key, mark, this.#readLatency);
     if (this.#mustReadAsync(outcome))
       return this.#readAsync([key], mark).then((values) => values[0]);
-    const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
-    const units = value === undefined ? 1 : 1 + (value.length >>> log2BytesPerWorkUnit);
-    return this.#resolveNowOrNextTurn(value, units);
+    return outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
   }
 
   /** Like `get`, but also returns the expiry time. */

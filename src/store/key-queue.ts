@@ -45,7 +45,7 @@ export type RecordState = Omit<CachedRecord, "target" | "pendingWrite" | "indexW
 
 export interface KeyQueueDeps {
   /** Reads a record from the engine. An error here or in `decode` fails the current task. */
-  fetch(key: Key, target: NodeId): Promise<Uint8Array | undefined>;
+  fetch(key: Key, target: NodeId): Uint8Array | undefined | Promise<Uint8Array | undefined>;
   decode(record: Uint8Array | undefined): RecordState;
   /** Replaces the cached state with the engine's state after a failed write. */
   reconcile(key: Key, cached: CachedRecord, actual: RecordState): void;
@@ -131,10 +131,11 @@ export class KeyQueue {
     }
     while (state.tasks.length > 0) {
       const task = state.tasks[0]!;
-      const missing = state.findUnloadedTarget(task.targets);
-      if (missing !== undefined) {
-        this.#load(state, missing);
-        return;
+      try {
+        if (!this.#loadRecords(state, task.targets)) return;
+      } catch (error) {
+        this.#failFirstTask(state, error);
+        continue;
       }
       this.#queuedTaskCount -= 1;
       state.tasks.shift();
@@ -147,20 +148,30 @@ export class KeyQueue {
     this.#evictIfIdle(state);
   }
 
-  #load(state: KeyState, target: NodeId): void {
-    state.isLoading = true;
-    this.#deps.fetch(state.key, target).then(
-      (record) => this.#onLoaded(state, target, record),
-      (error: unknown) => this.#onLoadError(state, error),
-    );
+  /** Returns false if a read waits for the disk. The key's tasks then resume when it ends. */
+  #loadRecords(state: KeyState, targets: readonly NodeId[]): boolean {
+    for (const target of targets) {
+      if (state.isLoaded(target)) continue;
+      const record = this.#deps.fetch(state.key, target);
+      if (record instanceof Promise) {
+        void this.#resumeAfterRead(state, target, record);
+        return false;
+      }
+      this.#cache(state, target, record);
+    }
+    return true;
   }
 
-  #onLoaded(state: KeyState, target: NodeId, record: Uint8Array | undefined): void {
+  async #resumeAfterRead(
+    state: KeyState,
+    target: NodeId,
+    read: Promise<Uint8Array | undefined>,
+  ): Promise<void> {
+    state.isLoading = true;
     try {
-      this.#cache(state, target, record);
+      this.#cache(state, target, await read);
     } catch (error) {
-      this.#onLoadError(state, error);
-      return;
+      this.#failFirstTask(state, error);
     }
     state.isLoading = false;
     this.#runTasks(state);
@@ -180,11 +191,9 @@ export class KeyQueue {
   }
 
   /** Fails the key's first queued task after a read error. The next task retries the read. */
-  #onLoadError(state: KeyState, error: unknown): void {
-    state.isLoading = false;
+  #failFirstTask(state: KeyState, error: unknown): void {
     this.#queuedTaskCount -= 1;
     state.tasks.shift()?.fail(error);
-    this.#runTasks(state);
   }
 
   #onWriteComplete(state: KeyState, failure: unknown): void {
@@ -255,13 +264,7 @@ export class KeyState {
     throw new Error(`the data or hint record for node ID ${target} was not loaded`);
   }
 
-  /** Returns the first entry of `targets` whose record still has to be read from the engine. */
-  findUnloadedTarget(targets: readonly NodeId[]): NodeId | undefined {
-    for (const target of targets) if (!this.#isLoaded(target)) return target;
-    return undefined;
-  }
-
-  #isLoaded(target: NodeId): boolean {
+  isLoaded(target: NodeId): boolean {
     for (const cached of this.records) if (cached.target === target) return true;
     return false;
   }

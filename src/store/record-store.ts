@@ -8,6 +8,7 @@ import {
   valueBytesMax,
   type WriteOptions,
 } from "../../native-free-engine/index.ts";
+import { getDirect } from "../../native-free-engine/online-repair.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import { hasOwnToken, type Key } from "../core/base/key.ts";
 import { digestOf } from "../core/versions/digest.ts";
@@ -47,7 +48,7 @@ export class RecordStore {
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
     this.#queue = new KeyQueue({
-      fetch: (key, target) => deps.engine.get(encodeRecordKey(key, target)),
+      fetch: (key, target) => getDirect(deps.engine, encodeRecordKey(key, target)),
       decode: (record) => this.#decodeState(record),
       reconcile: (key, cached, actual) => this.#applyChange(key, cached, actual),
     });

@@ -25,3 +25,26 @@ test("keys with the same token have separate queues", async () => {
   await queue.idle();
   expect(order).toEqual([2, 1, 1]);
 });
+
+test("a read that fails at once fails only its task, and the next task reads again", async () => {
+  const outcomes: string[] = [];
+  let reads = 0;
+  const queue = new KeyQueue({
+    fetch: () => {
+      if (++reads === 1) throw new Error("unreadable");
+      return undefined;
+    },
+    decode: () => ({ versions: noVersions, digest: undefined, bytes: 0 }),
+    reconcile: () => {},
+  });
+  const task = {
+    key: { bucket: "", bytes: Uint8Array.of(1), high: 0, low: 0 },
+    targets: [0],
+    run: () => outcomes.push("ran"),
+    fail: (error) => outcomes.push(error.message),
+  };
+  queue.add(task);
+  queue.add(task);
+  expect(outcomes).toEqual(["unreadable", "ran"]);
+  await queue.idle();
+});
