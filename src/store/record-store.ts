@@ -56,12 +56,13 @@ export class RecordStore {
 
   /**
    * Reads a record from the engine, bypassing the per-key cache: the engine has every acknowledged
-   * write. A synchronous read would save 0.2 µs, but would block the event loop on a slow disk.
+   * write. Returns a promise only if the read waits for a slow disk, and may throw.
    */
-  read(key: Key, target: NodeId): Promise<Versions> {
-    return this.#deps.engine
-      .get(encodeRecordKey(key, target))
-      .then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));
+  read(key: Key, target: NodeId): Versions | Promise<Versions> {
+    const record = getDirect(this.#deps.engine, encodeRecordKey(key, target));
+    if (!(record instanceof Promise))
+      return record === undefined ? noVersions : this.decode(record);
+    return record.then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));
   }
 
   /** Decodes a stored record. Throws CORRUPTION if the record is malformed. */

@@ -11,12 +11,9 @@ import { dateNow, performance, setTimeout } from "../../native-free-engine/base/
 import { type EngineError, isTableDamage } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
-import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
-import { type Key, partitionOf } from "../core/base/key.ts";
-import type { KeyRead, StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
-import { applyWatermark } from "../core/versions/gc-watermark.ts";
+import type { Actor, Partition } from "../core/base/ids.ts";
+import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
 import { VectorPruner } from "../core/versions/vector-pruner.ts";
-import { merge, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
 import { countKeys } from "./count-keys.ts";
@@ -25,12 +22,13 @@ import { GcStatistics } from "./gc-statistics.ts";
 import { GcWatermarks } from "./gc-watermarks.ts";
 import { HintCounts } from "./hint-counts.ts";
 import { KeyIndex } from "./key-index.ts";
-import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./keyspace.ts";
+import { decodeRecordKey, metaKey, rangeOfPartition } from "./keyspace.ts";
 import { readFilteredPage, readRangePage } from "./listings.ts";
 import { ManualCompaction } from "./manual-compaction.ts";
 import { MerkleTrees } from "./merkle-trees.ts";
 import { isFatal, type OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
 import { PageReader } from "./pages.ts";
+import { StoreReader } from "./reads.ts";
 import { RecordStore } from "./record-store.ts";
 import { scanBatches } from "./scan-batches.ts";
 import { StartupScan } from "./startup-scan.ts";
@@ -39,7 +37,7 @@ import type { StoreClock, StoreContext } from "./store-context.ts";
 import { ensureStoreFormat, saveRing } from "./store-format.ts";
 import { loadSummary, saveSummary } from "./summary.ts";
 import { StoreGc } from "./tombstone-gc.ts";
-import { hintGcRound, StoreWriter } from "./writes.ts";
+import { StoreWriter } from "./writes.ts";
 
 export interface StoreOptions {
   /** The caller opens and closes the engine. The store needs exclusive use of it. */
@@ -97,6 +95,7 @@ export class Store {
   readonly #compaction: ManualCompaction;
   readonly #records: RecordStore;
   readonly #writer: StoreWriter;
+  readonly #reader: StoreReader;
   readonly #pageReader: PageReader;
   /** Undefined if the store loaded the summary of a clean stop. */
   readonly #startupScan: StartupScan | undefined;
@@ -150,6 +149,7 @@ export class Store {
     this.#records = new RecordStore({ actors, onFailure, keepTimes, ...context });
     const [records, outcomes] = [this.#records, this.#outcomes];
     this.#writer = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
+    this.#reader = new StoreReader({ records, outcomes, ...context });
     this.#pageReader = new PageReader(context);
     this.#startupScan = loadSummary(context)
       ? undefined
@@ -225,7 +225,7 @@ export class Store {
         // Start in a microtask, so that a coordinator first writes its requests to the peers. Their
         // reads then overlap with this one.
         Promise.resolve()
-          .then(() => this.#readBatch(work.reads, done))
+          .then(() => this.#reader.readBatch(work.reads, done))
           .catch((error: unknown) => this.#outcomes.fail(done, error));
         return;
       case "write":
@@ -324,46 +324,6 @@ export class Store {
       default:
         return unreachable(work);
     }
-  }
-
-  #read(key: Key, targets: readonly NodeId[], done: OutcomeCallback): void {
-    const isOwn = targets.length === 0;
-    const { watermarks, partitions, clock } = this.#context;
-    const watermark = watermarks.effectiveAt(partitionOf(key, partitions), clock.now());
-    const round = isOwn ? watermark.round : hintGcRound;
-    const found = isOwn ? this.#records.read(key, selfTarget) : this.#readHints(key, targets);
-    found.then(
-      (stored) => {
-        const versions = isOwn ? applyWatermark(stored, watermark) : stored;
-        done({
-          kind: "versions",
-          versions,
-          round,
-          watermark: round > 0 ? watermark.events : undefined,
-        });
-      },
-      (error: unknown) => done(this.#outcomes.toFailure(error)),
-    );
-  }
-
-  /** Starts all reads at once, so that those that wait for a slow disk overlap. */
-  #readBatch(reads: readonly KeyRead[], done: OutcomeCallback): void {
-    assert(reads.length > 0, "a read batch must have at least one key");
-    const results: StoreOutcome[] = new Array(reads.length);
-    let remaining = reads.length;
-    reads.forEach(({ key, targets }, index) => {
-      this.#read(key, targets, (result) => {
-        results[index] = result;
-        remaining -= 1;
-        if (remaining === 0) this.#outcomes.deliver(done, { kind: "read-results", results });
-      });
-    });
-  }
-
-  async #readHints(key: Key, targets: readonly NodeId[]): Promise<Versions> {
-    let versions = noVersions;
-    for (const target of targets) versions = merge(versions, await this.#records.read(key, target));
-    return versions;
   }
 
   #measureSize(): StoreOutcome {

@@ -8,6 +8,7 @@ import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import { EngineError } from "../../native-free-engine/errors.ts";
 import type { Engine, EngineOptions } from "../../native-free-engine/index.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
+import { directGet } from "../../native-free-engine/read/direct-get.ts";
 import { decodeMetadataFromFile } from "../../native-free-engine/sstable/metadata.ts";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -150,7 +151,7 @@ test("a reworded error from a read or a worker thread still starts a repair", as
   const healing = { onCorruption: repair.report.bind(repair) } as never;
   const store = await Store.open({ engine, partitions, newActor, healing });
   const error = new EngineError("CORRUPTION", "reworded", { place: { file: files[0]! } });
-  vi.spyOn(engine, "get").mockRejectedValueOnce(error);
+  vi.spyOn(engine, directGet).mockRejectedValueOnce(error);
   await runWork(store, { kind: "read-batch", reads: [{ key: keys[0]!, targets: [] }] });
   expect(repair.pending).toEqual([{ file: files[0], problem: "reworded" }]);
 

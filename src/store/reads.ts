@@ -1,0 +1,80 @@
+/** The store's point reads. A read that the engine serves at once allocates no promise. */
+
+import { assert } from "../../native-free-engine/base/assert.ts";
+import type { Millis, NodeId } from "../core/base/ids.ts";
+import { type Key, partitionOf } from "../core/base/key.ts";
+import type { KeyRead, StoreOutcome } from "../core/events.ts";
+import { applyWatermark, type GcWatermark } from "../core/versions/gc-watermark.ts";
+import { merge, noVersions, type Versions } from "../core/versions/versions.ts";
+import { selfTarget } from "./keyspace.ts";
+import type { OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
+import type { RecordStore } from "./record-store.ts";
+import type { StoreContext } from "./store-context.ts";
+import { hintGcRound } from "./writes.ts";
+
+export interface StoreReaderDeps extends StoreContext {
+  readonly records: RecordStore;
+  readonly outcomes: OutcomeQueue;
+}
+
+export class StoreReader {
+  readonly #deps: StoreReaderDeps;
+
+  constructor(deps: StoreReaderDeps) {
+    this.#deps = deps;
+  }
+
+  /** Starts all reads at once, so that those that wait for a slow disk overlap. */
+  readBatch(reads: readonly KeyRead[], done: OutcomeCallback): void {
+    assert(reads.length > 0, "a read batch must have at least one key");
+    const { outcomes, clock } = this.#deps;
+    const now = clock.now();
+    const results: StoreOutcome[] = new Array(reads.length);
+    let remaining = reads.length;
+    const finish = (index: number, result: StoreOutcome): void => {
+      results[index] = result;
+      remaining -= 1;
+      if (remaining === 0) outcomes.deliver(done, { kind: "read-results", results });
+    };
+    for (let i = 0; i < reads.length; i++) {
+      try {
+        const { key, targets } = reads[i]!;
+        const result =
+          targets.length === 0 ? this.#readData(key, now) : this.#readHints(key, targets);
+        if (result instanceof Promise) void this.#finishLater(result, i, finish);
+        else finish(i, result);
+      } catch (error) {
+        finish(i, outcomes.toFailure(error));
+      }
+    }
+  }
+
+  async #finishLater(
+    read: Promise<StoreOutcome>,
+    index: number,
+    finish: (index: number, result: StoreOutcome) => void,
+  ): Promise<void> {
+    finish(index, await read.catch((error: unknown) => this.#deps.outcomes.toFailure(error)));
+  }
+
+  #readData(key: Key, now: Millis): StoreOutcome | Promise<StoreOutcome> {
+    const { records, watermarks, partitions } = this.#deps;
+    const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
+    const stored = records.read(key, selfTarget);
+    if (stored instanceof Promise) return stored.then((versions) => toOutcome(versions, watermark));
+    return toOutcome(stored, watermark);
+  }
+
+  async #readHints(key: Key, targets: readonly NodeId[]): Promise<StoreOutcome> {
+    let versions = noVersions;
+    for (const target of targets)
+      versions = merge(versions, await this.#deps.records.read(key, target));
+    return { kind: "versions", versions, round: hintGcRound, watermark: undefined };
+  }
+}
+
+function toOutcome(stored: Versions, watermark: GcWatermark): StoreOutcome {
+  const { round, events } = watermark;
+  const versions = applyWatermark(stored, watermark);
+  return { kind: "versions", versions, round, watermark: round > 0 ? events : undefined };
+}
