@@ -3,26 +3,32 @@ import { render } from "preact";
 import { useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
 import { Button } from "./components/controls.tsx";
 import { ErrorNotice, Loading, Notice } from "./components/feedback.tsx";
-import { signOut, storedToken, unauthorizedEvent } from "./model/api.ts";
-import { loadCluster, loadScrapes, type Polled, usePolling } from "./model/polling.ts";
+import { fetchBuckets, signOut, storedToken, unauthorizedEvent } from "./model/api.ts";
+import { loadCluster, loadHistory, type Polled, usePolling } from "./model/polling.ts";
 import { routeHref, useRoute } from "./model/route.ts";
+import { Buckets } from "./pages/buckets.tsx";
 import { Keys } from "./pages/keys/keys.tsx";
 import { Latency } from "./pages/latency.tsx";
 import { Overview } from "./pages/overview.tsx";
 import { SignIn } from "./pages/sign-in.tsx";
 
-const tabs = { overview: "Overview", latency: "Latency", keys: "Keys" };
+const tabs = { overview: "Overview", latency: "Latency", buckets: "Buckets", keys: "Keys" };
 
 function App() {
   const route = useRoute();
   const [needsToken, setNeedsToken] = useState(false);
   const [hasConnected, setHasConnected] = useState(false);
+  const tab = route.page === "new" ? "keys" : route.page;
+  const canPoll = !needsToken && hasConnected;
   const cluster = usePolling(loadCluster, !needsToken);
-  const metrics = usePolling(loadScrapes, !needsToken && hasConnected);
+  const history = usePolling(loadHistory, canPoll);
+  const buckets = usePolling(fetchBuckets, canPoll && (tab === "buckets" || tab === "keys"));
+  const status = cluster.data?.status;
   useLayoutEffect(() => window.addEventListener(unauthorizedEvent, () => setNeedsToken(true)), []);
   if (cluster.data && !hasConnected) setHasConnected(true);
-  const tab = route.page === "new" ? "keys" : route.page;
-  const polled = tab === "latency" && hasConnected ? metrics : cluster;
+  let polled: Polled<unknown> = cluster;
+  if (hasConnected && tab === "latency") polled = history;
+  if (hasConnected && tab === "buckets") polled = buckets;
   return (
     <>
       <header class="top-bar">
@@ -60,10 +66,17 @@ function App() {
       <main class={polled.isStale ? "stack stale" : "stack"} hidden={needsToken}>
         <PollNotice polled={polled} />
         {tab === "overview" && cluster.data && (
-          <Overview cluster={cluster.data} initialKey={route} />
+          <Overview cluster={cluster.data} history={history.data} initialKey={route} />
         )}
-        {tab === "latency" && metrics.data && <Latency scrapes={metrics.data} />}
-        {tab === "keys" && hasConnected && <Keys route={route} cluster={cluster.data} />}
+        {tab === "latency" && status && history.data && (
+          <Latency history={history.data} status={status} />
+        )}
+        {tab === "buckets" && status && buckets.data && (
+          <Buckets list={buckets.data} status={status} />
+        )}
+        {tab === "keys" && hasConnected && (
+          <Keys route={route} cluster={cluster.data} bucketList={buckets.data} />
+        )}
       </main>
     </>
   );

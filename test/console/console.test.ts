@@ -118,12 +118,44 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await Promise.all(Array.from({ length: 200 }, (_, i) => client.put(`${html}${i}`, html)));
     await client.put(`${html}last`, html);
     await open(`keys?prefix=${encodeURIComponent(html)}`);
+    await click("Count");
+    await see("of 201 keys");
     const idleFooter = page.locator(".key-list ~ footer:not(:has(:disabled))");
     while ((await idleFooter.textContent()) !== "201 keys") await click("Load more");
     await page.getByRole("link", { name: `${html}last` }).press("Enter");
     expect(await page.locator("pre").textContent()).toBe(html);
     expect(await page.locator("main img").count()).toBe(0);
     expect(await field("Owners").locator("li").count()).toBe(3);
+  });
+
+  test("lists keys in order with size and TTL, and deletes a prefix once it is typed", async () => {
+    const name = "<img src=x>";
+    const bucket = client.bucket(name);
+    await bucket.put("old/b", "12345", { ttlMs: 48 * 3_600_000 });
+    await bucket.put("old/a", "123");
+    await bucket.put("other", "1");
+    await open("buckets");
+    await page
+      .getByRole("row", { name: `${name} 3 24 bytes siblings` })
+      .getByRole("link")
+      .click();
+    await field("Prefix").fill("old/");
+    await page.keyboard.press("Enter");
+    await page.getByRole("link", { name: "old/a" }).click();
+    await edit("1234");
+    await page.getByRole("row", { name: "old/a 4 bytes" }).waitFor();
+    await click("Delete all with this prefix");
+    expect(await page.locator(".key-list td").allTextContents()).toEqual([
+      ...["old/a", "4 bytes", "None"],
+      ...["old/b", "5 bytes", "2 days"],
+    ]);
+    await field("Type the prefix to confirm").fill("o");
+    expect(await page.getByRole("button", { name: "Delete keys" }).isDisabled()).toBe(true);
+    await field("Type the prefix to confirm").fill("old/");
+    await click("Delete keys");
+    await see("Deleted 2 keys.");
+    expect((await bucket.get("other")).values).toHaveLength(1);
+    expect(await page.locator("main img").count()).toBe(0);
   });
 
   test.each([
@@ -158,6 +190,7 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await edit("ours");
     await see("2 siblings");
     expect(await stored("cart")).toEqual(["ours", "theirs"]);
+    expect(await page.locator("article", { hasText: "(newest)" }).textContent()).toContain("ours");
     await page.locator("article", { hasText: "theirs" }).getByText("Keep this value").click();
     await field("Value").waitFor();
     expect(await stored("cart")).toEqual(["theirs"]);
@@ -231,15 +264,31 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await expect.poll(latencyAfterRead, { timeout: 120_000 }).toMatch(/\d ms/);
   });
 
+  test("shows earlier requests after a reload, and every column at 390 px", async () => {
+    await page.setViewportSize({ width: 390, height: 800 });
+    await page.reload();
+    for (const route of ["latency", "overview", "buckets"]) {
+      await open(route);
+      await page
+        .locator(`td[data-label="${route === "buckets" ? "Bucket" : "Node"}"]`)
+        .first()
+        .waitFor();
+      if (route === "latency") expect(await page.getByText("no recent requests").count()).toBe(0);
+      expect(await page.evaluate("document.documentElement.scrollWidth"), route).toBe(390);
+    }
+    await page.setViewportSize({ width: 1280, height: 720 });
+  });
+
   test("shows a killed node and its hints until it recovers", async () => {
     await open("overview");
     await nodes[2]!.kill();
     await client.put("hinted", "value");
     await see(/1 of 3 nodes is down.* hints? (is|are) pending/);
     expect(await page.locator(".ring").getAttribute("aria-label")).toContain("16 under-replicated");
-    expect(await page.locator("tr", { hasText: "Down" }).textContent()).toContain(
+    expect(await page.locator("tr", { hasText: "Down for" }).textContent()).toContain(
       nodes[2]!.url.host,
     );
+    await see(`node 3 (${nodes[2]!.url.host}) became unreachable`);
     await serve(2);
     await see("All 3 nodes are up and every partition is fully replicated.");
   });

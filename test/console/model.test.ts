@@ -3,7 +3,8 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatKey, indentJson, parseHex, parseKey } from "../../src/console/model/bytes.ts";
 import { createDraft, draftBytes } from "../../src/console/model/draft.ts";
-import { hasCounterReset, parseScrape, trafficBetween } from "../../src/console/model/traffic.ts";
+import { addReply, alignSamples, groupEvents } from "../../src/console/model/history.ts";
+import { trafficOf } from "../../src/console/model/traffic.ts";
 
 const unit = fc.constantFrom(..."%2Ff /+\r\n\0\ufeff\u202eé😀");
 const bytes = fc.oneof(
@@ -31,20 +32,42 @@ test("indenting JSON keeps large numbers, duplicate fields and strings", () => {
   );
 });
 
-test("traffic covers only the data requests between two scrapes", () => {
-  const scrape = (step: number) => {
-    const lines = [
-      `requests_total{op="get",code="OK"} ${80 * step}`,
-      `requests_total{op="get",code="NOT_FOUND"} ${10 * step}`,
-      `requests_total{op="get",code="TIMEOUT"} ${10 * step}`,
-      `requests_total{op="admin",code="OK"} ${7 * step}`,
-      `request_duration_seconds_bucket{le="0.001",op="get"} ${25 * step}`,
-      `request_duration_seconds_bucket{le="0.005",op="get"} ${75 * step}`,
-      `request_duration_seconds_bucket{le="+Inf",op="get"} ${100 * step}`,
-    ];
-    return parseScrape(lines.map((line) => `everwrite_${line}\n`).join(""), step * 2000);
+/** A sample with 25 gets of up to 1 ms and 75 of 2.5 to 5 ms. */
+function sample(ageMs: number) {
+  const requests = { get: { errors: 10, latencies: [0, 0, 0, 25, 0, 75] } };
+  return { ageMs, durationMs: 2000, requests, hints: 0, transfers: 0 };
+}
+
+test("traffic adds the nodes' rates, and interpolates quantiles", () => {
+  const { rate, errorRate, p50 } = trafficOf([[sample(0)], [sample(2000), sample(0)]]);
+  expect([rate, errorRate]).toEqual([100, 10]);
+  expect(p50).toBeCloseTo(2.5 + 2.5 / 3);
+  expect(trafficOf([[sample(0)]], "put")).toMatchObject({ rate: 0, p99: undefined });
+});
+
+test("history counts each node once per instant, and keeps a stopped node's samples", () => {
+  const report = (node: number, ...ages: number[]) => ({ node, samples: ages.map(sample) });
+  const first = addReply(
+    undefined,
+    { nodes: [report(1, 2100, 100), report(2, 3500, 1500)] },
+    10_000,
+  );
+  const second = addReply(first, { nodes: [report(1, 4130, 2130, 130)] }, 14_000);
+  expect(second.samples.get(1)).toHaveLength(4);
+  expect(alignSamples(second).map(({ time, samples }) => [time, samples.length])).toEqual([
+    [6000, 2],
+    [8000, 2],
+    [10_000, 1],
+    [12_000, 1],
+  ]);
+});
+
+test("an event that several nodes report is listed once, and a repeated event again", () => {
+  const report = (node: number, ...times: number[]) => {
+    const event = { level: "warn", event: "node.down", message: "node 3 is down" } as const;
+    return { node, samples: [], events: times.map((time) => ({ ...event, time })) };
   };
-  expect(trafficBetween(scrape(1), scrape(2))).toEqual({ rate: 50, errorRate: 5, p50: 3, p99: 5 });
-  expect(hasCounterReset(scrape(1), scrape(2))).toBe(false);
-  expect(hasCounterReset(scrape(2), scrape(1))).toBe(true);
+  const reply = { nodes: [report(1, 1000, 5000), report(2, 1010)] };
+  const { events = [] } = addReply(addReply(undefined, reply, 6000), reply, 8000);
+  expect(groupEvents(events).map(({ nodes }) => nodes)).toEqual([[1], [1, 2]]);
 });

@@ -11,15 +11,27 @@ export function Notice({ tone, children }: { tone: Tone; children: ComponentChil
   );
 }
 
-/** Renders nothing without an error. `hints` adds advice by error code. */
-export function ErrorNotice({ error, hints }: { error: unknown; hints?: Record<string, string> }) {
+interface ErrorNoticeProps {
+  readonly error: unknown;
+  /** Advice by error code. */
+  readonly hints?: Record<string, string>;
+  /** Shown if a failed write may have been applied. */
+  readonly ifApplied?: string;
+}
+
+/** Renders nothing without an error. */
+export function ErrorNotice({
+  error,
+  hints,
+  ifApplied = "The write may have been applied. Reload the key to check.",
+}: ErrorNoticeProps) {
   if (!(error instanceof Error)) return null;
   if (!(error instanceof ApiError)) return <Notice tone="danger">{error.message}</Notice>;
   const hint = hints?.[error.code];
   return (
     <Notice tone="danger">
       <strong>{error.code}</strong> {error.message}
-      {error.applied !== "no" && <p>The write may have been applied. Reload the key to check.</p>}
+      {error.applied !== "no" && <p>{ifApplied}</p>}
       {hint && <p>{hint}</p>}
     </Notice>
   );

@@ -1,5 +1,6 @@
 /** A node's colour, name and state, shown the same way on every page. */
 import type { NodeStatus } from "../model/api.ts";
+import { formatDuration } from "../model/format.ts";
 
 /** Omits red and amber, which indicate problems. */
 const palette = ["#5b7fe8", "#35b5a4", "#c79be8", "#9cc45a", "#6fc8ee", "#e680b4", "#7a5bc4"];
@@ -18,7 +19,11 @@ export function NodeName({ id }: { id: number }) {
 }
 
 export function NodeState({ node }: { node: NodeStatus }) {
-  if (!node.live) return <span class="badge danger">Down</span>;
+  const downForMs = node.usage?.downForMs;
+  if (!node.live)
+    return (
+      <span class="badge danger">Down{downForMs ? ` for ${formatDuration(downForMs)}` : ""}</span>
+    );
   if (node.diskFull) return <span class="badge danger">Disk full</span>;
   if (node.state === "joining") return <span class="badge info">Joining</span>;
   if (node.state === "leaving") return <span class="badge info">Leaving</span>;

@@ -1,4 +1,6 @@
 /** The console's HTTP API client. It also stores the bearer token. */
+import type { ActivityReply } from "../../core/admin/activity.ts";
+import type { BucketListing } from "../../core/admin/bucket-listing.ts";
 import type {
   NodeStatus as FullNodeStatus,
   Status as FullStatus,
@@ -45,14 +47,27 @@ export interface KeyName {
 export interface Entry {
   /** Empty if the key is absent. Several values are siblings. */
   readonly values: readonly Bytes[];
+  /** The write time of each sibling, in Unix milliseconds. Empty for a single value. */
+  readonly writtenAt: readonly number[];
   readonly context: string;
   /** The expiry time by the browser's clock, or Infinity. Undefined if the node reported none. */
   readonly expiresAt: number | undefined;
   readonly isDegraded: boolean;
 }
 
+/** The default bucket comes first, with the name "". */
+export type BucketList = Omit<BucketListing, "defaultBucket">;
+
+export interface ListedKey {
+  readonly key: string;
+  readonly bytes?: number;
+  readonly siblings?: number;
+  /** Unix milliseconds. Absent if the key never expires. */
+  readonly expiresAt?: number;
+}
+
 export interface KeyPage {
-  readonly keys: readonly string[];
+  readonly keys: readonly ListedKey[];
   readonly next: string | null;
 }
 
@@ -81,23 +96,52 @@ export async function fetchRing(): Promise<RingState> {
   return (await request("v1/ring")).json();
 }
 
-export async function fetchBucketNames(): Promise<string[]> {
-  const { buckets }: Pick<RingState, "buckets"> = await (await request("v1/buckets")).json();
-  return buckets.map(({ name }) => name);
+export async function fetchBuckets(): Promise<BucketList> {
+  const listing: BucketListing = await (await request("v1/buckets")).json();
+  const { buckets, defaultBucket, complete } = listing;
+  const settings = {
+    name: "",
+    r: 0,
+    w: 0,
+    resolver: "siblings",
+    ttlMs: 0,
+    created: false,
+  } as const;
+  return { buckets: [{ ...settings, ...defaultBucket }, ...buckets], complete };
 }
 
-export async function fetchMetrics(): Promise<string> {
-  return (await request("metrics")).text();
+export async function fetchActivity(lastMs?: number): Promise<ActivityReply> {
+  return (await request(`v1/activity${queryString({ lastMs: `${lastMs ?? ""}` })}`)).json();
 }
 
 export async function listKeys(bucket: string, prefix: string, cursor: string): Promise<KeyPage> {
-  const query = queryString({
-    bucket: encodeURIComponent(bucket),
-    prefix: percentEncode(parseKey(prefix)),
-    cursor: encodeURIComponent(cursor),
-  });
-  const { keys, next }: KeyPage = await (await request(`v1/kv${query}`)).json();
-  return { keys: keys.map((key) => formatKey(parseKey(key))), next };
+  const path = prefixPath(bucket, prefix, { cursor: encodeURIComponent(cursor), details: "true" });
+  const { keys, next }: KeyPage = await (await request(path)).json();
+  return { keys: keys.map((one) => ({ ...one, key: formatKey(parseKey(one.key)) })), next };
+}
+
+/** Pages through the keys with a prefix, and yields the count so far. */
+export async function* countKeys(bucket: string, prefix: string) {
+  let keys = 0;
+  for (let cursor: string | null = ""; cursor !== null; ) {
+    const path = prefixPath(bucket, prefix, { cursor: encodeURIComponent(cursor), limit: "1000" });
+    const page: { keys: unknown[]; next: string | null } = await (await request(path)).json();
+    keys += page.keys.length;
+    cursor = page.next;
+    yield { keys, isComplete: cursor === null };
+  }
+}
+
+/** Returns the number of deleted keys. */
+export async function deletePrefix(bucket: string, prefix: string): Promise<number> {
+  // No timeout: the time depends on the number of keys, and the node stops if the request is aborted.
+  const response = await request(prefixPath(bucket, prefix), { method: "DELETE", signal: null });
+  return (await response.json()).deleted;
+}
+
+function prefixPath(bucket: string, prefix: string, others: Record<string, string> = {}): string {
+  const scope = { bucket: encodeURIComponent(bucket), prefix: percentEncode(parseKey(prefix)) };
+  return `v1/kv${queryString({ ...scope, ...others })}`;
 }
 
 export async function readKey(name: KeyName): Promise<Entry> {
@@ -108,15 +152,17 @@ export async function readKey(name: KeyName): Promise<Entry> {
     context: headers.get("Everwrite-Context") ?? "0",
     expiresAt: ttlMs === null ? undefined : Date.now() + Number(ttlMs),
     isDegraded: headers.has("Everwrite-Degraded"),
-    values: await readValues(response),
+    ...(await readValues(response)),
   };
 }
 
-async function readValues(response: Response): Promise<Bytes[]> {
-  if (response.status === 404) return [];
-  if (response.status === 200) return [new Uint8Array(await response.arrayBuffer())];
-  const { values }: { values: string[] } = await response.json();
-  return values.map((value) => Uint8Array.from(atob(value), (byte) => byte.charCodeAt(0)));
+async function readValues(response: Response): Promise<Pick<Entry, "values" | "writtenAt">> {
+  if (response.status === 404) return { values: [], writtenAt: [] };
+  if (response.status === 200)
+    return { values: [new Uint8Array(await response.arrayBuffer())], writtenAt: [] };
+  const { values, writtenAt }: { values: string[]; writtenAt: number[] } = await response.json();
+  const decode = (value: string) => Uint8Array.from(atob(value), (byte) => byte.charCodeAt(0));
+  return { values: values.map(decode), writtenAt };
 }
 
 /** Returns the TTL with which a write keeps the entry's expiry time. */
@@ -160,7 +206,7 @@ function queryString(parameters: Readonly<Record<string, string>>): string {
 async function request(path: string, init: RequestInit = {}, token = storedToken()) {
   const headers = new Headers(init.headers);
   if (token !== null) headers.set("Authorization", `Bearer ${token}`);
-  const signal = AbortSignal.timeout(requestTimeoutMs);
+  const { signal = AbortSignal.timeout(requestTimeoutMs) } = init;
   const unreachable = (detail: string) =>
     new ApiError({ code: "UNREACHABLE", detail, applied: init.method ? "maybe" : "no" });
   // The URL is relative so that a reverse proxy can serve the node under a path prefix.

@@ -1,6 +1,7 @@
-/** Formats numbers for display. */
+/** Formats numbers and times for display. */
 
 export function formatNumber(value: number): string {
+  if (value > 0 && value < 0.01) return "<0.01";
   const precision = value < 100 ? { maximumSignificantDigits: 2 } : { maximumFractionDigits: 0 };
   return value.toLocaleString("en", precision);
 }
@@ -11,8 +12,26 @@ export function plural(count: number, noun: string): string {
 
 export function formatSize(bytes: number): string {
   if (bytes < 1024) return plural(bytes, "byte");
-  if (bytes < 1024 ** 2) return `${formatNumber(bytes / 1024)} KiB`;
-  return `${formatNumber(bytes / 1024 ** 2)} MiB`;
+  const units = ["KiB", "MiB", "GiB", "TiB"];
+  const power = Math.min(units.length, Math.floor(Math.log2(bytes) / 10));
+  return `${formatNumber(bytes / 1024 ** power)} ${units[power - 1]}`;
+}
+
+/** Null is a value that the nodes do not know. Undefined is one that is absent or withheld. */
+export function formatKnown(
+  value: number | null | undefined,
+  format: (value: number) => string,
+): string {
+  if (value === undefined) return "–";
+  return value === null ? "Unknown" : format(value);
+}
+
+/** Formats a local time, with the date unless it is today's. */
+export function formatTime(time: number): string {
+  const date = new Date(time);
+  const clock = date.toLocaleTimeString("en-GB");
+  if (date.toDateString() === new Date().toDateString()) return clock;
+  return `${date.toLocaleDateString("en-GB", { day: "numeric", month: "short" })} ${clock}`;
 }
 
 export function formatDuration(ms: number): string {

@@ -1,12 +1,11 @@
-/** Polls cluster status and metrics while the page is visible, and keeps their recent history. */
+/** Polls the cluster while the page is visible. */
 import { useEffect, useState } from "preact/hooks";
-import { fetchMetrics, fetchRing, fetchStatus } from "./api.ts";
+import { fetchActivity, fetchRing, fetchStatus } from "./api.ts";
 import type { Cluster } from "./health.ts";
-import { hasCounterReset, parseScrape, type Scrape } from "./traffic.ts";
+import { addReply, type History } from "./history.ts";
 
 const pollIntervalMs = 2000;
-const historyMs = 300_000;
-export const staleAfterMs = 3 * pollIntervalMs;
+const staleAfterMs = 3 * pollIntervalMs;
 
 export interface Polled<T> {
   /** The last successful result. It is kept when a later poll fails. */
@@ -14,10 +13,6 @@ export interface Polled<T> {
   readonly updatedAt?: number;
   readonly error?: unknown;
   readonly isStale?: boolean;
-}
-
-export interface ClusterHistory extends Cluster {
-  readonly history: readonly { time: number; hints: number; transfers: number }[];
 }
 
 /** Calls `load` with its previous result, one call at a time. */
@@ -58,22 +53,17 @@ export function usePolling<T>(load: (previous?: T) => Promise<T>, isEnabled: boo
   return state;
 }
 
-export async function loadCluster(previous?: ClusterHistory): Promise<ClusterHistory> {
+export async function loadCluster(previous?: Cluster): Promise<Cluster> {
   const status = await fetchStatus();
   const isSameRing =
     previous?.ring.clusterId === status.clusterId && previous.ring.epoch === status.epoch;
-  const ring = isSameRing ? previous.ring : await fetchRing();
-  const sample = { time: Date.now(), hints: status.hintsPending, transfers: status.transfers };
-  return { status, ring, history: appendSample(previous?.history ?? [], sample) };
+  return { status, ring: isSameRing ? previous.ring : await fetchRing() };
 }
 
-export async function loadScrapes(previous: readonly Scrape[] = []): Promise<readonly Scrape[]> {
-  const scrape = parseScrape(await fetchMetrics(), Date.now());
-  const last = previous.at(-1);
-  return appendSample(last && hasCounterReset(last, scrape) ? [] : previous, scrape);
-}
-
-function appendSample<T extends { time: number }>(history: readonly T[], sample: T): T[] {
-  const recent = history.filter(({ time }) => time < sample.time && time > sample.time - historyMs);
-  return [...recent, sample];
+/** Fetches what is new, or everything if a node answers that was not in the previous reply. */
+export async function loadHistory(previous?: History): Promise<History> {
+  const lastMs = previous && Math.max(0, Date.now() - previous.time) + staleAfterMs;
+  const reply = await fetchActivity(lastMs);
+  const hasNewNode = previous && reply.nodes.some(({ node }) => !previous.reporting.includes(node));
+  return addReply(previous, hasNewNode ? await fetchActivity() : reply, Date.now());
 }

@@ -20,7 +20,8 @@ export function navigate(route: Route): void {
 }
 
 function parseRoute(hash: string): Route {
-  const [, page = "overview", query] = /^#\/(overview|latency|keys|new)(\?.*)?$/.exec(hash) ?? [];
+  const [, page = "overview", query] =
+    /^#\/(overview|latency|buckets|keys|new)(\?.*)?$/.exec(hash) ?? [];
   const get = (name: string) => new URLSearchParams(query).get(name) ?? "";
   return { page, bucket: get("bucket"), prefix: get("prefix"), key: get("key") };
 }

@@ -1,21 +1,15 @@
-/** Computes request rates and latency quantiles from two reads of /metrics. */
+/** Computes request rates and latency quantiles from the samples of one or more nodes. */
 
+import { type ActivitySample, latencyBoundsMs } from "../../core/admin/activity.ts";
 import { commandTraits } from "../../core/commands.ts";
 
-export const dataOperations: string[] = Object.values(commandTraits)
-  .filter(({ access }) => access !== "admin")
-  .flatMap(({ ops }) => ops);
-
-/** One request counter or histogram bucket. Counters have a `code`, and buckets an `le`. */
-interface Series {
-  readonly labels: Readonly<Record<string, string | undefined>>;
-  readonly value: number;
-}
-
-export interface Scrape {
-  readonly time: number;
-  readonly series: ReadonlyMap<string, Series>;
-}
+export const dataOperations: string[] = [
+  ...new Set(
+    Object.values(commandTraits)
+      .filter(({ access }) => access !== "admin")
+      .flatMap(({ ops }) => ops),
+  ),
+];
 
 export interface Traffic {
   /** Requests per second. */
@@ -27,62 +21,38 @@ export interface Traffic {
   readonly p99: number | undefined;
 }
 
-export function parseScrape(text: string, time: number): Scrape {
-  const line = /^everwrite_(?:requests_total|request_duration_seconds_bucket)\{(.*)\} (\S+)$/gm;
-  const series = new Map<string, Series>();
-  for (const [, labelText = "", value] of text.matchAll(line)) {
-    const pairs = [...labelText.matchAll(/(\w+)="([^"]*)"/g)].map((match) => match.slice(1));
-    series.set(labelText, { labels: Object.fromEntries(pairs), value: Number(value) });
-  }
-  return { time, series };
-}
+type Sample = Pick<ActivitySample, "durationMs" | "requests">;
 
-/** True if a counter decreased, which means that the node restarted. */
-export function hasCounterReset(before: Scrape, after: Scrape): boolean {
-  return [...before.series].some(([id, { value }]) => (after.series.get(id)?.value ?? 0) < value);
-}
-
-/** Excludes admin requests by default, because the console's own polling is counted as admin. */
-export function trafficBetween(
-  before: Scrape,
-  after: Scrape,
-  operations = dataOperations,
-): Traffic {
-  let requests = 0;
-  let errors = 0;
-  const buckets = new Map<number, number>();
-  for (const [id, { labels, value }] of after.series) {
-    const { op = "", code, le } = labels;
-    if (!operations.includes(op)) continue;
-    const increase = value - (before.series.get(id)?.value ?? 0);
-    if (le === undefined) {
-      requests += increase;
-      if (code !== "OK" && code !== "NOT_FOUND") errors += increase;
-    } else {
-      const boundMs = le === "+Inf" ? Infinity : Number(le) * 1000;
-      buckets.set(boundMs, (buckets.get(boundMs) ?? 0) + increase);
+/** Adds up the nodes' average rates. `byNode` has one list of samples per node. */
+export function trafficOf(byNode: readonly (readonly Sample[])[], operation?: string): Traffic {
+  let errorRate = 0;
+  const rates = new Array<number>(latencyBoundsMs.length + 1).fill(0);
+  for (const samples of byNode) {
+    const seconds = samples.reduce((sum, { durationMs }) => sum + durationMs, 0) / 1000;
+    for (const { requests } of samples) {
+      for (const [op, { errors, latencies }] of Object.entries(requests)) {
+        if (operation !== undefined && op !== operation) continue;
+        errorRate += errors / seconds;
+        latencies.forEach((count, bucket) => {
+          rates[bucket]! += count / seconds;
+        });
+      }
     }
   }
-  const seconds = (after.time - before.time) / 1000;
-  return {
-    rate: requests / seconds,
-    errorRate: errors / seconds,
-    p50: quantile(0.5, buckets),
-    p99: quantile(0.99, buckets),
-  };
+  const rate = rates.reduce((sum, one) => sum + one, 0);
+  return { rate, errorRate, p50: valueAt(0.5 * rate, rates), p99: valueAt(0.99 * rate, rates) };
 }
 
-/** Interpolates linearly in cumulative buckets, like Prometheus's `histogram_quantile`. */
-function quantile(fraction: number, buckets: ReadonlyMap<number, number>): number | undefined {
-  const rank = fraction * (buckets.get(Infinity) ?? 0);
+/** Interpolates linearly within a histogram bucket, like Prometheus's `histogram_quantile`. */
+function valueAt(rank: number, counts: readonly number[]): number | undefined {
   if (rank === 0) return undefined;
-  let lower = { bound: 0, count: 0 };
-  for (const [bound, count] of [...buckets].sort(([a], [b]) => a - b)) {
-    if (bound === Infinity) break;
-    if (count >= rank) {
-      return lower.bound + ((bound - lower.bound) * (rank - lower.count)) / (count - lower.count);
-    }
-    lower = { bound, count };
+  let below = 0;
+  let lower = 0;
+  for (const [bucket, upper] of latencyBoundsMs.entries()) {
+    const count = counts[bucket]!;
+    if (below + count >= rank) return lower + ((upper - lower) * (rank - below)) / count;
+    below += count;
+    lower = upper;
   }
-  return lower.bound;
+  return lower;
 }

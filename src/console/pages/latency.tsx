@@ -1,79 +1,82 @@
-/** The Latency page: request rate, errors and latency of the node that serves the console. */
-import { Chart } from "../components/chart.tsx";
+/** The Latency page: request rate, errors and latency of the cluster or of one node. */
+import { useState } from "preact/hooks";
 import { Loading, Notice } from "../components/feedback.tsx";
-import { formatDuration, formatNumber } from "../model/format.ts";
-import { dataOperations, type Scrape, type Traffic, trafficBetween } from "../model/traffic.ts";
+import { NodeName } from "../components/node.tsx";
+import { type Column, Table } from "../components/table.tsx";
+import { TrafficCharts } from "../components/traffic-charts.tsx";
+import type { Status } from "../model/api.ts";
+import { formatDuration, formatKnown, formatNumber } from "../model/format.ts";
+import { alignSamples, type History } from "../model/history.ts";
+import { dataOperations, type Traffic, trafficOf } from "../model/traffic.ts";
 
-const columns = [
-  ["rate", "Requests/s"],
-  ["errorRate", "Errors/s"],
-  ["p50", "p50 (ms)"],
-  ["p99", "p99 (ms)"],
-] as const;
+const titles = { rate: "Requests/s", errorRate: "Errors/s", p50: "p50 (ms)", p99: "p99 (ms)" };
+const fields = ["rate", "errorRate", "p50", "p99"] as const;
+const trafficColumns: Column<Traffic>[] = fields.map((field) => ({
+  title: titles[field],
+  isNumber: true,
+  cell: (traffic) => formatKnown(traffic[field], formatNumber),
+}));
 
-export function Latency({ scrapes }: { scrapes: readonly Scrape[] }) {
-  const [first, ...later] = scrapes;
-  const last = later.at(-1);
-  if (!first || !last) return <Loading>Collecting the first samples…</Loading>;
-  const samples = later.map((scrape, i) => ({
-    time: scrape.time,
-    ...trafficBetween(scrapes[i]!, scrape),
-  }));
-  const points = (field: keyof Traffic) =>
-    samples.map((sample) => [sample.time, sample[field]] as const);
+export function Latency({ history, status }: { history: History; status: Status }) {
+  const [selected, setSelected] = useState<number>();
+  const instants = alignSamples(history, selected);
+  const nodes = [...history.samples].sort(([a], [b]) => a - b);
+  const shown = nodes.flatMap(([id, samples]) => ((selected ?? id) === id ? [samples] : []));
+  const spanMs = Math.max(0, ...nodes.map(([, all]) => history.time - (all[0]?.time ?? Infinity)));
+  if (spanMs === 0) return <Loading>Collecting the first samples…</Loading>;
   return (
     <>
-      <header>
-        <h1>Latency</h1>
-        <p class="muted">Reads, writes and scans received by {location.host}</p>
-      </header>
-      {samples.every(({ rate }) => rate === 0) && (
-        <Notice tone="info">This node has received no recent data requests.</Notice>
-      )}
-      <div class="charts">
-        <Chart title="Requests" caption="All protocols" unit="/s" points={points("rate")} />
-        <Chart
-          title="Errors"
-          caption="Excludes absent keys"
-          unit="/s"
-          tone="danger"
-          points={points("errorRate")}
-        />
-        <Chart title="p50" caption="Median latency" unit="ms" points={points("p50")} />
-        <Chart title="p99" caption="99th percentile latency" unit="ms" points={points("p99")} />
-      </div>
-      <section class="card">
-        <h2>By operation, last {formatDuration(last.time - first.time)}</h2>
-        <div class="scroll">
-          <table>
-            <thead>
-              <tr>
-                <th>Operation</th>
-                {columns.map(([field, title]) => (
-                  <th key={field} class="number">
-                    {title}
-                  </th>
-                ))}
-              </tr>
-            </thead>
-            <tbody>
-              {dataOperations.map((operation) => {
-                const traffic = trafficBetween(first, last, [operation]);
-                return (
-                  <tr key={operation}>
-                    <td>{operation}</td>
-                    {columns.map(([field]) => (
-                      <td key={field} class="number">
-                        {traffic[field] === undefined ? "–" : formatNumber(traffic[field])}
-                      </td>
-                    ))}
-                  </tr>
-                );
-              })}
-            </tbody>
-          </table>
+      <header class="row spread">
+        <div>
+          <h1>Latency</h1>
+          <p class="muted">Client requests, counted at the node that received them</p>
         </div>
-      </section>
+        <select
+          aria-label="Nodes"
+          onChange={(event) => setSelected(Number(event.currentTarget.value) || undefined)}
+        >
+          <option value="">All nodes</option>
+          {nodes.map(([id]) => (
+            <option key={id} value={id}>
+              Node {id}
+            </option>
+          ))}
+        </select>
+      </header>
+      <MissingNodes history={history} status={status} />
+      {trafficOf(shown).rate === 0 && <Notice tone="info">There were no recent requests.</Notice>}
+      <TrafficCharts instants={instants} fields={fields} />
+      <div class="charts">
+        <section class="card">
+          <h2>By operation, last {formatDuration(spanMs)}</h2>
+          <Table<Traffic & { name: string }>
+            columns={[{ title: "Operation", cell: ({ name }) => name }, ...trafficColumns]}
+            rows={dataOperations.map((name) => ({ name, ...trafficOf(shown, name) }))}
+            keyOf={({ name }) => name}
+          />
+        </section>
+        <section class="card">
+          <h2>By node, last {formatDuration(spanMs)}</h2>
+          <Table<Traffic & { id: number }>
+            columns={[{ title: "Node", cell: ({ id }) => <NodeName id={id} /> }, ...trafficColumns]}
+            rows={nodes.map(([id, samples]) => ({ id, ...trafficOf([samples]) }))}
+            keyOf={({ id }) => id}
+          />
+        </section>
+      </div>
     </>
+  );
+}
+
+/** Warns if the charts omit live nodes, as they do during an upgrade. */
+export function MissingNodes({ history, status }: { history: History; status: Status }) {
+  const missing = status.nodes.filter(({ id, live }) => live && !history.reporting.includes(id));
+  if (missing.length === 0) return null;
+  const ids = missing.map(({ id }) => id).join(", ");
+  return (
+    <Notice tone="info">
+      The charts and events omit {missing.length === 1 ? "node" : "nodes"} {ids}
+      {status.clusterProtocol < 3 ? " until every member is upgraded." : ", which did not answer."}
+    </Notice>
   );
 }

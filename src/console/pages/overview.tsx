@@ -1,23 +1,32 @@
-/** The Overview page: health, the ring, hints, transfers and nodes. */
+/** The Overview page: health, nodes, request rates, the ring, events, hints and transfers. */
 import { useState } from "preact/hooks";
 import { Chart } from "../components/chart.tsx";
 import { Field } from "../components/controls.tsx";
+import { Events } from "../components/events.tsx";
 import { Notice } from "../components/feedback.tsx";
 import { NodeName, NodeState } from "../components/node.tsx";
 import { Owners, Ring } from "../components/ring.tsx";
-import type { KeyName } from "../model/api.ts";
-import { formatNumber, plural } from "../model/format.ts";
-import { describeHealth } from "../model/health.ts";
-import type { ClusterHistory } from "../model/polling.ts";
+import { type Column, Table } from "../components/table.tsx";
+import { TrafficCharts } from "../components/traffic-charts.tsx";
+import type { KeyName, NodeStatus, Status } from "../model/api.ts";
+import { formatDuration, formatKnown, formatNumber, formatSize, plural } from "../model/format.ts";
+import { type Cluster, describeHealth } from "../model/health.ts";
+import { alignSamples, type History, pointsOf } from "../model/history.ts";
+import { MissingNodes } from "./latency.tsx";
 
-export function Overview({
-  cluster,
-  initialKey,
-}: {
-  cluster: ClusterHistory;
-  initialKey: KeyName;
-}) {
-  const { status, ring, history } = cluster;
+interface OverviewProps {
+  readonly cluster: Cluster;
+  readonly history: History | undefined;
+  readonly initialKey: KeyName;
+}
+
+export function Overview({ cluster, history, initialKey }: OverviewProps) {
+  const { status, ring } = cluster;
+  const instants = history ? alignSamples(history) : [];
+  const hints = pointsOf(instants, (all) => all.reduce((sum, one) => sum + one.hints, 0));
+  const transfers = pointsOf(instants, (all) => Math.max(...all.map((one) => one.transfers)));
+  // Samples lag by a few seconds, so these two charts end with the values in the heading.
+  const now = Date.now();
   const { clusterId, epoch, n, r, w } = status;
   const { tone, sentence } = describeHealth(status);
   const [selected, setSelected] = useState(initialKey);
@@ -25,7 +34,7 @@ export function Overview({
     <>
       <header>
         <h1 class={`dot ${tone}`}>{sentence}</h1>
-        <p class="muted">{`Cluster ${clusterId.slice(0, 8)} · epoch ${epoch} · n=${n}, r=${r}, w=${w}`}</p>
+        <p class="muted">{`Cluster ${clusterId.slice(0, 8)} · epoch ${epoch} · n=${n}, r=${r}, w=${w}${describeData(status)}`}</p>
       </header>
       {status.membershipLock && <Notice tone="warning">{status.membershipLock}</Notice>}
       {ring.staged.length > 0 && (
@@ -34,6 +43,9 @@ export function Overview({
           <code>kvctl plan</code>.
         </Notice>
       )}
+      {history && <MissingNodes history={history} status={status} />}
+      <NodeTable cluster={cluster} />
+      <TrafficCharts instants={instants} fields={["rate", "p99"]} />
       <div class="overview">
         <section class="card">
           <header>
@@ -63,18 +75,20 @@ export function Overview({
           <Owners cluster={cluster} selected={selected} />
         </section>
         <div class="stack">
-          <NodeTable cluster={cluster} />
-          <div class="charts grow">
+          <Events events={history ? history.events : []} />
+          <div class="charts">
             <Chart
               title="Hints"
               caption="Writes awaiting handoff"
               tone="warning"
-              points={history.map(({ time, hints }) => [time, hints])}
+              axis="hints"
+              points={[...hints, [now, status.hintsPending]]}
             />
             <Chart
               title="Transfers"
               caption="Partitions changing owners"
-              points={history.map(({ time, transfers }) => [time, transfers])}
+              axis="partitions"
+              points={[...transfers, [now, status.transfers]]}
             />
           </div>
         </div>
@@ -83,45 +97,44 @@ export function Overview({
   );
 }
 
-function NodeTable({ cluster: { status, ring } }: { cluster: ClusterHistory }) {
+function describeData({ usage }: Status): string {
+  if (usage === undefined) return "";
+  if (usage.keys === null || usage.bytes === null) return " · key count unknown";
+  return ` · about ${plural(usage.keys, "key")}, ${formatSize(usage.bytes)}`;
+}
+
+const usageColumns = (
+  [
+    ["Keys", "keys", formatNumber],
+    ["Disk used", "diskBytes", formatSize],
+    ["Disk free", "diskFreeBytes", formatSize],
+    ["Memory", "memoryBytes", formatSize],
+    ["Uptime", "uptimeMs", formatDuration],
+  ] as const
+).map(
+  ([title, field, format]): Column<NodeStatus> => ({
+    title,
+    isNumber: true,
+    cell: ({ live, usage }) => formatKnown(live ? usage?.[field] : undefined, format),
+  }),
+);
+
+function NodeTable({ cluster: { status, ring } }: { cluster: Cluster }) {
   const ownedBy = (id: number) => ring.owners.filter((owners) => owners.includes(id)).length;
+  const columns: Column<NodeStatus>[] = [
+    { title: "Node", cell: ({ id }) => <NodeName id={id} /> },
+    { title: "State", cell: (node) => <NodeState node={node} /> },
+    { title: "Address", cell: ({ address }) => <code>{address}</code> },
+    { title: "Location", cell: ({ dc, rack }) => [dc, rack].filter(Boolean).join(" / ") || "–" },
+    { title: "Version", cell: ({ version }) => version ?? "–" },
+    { title: "Weight", isNumber: true, cell: ({ weight }) => weight },
+    { title: "Partitions", isNumber: true, cell: ({ id }) => formatNumber(ownedBy(id)) },
+    ...(status.usage ? usageColumns : []),
+  ];
   return (
     <section class="card">
       <h2>Nodes</h2>
-      <div class="scroll">
-        <table>
-          <thead>
-            <tr>
-              <th>Node</th>
-              <th>State</th>
-              <th>Address</th>
-              <th>Location</th>
-              <th>Version</th>
-              <th class="number">Partitions</th>
-              <th class="number">Weight</th>
-            </tr>
-          </thead>
-          <tbody>
-            {status.nodes.map((node) => (
-              <tr key={node.id}>
-                <td>
-                  <NodeName id={node.id} />
-                </td>
-                <td>
-                  <NodeState node={node} />
-                </td>
-                <td>
-                  <code>{node.address}</code>
-                </td>
-                <td>{[node.dc, node.rack].filter(Boolean).join(" / ")}</td>
-                <td>{node.version ?? "–"}</td>
-                <td class="number">{formatNumber(ownedBy(node.id))}</td>
-                <td class="number">{node.weight}</td>
-              </tr>
-            ))}
-          </tbody>
-        </table>
-      </div>
+      <Table class="wide" columns={columns} rows={status.nodes} keyOf={({ id }) => id} />
     </section>
   );
 }

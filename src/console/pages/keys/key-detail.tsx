@@ -13,16 +13,18 @@ import {
   writeKey,
 } from "../../model/api.ts";
 import type { Bytes } from "../../model/bytes.ts";
+import { formatTime } from "../../model/format.ts";
 import { Editor } from "./editor.tsx";
 import { ValueView } from "./value-view.tsx";
 
 interface KeyDetailProps {
   readonly name: KeyName;
   readonly resolver: BucketResolver;
+  onRead(entry: Entry): void;
   onExistenceChange(): void;
 }
 
-export function KeyDetail({ name, resolver, onExistenceChange }: KeyDetailProps) {
+export function KeyDetail({ name, resolver, onRead, onExistenceChange }: KeyDetailProps) {
   const [entry, setEntry] = useState<Entry>();
   const [editedValue, setEditedValue] = useState<Bytes>();
   const [confirmation, setConfirmation] = useState("");
@@ -36,6 +38,7 @@ export function KeyDetail({ name, resolver, onExistenceChange }: KeyDetailProps)
     setEntry(undefined);
     const fresh = await readKey(name);
     setEntry(fresh);
+    onRead(fresh);
     if (entry && (count === 0) !== (fresh.values.length === 0)) onExistenceChange();
   };
   const keepSibling = async (read: Entry, value: Bytes) => {
@@ -58,7 +61,7 @@ export function KeyDetail({ name, resolver, onExistenceChange }: KeyDetailProps)
   return (
     <section class="card" aria-label="Selected key">
       <header class="row wrap">
-        <div class="grow">
+        <div class="key-heading">
           <h2 class="key-name" ref={heading} tabIndex={-1}>
             {name.key}
           </h2>
@@ -97,7 +100,12 @@ export function KeyDetail({ name, resolver, onExistenceChange }: KeyDetailProps)
       {entry && (!editedValue || count > 1) && (
         <div class="values">
           {entry.values.map((value, i) => (
-            <ValueView key={i} title={count > 1 ? `Sibling ${i + 1}` : "Value"} value={value}>
+            <ValueView
+              key={i}
+              title={count > 1 ? `Sibling ${i + 1}` : "Value"}
+              value={value}
+              note={describeWrite(entry, i)}
+            >
               {!editedValue && count > 1 && (
                 <Button
                   class="primary"
@@ -126,6 +134,14 @@ export function KeyDetail({ name, resolver, onExistenceChange }: KeyDetailProps)
       )}
     </section>
   );
+}
+
+function describeWrite({ writtenAt }: Entry, sibling: number): string | undefined {
+  const time = writtenAt[sibling];
+  if (!time) return undefined;
+  const isNewest = writtenAt.every((other, i) => i === sibling || other < time);
+  const ms = String(time % 1000).padStart(3, "0");
+  return `Written ${formatTime(time)}.${ms}${isNewest ? " (newest)" : ""}`;
 }
 
 function describeExpiry({ expiresAt }: Entry): string {

@@ -1,18 +1,37 @@
-/** The paginated list of keys in a bucket that start with a prefix. */
+/** The keys of a bucket that start with a prefix, in order, with their sizes and TTLs. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { Button } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Loading } from "../../components/feedback.tsx";
+import { type Column, Table } from "../../components/table.tsx";
 import { useAction } from "../../model/action.ts";
-import { type KeyPage, listKeys } from "../../model/api.ts";
-import { plural } from "../../model/format.ts";
+import { countKeys, type KeyPage, type ListedKey, listKeys } from "../../model/api.ts";
+import {
+  formatDuration,
+  formatKnown,
+  formatNumber,
+  formatSize,
+  plural,
+} from "../../model/format.ts";
 import { type Route, routeHref } from "../../model/route.ts";
+import { DeletePrefix, type DeleteResult } from "./delete-prefix.tsx";
+
+interface KeyListProps {
+  readonly route: Route;
+  /** The approximate number of keys in the whole bucket, if it is known. */
+  readonly bucketKeys: number | undefined;
+  /** Keys that were read after the listing. They replace their rows, so that an edit shows. */
+  readonly rereadKeys: ReadonlyMap<string, ListedKey>;
+  /** Called after a deletion by prefix, also after one that failed part of the way. */
+  onDeleted(result: DeleteResult): void;
+}
 
 const keysPerLoad = 100;
-const collator = new Intl.Collator("en", { numeric: true });
 const hints = { FORBIDDEN: "Enter a bucket and a prefix that your token allows." };
 
-export function KeyList({ route }: { route: Route }) {
+export function KeyList({ route, bucketKeys, rereadKeys, onDeleted }: KeyListProps) {
+  const { bucket, prefix } = route;
   const [{ keys, next }, setListing] = useState<KeyPage>({ keys: [], next: "" });
+  const [counted, setCounted] = useState<{ keys: number; isComplete: boolean }>();
   const { run, isBusy, error } = useAction();
   const isMounted = useRef(true);
   const loadMore = async () => {
@@ -20,14 +39,16 @@ export function KeyList({ route }: { route: Route }) {
     let cursor = next;
     // A page may be short or empty before the end of the listing.
     while (isMounted.current && cursor !== null && loaded.length < keys.length + keysPerLoad) {
-      const page = await listKeys(route.bucket, route.prefix, cursor);
+      const page = await listKeys(bucket, prefix, cursor);
       loaded = [...loaded, ...page.keys];
       cursor = page.next;
-      // Sort only a complete listing. A sorted partial one would suggest that keys are missing.
-      setListing({
-        keys: cursor === null ? loaded.toSorted(collator.compare) : loaded,
-        next: cursor,
-      });
+      setListing({ keys: loaded, next: cursor });
+    }
+  };
+  const countAll = async () => {
+    for await (const progress of countKeys(bucket, prefix)) {
+      if (!isMounted.current) return;
+      setCounted(progress);
     }
   };
   useEffect(() => {
@@ -42,35 +63,68 @@ export function KeyList({ route }: { route: Route }) {
     if (next !== null) return <Loading>Listing keys…</Loading>;
     return (
       <Empty title="No keys">
-        {route.prefix ? "No key starts with this prefix." : "This bucket is empty."}
+        {prefix ? "No key starts with this prefix." : "This bucket is empty."}
       </Empty>
     );
   }
+  const estimate = prefix === "" && (bucketKeys ?? 0) >= keys.length ? bucketKeys : undefined;
+  let total = `at least ${plural(Math.max(keys.length, counted?.keys ?? 0), "key")}`;
+  if (next === null) total = plural(keys.length, "key");
+  else if (counted?.isComplete) total = plural(counted.keys, "key");
+  else if (estimate !== undefined) total = `about ${plural(estimate, "key")}`;
   return (
     <>
-      <ul class="key-list">
-        {keys.map((key) => (
-          <li key={key}>
-            <a
-              href={routeHref({ ...route, page: "keys", key })}
-              title={key}
-              aria-current={key === route.key}
-            >
-              {key}
-            </a>
-          </li>
-        ))}
-      </ul>
+      <div class="key-list">
+        <Table
+          columns={columnsOf(route)}
+          rows={keys.map((row) => rereadKeys.get(row.key) ?? row)}
+          keyOf={({ key }) => key}
+        />
+      </div>
       <ErrorNotice error={error} />
-      <footer class="row spread muted">
-        {plural(keys.length, "key")}
-        {next !== null && ", in ring order"}
+      <footer class="row wrap muted">
+        <span class="grow">
+          {next === null ? total : `${formatNumber(keys.length)} of ${total}`}
+        </span>
+        {next !== null && estimate === undefined && !counted?.isComplete && (
+          <Button disabled={isBusy} onClick={() => run(countAll)}>
+            Count
+          </Button>
+        )}
         {next !== null && (
           <Button disabled={isBusy} onClick={() => run(loadMore)}>
-            {isBusy ? "Loading…" : "Load more"}
+            Load more
           </Button>
         )}
       </footer>
+      {prefix !== "" && <DeletePrefix route={route} total={total} onDone={onDeleted} />}
     </>
   );
+}
+
+function columnsOf(route: Route): Column<ListedKey>[] {
+  return [
+    {
+      title: "Key",
+      cell: ({ key, siblings = 1 }) => (
+        <div class="row">
+          <a
+            href={routeHref({ ...route, page: "keys", key })}
+            title={key}
+            aria-current={key === route.key}
+          >
+            {key}
+          </a>
+          {siblings > 1 && <span class="badge warning">{siblings} siblings</span>}
+        </div>
+      ),
+    },
+    { title: "Size", isNumber: true, cell: ({ bytes }) => formatKnown(bytes, formatSize) },
+    { title: "TTL", isNumber: true, cell: formatTtl },
+  ];
+}
+
+function formatTtl({ expiresAt }: ListedKey): string {
+  if (expiresAt === undefined) return "None";
+  return expiresAt > Date.now() ? formatDuration(expiresAt - Date.now()) : "Expired";
 }

@@ -1,20 +1,44 @@
 /** The Keys page: a filter and the key list beside the selected key. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import { Button, Field, Form } from "../../components/controls.tsx";
-import { Empty } from "../../components/feedback.tsx";
+import { Empty, ErrorNotice, Notice } from "../../components/feedback.tsx";
 import { Owners, Ring } from "../../components/ring.tsx";
-import { fetchBucketNames } from "../../model/api.ts";
+import type { BucketList, Entry, ListedKey } from "../../model/api.ts";
+import { plural } from "../../model/format.ts";
 import type { Cluster } from "../../model/health.ts";
-import { usePolling } from "../../model/polling.ts";
 import { navigate, type Route } from "../../model/route.ts";
+import type { DeleteResult } from "./delete-prefix.tsx";
 import { KeyDetail } from "./key-detail.tsx";
 import { KeyList } from "./key-list.tsx";
 import { NewKey } from "./new-key.tsx";
 
-export function Keys({ route, cluster }: { route: Route; cluster: Cluster | undefined }) {
+interface KeysProps {
+  readonly route: Route;
+  readonly cluster: Cluster | undefined;
+  readonly bucketList: BucketList | undefined;
+}
+
+export function Keys({ route, cluster, bucketList }: KeysProps) {
   const { page, bucket, prefix, key } = route;
   const [listVersion, setListVersion] = useState(0);
   const reloadList = () => setListVersion((version) => version + 1);
+  const [deletion, setDeletion] = useState<{ listId: string; result: DeleteResult }>();
+  const [detailVersion, setDetailVersion] = useState(0);
+  const listIdOf = (version: number) => JSON.stringify([bucket, prefix, version]);
+  const listId = listIdOf(listVersion);
+  const onDeleted = (result: DeleteResult) => {
+    setDeletion({ listId: listIdOf(listVersion + 1), result });
+    setListVersion(listVersion + 1);
+    if (key.startsWith(prefix)) setDetailVersion((version) => version + 1);
+  };
+  const [reread, setReread] = useState({ listId, keys: new Map<string, ListedKey>() });
+  const rereadKeys = reread.listId === listId ? reread.keys : new Map<string, ListedKey>();
+  const onRead = (entry: Entry) => {
+    if (entry.values.length === 0) return;
+    setReread({ listId, keys: new Map(rereadKeys).set(key, toListedKey(key, entry)) });
+  };
+  const listed = bucketList?.buckets ?? [];
+  const bucketKeys = listed.find(({ name }) => name === bucket)?.keys ?? undefined;
   const buckets = cluster?.ring.buckets ?? [];
   const resolver = buckets.find(({ name }) => name === bucket)?.resolver ?? "siblings";
   // Each `key` attribute remounts a component when its input changes, which discards late responses.
@@ -28,10 +52,21 @@ export function Keys({ route, cluster }: { route: Route; cluster: Cluster | unde
       </header>
       <div class="keys">
         <section class="card" aria-label="Key list">
-          <Filter route={route} onReload={reloadList} />
-          <KeyList key={JSON.stringify([bucket, prefix, listVersion])} route={route} />
+          <Filter
+            route={route}
+            bucketNames={listed.flatMap(({ name }) => name || [])}
+            onReload={reloadList}
+          />
+          {deletion?.listId === listId && <DeleteNotice result={deletion.result} />}
+          <KeyList
+            key={listId}
+            route={route}
+            bucketKeys={bucketKeys}
+            rereadKeys={rereadKeys}
+            onDeleted={onDeleted}
+          />
         </section>
-        <div class="stack" key={JSON.stringify([bucket, key])}>
+        <div class="stack" key={JSON.stringify([bucket, key, detailVersion])}>
           {page === "new" && <NewKey route={route} onCreated={reloadList} />}
           {page === "keys" && key === "" && (
             <div class="card">
@@ -39,7 +74,12 @@ export function Keys({ route, cluster }: { route: Route; cluster: Cluster | unde
             </div>
           )}
           {key !== "" && (
-            <KeyDetail name={route} resolver={resolver} onExistenceChange={reloadList} />
+            <KeyDetail
+              name={route}
+              resolver={resolver}
+              onRead={onRead}
+              onExistenceChange={reloadList}
+            />
           )}
           {key !== "" && cluster && (
             <section class="card placement">
@@ -59,8 +99,19 @@ export function Keys({ route, cluster }: { route: Route; cluster: Cluster | unde
   );
 }
 
-function Filter({ route, onReload }: { route: Route; onReload(): void }) {
-  const bucketNames = usePolling(fetchBucketNames, true).data ?? [];
+function toListedKey(key: string, { values, expiresAt = Infinity }: Entry): ListedKey {
+  const bytes = values.reduce((sum, { length }) => sum + length, 0);
+  return { key, bytes, siblings: values.length, ...(expiresAt < Infinity && { expiresAt }) };
+}
+
+function DeleteNotice({ result }: { result: DeleteResult }) {
+  if ("deleted" in result)
+    return <Notice tone="good">Deleted {plural(result.deleted, "key")}.</Notice>;
+  return <ErrorNotice error={result.error} ifApplied="Some keys may have been deleted." />;
+}
+
+function Filter(props: { route: Route; bucketNames: readonly string[]; onReload(): void }) {
+  const { route, bucketNames, onReload } = props;
   const [bucket, setBucket] = useState(route.bucket);
   const [prefix, setPrefix] = useState(route.prefix);
   useLayoutEffect(() => {

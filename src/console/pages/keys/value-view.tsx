@@ -11,10 +11,12 @@ const previewLength = 32_768;
 export function ValueView({
   title,
   value,
+  note,
   children,
 }: {
   title: string;
   value: Bytes;
+  note: string | undefined;
   children: ComponentChildren;
 }) {
   const text = useMemo(() => decodeText(value), [value]);
@@ -35,6 +37,7 @@ export function ValueView({
         <span class="muted grow">{formatSize(value.length)}</span>
         <FormatPicker formats={formats} selected={format} onSelect={setFormat} />
       </header>
+      {note && <p class="muted note">{note}</p>}
       <pre class={format === "Hex" ? "hex" : ""}>{content.slice(0, limit)}</pre>
       <footer class="row wrap">
         {children}

@@ -1,0 +1,78 @@
+/** The Buckets page: each bucket's key count, size and settings. */
+import { useState } from "preact/hooks";
+import type { ListedBucket } from "../../core/admin/bucket-listing.ts";
+import { Field } from "../components/controls.tsx";
+import { Empty, Notice } from "../components/feedback.tsx";
+import { type Column, Table } from "../components/table.tsx";
+import type { BucketList, Status } from "../model/api.ts";
+import { formatDuration, formatKnown, formatNumber, formatSize } from "../model/format.ts";
+import { routeHref } from "../model/route.ts";
+
+/** A cluster can have thousands of buckets. The filter finds the others. */
+const rowsMax = 200;
+const rowsWithoutFilterMax = 10;
+
+export function Buckets({ list, status }: { list: BucketList; status: Status }) {
+  const [filter, setFilter] = useState("");
+  const { buckets, complete } = list;
+  const matching = buckets.filter(({ name }) => name.toLowerCase().includes(filter.toLowerCase()));
+  return (
+    <>
+      <header>
+        <h1>Buckets</h1>
+        <p class="muted">
+          Counts and sizes are approximate, and count each key once. Change settings with{" "}
+          <code>kvctl bucket</code>.
+        </p>
+      </header>
+      {!complete && (
+        <Notice tone="warning">
+          Buckets that were never created may be missing: a node is down, starting or not upgraded,
+          or there are too many buckets.
+        </Notice>
+      )}
+      <section class="card" aria-label="Bucket list">
+        {(buckets.length > rowsWithoutFilterMax || filter !== "") && (
+          <Field label="Filter by name" value={filter} onChange={setFilter} />
+        )}
+        {matching.length === 0 ? (
+          <Empty title="No buckets">No bucket name contains this text.</Empty>
+        ) : (
+          <Table
+            class="wide"
+            columns={columnsOf(status)}
+            rows={matching.slice(0, rowsMax)}
+            keyOf={({ name }) => name}
+          />
+        )}
+        {matching.length > rowsMax && (
+          <p class="muted">{`Showing ${rowsMax} of ${formatNumber(matching.length)} buckets`}</p>
+        )}
+      </section>
+    </>
+  );
+}
+
+function columnsOf(status: Status): Column<ListedBucket>[] {
+  const quorum = (name: "r" | "w") => (bucket: ListedBucket) =>
+    bucket[name] || <span class="muted">{status[name]} (default)</span>;
+  return [
+    {
+      title: "Bucket",
+      cell: ({ name }) => (
+        <a
+          class="bucket-name"
+          href={routeHref({ page: "keys", bucket: name, prefix: "", key: "" })}
+        >
+          {name === "" ? <em>Default bucket</em> : name}
+        </a>
+      ),
+    },
+    { title: "Keys", isNumber: true, cell: ({ keys }) => formatKnown(keys, formatNumber) },
+    { title: "Data", isNumber: true, cell: ({ bytes }) => formatKnown(bytes, formatSize) },
+    { title: "Resolver", cell: ({ resolver }) => resolver },
+    { title: "Default TTL", cell: ({ ttlMs }) => (ttlMs === 0 ? "None" : formatDuration(ttlMs)) },
+    { title: "Read quorum", cell: quorum("r") },
+    { title: "Write quorum", cell: quorum("w") },
+  ];
+}
