@@ -51,12 +51,6 @@ export interface KeyQueueDeps {
   reconcile(key: Key, cached: CachedRecord, actual: RecordState): void;
 }
 
-/** Collects the low 32 token bits of each key whose tasks and writes have completed. */
-export interface CompletedKeys {
-  readonly tokens: ReadonlySet<number>;
-  stop(): void;
-}
-
 const queuedTasksMax = 65_536;
 const queuedTasksPerKeyMax = 1_024;
 
@@ -66,7 +60,6 @@ export class KeyQueue {
   readonly #keyStates = new NumberTable<KeyState>();
   #queuedTaskCount = 0;
   #idleWaiters: (() => void)[] = [];
-  #watchers: readonly Set<number>[] = [];
 
   constructor(deps: KeyQueueDeps) {
     this.#deps = deps;
@@ -92,15 +85,6 @@ export class KeyQueue {
     cached.pendingWrite = pendingWrite;
     state.writesInFlight += 1;
     pendingWrite.onComplete((failure) => this.#onWriteComplete(state, failure));
-  }
-
-  watchCompletedKeys(): CompletedKeys {
-    const tokens = new Set<number>();
-    this.#watchers = [...this.#watchers, tokens];
-    const stop = (): void => {
-      this.#watchers = this.#watchers.filter((other) => other !== tokens);
-    };
-    return { tokens, stop };
   }
 
   /** Resolves when there are no queued tasks or pending writes. */
@@ -223,7 +207,6 @@ export class KeyQueue {
 
   #evictIfIdle(state: KeyState): void {
     if (!state.isIdle) return;
-    for (const tokens of this.#watchers) tokens.add(state.key.low);
     const others = unlink(this.#keyStates.take(state.key.low), state);
     if (others !== undefined) this.#keyStates.add(state.key.low, others);
     if (this.#keyStates.size > 0 || this.#idleWaiters.length === 0) return;

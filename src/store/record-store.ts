@@ -17,7 +17,6 @@ import { ClusterError } from "../errors.ts";
 import type { ActorTable } from "./actor-table.ts";
 import {
   type CachedRecord,
-  type CompletedKeys,
   KeyQueue,
   type KeyState,
   type KeyTask,
@@ -95,10 +94,6 @@ export class RecordStore {
     const { hints } = this.#deps;
     hints.adjustPendingWrites(cached.target, 1);
     commit.onComplete(() => hints.adjustPendingWrites(cached.target, -1));
-  }
-
-  watchCompletedKeys(): CompletedKeys {
-    return this.#queue.watchCompletedKeys();
   }
 
   idle(): Promise<void> {
