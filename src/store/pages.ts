@@ -26,7 +26,13 @@ import type { StoreContext } from "./store-context.ts";
 /** Called for each scanned entry. Returns false to stop the scan. */
 type EntryVisitor = (entry: Entry, pair: Pair) => boolean;
 
-/** Entries per engine read. For short ranges, the batch size doubles from `scanBatchMin`. */
+/** The size at which the visitor is expected to stop. */
+interface PageSize {
+  readonly bytes?: number;
+  readonly limit?: number;
+}
+
+/** Entries per engine read. The batch size doubles from `scanBatchMin`, as records may be large. */
 const scanBatchMax = 64;
 const scanBatchMin = 2;
 
@@ -45,9 +51,7 @@ export class PageReader {
     const page: Entry[] = [];
     const { round } = this.#context.watermarks.get(partition);
     const fill = createPageCollector(page, bytes, limit);
-    // One entry past the limit shows whether the range has ended. Each may cost a blob read.
-    const firstBatch = Math.min(limit + 1, scanBatchMax);
-    const isEnd = await this.#scanRange(range, fill, isAwaited, firstBatch);
+    const isEnd = await this.#scanRange(range, fill, { bytes, limit }, isAwaited);
     return { kind: "entries", entries: page, isEnd, round };
   }
 
@@ -77,10 +81,11 @@ export class PageReader {
     const page: Entry[] = [];
     const fill = createPageCollector(page, bytes);
     const gte = hints.scanStartKey(target) ?? range.gte;
-    const isLast = await this.#scanRange({ ...range, gte }, (entry, pair) => {
+    const visit: EntryVisitor = (entry, pair) => {
       if (page.length === 0) updateScanStartKey(pair[0]);
       return fill(entry, pair);
-    });
+    };
+    const isLast = await this.#scanRange({ ...range, gte }, visit, { bytes });
     return { kind: "hints", entries: page, isLast };
   }
 
@@ -88,12 +93,12 @@ export class PageReader {
   async #scanRange(
     range: Partial<EngineKeyRange> & { readonly gt?: Uint8Array },
     onEntry: EntryVisitor,
+    size: PageSize,
     isAwaited = false,
-    firstBatch = scanBatchMax,
   ): Promise<boolean> {
     const scan = this.#context.engine.scan({ ...range, lowPriority: !isAwaited });
     try {
-      return await this.#visitEntries(scan, onEntry, firstBatch);
+      return await this.#visitEntries(scan, onEntry, size);
     } finally {
       await scan.close();
     }
@@ -112,7 +117,7 @@ export class PageReader {
     try {
       for (const { gte, lt } of ranges) {
         scan.seek(gte);
-        if (!(await this.#visitEntries(scan, onEntry, scanBatchMin, lt))) return false;
+        if (!(await this.#visitEntries(scan, onEntry, {}, lt))) return false;
       }
       return true;
     } finally {
@@ -123,18 +128,26 @@ export class PageReader {
   async #visitEntries(
     scan: Scan,
     visit: EntryVisitor,
-    batch: number,
+    { bytes = Number.POSITIVE_INFINITY, limit = Number.POSITIVE_INFINITY }: PageSize,
     lt?: Uint8Array,
   ): Promise<boolean> {
-    for (let count = batch; ; count = Math.min(2 * count, scanBatchMax)) {
+    let readCount = 0;
+    let readBytes = 0;
+    for (let count = scanBatchMin; ; ) {
       const pairs = await scan.nextMany(count);
       for (const pair of pairs) {
         if (lt !== undefined && compare(pair[0], lt) >= 0) return true;
+        readBytes += pair[0].length + pair[1].length;
         const entry = this.#decodeEntry(pair);
         // An entry is empty if it is a tombstone that GC is about to remove. Skip such entries.
         if (!isEmpty(entry.versions) && !visit(entry, pair)) return false;
       }
       if (pairs.length < count) return true;
+      readCount += count;
+      // Read what the page still holds, plus one entry, which shows whether the range has ended.
+      // Each entry may cost a blob read. If skipped entries have used up the size, keep doubling.
+      const left = Math.min(limit, Math.ceil((bytes * readCount) / readBytes)) + 1 - readCount;
+      count = Math.min(2 * count, scanBatchMax, left > 0 ? left : scanBatchMax);
     }
   }
 
