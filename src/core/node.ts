@@ -173,6 +173,7 @@ export class Node implements EffectSink {
     });
     this.#antiEntropy = new Exchanges({
       replicaState: this.#rebalancer.rebuildView,
+      isRebuilding: (node) => (this.#gossip.heartbeatOf(node)?.rebuilding ?? 0) > 0,
       onRoundMismatch: (now, peer, theirs) => watermarks.reconcile(now, peer, theirs),
       ...context,
     });

@@ -46,6 +46,8 @@ const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;
 
 export interface ExchangeDeps extends ResponderDeps {
   readonly replicaState: RebuildView;
+  /** True if the node last reported that it is rebuilding any replica. */
+  isRebuilding(node: NodeId): boolean;
 }
 
 export interface RepairTotals {
@@ -230,6 +232,7 @@ export class Exchanges {
       nextRequestId: () => this.#nextRequestId(running),
       share: () => (isUnthrottled ? 1 : Math.max(dutyCycleMin, shareMax * this.#deps.share())),
       partitionOf: ({ key }) => this.#deps.ring().partitionOf(key),
+      isPeerRebuilding: () => this.#deps.isRebuilding(peer),
       onReady: () => this.#syncQueue.push(running),
       onEnd: (end, later) => this.#onExchangeEnd(later, running, end),
     });

@@ -19,6 +19,7 @@ export interface TreeComparisonDeps extends ExchangeChannelDeps, KeySyncDeps {
   readonly isExhaustive: boolean;
   readonly random: Random;
   readonly recheckMs: Millis;
+  isPeerRebuilding(): boolean;
   /** Called when the differing leaves are known. The exchange then waits for `syncKeys`. */
   onReady(): void;
 }
@@ -34,6 +35,11 @@ interface DifferingLeaf {
  * this many, so that frequently written keys are still repaired.
  */
 const hotLeafSyncOneIn = 4;
+/**
+ * A periodic exchange leaves a larger difference to a rebuilding peer's partition transfer, which
+ * costs far less per key and obeys the rate limit.
+ */
+const leavesSyncedWithRebuildingMax = 16;
 
 export class TreeComparison {
   readonly deps: TreeComparisonDeps;
@@ -105,6 +111,8 @@ export class TreeComparison {
   #onLeavesCompared(now: Millis, differing: readonly DifferingLeaf[]): void {
     if (differing.length === 0) this.channel.end(now, { kind: "equal" });
     else if (this.deps.isExhaustive) this.#queueKeySync(differing);
+    else if (differing.length > leavesSyncedWithRebuildingMax && this.deps.isPeerRebuilding())
+      this.channel.end(now, { kind: "repaired", sent: 0, received: 0 });
     else {
       const before = new Map(differing.map((each) => [each.leaf, each]));
       this.#differingSubtrees = [

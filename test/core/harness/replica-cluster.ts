@@ -220,6 +220,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
         replicaState.recordExchange(partition, peer, begunAt),
     };
     const exchanges = new Exchanges({
+      isRebuilding: (id) => (this.nodes.get(id)?.services?.replicaState.rebuildingCount() ?? 0) > 0,
       ...common,
       share,
       replicaState: exchangeState,

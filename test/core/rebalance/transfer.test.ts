@@ -188,6 +188,20 @@ describe("a transfer", () => {
     expect(keysSent(cluster)).toBe(keys);
   });
 
+  test("to a wiped owner is not duplicated by periodic anti-entropy", () => {
+    const transfers = { bytesPerSecond: 100 };
+    const cluster = new ReplicaCluster({ nodes: 3, protocol: 3, transfers });
+    for (let i = 0; i < 400; i++) cluster.put(1, numberedKey(i), "x".repeat(200), [1, 2, 3]);
+    cluster.start();
+    cluster.run(4_000);
+    cluster.stop(3);
+    cluster.wipe(3);
+    cluster.start(3);
+    cluster.run(30_000);
+    expect(cluster.store(3).data.size).toBeGreaterThan(0);
+    expect(cluster.store(3).data.size).toBeLessThan(50);
+  });
+
   test("speeds up when its rate limit is removed", () => {
     const cluster = startJoin({ transfers: { bytesPerSecond: 10 } });
     cluster.run(20_000);
