@@ -136,13 +136,14 @@ export class FrameWriter {
   #finishFrame(): void {
     if (lastEncoded.frame === this) lastEncoded.frame = undefined;
     const writer = this.#writer;
-    const frame = writer.bytes.slice(0, writer.at);
+    // The buffer of a large message becomes the frame, which saves a copy.
+    const isLarge = writer.bytes.length > 4 * frameBytesTarget;
+    const frame = isLarge ? writer.bytes.subarray(0, writer.at) : writer.bytes.slice(0, writer.at);
     this.#finishedFrames.push(frame);
     this.#finishedBytes += frame.length;
     this.#messageCount = 0;
     writer.at = 0;
-    // Shrink the buffer after a large message.
-    if (writer.bytes.length > 4 * frameBytesTarget) writer.bytes = new Uint8Array(frameBytesTarget);
+    if (isLarge) writer.bytes = new Uint8Array(frameBytesTarget);
   }
 }
 

@@ -13,6 +13,7 @@ import {
   type Entry,
   emptyContext,
   noVersions,
+  payloadBytesOf,
   type Sibling,
   type Versions,
 } from "../versions/versions.ts";
@@ -29,6 +30,10 @@ const vectorEntryBytesMin = 10;
 const dotBytesMin = 2;
 const operationBytesMin = 5;
 const siblingBytesMin = 5;
+
+/** The usual size of an entry apart from its key and value. */
+const metadataBytes = 96;
+const reservedBytesMax = 1 << 20;
 
 export function writeContext(writer: WireWriter, context: CausalContext): void {
   const { vector, dots, operations } = context;
@@ -97,6 +102,9 @@ export function readVersions(reader: WireReader): Versions {
 
 export function writeEntries(writer: WireWriter, entries: readonly Entry[]): void {
   writer.count(entries.length);
+  // Growing the buffer once saves the copies of doubling it. A low estimate only loses that saving.
+  const bytes = entries.reduce((sum, entry) => sum + payloadBytesOf(entry) + metadataBytes, 0);
+  writer.reserve(Math.min(bytes, reservedBytesMax));
   for (const { key, versions } of entries) {
     writeKey(writer, key);
     writeVersions(writer, versions);
