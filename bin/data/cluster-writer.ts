@@ -1,7 +1,7 @@
 /**
  * Imports entries into a cluster with bounded concurrency. Unless --blind is set, each entry
  * replaces the existing values. Puts to the same key run in order, and puts that start together
- * share one frame per node.
+ * share one request per node.
  */
 
 import type { Bucket, Client, PutOptions } from "../../src/client/api.ts";

@@ -62,7 +62,7 @@ function checkedIterable<T>(input: Iterable<T>, label: string): Iterable<T> {
 /**
  * Prepares all writes, then starts them in input order. A malformed list therefore writes nothing,
  * and the caller can reuse its buffers as soon as the call returns. Writes that start together
- * share one frame per node.
+ * share one request per node.
  */
 export async function runBatch(
   entries: Iterable<BatchEntry>,

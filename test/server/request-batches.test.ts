@@ -1,13 +1,17 @@
 /** Batches on a real node, from the client and from a listener. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client } from "../../src/index.ts";
+import { feedKvctl } from "../cli/run-kvctl.ts";
 import { NodeFixture } from "./node-fixture.ts";
 
 const fixture = new NodeFixture();
 let client: Client;
+let address: string;
 
 beforeAll(async () => {
-  client = await fixture.connect(await fixture.start("node", { n: 1 }));
+  const node = await fixture.start("node", { n: 1 });
+  address = node.address;
+  client = await fixture.connect(node);
 });
 afterAll(() => fixture.close());
 
@@ -50,4 +54,17 @@ test("a write that the store refuses does not affect the rest of its batch", asy
   expect(results.flatMap(({ error }, i) => (error ? [[i, error.code]] : []))).toEqual([
     [64, "TOO_MANY_SIBLINGS"],
   ]);
+});
+
+test("import and clear send their keys in batches", async () => {
+  const countBatches = async (action: () => Promise<unknown>): Promise<number> => {
+    const before = (await client.admin("stats")).requests.batch ?? 0;
+    await action();
+    return (await client.admin("stats")).requests.batch - before;
+  };
+  const lines = Array.from({ length: 100 }, (_, i) => `{"key":"import/${i}","value":"v"}\n`);
+  const importLines = () => feedKvctl(["-e", address, "import", "-"], lines.join(""));
+  expect(await countBatches(importLines)).toBeOneOf([1, 2, 3]);
+  const clear = async () => expect(await client.clear({ prefix: "import/" })).toBe(100);
+  expect(await countBatches(clear)).toSatisfy((count) => count >= 2 && count < 10);
 });
