@@ -135,7 +135,8 @@ export class InvariantMonitor {
     }
     if (message.kind === "write")
       this.#checkDots(message.key, message.versions, `node ${from} sends`);
-    if (!("entries" in message) || message.kind === "list-reply") return;
+    // The pages of a listing may omit values.
+    if (!("entries" in message) || ["list-reply", "range-reply"].includes(message.kind)) return;
     this.entriesSent += message.entries.length;
     for (const { key, versions } of message.entries) {
       this.#checkDots(key, versions, `node ${from} sends`);

@@ -95,7 +95,8 @@ export class ClientNetwork {
 
   #dial(options: DialOptions): Socket {
     const { cluster } = this;
-    const id = cluster.ring.members.find(({ address }) => address === options.address)?.id ?? 0;
+    // A replacement node may have the address of a member that has left.
+    const id = cluster.ring.members.findLast(({ address }) => address === options.address)?.id ?? 0;
     const host = cluster.hostOf(id);
     const listener = host?.incarnation && this.#listenerOf(host, host.incarnation);
     const toClient = this.#newStream(() => 0);

@@ -39,8 +39,9 @@ export class Listings implements Workload {
     const { network, violations } = this.#deps;
     const found = await this.#bucket.getMany(this.#keys);
     const expected = this.#keys.filter((_, i) => found[i]!.values.length > 0).sort();
-    for (const { id, state } of network.cluster.ring.members) {
-      if (state !== "member") continue;
+    const { ring, live } = network.cluster;
+    for (const { id, state } of ring.members) {
+      if (state !== "member" || !live.includes(id)) continue;
       const client = await network.connect({ routing: "any", timeoutMs }, [id]);
       const listed = await collect(client.bucket(listedBucket).keys({ gte: "", ...utf8 }));
       await client.close();
