@@ -313,7 +313,7 @@ function offendingNames(banned: readonly string[], among: readonly Source[]): st
 /** Searches every file that Git tracks, and returns the lines that match `pattern`. */
 function offendingLines(pattern: RegExp): string[] {
   return (trackedFiles() ?? [])
-    .filter((path) => path !== "package-lock.json")
+    .filter((path) => path !== "package-lock.json" && !path.endsWith(".png"))
     .flatMap((path) => {
       const lines = readFileSync(join(root, path), "utf8").split("\n");
       return lines.flatMap((line, index) => (pattern.test(line) ? [`${path}:${index + 1}`] : []));
