@@ -14,6 +14,7 @@ const readKinds: ReadonlySet<MessageKind> = new Set<MessageKind>([
   "read",
   "read-batch",
   "list",
+  "range",
   "tree-leaves",
   "tree-pull",
   "transfer-ask",
