@@ -38,10 +38,8 @@ export {
 export type { EngineStats } from "../native-free-engine/index.ts";
 export type * from "./client/api.ts";
 export { Context } from "./client/context.ts";
-export { type Crdt, fromSiblings } from "./client/crdt/crdt.ts";
 export { type GSet, gSet } from "./client/crdt/g-set.ts";
 export { type OrSet, orSet } from "./client/crdt/or-set.ts";
-export { type PnCounter, pnCounter } from "./client/crdt/pn-counter.ts";
 export {
   type Resolver,
   type ResolverName,
@@ -53,6 +51,8 @@ export type { KeyCount } from "./core/admin/key-counts.ts";
 export type { Plan } from "./core/admin/plan.ts";
 export type { NodeStatus, NodeUsage, Status } from "./core/admin/status.ts";
 export type { DamagedTable } from "./core/base/damage.ts";
+export { type Crdt, fromSiblings } from "./core/crdt/crdt.ts";
+export { type PnCounter, pnCounter } from "./core/crdt/pn-counter.ts";
 export type { BucketRecord, Member, RingState } from "./core/ring/ring-state.ts";
 export {
   type Applied,

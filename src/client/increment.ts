@@ -5,9 +5,9 @@
  * name.
  */
 import { setBounded } from "../core/base/bounded-map.ts";
+import { fromSiblings } from "../core/crdt/crdt.ts";
+import { type PnCounter, pnCounter } from "../core/crdt/pn-counter.ts";
 import { invalidArgument } from "../errors.ts";
-import { fromSiblings } from "./crdt/crdt.ts";
-import { type PnCounter, pnCounter } from "./crdt/pn-counter.ts";
 import type { Update } from "./update.ts";
 
 /** Maximum PN-Counter keys to remember. An evicted key gets a new writer name on its next use. */

@@ -1,9 +1,9 @@
 /** Built-in sibling resolvers. They are pure, so all clients compute the same bytes. */
 
+import { decodeJson, fromSiblings } from "../core/crdt/crdt.ts";
+import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { invalidArgument } from "../errors.ts";
-import { decodeJson, fromSiblings } from "./crdt/crdt.ts";
-import { pnCounter } from "./crdt/pn-counter.ts";
 
 export interface WrittenValue {
   readonly value: Uint8Array;

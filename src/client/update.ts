@@ -3,14 +3,14 @@
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
+import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
+import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { BytesInput, Found, GetOptions, PutOptions, Stored } from "./api.ts";
-import { type Crdt, fromSiblings } from "./crdt/crdt.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
-import { pnCounter } from "./crdt/pn-counter.ts";
 import {
   checkedQuorum,
   checkedSignal,

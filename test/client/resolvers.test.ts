@@ -4,9 +4,9 @@
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { pnCounter } from "../../src/client/crdt/pn-counter.ts";
 import type { WrittenValue } from "../../src/client/resolvers.ts";
 import { resolvers } from "../../src/client/resolvers.ts";
+import { pnCounter } from "../../src/core/crdt/pn-counter.ts";
 
 const seed = 20251121;
 const { lww, union, counter } = resolvers;

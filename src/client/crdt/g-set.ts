@@ -3,7 +3,7 @@
  *
  *     {"type":"g-set","items":["x","y"]}
  */
-import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "./crdt.ts";
+import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "../../core/crdt/crdt.ts";
 
 export type GSet = ReadonlySet<string>;
 

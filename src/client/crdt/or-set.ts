@@ -5,7 +5,7 @@
  *
  *     {"type":"or-set","items":{"milk":["5f0c…"]},"removed":["91ab…"]}
  */
-import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "./crdt.ts";
+import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "../../core/crdt/crdt.ts";
 
 type Tags = ReadonlySet<string>;
 

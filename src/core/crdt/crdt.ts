@@ -10,7 +10,6 @@
  *
  * `update` recognizes these types and applies the change exactly once.
  */
-import { types } from "node:util";
 
 export interface Crdt<State> {
   readonly empty: State;
@@ -43,7 +42,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** Reverses the `utf8` or `json` value encoding. */
 function toStoredBytes(value: unknown): Uint8Array {
-  if (types.isUint8Array(value)) return value;
+  if (isUint8Array(value)) return value;
   return typeof value === "string" ? encoder.encode(value) : encodeJson(value);
 }
 
@@ -84,4 +83,9 @@ export function parseStringSet(value: unknown): ReadonlySet<string> | undefined 
   if (!Array.isArray(value) || !value.every((item) => typeof item === "string")) return undefined;
   const set = new Set<string>(value);
   return set.size === value.length ? set : undefined;
+}
+
+/** Also true for an array from another realm, which `instanceof` would miss. */
+function isUint8Array(value: unknown): value is Uint8Array {
+  return ArrayBuffer.isView(value) && Reflect.get(value, Symbol.toStringTag) === "Uint8Array";
 }
