@@ -35,6 +35,8 @@ export const clusterCodes = {
   PLAN_CHANGED: info(4, "no", "the membership plan changed after it was reviewed"),
   MAJORITY_LIVE: info(4, "no", "ring force was refused because a majority of members is live"),
   CONFLICT: info(4, "no", "the key has unresolved siblings"),
+  PRECONDITION_FAILED: info(4, "no", "the condition of a write is false"),
+  WRONG_TYPE: info(4, "no", "the key's value is not of the type that the operation needs"),
   BUCKET_EXISTS: info(4, "no", "the bucket exists with different settings"),
   BUCKET_UNKNOWN: info(3, "no", "the bucket has not been created"),
   NOT_FOUND: info(3, "no", "the key of an HTTP request has no value"),

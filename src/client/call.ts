@@ -7,7 +7,7 @@ import { type Failed, retryableCodes } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
-import { type Command, copyPut, isWrite } from "../core/commands.ts";
+import { type Command, copyPut, copyUpdate, isWrite } from "../core/commands.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { NodeReply, ReplyListener } from "./connection.ts";
 
@@ -177,6 +177,12 @@ export function commandForAttempt(call: Call, remainingMs: number): Command {
   }
   if (!isWrite(command)) return { ...command, deadlineMs };
   const { at, nonce, retried } = command.operation;
+  if (command.kind === "update") {
+    const update = copyUpdate(command);
+    update.operation = { at, nonce, retried: appliedStatusOf(call) !== "no" };
+    update.deadlineMs = deadlineMs;
+    return update;
+  }
   // A set marked `retried` may leave the old value as a sibling, so mark it only if an earlier
   // attempt may be stored.
   const isRetry = command.readFirst ? appliedStatusOf(call) !== "no" : call.attemptCount > 0;

@@ -44,6 +44,8 @@ export class RequestBatcher {
 function payloadBytesOf(command: KeyCommand): number {
   let bytes = command.key.bytes.length;
   if (command.kind === "get") return bytes;
+  if (command.kind === "update")
+    return bytes + (command.update.kind === "set" ? command.update.value.length : 0);
   bytes += command.value?.length ?? 0;
   if (command.olderSiblings !== undefined)
     for (const { value } of command.olderSiblings) bytes += value.length;

@@ -4,6 +4,7 @@ import type { Failed } from "./base/failure.ts";
 import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
+import type { Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, Entry } from "./versions/versions.ts";
 
@@ -45,6 +46,22 @@ export type Command =
       readonly sent?: SendTime | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
+      readonly w: number | undefined;
+      readonly strict: boolean;
+      readonly deadlineMs: number;
+      readonly trace: boolean;
+    }
+  /** An operation that the key's first usable owner applies. Needs protocol 3. */
+  | {
+      readonly kind: "update";
+      readonly key: Key;
+      readonly update: Update;
+      /** `retried` means that an earlier attempt may be applied. Few updates allow that. */
+      readonly operation: Operation;
+      /** As in a put. */
+      readonly sent?: SendTime | undefined;
+      /** A consistent bucket ignores the quorum settings. */
+      readonly r: number | undefined;
       readonly w: number | undefined;
       readonly strict: boolean;
       readonly deadlineMs: number;
@@ -113,6 +130,8 @@ export type Result =
       readonly written: readonly { readonly time: Millis; readonly actor: Actor }[];
       /** The expiry time of each value, 0 for never. Absent in protocol 1. */
       readonly expiries?: readonly Millis[] | undefined;
+      /** The value's version, in a consistent bucket. */
+      readonly version?: string | undefined;
       readonly trace: string | undefined;
     }
   | {
@@ -122,6 +141,10 @@ export type Result =
       readonly acks: number;
       /** The read of a set was degraded, so the write may not supersede every value. */
       readonly degraded?: true | undefined;
+      /** The version of the write, if it changed a key in a consistent bucket. */
+      readonly version?: string | undefined;
+      /** The total after an increment. For a delete or an expire, 1 if the key had a value, else 0. */
+      readonly count?: number | undefined;
       readonly trace: string | undefined;
     }
   | {
@@ -136,6 +159,9 @@ export type Result =
 export type CommandOf<K extends Command["kind"]> = Extract<Command, { readonly kind: K }>;
 export type ResultOf<K extends Result["kind"]> = Extract<Result, { readonly kind: K }>;
 export type PutCommand = CommandOf<"put">;
+export type UpdateCommand = CommandOf<"update">;
+/** The commands that wait in a queue at the key's owner. Only consistent buckets queue reads. */
+export type OwnerCommand = CommandOf<"get" | "update">;
 export type ResultCallback = (result: Result) => void;
 
 /** The properties of a kind of command that the client, the server and the core act on. */
@@ -161,6 +187,12 @@ export const commandTraits = {
     ops: ["put", "delete"],
     protocol: (put) =>
       (put.expiresAt ?? put.olderSiblings ?? put.readFirst) === undefined ? 1 : 2,
+  },
+  update: {
+    access: "write",
+    hedge: "never",
+    ops: ["put", "delete", "increment", "expire"],
+    protocol: () => 3,
   },
   scan: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 1 },
   range: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 3 },
@@ -188,7 +220,8 @@ export function isKeyCommand(command: Command): command is KeyCommand {
   return "key" in command;
 }
 
-export function opOf(command: Command): Exclude<Command["kind"], "range"> | "delete" {
+export function opOf(command: Command): (typeof commandTraits)[Command["kind"]]["ops"][number] {
+  if (command.kind === "update") return command.update.kind === "set" ? "put" : command.update.kind;
   if (command.kind === "range") return "scan";
   return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
 }
@@ -221,4 +254,15 @@ export function copyPut(put: PutCommand): { -readonly [K in keyof PutCommand]: P
     deadlineMs: put.deadlineMs,
     trace: put.trace,
   } satisfies Record<keyof PutCommand, unknown>;
+}
+
+/** Like `copyPut`, for an update. */
+export function copyUpdate(command: UpdateCommand): {
+  -readonly [K in keyof UpdateCommand]: UpdateCommand[K];
+} {
+  const { kind, key, update, operation, sent, r, w, strict, deadlineMs, trace } = command;
+  return { kind, key, update, operation, sent, r, w, strict, deadlineMs, trace } satisfies Record<
+    keyof UpdateCommand,
+    unknown
+  >;
 }

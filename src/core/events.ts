@@ -226,6 +226,8 @@ export type StoreWorkOf<K extends StoreWork["kind"]> = Extract<StoreWork, { kind
 export interface ReplicatedWrite extends Entry {
   /** The tombstone GC round that the sender has applied to the key's partition. */
   readonly round: number;
+  /** Set by the leader of a consistent key. The write is rejected if GC has seen a higher ballot. */
+  readonly ballot?: Actor;
 }
 
 /** A write of a `replicate` operation that must not be acknowledged. */
@@ -233,7 +235,10 @@ export interface RejectedWrite {
   /** Position in the operation's `writes`. */
   readonly index: number;
   /** `stale-round`: the sender missed a GC round, and the write has values deleted in that round. */
-  readonly reason: { readonly kind: "stale-round" } | Omit<Failed, "retryAfterMs">;
+  readonly reason:
+    | { readonly kind: "stale-round" }
+    | { readonly kind: "fenced"; readonly ballot: Actor }
+    | Omit<Failed, "retryAfterMs">;
 }
 
 /** The local tombstone GC state of one partition. */
@@ -407,6 +412,9 @@ export type Notice =
   | { readonly kind: "cleaned"; readonly partition: Partition; readonly round: number }
   /** The data directory was rolled back: it predates a GC round that this node confirmed. */
   | { readonly kind: "rolled-back"; readonly partition: Partition; readonly round: number }
+  /** This node became the leader of the partition's consistent keys. */
+  | { readonly kind: "elected"; readonly partition: Partition }
+  | { readonly kind: "condition-refused" }
   | { readonly kind: "hedged"; readonly node: NodeId }
   /** A mutating admin command finished. `outcome` is `ok` or an error code. */
   | {

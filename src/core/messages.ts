@@ -126,6 +126,53 @@ export type ReadBatchMessage =
       readonly replies: readonly Extract<ReplicaMessage, { kind: "read-reply" }>[];
     };
 
+/** Messages between the owners of a key, for updates and consistent buckets. They need protocol 3. */
+export type OwnerMessage =
+  /** Checks that a node answers. With `isDraining`, the sender is stopping and takes no more updates. */
+  | { readonly kind: "probe"; readonly started: Millis; readonly isDraining: boolean }
+  /** `isDraining` repeats that of the probe. */
+  | { readonly kind: "probe-reply"; readonly started: Millis; readonly isDraining: boolean }
+  | { readonly kind: "ballot-requests"; readonly requests: readonly BallotRequest[] }
+  /** `epoch` is the sender's after it served the requests. That of the frame may be older. */
+  | {
+      readonly kind: "ballot-replies";
+      readonly epoch: number;
+      readonly replies: readonly BallotReply[];
+    };
+
+export type BallotRequest = {
+  readonly id: number;
+  readonly partition: Partition;
+  readonly ballot: Actor;
+} /** Asks for the promised ballot, and makes a leader step down. `ballot` is unused. */ & (
+  | { readonly kind: "claim" }
+  /** Promises the ballot, or confirms that it is still the highest. So do `read` and `write`. */
+  | { readonly kind: "promise" }
+  /** The reply omits a record that has this digest. */
+  | { readonly kind: "read"; readonly key: Key; readonly digest: Hash }
+  /** `round` is the leader's tombstone GC round. */
+  | {
+      readonly kind: "write";
+      readonly key: Key;
+      readonly versions: Versions;
+      readonly round: number;
+    }
+);
+
+export interface BallotReply {
+  readonly id: number;
+  /** `fenced`: the owner has promised a higher ballot. */
+  readonly status: "ok" | "fenced" | "not-ready" | "failed";
+  /** True if the owner has every write and promise that it acknowledged. */
+  readonly isComplete: boolean;
+  /** The promised ballot, in a refusal or the reply to a claim. */
+  readonly promised: Actor;
+  /** The tombstone GC round of a read. */
+  readonly round: number;
+  readonly versions: Versions | undefined;
+  readonly failure: string | undefined;
+}
+
 /** Hinted handoff. If `keepFor` is set, the receiver stores the entries as hints for that node. */
 export type HintMessage =
   | {
@@ -311,6 +358,7 @@ export type Message =
   | ReplicaMessage
   | WriteBatchMessage
   | ReadBatchMessage
+  | OwnerMessage
   | HintMessage
   | TreeMessage
   | GcMessage

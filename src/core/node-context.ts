@@ -61,6 +61,8 @@ export interface LivenessView {
    */
   recordSlowRequest(node: NodeId, askedAt: number): boolean;
   recordTimeout(node: NodeId, now: number): void;
+  /** True if the node is rebuilding most of its partitions. */
+  isRebuilding?(node: NodeId): boolean;
 }
 
 /** The replica state of each local partition. */
@@ -74,6 +76,12 @@ export interface PendingRebuild {
   /** Only anti-entropy exchanges that began at or after this time count towards the rebuild. */
   readonly since: Millis;
   readonly peers: readonly NodeId[];
+}
+
+/** A rebuild that cannot copy from some live owner, until that owner has promised a new ballot. */
+export interface UnfencedRebuild {
+  readonly partition: Partition;
+  recordFence(peer: NodeId, now: Millis): void;
 }
 
 /** Lets anti-entropy list rebuilding partitions and report completed exchanges. */

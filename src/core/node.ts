@@ -18,6 +18,7 @@ import { type Command, type Result, versionRequiredByCommand } from "./commands.
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
+import { ConsistentKeys } from "./consistent/consistent.ts";
 import type {
   DrainRole,
   Effect,
@@ -35,6 +36,7 @@ import { HintedHandoff } from "./hinted-handoff/handoff.ts";
 import type {
   Heartbeat,
   Message,
+  OwnerMessage,
   ReadBatchMessage,
   ReplicaMessage,
   WriteBatchMessage,
@@ -46,6 +48,7 @@ import { ReplicaState } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
 import { LocalWriteBatcher } from "./requests/local-write-batcher.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
+import { OwnerProbes } from "./requests/owner-probes.ts";
 import { ReadBatcher } from "./requests/read-batcher.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
 import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
@@ -98,6 +101,8 @@ export class Node implements EffectSink {
   readonly #replicaState: ReplicaState;
   readonly #handoff: HintedHandoff;
   readonly #antiEntropy: Exchanges;
+  readonly #probes: OwnerProbes;
+  readonly #consistentKeys: ConsistentKeys;
   readonly #coordinator: Coordinator;
   readonly #replicaHandler: ReplicaHandler;
   readonly #admin: Admin;
@@ -153,8 +158,10 @@ export class Node implements EffectSink {
       onRollback: (now) => this.#onRollbackDetected(now),
       ...context,
     });
+    const isRollbackChecked = (): boolean =>
+      this.#incarnations.isCheckedByMajority(votersOf(this.#ring.state));
     this.#epochs = new Epochs({
-      isRollbackChecked: () => this.#incarnations.isCheckedByMajority(votersOf(this.#ring.state)),
+      isRollbackChecked,
       onDecided: (state, now) => this.#installRing(state, now),
       ...context,
     });
@@ -185,7 +192,21 @@ export class Node implements EffectSink {
       ...context,
     });
     const { watermarks } = this.#tombstoneGc;
+    const probes = new OwnerProbes(context);
+    this.#probes = probes;
+    this.#consistentKeys = new ConsistentKeys({
+      probes,
+      replicaState,
+      isRollbackChecked,
+      isWatermarkCurrent: (partition) => watermarks.isCurrent(partition),
+      onGcRoundMismatch: (now, peer, partition, round) =>
+        watermarks.reconcile(now, peer, { partition, round }),
+      scheduleFlush: () => this.#effects.push({ kind: "schedule-flush" }),
+      ...context,
+    });
     this.#coordinator = new Coordinator({
+      probes,
+      leader: this.#consistentKeys,
       replicaState,
       r,
       w,
@@ -226,7 +247,13 @@ export class Node implements EffectSink {
 
   /** True if the node has no unfinished work in `role`. */
   isDrained(role: DrainRole): boolean {
-    return (role === "coordinator" ? this.#coordinator : this.#replicaHandler).isDrained;
+    if (role === "coordinator") return this.#coordinator.isDrained;
+    return this.#replicaHandler.isDrained && this.#consistentKeys.isDrained;
+  }
+
+  /** The number of partitions whose consistent keys this node leads. */
+  get leaderCount(): number {
+    return this.#consistentKeys.leaderCount;
   }
 
   localStatus(): LocalStatus {
@@ -254,6 +281,7 @@ export class Node implements EffectSink {
     this.#epochs.start();
     this.#replicaState.start(now);
     this.#incarnations.start();
+    this.#consistentKeys.start((later) => this.#markAllLost(later));
     return this.#takeEffects();
   }
 
@@ -273,6 +301,7 @@ export class Node implements EffectSink {
         for (const { id, command } of event.requests) this.#onRequest(now, id, command);
         break;
       case "flush":
+        this.#consistentKeys.onFlush(now);
         this.#readBatcher.flush();
         this.#writeBatcher.flush();
         break;
@@ -289,19 +318,24 @@ export class Node implements EffectSink {
         this.#addressUpdater.setAddresses(event.addresses);
         break;
       case "drain":
-        if (event.role === "coordinator") this.#coordinator.drain();
-        else {
+        if (event.role === "coordinator") {
+          this.#coordinator.drain();
+          this.#probes.drain(now);
+        } else {
+          this.#consistentKeys.drain();
           this.#coordinator.finishBackgroundRequests(now);
           this.#replicaHandler.drain();
         }
         break;
       case "link":
+        this.#probes.onLinkChanged(event.peer);
         this.#liveness.linkChanged(event.peer, event.up, now);
         if (event.up) this.#tombstoneGc.watermarks.onPeerConnected(event.peer);
         break;
       default:
         unreachable(event);
     }
+    this.#consistentKeys.sendRequests(now);
     if (this.#liveness.takeChanged()) this.#onLivenessChange();
     return this.#takeEffects();
   }
@@ -401,6 +435,16 @@ export class Node implements EffectSink {
       case "range-reply":
         this.#coordinator.receive(now, from, message);
         return;
+      case "probe":
+      case "probe-reply":
+        this.#probes.receive(now, from, message);
+        return;
+      case "ballot-requests":
+      case "ballot-replies":
+        if (message.kind === "ballot-replies" && message.epoch > this.#ring.state.epoch)
+          this.#epochs.onPeerEpoch(now, from, message.epoch);
+        this.#consistentKeys.receive(now, from, message);
+        return;
       default:
         this.#dispatch(now, from, message);
     }
@@ -417,7 +461,7 @@ export class Node implements EffectSink {
   #dispatch(
     now: Millis,
     from: NodeId,
-    message: Exclude<Message, ReplicaMessage | ReadBatchMessage | WriteBatchMessage>,
+    message: Exclude<Message, ReplicaMessage | ReadBatchMessage | WriteBatchMessage | OwnerMessage>,
   ): void {
     // The server layer handles context signing keys, so the core ignores this message.
     if (message.kind === "context-keys") return;
@@ -466,6 +510,8 @@ export class Node implements EffectSink {
     this.#antiEntropy.tick(now);
     this.#tombstoneGc.tick(now);
     this.#coordinator.tick(now);
+    this.#probes.tick(now);
+    this.#consistentKeys.tick(now);
     this.#admin.tick(now);
   }
 
@@ -498,11 +544,15 @@ export class Node implements EffectSink {
    * missing, so the node recovers them from its peers.
    */
   #onRollbackDetected(now: Millis): void {
+    this.#markAllLost(now);
+    this.#epochs.startVoteRecovery();
+  }
+
+  #markAllLost(now: Millis): void {
     for (const partition of this.#ring.heldPartitions()) {
       this.#replicaState.markLost(now, partition);
       this.#renewActor(partition);
     }
-    this.#epochs.startVoteRecovery();
   }
 
   #onHeartbeat(heartbeat: Heartbeat, now: Millis): void {
@@ -524,6 +574,7 @@ export class Node implements EffectSink {
     this.notice({ kind: "epoch", epoch: state.epoch });
     this.#replicaState.ringChanged(now);
     this.#coordinator.deliverDeferred(now);
+    this.#consistentKeys.onRingChanged(now);
   }
 
   /** Assigns a new version vector actor ID. Required after gaining or losing a partition's data. */

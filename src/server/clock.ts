@@ -48,5 +48,6 @@ export function newActor(): Actor {
   lastActorTimestampMs = Math.max(dateNow(), lastActorTimestampMs + 1);
   const randomBits = randomBytes(3).readUIntBE(0, 3) & 0x3fffff;
   const value = (BigInt(lastActorTimestampMs) << 22n) | BigInt(randomBits);
-  return BigInt.asUintN(64, value).toString(16).padStart(16, "0");
+  // Ballots reserve the prefix ff, which a clock in the year 2108 would produce.
+  return BigInt.asUintN(64, value).toString(16).padStart(16, "0").replace(/^ff/, "fe");
 }

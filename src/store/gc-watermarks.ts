@@ -65,7 +65,8 @@ export class GcWatermarks {
     const watermark = this.get(partition);
     if (watermark.expiredBefore <= now) return watermark;
     this.#suspendedCutoffs.add(partition);
-    return { round: watermark.round, events: watermark.events, expiredBefore: 0 };
+    const { round, events, expiredBefore: suspendedCutoff } = watermark;
+    return { round, events, expiredBefore: 0, suspendedCutoff };
   }
 
   /** Returns, once, each partition whose suspended expiry cutoff is no longer in the future. */

@@ -11,6 +11,7 @@ import {
 import { getDirect } from "../../native-free-engine/online-repair.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import { hasOwnToken, type Key } from "../core/base/key.ts";
+import { stampOf } from "../core/versions/ballots.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import { isEmpty, isTombstone, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -85,7 +86,7 @@ export class RecordStore {
     const indexKey = this.#changesIndex(key, cached, isRemoval) ? encodeIndexKey(key) : undefined;
     const commit = isRemoval
       ? this.#delete(engineKey, indexKey)
-      : this.#put(engineKey, record, indexKey, freesSpace ? reservedSpaceOptions : undefined);
+      : this.#put(engineKey, record, indexKey, writeOptionsFor(versions, freesSpace));
     if (indexKey !== undefined) cached.indexWrite = commit;
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(key, cached, { versions, digest, bytes: record.length });
@@ -185,3 +186,9 @@ export class RecordStore {
 }
 
 const noBytes = new Uint8Array(0);
+
+/** A consistent key is synced whatever the node's durability, because a majority must keep it. */
+function writeOptionsFor(versions: Versions, freesSpace: boolean): WriteOptions | undefined {
+  if (stampOf(versions) !== undefined) return { sync: true, useReservedSpace: freesSpace };
+  return freesSpace ? reservedSpaceOptions : undefined;
+}

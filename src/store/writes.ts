@@ -12,6 +12,7 @@ import type {
   StoreOutcome,
   StoreWorkOf,
 } from "../core/events.ts";
+import { type Ballot, highestBallotIn } from "../core/versions/ballots.ts";
 import { digestOf, isSameHash } from "../core/versions/digest.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
 import {
@@ -107,7 +108,7 @@ export class StoreWriter {
     const onSettled = countdown(writes.length, () =>
       outcomes.deliver(done, toOutcome(rejected, changed)),
     );
-    writes.forEach(({ key, versions, round }, index) => {
+    writes.forEach(({ key, versions, round, ballot }, index) => {
       let accepted = versions;
       const settle: CommitCallback = (failure) => {
         if (failure !== undefined) rejected.push({ index, reason: outcomes.toFailure(failure) });
@@ -119,6 +120,13 @@ export class StoreWriter {
         targets: selfOnly,
         isAbsent: isAbsent?.[index] === true,
         run: (state) => {
+          // GC may have removed a tombstone of the higher ballot, which this write would undo.
+          const collected = ballot && this.#highestCollectedBallot(key);
+          if (collected && ballot < collected) {
+            rejected.push({ index, reason: { kind: "fenced", ballot: collected } });
+            onSettled(undefined);
+            return;
+          }
           accepted = this.#dropStaleVersions(state, versions, round);
           if (this.#mergeRecord(state, selfTarget, accepted, lwwBuckets)) changed += 1;
           whenDurable(state, selfOnly, settle);
@@ -246,6 +254,11 @@ export class StoreWriter {
           : toFailedWrite(outcomes.toFailure(failure), first.versions !== cachedVersions),
       );
     });
+  }
+
+  #highestCollectedBallot(key: Key): Ballot {
+    const { watermarks, partitions } = this.#deps;
+    return highestBallotIn(watermarks.pendingOrCurrent(partitionOf(key, partitions)).events);
   }
 
   /** Filters already deleted values out of `versions` if the sender's GC `round` is out of date. */

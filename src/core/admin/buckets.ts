@@ -30,7 +30,9 @@ export function changeBucket(
         if ("kind" in outcome) answer(outcome);
         else deps.waitForEpoch(outcome.epoch, () => answer(bucketSettingsOf(outcome)));
       };
-      deps.propose(now, (state) => apply(state, update), done, deadlineMs);
+      const home = deps.ring().dcOf(deps.self) ?? "";
+      const consistency = args["consistent"] === true ? { home, isPending: false } : undefined;
+      deps.propose(now, (state) => apply(state, { ...update, consistency }), done, deadlineMs);
     }
   };
 }

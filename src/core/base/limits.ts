@@ -39,6 +39,10 @@ export const readsPerBatchMax = 256;
 export const requestsPerBatchMax = 256;
 /** A client starts a new `request-batch` before its keys, values and contexts exceed this size. */
 export const requestBatchBytesMax = 128 << 10;
+/** Maximum requests or replies in one message between the owners of consistent keys. */
+export const ballotRequestsMax = 256;
+/** Maximum versions in one condition, as in a list of entity tags. */
+export const conditionVersionsMax = 64;
 /** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
 export const skewMsMax = 60_000;
 export const membersMax = 1000;

@@ -135,6 +135,10 @@ export class Liveness implements LivenessView {
     return true;
   }
 
+  isRebuilding(node: NodeId): boolean {
+    return this.#rebuildingNodes.has(node);
+  }
+
   rebuildingNodes(): readonly NodeId[] {
     return [...this.#rebuildingNodes].sort((a, b) => a - b);
   }

@@ -8,6 +8,7 @@ import { frameBytesMax, frameBytesTarget } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import type { Message } from "../messages.ts";
 import { readTreeMessage, writeTreeMessage } from "./anti-entropy.ts";
+import { readOwnerMessage, writeOwnerMessage } from "./ballot.ts";
 import { readClientMessage, writeClientMessage } from "./client.ts";
 import { readContextKeys, writeContextKeys } from "./context-keys.ts";
 import { readEpochMessage, writeEpochMessage } from "./epoch.ts";
@@ -234,6 +235,7 @@ const codecs: readonly MessageGroupCodec[] = [
   { write: writeGcMessage, read: readGcMessage },
   { write: writeBatchMessage, read: readBatchMessage },
   { write: encodeReadBatch, read: decodeReadBatch },
+  { write: writeOwnerMessage, read: readOwnerMessage },
 ];
 
 function writeMessage(writer: WireWriter, message: Message): void {

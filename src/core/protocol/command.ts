@@ -1,15 +1,16 @@
 /** Encodes and decodes client commands. The coordinator validates their arguments. */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import type { Command, PutCommand } from "../commands.ts";
+import type { Command, PutCommand, UpdateCommand } from "../commands.ts";
 import { readBucket, readClientKey, writeClientKey } from "./key.ts";
 import { kindsByCode } from "./kinds.ts";
 import { readRangeQuery, writeRangeQuery } from "./range.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
+import { readOptional, readUpdate, writeOptional, writeUpdate } from "./update.ts";
 import { readContext, readOperation, writeContext } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
-const commandCodes = { get: 1, put: 2, scan: 3, admin: 4, range: 5 } as const;
+const commandCodes = { get: 1, put: 2, scan: 3, admin: 4, range: 5, update: 6 } as const;
 const commandKinds = kindsByCode(commandCodes);
 
 const strictFlag = 1;
@@ -18,6 +19,7 @@ const traceFlag = 2;
 const contextFlag = 4;
 const valueFlag = 8;
 const retriedFlag = 16;
+const retriedUpdateFlag = 4;
 
 export function writeCommand(writer: WireWriter, command: Command): void {
   writer.u8(commandCodes[command.kind]);
@@ -30,6 +32,9 @@ export function writeCommand(writer: WireWriter, command: Command): void {
       break;
     case "put":
       writePut(writer, command);
+      break;
+    case "update":
+      writeUpdateCommand(writer, command);
       break;
     case "scan":
       writer.varint(command.partition);
@@ -67,6 +72,8 @@ export function readCommand(reader: WireReader): Command {
     }
     case "put":
       return readPut(reader);
+    case "update":
+      return readUpdateCommand(reader);
     case "scan": {
       const partition = reader.varint();
       const after = reader.u8Below(2, "cursor flag") === 1 ? readClientKey(reader) : undefined;
@@ -120,12 +127,33 @@ function readPut(reader: WireReader): Command {
   return { kind: "put", key, context, value, ttlMs, operation, w, strict, deadlineMs, trace };
 }
 
-/** Writes the number plus 1, or 0 for undefined. */
-function writeOptional(writer: WireWriter, number: number | undefined): void {
-  writer.varint(number === undefined ? 0 : number + 1);
+function writeUpdateCommand(writer: WireWriter, command: UpdateCommand): void {
+  const { strict, trace, operation } = command;
+  writer.u8(
+    (strict ? strictFlag : 0) |
+      (trace ? traceFlag : 0) |
+      (operation.retried ? retriedUpdateFlag : 0),
+  );
+  writeClientKey(writer, command.key);
+  writeUpdate(writer, command.update);
+  writer.varint(operation.at);
+  writer.u32(operation.nonce);
+  writeOptional(writer, command.r);
+  writeOptional(writer, command.w);
+  writer.millis(command.deadlineMs);
 }
 
-function readOptional(reader: WireReader): number | undefined {
-  const number = reader.varint();
-  return number === 0 ? undefined : number - 1;
+function readUpdateCommand(reader: WireReader): UpdateCommand {
+  const flags = reader.u8Below(8, "update flags");
+  return {
+    kind: "update",
+    key: readClientKey(reader),
+    update: readUpdate(reader),
+    operation: readOperation(reader, (flags & retriedUpdateFlag) !== 0),
+    r: readOptional(reader),
+    w: readOptional(reader),
+    strict: (flags & strictFlag) !== 0,
+    deadlineMs: reader.varint(),
+    trace: (flags & traceFlag) !== 0,
+  };
 }

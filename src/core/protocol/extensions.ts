@@ -10,15 +10,19 @@ import {
   type Command,
   type ExpiringValue,
   isWrite,
+  type Result,
   versionRequiredByCommand,
 } from "../commands.ts";
 import type { Message } from "../messages.ts";
 import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";
+import { isInGroup } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
+import { readConsistency, writeConsistency } from "./ring.ts";
 import { readDots, writeDots } from "./tombstone-gc.ts";
 import { readTransferLeaves, writeTransferLeaves } from "./transfer.ts";
+import { readInteger, writeInteger } from "./update.ts";
 import { WireWriter } from "./writer.ts";
 
 const tags = {
@@ -36,6 +40,9 @@ const tags = {
   filter: 17,
   scannedTo: 19,
   transferLeaves: 25,
+  consistency: 27,
+  version: 29,
+  count: 31,
 } as const;
 
 /**
@@ -46,7 +53,7 @@ const tags = {
 export function versionRequiredBy(message: Message): number {
   if (message.kind === "write-batch" || message.kind === "write-batch-reply") return 2;
   if (message.kind === "read-batch" || message.kind === "read-batch-reply") return 2;
-  if (message.kind === "request-batch") return 3;
+  if (message.kind === "request-batch" || isInGroup(message, "owner")) return 3;
   if (message.kind === "range" || message.kind === "range-reply") return 3;
   const command = commandOf(message);
   if (command !== undefined) return versionRequiredByCommand(command);
@@ -55,12 +62,8 @@ export function versionRequiredBy(message: Message): number {
 }
 
 export function writeExtensions(writer: WireWriter, message: Message): void {
-  if (message.kind === "result" && message.result.kind === "found") {
-    writeNumbers(writer, tags.expiries, message.result.expiries);
-    return;
-  }
-  if (message.kind === "result" && message.result.kind === "stored") {
-    if (message.result.degraded) writeNumbers(writer, tags.degraded, []);
+  if (message.kind === "result" || message.kind === "forward-reply") {
+    writeResultFields(writer, message.result);
     return;
   }
   if ((message.kind === "pong" || message.kind === "watch-ring") && message.wallTime !== undefined)
@@ -81,10 +84,44 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
   }
   writeWatermark(writer, message);
   writeScanFields(writer, message);
+  const ring = ringStateOf(message);
+  if (ring?.buckets.some(({ consistency }) => consistency)) {
+    scratch.at = 0;
+    writeConsistency(scratch, ring);
+    writeField(writer, tags.consistency, scratch);
+  }
   if (message.kind === "transfer-ask" || message.kind === "transfer-close") {
     scratch.at = 0;
     if (writeTransferLeaves(scratch, message)) writeField(writer, tags.transferLeaves, scratch);
   }
+}
+
+function writeResultFields(writer: WireWriter, result: Result): void {
+  if (result.kind === "found") writeNumbers(writer, tags.expiries, result.expiries);
+  else if (result.kind !== "stored") return;
+  else if (result.degraded) writeNumbers(writer, tags.degraded, []);
+  if (result.version !== undefined) {
+    scratch.at = 0;
+    scratch.text(result.version);
+    writeField(writer, tags.version, scratch);
+  }
+  if (result.kind === "stored" && result.count !== undefined) {
+    scratch.at = 0;
+    writeInteger(scratch, result.count);
+    writeField(writer, tags.count, scratch);
+  }
+}
+
+function readResultField(reader: WireReader, tag: number, result: Result): boolean {
+  if (result.kind !== "found" && result.kind !== "stored") return false;
+  if (tag === tags.version) mutable(result).version = reader.text();
+  else if (tag === tags.expiries && result.kind === "found")
+    mutable(result).expiries = result.values.map(() => reader.varint());
+  else if (tag === tags.degraded && result.kind === "stored") mutable(result).degraded = true;
+  else if (tag === tags.count && result.kind === "stored")
+    mutable(result).count = readInteger(reader);
+  else return false;
+  return true;
 }
 
 /** Writes whether a read wants the GC watermark, or the watermark in the reply. */
@@ -170,8 +207,10 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
   const ring = ringStateOf(message);
   const command = commandOf(message);
   const put = command?.kind === "put" ? command : undefined;
-  if (tag === tags.expiries && message.kind === "result" && message.result.kind === "found") {
-    mutable(message.result).expiries = message.result.values.map(() => reader.varint());
+  if (message.kind === "result" || message.kind === "forward-reply")
+    return readResultField(reader, tag, message.result);
+  if (tag === tags.consistency && ring !== undefined) {
+    readConsistency(reader, ring);
   } else if (tag === tags.clusterProtocol && ring !== undefined) {
     mutable(ring).protocol = reader.varint();
   } else if (tag === tags.keysOnly && command?.kind === "scan") {
@@ -187,12 +226,6 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
     }));
   } else if (tag === tags.readFirst && put !== undefined) {
     mutable(put).readFirst = { r: reader.varint() || undefined };
-  } else if (
-    tag === tags.degraded &&
-    message.kind === "result" &&
-    message.result.kind === "stored"
-  ) {
-    mutable(message.result).degraded = true;
   } else if (tag === tags.wallTime && (message.kind === "pong" || message.kind === "watch-ring")) {
     mutable(message).wallTime = reader.varint();
   } else if (tag === tags.sent && message.kind === "forward" && isWrite(message.command)) {

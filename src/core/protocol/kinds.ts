@@ -66,6 +66,10 @@ export const kinds = {
   "write-batch-reply": 0x91,
   "read-batch": 0xa0,
   "read-batch-reply": 0xa1,
+  probe: 0xb0,
+  "probe-reply": 0xb1,
+  "ballot-requests": 0xb2,
+  "ballot-replies": 0xb3,
 } as const satisfies Record<MessageKind, number>;
 
 /** Inverts a table of wire codes. A decoder that switches on the kind is checked for missing cases. */
@@ -86,6 +90,7 @@ const groups = [
   { name: "gc", lane: "bulk" },
   { name: "batch", lane: "data" },
   { name: "reads", lane: "data" },
+  { name: "owner", lane: "data" },
 ] as const;
 
 interface MessagesByGroup {
@@ -100,6 +105,7 @@ interface MessagesByGroup {
   gc: messages.GcMessage;
   batch: messages.WriteBatchMessage;
   reads: messages.ReadBatchMessage;
+  owner: messages.OwnerMessage;
 }
 
 export function isInGroup<G extends keyof MessagesByGroup>(

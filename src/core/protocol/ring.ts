@@ -34,7 +34,10 @@ const bucketBytesMin = 5;
 
 /** Encodes a ring for storage. The first byte is the cluster protocol version. */
 export function encodeRing(state: RingState): Uint8Array {
-  return encodeVersioned(clusterProtocolOf(state), (writer) => writeRing(writer, state));
+  return encodeVersioned(clusterProtocolOf(state), (writer) => {
+    writeRing(writer, state);
+    if (state.buckets.some(({ consistency }) => consistency)) writeConsistency(writer, state);
+  });
 }
 
 /** Returns undefined if the bytes are malformed or have an unsupported version. */
@@ -43,8 +46,33 @@ export function decodeRing(bytes: Uint8Array): RingState | undefined {
     const protocol = reader.u8();
     if (protocol < 1 || protocol > protocolVersionMax) return undefined;
     const state = readRing(reader);
+    if (protocol >= 3 && reader.at < reader.end) readConsistency(reader, state);
     return protocol === 1 ? state : Object.assign(state, { protocol });
   });
+}
+
+/** Lists the consistent buckets. The list follows the ring, so that older clients can skip it. */
+export function writeConsistency(writer: WireWriter, { buckets }: RingState): void {
+  writer.count(buckets.filter(({ consistency }) => consistency).length);
+  buckets.forEach(({ consistency }, index) => {
+    if (consistency === undefined) return;
+    writer.varint(index);
+    writer.text(consistency.home);
+    writer.u8(Number(consistency.isPending));
+  });
+}
+
+/** Adds the list to a ring that was just decoded. */
+export function readConsistency(reader: WireReader, { buckets }: RingState): void {
+  let previous = -1;
+  for (let left = reader.count(3, bucketsMax); left > 0; left--) {
+    const index = reader.varint();
+    if (index <= previous || index >= buckets.length) reader.fail(`invalid bucket index ${index}`);
+    const consistency = { home: reader.text(), isPending: reader.u8Below(2, "pending flag") === 1 };
+    Object.assign(buckets[index]!, { consistency });
+    previous = index;
+  }
+  if (previous < 0) reader.fail("the list of consistent buckets is empty");
 }
 
 /** Caches each ring's canonical encoding, since a ring is saved and sent to every connection. */

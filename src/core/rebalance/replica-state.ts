@@ -11,7 +11,8 @@
  * A rebuild needs an exhaustive exchange with every live owner, and with enough owners to intersect
  * every write majority. A peer that is itself rebuilding counts only if all owners were synced.
  * Majorities are counted within the data centre, as quorums are. Writes from other data centres
- * arrive asynchronously.
+ * arrive asynchronously. With consistent buckets, a local owner must be fenced before its exchange
+ * (consistent/rebuild-fence.ts).
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -22,7 +23,10 @@ import type {
   NodeContext,
   PendingRebuild,
   ReplicaStateView,
+  UnfencedRebuild,
 } from "../node-context.ts";
+import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
+import { Ring, type RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { CatchUp } from "./catch-up.ts";
 import { groupByNode } from "./peer-completeness.ts";
@@ -53,6 +57,8 @@ interface RebuildProgress {
   readonly completeSince: Map<NodeId, Millis>;
   /** Synced peers that were known to have a complete replica when the sync started. */
   readonly syncedCompletePeers: Set<NodeId>;
+  /** When each peer was known to have promised a ballot above those that this node has served. */
+  readonly fencedAt: Map<NodeId, Millis>;
 }
 
 export const replicaStateRecordName = "standing";
@@ -128,13 +134,42 @@ export class ReplicaState implements ReplicaStateView {
     }
   }
 
+  *unfencedRebuilds(): IterableIterator<UnfencedRebuild> {
+    const { liveness, ring } = this.#deps;
+    if (consistentBucketsOf(ring().state).size === 0) return;
+    for (const [partition, progress] of this.#rebuilds) {
+      const isWaiting = (peer: NodeId): boolean =>
+        liveness.isLive(peer) && !this.#isFenced(partition, progress, peer);
+      if (!this.#otherOwners(partition).some(isWaiting)) continue;
+      const { fencedAt } = progress;
+      yield {
+        partition,
+        recordFence: (peer, now) => fencedAt.set(peer, fencedAt.get(peer) ?? now),
+      };
+    }
+  }
+
+  /** True if the peer needs no fence, or was fenced by the time `at`. */
+  #isFenced(
+    partition: Partition,
+    { fencedAt }: RebuildProgress,
+    peer: NodeId,
+    at = Number.MAX_VALUE,
+  ): boolean {
+    const ring = this.#deps.ring();
+    const needsFence =
+      consistentBucketsOf(ring.state).size > 0 && ring.localOwners(partition).includes(peer);
+    return !needsFence || (fencedAt.get(peer) ?? Number.POSITIVE_INFINITY) <= at;
+  }
+
   #peersToSync(partition: Partition, progress: RebuildProgress): readonly NodeId[] {
     const { epoch, syncedPeers, completeSince, syncedCompletePeers } = progress;
     const ring = this.#deps.ring();
     const dc = ring.dcOf(ring.self);
     const isDue = (peer: NodeId): boolean =>
       (!syncedPeers.has(peer) || (completeSince.has(peer) && !syncedCompletePeers.has(peer))) &&
-      (this.#deps.members.epochOf(peer) ?? 0) >= epoch;
+      (this.#deps.members.epochOf(peer) ?? 0) >= epoch &&
+      this.#isFenced(partition, progress, peer);
     const missing = this.#otherOwners(partition).filter(isDue);
     const isNear = (peer: NodeId): boolean =>
       ring.dcOf(peer) === dc && this.#deps.liveness.isLive(peer);
@@ -146,6 +181,7 @@ export class ReplicaState implements ReplicaStateView {
   recordExchange(partition: Partition, peer: NodeId, begunAt: Millis): void {
     const progress = this.#rebuilds.get(partition);
     if (progress === undefined || begunAt < progress.since) return;
+    if (!this.#isFenced(partition, progress, peer, begunAt)) return;
     progress.syncedPeers.add(peer);
     if (begunAt >= (progress.completeSince.get(peer) ?? Number.POSITIVE_INFINITY))
       progress.syncedCompletePeers.add(peer);
@@ -224,6 +260,10 @@ export class ReplicaState implements ReplicaStateView {
     // Count the ring changes since `epoch`. `ring force` makes the epoch jump by
     // `epochsPerGeneration`; the modulo discounts that jump.
     const epochGap = (ring.state.epoch - epoch) % epochsPerGeneration;
+    const isConsistent = consistentBucketsOf(ring.state).size > 0;
+    const previous = isConsistent && before !== undefined ? new Ring(before, ring.self) : undefined;
+    // Earlier exchanges were not fenced. A rolled-back node may have served ballots nonetheless.
+    if (previous && consistentBucketsOf(previous.state).size === 0) this.#rebuilds.clear();
     for (let partition = 0; partition < ring.partitions; partition++) {
       // If this node skipped epochs, it may have lost and regained the partition, so it must
       // rebuild. An owner with no planned move can safely advance by two epochs, because losing and
@@ -232,7 +272,8 @@ export class ReplicaState implements ReplicaStateView {
       const wasHeldThroughout =
         epochGap <= 1 ||
         (epochGap === 2 && isOwner && wasStableOwner(before, partition, ring.self));
-      if (!wasHeldThroughout || !ring.holds(partition)) {
+      const mayLackWrites = previous !== undefined && losesMajority(previous, ring, partition);
+      if (!wasHeldThroughout || !ring.holds(partition) || mayLackWrites) {
         complete[partition] = 0;
         this.#rebuilds.delete(partition);
       }
@@ -250,6 +291,7 @@ export class ReplicaState implements ReplicaStateView {
       syncedPeers: new Set(),
       completeSince: new Map(),
       syncedCompletePeers: new Set(),
+      fencedAt: new Map(),
     };
     if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
     else if (known === undefined) {
@@ -278,6 +320,10 @@ export class ReplicaState implements ReplicaStateView {
     const { liveness } = this.#deps;
     if (others.some((peer) => !syncedPeers.has(peer) && liveness.isLive(peer))) return false;
     const ring = this.#deps.ring();
+    // A newer ring may have a consistent bucket, which needs a fence.
+    const hasNewerRing = (peer: NodeId): boolean =>
+      liveness.isLive(peer) && (this.#deps.members.epochOf(peer) ?? 0) > ring.state.epoch;
+    if (others.some(hasNewerRing)) return false;
     const groupOf = (dc: string | undefined): readonly NodeId[] =>
       ring.owners(partition).filter((owner) => ring.dcOf(owner) === dc);
     const isCovered = (group: readonly NodeId[]): boolean => {
@@ -358,4 +404,17 @@ function wasStableOwner(ring: RingState | undefined, partition: Partition, self:
   const move = ring?.moves.find((one) => one.partition === partition);
   const isOwner = ring?.owners[partition]?.includes(self) ?? false;
   return isOwner && (move === undefined || move.to.includes(self));
+}
+
+/**
+ * True if the partition has just lost, or begun to lose, so many local owners that a majority of the
+ * rest may lack an acknowledged write of a consistent key. The rest must then sync first.
+ */
+function losesMajority(before: RingView, after: RingView, partition: Partition): boolean {
+  const targetOf = (ring: RingView) =>
+    ring.localPendingOwners(partition) ?? ring.localOwners(partition);
+  const [owners, target] = [before.localOwners(partition), targetOf(after)];
+  const isLocal = owners.every((node) => before.dcOf(node) === before.dcOf(before.self));
+  const isNew = target.length < targetOf(before).length;
+  return isLocal && isNew && majorityOf(owners) + majorityOf(target) <= owners.length;
 }

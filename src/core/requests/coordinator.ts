@@ -1,18 +1,28 @@
 /**
  * Tracks the requests that this node coordinates, runs their timers and sheds load. Any node
  * coordinates reads. A write is forwarded unless this node is an owner with a complete replica.
+ * Updates, and all requests for consistent keys, go to one owner.
  */
 
 import { failed } from "../base/failure.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
-import { isWrite, type ResultCallback, type WriteCommand } from "../commands.ts";
+import {
+  isKeyCommand,
+  type KeyCommand,
+  type PutCommand,
+  type ResultCallback,
+} from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import type { Consistency } from "../ring/ring-state.ts";
 import { ForwardReceiver, PendingForward } from "./forward.ts";
 import { PendingGet } from "./get.ts";
 import { coordinateLatePut, mayBeLate } from "./late-put.ts";
 import { LoadShedder } from "./load-shedding.ts";
+import { OrdinaryUpdates } from "./ordinary-updates.ts";
+import { PendingOwnerRequest } from "./owner-request.ts";
 import {
   type CoordinatorDeps,
   type PendingRequest,
@@ -28,7 +38,8 @@ import { PendingRelay, type RelayedWrite } from "./relay.ts";
 import { PendingScan } from "./scan.ts";
 import { coordinateSet, type SetDeps } from "./set.ts";
 import { TimerWheel } from "./timer-wheel.ts";
-import { type DataCommand, validateCommand } from "./validate.ts";
+import { checkOrdinaryUpdate, toConsistentCommand } from "./to-owner-command.ts";
+import { type DataCommand, type QuorumCommand, validateCommand } from "./validate.ts";
 
 /** Number of request start times to keep. They are used to measure the latency of late replies. */
 const startTimeHistorySize = 4_096;
@@ -53,6 +64,7 @@ export class Coordinator {
   readonly #timers = new TimerWheel<RequestId>();
   readonly #startTimes = new Float64Array(startTimeHistorySize);
   readonly #forwardReceiver: ForwardReceiver;
+  readonly #ordinaryUpdates: OrdinaryUpdates;
   readonly #loadShedder = new LoadShedder();
   /** Replies from replicas that have a newer ring, held until the coordinator has that ring. */
   #deferredReplies: ReplicaReply[] = [];
@@ -83,6 +95,11 @@ export class Coordinator {
         coordinate: (now, command, answer) => this.#coordinate(now, command, answer),
       },
     };
+    this.#ordinaryUpdates = new OrdinaryUpdates({
+      now: () => this.#now,
+      run: (command, answer) => this.#coordinate(this.#now, command, answer),
+      ...deps,
+    });
     this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer) => {
       if (this.#isDraining)
         answer(failed("NOT_READY", `node ${deps.self} is shutting down; retry`));
@@ -151,7 +168,11 @@ export class Coordinator {
   /** True if every request is answered, and every write is replicated or converted to hints. */
   get isDrained(): boolean {
     const isRead = (id: RequestId): boolean => this.#pendingRequests.get(id) instanceof PendingGet;
-    return this.#unansweredCount === 0 && this.#pendingRequests.keys().every(isRead);
+    return (
+      this.#deps.probes.isDrained &&
+      this.#unansweredCount === 0 &&
+      this.#pendingRequests.keys().every(isRead)
+    );
   }
 
   /** Ends the answered requests, and stores hints for replicas that have not acknowledged. */
@@ -179,20 +200,51 @@ export class Coordinator {
     this.#advanceTimers(now);
     const { state, partitions } = this.#deps.ring();
     const error = validateCommand(command, { n: state.n, partitions });
+    const consistency = isKeyCommand(command)
+      ? consistentBucketsOf(state).get(command.key.bucket)
+      : undefined;
     if (error !== undefined) answer(error);
     else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
+    else if (command.kind === "update" || (consistency !== undefined && isKeyCommand(command)))
+      this.#routeToOwner(now, command, consistency, answer, mayForward);
     else if (command.kind === "put" && command.readFirst !== undefined)
       coordinateSet(this.#setDeps, command, answer);
     else this.#routeRequest(now, command, answer, mayForward);
   }
 
-  #routeRequest(
+  #routeToOwner(
     now: Millis,
-    command: DataCommand,
+    given: KeyCommand,
+    consistency: Consistency | undefined,
     answer: ResultCallback,
     mayForward: boolean,
   ): void {
-    if (mayForward && isWrite(command) && !this.#mayCoordinate(command)) {
+    const { probes, leader } = this.#deps;
+    const { bucket } = given.key;
+    const command =
+      given.kind === "update" && consistency === undefined
+        ? checkOrdinaryUpdate(given, requestDefaultsOf(this.#deps, bucket).resolver)
+        : toConsistentCommand(given);
+    if (command.kind === "failed") answer(command);
+    else if (consistency?.isPending)
+      answer(failed("NOT_READY", `bucket ${JSON.stringify(bucket)} is being created; retry`));
+    else {
+      const queues = consistency === undefined ? this.#ordinaryUpdates : leader;
+      const route = { probes, home: consistency?.home, mayForward, queues };
+      this.#startRequest(
+        now,
+        new PendingOwnerRequest(this.#deps, ++this.#lastRequestId, command, route, answer),
+      );
+    }
+  }
+
+  #routeRequest(
+    now: Millis,
+    command: QuorumCommand,
+    answer: ResultCallback,
+    mayForward: boolean,
+  ): void {
+    if (mayForward && command.kind === "put" && !this.#mayCoordinate(command)) {
       this.#startRequest(
         now,
         new PendingForward(this.#deps, ++this.#lastRequestId, command, answer),
@@ -200,8 +252,12 @@ export class Coordinator {
     } else this.#coordinate(now, command, answer);
   }
 
-  #coordinate(now: Millis, command: DataCommand, answer: ResultCallback): void {
-    if (!isWrite(command) || !command.sent || !mayBeLate(command.sent, this.#deps.wallTime(now))) {
+  #coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void {
+    if (
+      command.kind !== "put" ||
+      !command.sent ||
+      !mayBeLate(command.sent, this.#deps.wallTime(now))
+    ) {
       this.#startRequest(now, this.#createRequest(command, answer));
       return;
     }
@@ -220,7 +276,7 @@ export class Coordinator {
     );
   }
 
-  #createRequest(command: DataCommand, answer: ResultCallback): PendingRequest {
+  #createRequest(command: QuorumCommand, answer: ResultCallback): PendingRequest {
     const id = ++this.#lastRequestId;
     if (command.kind === "get") return new PendingGet(this.#deps, id, command, answer);
     if (command.kind === "put") return new PendingPut(this.#deps, id, command, answer);
@@ -251,7 +307,7 @@ export class Coordinator {
    * True if this node may coordinate the write: it owns the key and is not rebuilding. A rebuilding
    * owner could overlook existing siblings or fail to detect a duplicate operation.
    */
-  #mayCoordinate({ key }: WriteCommand): boolean {
+  #mayCoordinate({ key }: PutCommand): boolean {
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
     const isOwner = ring.owners(partition).includes(ring.self);

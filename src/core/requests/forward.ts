@@ -8,15 +8,23 @@ import { setBounded } from "../base/bounded-map.ts";
 import { type Failed, failed, retryableCodes } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import type { Command, Result, ResultCallback, WriteCommand } from "../commands.ts";
+import {
+  type Command,
+  isWrite,
+  type PutCommand,
+  type Result,
+  type ResultCallback,
+} from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { PendingCommand, type RequestTable, timeoutCheckIntervalMs } from "./pending-request.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { readCandidatesOf } from "./placement.ts";
 import { Trace } from "./trace.ts";
+import type { DataCommand } from "./validate.ts";
 
 /** Forwards a client's write to one owner after another, until one of them coordinates it. */
-export class PendingForward extends PendingCommand<WriteCommand> {
+export class PendingForward extends PendingCommand<PutCommand> {
   /** Nodes tried so far. The last one is the current target. */
   readonly #triedNodes: NodeId[] = [];
   #trace: Trace | undefined;
@@ -104,7 +112,7 @@ export class PendingForward extends PendingCommand<WriteCommand> {
   }
 
   /** Returns the command, flagged as a retry if an earlier attempt may have been applied. */
-  #commandForAttempt(): WriteCommand {
+  #commandForAttempt(): PutCommand {
     const { operation } = this.command;
     if (!this.#mayBeApplied || operation.retried) return this.command;
     return { ...this.command, operation: { ...operation, retried: true } };
@@ -134,11 +142,12 @@ export class PendingForward extends PendingCommand<WriteCommand> {
   }
 }
 
-type CoordinateFunction = RequestTable["coordinate"];
+type CoordinateFunction = (now: Millis, command: DataCommand, answer: ResultCallback) => void;
 type ForwardMessage = MessageOf<"forward">;
 
 /** Size of the cache of rejected writes, enough for a few seconds on a busy node. */
 const rejectionCacheSize = 4_096;
+const acceptedUpdatesMax = 65_536;
 
 /** Coordinates forwarded writes, whether or not this node owns the key. */
 export class ForwardReceiver {
@@ -149,6 +158,8 @@ export class ForwardReceiver {
    * forwarded message must get the same rejection.
    */
   readonly #rejections = new Map<string, Failed>();
+  /** Recent updates. The store cannot recognize a duplicate of their messages, as it can for a put. */
+  readonly #acceptedUpdates = new Map<string, true>();
 
   constructor(context: NodeContext, coordinate: CoordinateFunction) {
     this.#context = context;
@@ -173,7 +184,17 @@ export class ForwardReceiver {
         ? validateForward(command, senderStarted)
         : wrongIncarnationError(receiver));
     if (rejection !== undefined) answer(rejection);
-    else if (command.kind !== "admin") this.#coordinate(now, command, answer);
+    else if (command.kind !== "admin" && !this.#isDuplicateUpdate(cacheKey, command))
+      this.#coordinate(now, command, answer);
+  }
+
+  #isDuplicateUpdate(cacheKey: string, command: Command): boolean {
+    if (!isWrite(command)) return false;
+    const isConsistent = consistentBucketsOf(this.#context.ring().state).has(command.key.bucket);
+    if (command.kind === "put" && !isConsistent) return false;
+    if (this.#acceptedUpdates.has(cacheKey)) return true;
+    setBounded(this.#acceptedUpdates, cacheKey, true, acceptedUpdatesMax);
+    return false;
   }
 }
 

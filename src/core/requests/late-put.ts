@@ -8,13 +8,13 @@
  * time is only an estimate.
  */
 
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin, recentOperationsMax } from "../base/limits.ts";
 import type { PutCommand, Result, ResultCallback, ResultOf, SendTime } from "../commands.ts";
 import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
 import { emptyContext } from "../versions/versions.ts";
-import type { DataCommand } from "./validate.ts";
+import type { QuorumCommand } from "./validate.ts";
 
 /** Under last-write-wins, a write is late after this time. Other writes are late at their deadline. */
 const lwwAgeMsMax = 50;
@@ -25,7 +25,7 @@ export interface LatePutDeps {
   readonly r: number;
   wallTime(): Millis;
   /** Coordinates a get or a put on this node, without further checks. */
-  run(command: DataCommand, answer: ResultCallback): void;
+  run(command: QuorumCommand, answer: ResultCallback): void;
 }
 
 /** Whether the write could be late in some bucket. It saves most writes the bucket lookup. */
@@ -43,12 +43,7 @@ export function coordinateLatePut(
   const startedAt = deps.wallTime();
   const remainingMs = (): Millis =>
     Math.max(deadlineMsMin, put.deadlineMs - Math.max(0, Math.round(deps.wallTime() - startedAt)));
-  const refuse = (): void => {
-    const problem = `the write was delayed by up to ${Math.round(deps.wallTime() - sent.at)} ms`;
-    const message = `${problem} and could undo a later write of the key; retry`;
-    // A retry delay tells the client to retry on this node, which then knows that it is waiting.
-    answer(failed("NOT_READY", message, { retryAfterMs: 1 }));
-  };
+  const refuse = (): void => answer(lateWriteRefusal(sent, deps.wallTime()));
   const read = (onFound: (found: ResultOf<"found">) => void): void => {
     // Leave the caller time to retry if the read fails.
     const deadlineMs = Math.max(deadlineMsMin, remainingMs() >> 2);
@@ -78,9 +73,16 @@ export function coordinateLatePut(
   }
 }
 
+export function lateWriteRefusal(sent: Pick<SendTime, "at">, wallTime: Millis): Failed {
+  const problem = `the write was delayed by up to ${Math.round(wallTime - sent.at)} ms`;
+  const message = `${problem} and could undo a later write of the key; retry`;
+  // A retry delay tells the client to retry on this node, which then knows that it is waiting.
+  return failed("NOT_READY", message, { retryAfterMs: 1 });
+}
+
 /** Whether the caller may have finished with the write, and the key was written afterwards. */
-function mayUndoWrite(
-  { operation }: PutCommand,
+export function mayUndoWrite(
+  { operation }: Pick<PutCommand, "operation">,
   sent: SendTime,
   { context: { operations }, written }: ResultOf<"found">,
   wallTime: Millis,

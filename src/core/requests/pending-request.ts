@@ -9,9 +9,11 @@ import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
+import type { KeyTask } from "./key-queues.ts";
+import type { OwnerProbes } from "./owner-probes.ts";
 import type { PlacementCache, VersionedLiveness } from "./placement-cache.ts";
 import type { ReadRotation } from "./read-rotation.ts";
-import type { DataCommand } from "./validate.ts";
+import type { QuorumCommand } from "./validate.ts";
 
 export const quorumDefaults = {
   /** A read is hedged after this factor times the average latency of its slowest replica. */
@@ -44,6 +46,9 @@ export interface CoordinatorDeps extends NodeContext {
   readonly tuning?: QuorumTuning;
   /** Whether a member is known to run a release before 0.3.0. */
   readonly hasOlderPeers?: () => boolean;
+  readonly probes: OwnerProbes;
+  /** Serves the keys of consistent buckets. */
+  readonly leader: { submit(task: KeyTask): void };
 }
 
 export interface RequestDeps extends CoordinatorDeps {
@@ -60,7 +65,7 @@ export interface RequestTable {
   onAnswered(): void;
   remove(id: RequestId): void;
   /** Coordinates the command on this node, without forwarding it. */
-  coordinate(now: Millis, command: DataCommand, answer: ResultCallback): void;
+  coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void;
 }
 
 export const timeoutCheckIntervalMs = 50;
@@ -96,7 +101,7 @@ export abstract class PendingRequest {
 }
 
 /** A pending client command. It sends the client exactly one result. */
-export abstract class PendingCommand<C extends DataCommand> extends PendingRequest {
+export abstract class PendingCommand<C extends QuorumCommand> extends PendingRequest {
   protected readonly command: C;
   protected readonly answer: ResultCallback;
   protected startedAt: Millis = 0;
@@ -141,5 +146,7 @@ export function requestDefaultsOf(
   const record = findBucket(node.ring().state, bucket);
   if (record === undefined) return { r, w, ttlMs: 0, resolver: "siblings" };
   const { ttlMs, resolver } = record;
+  // Scans of a consistent bucket read a majority, so that they see every acknowledged write.
+  if (record.consistency) return { r: (node.ring().state.n >> 1) + 1, w, ttlMs, resolver };
   return { r: record.r || r, w: record.w || w, ttlMs, resolver };
 }

@@ -7,6 +7,7 @@ import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.
 import type { KeyRead, StoreOutcome } from "../events.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { Message, MessageOf } from "../messages.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { digestOf } from "../versions/digest.ts";
 import {
   errorCodeOf,
@@ -77,6 +78,7 @@ export class ReplicaHandler {
   #read(now: Millis, from: NodeId, batch: readonly Read[]): void {
     const { effects, self, watermarks } = this.#deps;
     const ring = this.#deps.ring();
+    const consistentBuckets = consistentBucketsOf(ring.state);
     const reads: AcceptedRead[] = [];
     for (const message of batch) {
       const { key, request, deadlineMs } = message;
@@ -84,7 +86,9 @@ export class ReplicaHandler {
       const partition = ring.partitionOf(key);
       const replicas = ring.replicas(partition);
       const isReplica = replicas.includes(self);
-      if (isReplica && !watermarks.isCurrent(partition)) {
+      // The coordinator has not seen the ring in which the bucket became consistent.
+      const isConsistent = consistentBuckets.has(key.bucket);
+      if (isConsistent || (isReplica && !watermarks.isCurrent(partition))) {
         effects.send(from, { ...notReadyReply, request });
       } else reads.push({ key, targets: isReplica ? noNodes : replicas, message, partition });
     }
@@ -148,7 +152,13 @@ export class ReplicaHandler {
     const writes = batch.filter(({ deadlineMs, repair }) => deadlineMs > 0 && !(repair && isBusy));
     const replies = new WriteReplies(effects, from, writes);
     const owned: Write[] = [];
+    const consistentBuckets = consistentBucketsOf(ring.state);
     for (const write of writes) {
+      // Only a leader writes a consistent key. Other data centres receive its copies as repairs.
+      if (!write.repair && consistentBuckets.has(write.key.bucket)) {
+        replies.refuse(write, "refused", "NOT_READY");
+        continue;
+      }
       const isReplica = ring.replicas(ring.partitionOf(write.key)).includes(self);
       if (isReplica) owned.push(write);
       const hasHints = write.hintFor.some((node) => node !== self);

@@ -16,7 +16,7 @@ import { copyPut, type PutCommand, type ResultCallback, type ResultOf } from "..
 import { operationAheadMsMax } from "../versions/future-operations.ts";
 import { isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
-import type { DataCommand } from "./validate.ts";
+import type { QuorumCommand } from "./validate.ts";
 
 /** Starts the message of a set whose read failed, because lowering `w` alone would not help. */
 export const failedReadPrefix = "the read before the write failed: ";
@@ -25,7 +25,7 @@ export interface SetDeps {
   now(): Millis;
   wallTime(): Millis;
   /** Starts a get or a put, without validation or load shedding. */
-  run(command: DataCommand, answer: ResultCallback): void;
+  run(command: QuorumCommand, answer: ResultCallback): void;
 }
 
 export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCallback): void {

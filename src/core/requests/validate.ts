@@ -14,8 +14,11 @@ import {
   valueBytesMax,
 } from "../base/limits.ts";
 import type { Command, CommandOf, ExpiringValue } from "../commands.ts";
+import type { Update } from "../updates/update.ts";
 
 export type DataCommand = Exclude<Command, { readonly kind: "admin" }>;
+/** The commands that any node coordinates with a quorum. */
+export type QuorumCommand = Exclude<DataCommand, { readonly kind: "update" }>;
 
 export interface RingLimits {
   /** The replication factor, which is the upper limit for r and w. */
@@ -42,6 +45,13 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
         validateTtl(command.ttlMs) ??
         validateExpiry(command.expiresAt) ??
         validateSiblings(command.olderSiblings)
+      );
+    case "update":
+      return (
+        validateKey(command.key) ??
+        validateQuorum("r", command.r, limits.n) ??
+        validateQuorum("w", command.w, limits.n) ??
+        validateUpdate(command.update)
       );
     case "scan":
       return validateScan(command, limits.partitions);
@@ -88,6 +98,14 @@ function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Faile
   return siblings
     ?.map(({ value, expiresAt }) => validateValue(value) ?? validateExpiry(expiresAt))
     .find((error) => error !== undefined);
+}
+
+function validateUpdate(update: Update): Failed | undefined {
+  if (update.kind === "delete") return undefined;
+  if (update.kind === "expire") return validateTtl(update.ttlMs);
+  const error =
+    update.kind === "set" ? validateValue(update.value) : validateTtl(update.initialTtlMs);
+  return error ?? validateTtl(update.ttlMs) ?? validateExpiry(update.expiresAt);
 }
 
 function validateScan(

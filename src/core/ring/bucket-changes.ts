@@ -5,7 +5,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax, bucketsMax, ttlMsMax } from "../base/limits.ts";
 import { findBucket, resolverNames, validateBucketName } from "./buckets.ts";
-import type { BucketRecord, BucketResolver, RingState } from "./ring-state.ts";
+import type { BucketRecord, BucketResolver, Consistency, RingState } from "./ring-state.ts";
 
 /** Omitted properties keep their current value, or the default for a new bucket. */
 export interface BucketUpdate {
@@ -14,13 +14,18 @@ export interface BucketUpdate {
   readonly w?: number | undefined;
   readonly resolver?: BucketResolver | undefined;
   readonly ttlMs?: number | undefined;
+  readonly consistency?: Consistency | undefined;
 }
 
 export const bucketDefaults = { r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
 
 /** Idempotent. Fails with `BUCKET_EXISTS` if the bucket exists with different properties. */
 export function createBucket(state: RingState, update: BucketUpdate): RingState | Failed {
-  const record = applyUpdate({ name: update.name, ...bucketDefaults }, update);
+  const { name, consistency } = update;
+  const record = applyUpdate(
+    { name, ...bucketDefaults, ...(consistency && { consistency }) },
+    update,
+  );
   const error = validateBucket(state, record);
   if (error !== undefined) return error;
   const existing = findBucket(state, update.name);
@@ -56,7 +61,7 @@ export function removeBucket(state: RingState, { name }: BucketUpdate): RingStat
 
 function applyUpdate(record: BucketRecord, update: BucketUpdate): BucketRecord {
   const { r = record.r, w = record.w, resolver = record.resolver, ttlMs = record.ttlMs } = update;
-  return { name: record.name, r, w, resolver, ttlMs };
+  return { ...record, r, w, resolver, ttlMs };
 }
 
 function validateBucket({ n }: RingState, record: BucketRecord): Failed | undefined {

@@ -51,6 +51,15 @@ export interface BucketRecord {
   readonly resolver: BucketResolver;
   /** Default TTL of writes in milliseconds; 0 means no expiry. */
   readonly ttlMs: number;
+  /** Present if every operation on a key of the bucket is linearizable. */
+  readonly consistency?: Consistency;
+}
+
+export interface Consistency {
+  /** The data centre whose owners lead the keys. The others hold asynchronous copies. */
+  readonly home: string;
+  /** True while the bucket is being created. It then refuses all requests. */
+  readonly isPending: boolean;
 }
 
 export type BucketResolver = "siblings" | "lww" | "union" | "counter";

@@ -8,10 +8,13 @@
  * does not store that sibling, then the sibling was superseded. The watermark never removes a live
  * stored sibling and is never added to a causal context.
  */
+
 import type { Actor, Millis } from "../base/ids.ts";
+import { highestBallotIn, isBallot, stampOf } from "./ballots.ts";
 import { collectableAt } from "./last-write-wins.ts";
-import { counterOf } from "./vector.ts";
+import { counterOf, type VectorEntry } from "./vector.ts";
 import {
+  compareDots,
   coversDot,
   type Dot,
   isEmpty,
@@ -21,6 +24,7 @@ import {
   type Versions,
   vectorBelow,
   withOperation,
+  withoutBallots,
 } from "./versions.ts";
 
 export interface GcWatermark {
@@ -33,6 +37,11 @@ export interface GcWatermark {
    * expired by this time.
    */
   readonly expiredBefore: Millis;
+  /**
+   * Set if `expiredBefore` was reset because this node's clock is behind it. It still applies to
+   * consistent keys, which another owner may have reported as expired.
+   */
+  readonly suspendedCutoff?: Millis;
 }
 
 /** The wire form of a watermark. `events` is sorted by actor. */
@@ -74,7 +83,10 @@ export function toSortedDots(events: ReadonlyMap<Actor, number>): readonly Dot[]
 }
 
 /** Whether the key is a tombstone or has causal metadata that GC could remove. */
-export function hasCausalMetadata({ vector, dots, operations, siblings }: Versions): boolean {
+export function hasCausalMetadata(versions: Versions): boolean {
+  const { vector, dots, operations, siblings } = versions;
+  if (vector.length === 1 && stampToKeep(versions) && dots.length + operations.length === 0)
+    return siblings.some(({ operation }) => operation !== undefined);
   if (vector.length > 0 || dots.length > 0 || operations.length > 0) return true;
   for (const { operation } of siblings) if (operation !== undefined) return true;
   return siblings.length === 0;
@@ -92,7 +104,8 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
   let isChanged = hasCausalMetadata(versions);
   const isCollectable = (sibling: Sibling): boolean => {
     const end = collectableAt(sibling, siblings);
-    return end > 0 && end <= watermark.expiredBefore;
+    const suspended = isBallot(sibling.dot.actor) ? watermark.suspendedCutoff : undefined;
+    return end > 0 && end <= (suspended ?? watermark.expiredBefore);
   };
   for (const sibling of siblings) {
     if (!isBelowWatermark(watermark, sibling.dot)) return versions;
@@ -106,7 +119,24 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
     );
   if (remaining.length === 0) return noVersions;
   const { vector: none, dots: noDots, operations } = noVersions;
-  return { vector: none, dots: noDots, operations, siblings: remaining };
+  const stamp = stampToKeep({ ...versions, siblings: remaining });
+  return { vector: stamp ? [stamp] : none, dots: noDots, operations, siblings: remaining };
+}
+
+/** A consistent value keeps its stamp, or its leader would have to write it again at the next read. */
+function stampToKeep({ vector, siblings }: Versions): VectorEntry | undefined {
+  const [stamp, value] = [vector.at(-1), siblings.at(-1)];
+  return stamp && value && isBallot(stamp.actor) && isBallot(value.dot.actor) ? stamp : undefined;
+}
+
+/**
+ * Removes a consistent key's record if a collected tombstone may have replaced it. A tombstone does
+ * not name the writes of earlier ballots, so the watermark may not cover those.
+ */
+function dropOldStamp(versions: Versions, stamp: Dot, watermark: GcWatermark): Versions {
+  const isOld =
+    isBelowWatermark(watermark, stamp) || stamp.actor < highestBallotIn(watermark.events);
+  return isOld ? withoutBallots(versions) : versions;
 }
 
 /**
@@ -121,7 +151,11 @@ export function dropStaleSiblings(
   watermark: GcWatermark,
 ): Versions {
   const isUnknown = (dot: Dot) => siblingAt(local, dot) === undefined && !coversDot(local, dot);
-  return dropSiblings(incoming, ({ dot }) => isBelowWatermark(watermark, dot) && isUnknown(dot));
+  const [stamp, localStamp] = [stampOf(incoming), stampOf(local)];
+  // The merge ignores a stamp that is not above the local one.
+  const isNewer = stamp && (localStamp === undefined || compareDots(stamp, localStamp) > 0);
+  const kept = isNewer ? dropOldStamp(incoming, stamp, watermark) : incoming;
+  return dropSiblings(kept, ({ dot }) => isBelowWatermark(watermark, dot) && isUnknown(dot));
 }
 
 /**
@@ -129,11 +163,13 @@ export function dropStaleSiblings(
  * watermark. Anti-entropy then restores the live siblings from the other owners.
  */
 export function dropBelowWatermark(versions: Versions, watermark: GcWatermark): Versions {
-  return dropSiblings(versions, ({ dot }) => isBelowWatermark(watermark, dot));
+  const stamp = stampOf(versions);
+  const kept = stamp ? dropOldStamp(versions, stamp, watermark) : versions;
+  return dropSiblings(kept, ({ dot }) => isBelowWatermark(watermark, dot));
 }
 
 function dropSiblings(versions: Versions, shouldDrop: (sibling: Sibling) => boolean): Versions {
-  const dropped = versions.siblings.filter(shouldDrop);
+  const dropped = versions.siblings.filter((one) => !isBallot(one.dot.actor) && shouldDrop(one));
   if (dropped.length === 0) return versions;
   const removed = dropped.map(({ dot }) => dot);
   const siblings = versions.siblings.filter((sibling) => !dropped.includes(sibling));

@@ -9,6 +9,7 @@ import { append } from "../base/append.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
+import { isBallot, stampOf } from "./ballots.ts";
 import {
   containsAllRetriedOperations,
   containsOperation,
@@ -106,6 +107,10 @@ export function coversDot(context: CausalContext, dot: Dot): boolean {
 export function merge(a: Versions, b: Versions): Versions {
   if (a === b || isEmpty(b)) return a;
   if (isEmpty(a)) return b;
+  const stampA = stampOf(a);
+  const stampB = stampA && stampOf(b);
+  const order = stampA && stampB ? compareDots(stampA, stampB) : 0;
+  if (order !== 0) return order > 0 ? merge(a, withoutBallots(b)) : merge(withoutBallots(a), b);
   const operations = mergeOperations(a, b);
   const kept: Sibling[] = [];
   for (const sibling of a.siblings) {
@@ -117,6 +122,16 @@ export function merge(a: Versions, b: Versions): Versions {
     else if (match !== undefined) mergeSameDot(kept, match, sibling);
   }
   return normalize(joinVectors(a.vector, b.vector), concat(a.dots, b.dots), operations, kept);
+}
+
+/** Removes what the leaders of a consistent bucket wrote (ballots.ts). */
+export function withoutBallots({ vector, dots, operations, siblings }: Versions): Versions {
+  return {
+    vector: vector.filter(({ actor }) => !isBallot(actor)),
+    dots: dots.filter(({ actor }) => !isBallot(actor)),
+    operations,
+    siblings: siblings.filter(({ dot }) => !isBallot(dot.actor)),
+  };
 }
 
 /** The result of `applyWrite`. `isDuplicate` is true if the operation was applied before. */

@@ -5,7 +5,9 @@
  * This is safe only if a complete replica reported the watermark together with its versions. The
  * read then returned every live value below the watermark.
  */
+
 import type { Actor } from "../base/ids.ts";
+import { isBallot } from "./ballots.ts";
 import type { VectorEntry } from "./vector.ts";
 import type { CausalContext } from "./versions.ts";
 
@@ -20,7 +22,10 @@ export function withWatermark(
 ): CausalContext {
   const entries = new Map(context.vector.map((entry) => [entry.actor, entry]));
   // Actor IDs sort by age.
-  const newest = [...watermark.keys()].sort().slice(-watermarkActorsMax);
+  const newest = [...watermark.keys()]
+    .filter((actor) => !isBallot(actor))
+    .sort()
+    .slice(-watermarkActorsMax);
   for (const actor of [...entries.keys(), ...newest]) {
     const counter = watermark.get(actor) ?? 0;
     const { counter: known = 0, time = watermarkEntryTime } = entries.get(actor) ?? {};

@@ -59,6 +59,7 @@ export interface Read extends SignedResult<"found"> {
 interface SuccessKinds {
   get: "found";
   put: "stored";
+  update: "stored";
   scan: "page";
   range: "page";
   admin: "answer";

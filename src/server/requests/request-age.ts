@@ -14,7 +14,7 @@ import {
 } from "../../../native-free-engine/base/real-timers.ts";
 import { setBounded } from "../../core/base/bounded-map.ts";
 import type { Millis } from "../../core/base/ids.ts";
-import type { PutCommand, SendTime } from "../../core/commands.ts";
+import type { SendTime, WriteCommand } from "../../core/commands.ts";
 import type { Operation } from "../../core/versions/operations.ts";
 
 const pauseCheckIntervalMs = 250;
@@ -89,7 +89,7 @@ export class WriteAgeEstimator {
     this.#baseOffsetMs = now - wallTime;
   }
 
-  sendTimeOf(put: PutCommand, now: Millis, wallTime: Millis): SendTime {
+  sendTimeOf(put: WriteCommand, now: Millis, wallTime: Millis): SendTime {
     const { operation, deadlineMs } = put;
     const offsetMs = now - operation.at;
     const refusedAt = this.#refusedAt.size === 0 ? undefined : this.#refusedAt.get(idOf(operation));
@@ -126,7 +126,7 @@ export class WriteAgeEstimator {
   }
 }
 
-function sendTimeAt({ deadlineMs }: PutCommand, at: Millis, isAwaited: boolean): SendTime {
+function sendTimeAt({ deadlineMs }: WriteCommand, at: Millis, isAwaited: boolean): SendTime {
   return { at, deadlineAt: at + deadlineMs, isAwaited };
 }
 

@@ -15,6 +15,7 @@ import {
   type Command,
   type CommandOf,
   copyPut,
+  copyUpdate,
   isKeyCommand,
   isWrite,
   type Result,
@@ -230,8 +231,9 @@ export class RequestService {
   /** Returns the command for the core. A write gets its verified context and its send time. */
   #prepare({ caller, command, context, receivedAt, writeAges }: ClientRequest): Command | Failed {
     if (!isWrite(command)) return restrictToScopes(caller.principal, command);
-    const put = copyPut(command);
+    const put = command.kind === "put" ? copyPut(command) : copyUpdate(command);
     if (writeAges !== undefined) put.sent = writeAges.sendTimeOf(put, receivedAt, this.#wallTime());
+    if (put.kind === "update") return put;
     const verified = context?.length ? this.node.contextKeys.open(context, put.key) : undefined;
     if (verified?.kind === "failed") return verified;
     // Ignore an unsigned context, because it could be forged.
@@ -260,12 +262,14 @@ function hasContext(result: Result): result is ResultWithContext {
 }
 
 function withoutContext(result: ResultWithContext): Result {
-  const { kind, fastest, trace } = result;
+  const { kind, fastest, version, trace } = result;
   const context = emptyContext;
-  if (kind === "stored")
-    return { kind, context, fastest, acks: result.acks, degraded: result.degraded, trace };
+  if (kind === "stored") {
+    const { acks, degraded, count } = result;
+    return { kind, context, fastest, acks, degraded, version, count, trace };
+  }
   const { values, degraded, written, expiries } = result;
-  return { kind, values, context, fastest, degraded, written, expiries, trace };
+  return { kind, values, context, fastest, degraded, written, expiries, version, trace };
 }
 
 function startingError(): ClusterError {

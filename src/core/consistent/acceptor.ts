@@ -1,0 +1,152 @@
+/**
+ * An owner's side of the consistent protocol. It refuses a ballot below the one that it promised, and
+ * saves a higher one before it replies. A leader that has lost its majority can therefore neither
+ * write nor confirm a read.
+ */
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { StoreOutcome } from "../events.ts";
+import type { BallotReply, BallotRequest } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
+import { errorCodeOf } from "../requests/page-replica.ts";
+import { type Ballot, noBallot } from "../versions/ballots.ts";
+import { digestOf, isSameHash } from "../versions/digest.ts";
+import type { Promises } from "./promises.ts";
+
+export interface AcceptorDeps extends NodeContext {
+  readonly promises: Promises;
+  /** True if this node has every write and promise that it acknowledged for the partition. */
+  isComplete(partition: Partition): boolean;
+  isWatermarkCurrent(partition: Partition): boolean;
+  /** Calls `done` once this node no longer leads the partition and its writes have finished. */
+  stepDown(now: Millis, partition: Partition, claimant: NodeId, done: (now: Millis) => void): void;
+}
+
+export type ReplySink = (now: Millis, replies: readonly BallotReply[]) => void;
+type RequestOf<K> = Extract<BallotRequest, { kind: K }>;
+
+const noTargets: readonly NodeId[] = [];
+
+export class Acceptor {
+  readonly #deps: AcceptorDeps;
+  #pendingStoreOps = 0;
+  #isDraining = false;
+
+  constructor(deps: AcceptorDeps) {
+    this.#deps = deps;
+  }
+
+  /** Refuses further requests, because the node is stopping. */
+  drain(): void {
+    this.#isDraining = true;
+  }
+
+  get isDrained(): boolean {
+    return this.#pendingStoreOps === 0;
+  }
+
+  serve(now: Millis, from: NodeId, requests: readonly BallotRequest[], send: ReplySink): void {
+    const { promises, ring, stepDown } = this.#deps;
+    const replies: BallotReply[] = [];
+    const unsaved: BallotRequest[] = [];
+    const reads: RequestOf<"read">[] = [];
+    const writes: RequestOf<"write">[] = [];
+    for (const request of requests) {
+      const { partition } = request;
+      if (!promises.isLoaded || this.#isDraining || !ring().holds(partition))
+        replies.push(this.#reply(request, "not-ready"));
+      else if (request.kind === "claim")
+        stepDown(now, partition, from, (later) => send(later, [this.#reply(request, "ok")]));
+      else if (!promises.raise(partition, request.ballot)) unsaved.push(request);
+      else if (request.kind === "promise" || this.#isFenced(request))
+        replies.push(this.#checkedReply(request));
+      else if (request.kind === "read") reads.push(request);
+      else writes.push(request);
+    }
+    if (unsaved.length > 0) {
+      promises.save((later, isSaved) => {
+        if (isSaved) this.serve(later, from, unsaved, send);
+        else
+          send(
+            later,
+            unsaved.map((request) => this.#reply(request, "not-ready")),
+          );
+      });
+    }
+    if (reads.length > 0) this.#read(reads, send);
+    if (writes.length > 0) this.#write(writes, send);
+    if (replies.length > 0) send(now, replies);
+  }
+
+  #read(requests: readonly RequestOf<"read">[], send: ReplySink): void {
+    const reads = requests.map(({ key }) => ({ key, targets: noTargets }));
+    const wasComplete = requests.map(({ partition }) => this.#deps.isComplete(partition));
+    this.#deps.effects.store({ kind: "read-batch", reads }, (outcome, now) => {
+      const resultAt = (i: number) =>
+        outcome.kind === "read-results" ? outcome.results[i]! : outcome;
+      send(
+        now,
+        requests.map((request, i) => this.#readReply(request, resultAt(i), wasComplete[i]!)),
+      );
+    });
+  }
+
+  #readReply(request: RequestOf<"read">, result: StoreOutcome, wasComplete: boolean): BallotReply {
+    if (result.kind !== "versions") return this.#failure(request, errorCodeOf(result));
+    if (!this.#deps.isWatermarkCurrent(request.partition)) return this.#reply(request, "not-ready");
+    const reply = this.#checkedReply(request);
+    reply.isComplete &&= wasComplete;
+    reply.round = result.round;
+    if (!isSameHash(digestOf(result.versions), request.digest)) reply.versions = result.versions;
+    return reply;
+  }
+
+  #write(requests: readonly RequestOf<"write">[], send: ReplySink): void {
+    this.#pendingStoreOps += 1;
+    this.#deps.effects.store({ kind: "replicate", writes: requests }, (outcome, now) => {
+      this.#pendingStoreOps -= 1;
+      if (outcome.kind !== "replicated") {
+        send(
+          now,
+          requests.map((request) => this.#failure(request, errorCodeOf(outcome))),
+        );
+        return;
+      }
+      for (const { index, reason } of outcome.rejected)
+        if (reason.kind === "fenced")
+          this.#deps.promises.raise(requests[index]!.partition, reason.ballot);
+      // Check the promise again: a new leader's read may have overtaken this write in the store.
+      const replies = requests.map((request) => this.#checkedReply(request));
+      for (const { index, reason } of outcome.rejected) {
+        if (reason.kind === "fenced") continue;
+        replies[index] = this.#failure(
+          requests[index]!,
+          reason.kind === "failed" ? reason.code : reason.kind,
+        );
+      }
+      send(now, replies);
+    });
+  }
+
+  #isFenced({ partition, ballot }: BallotRequest): boolean {
+    return ballot < this.#deps.promises.of(partition);
+  }
+
+  #checkedReply(request: BallotRequest): MutableReply {
+    return this.#reply(request, this.#isFenced(request) ? "fenced" : "ok");
+  }
+
+  #failure(request: BallotRequest, code = "INTERNAL"): BallotReply {
+    const reply = this.#reply(request, "failed");
+    reply.failure = code;
+    return reply;
+  }
+
+  #reply({ id, partition, kind }: BallotRequest, status: BallotReply["status"]): MutableReply {
+    const promised: Ballot =
+      kind === "claim" || status === "fenced" ? this.#deps.promises.of(partition) : noBallot;
+    const isComplete = this.#deps.isComplete(partition);
+    return { id, status, isComplete, promised, round: 0, versions: undefined, failure: undefined };
+  }
+}
+
+type MutableReply = { -readonly [K in keyof BallotReply]: BallotReply[K] };

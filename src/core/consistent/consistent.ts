@@ -1,0 +1,145 @@
+/** Connects the state machines of consistent buckets. docs/architecture.md describes the protocol. */
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { frameBytesTarget } from "../base/limits.ts";
+import type { BallotReply, MessageOf } from "../messages.ts";
+import type { NodeContext, ReplicaStateView, UnfencedRebuild } from "../node-context.ts";
+import type { KeyTask } from "../requests/key-queues.ts";
+import type { OwnerProbes } from "../requests/owner-probes.ts";
+import { Acceptor } from "./acceptor.ts";
+import { Elections } from "./elections.ts";
+import { Leader, type LeaderDeps } from "./leader.ts";
+import { Promises } from "./promises.ts";
+import { RebuildFence } from "./rebuild-fence.ts";
+import { Rounds } from "./rounds.ts";
+
+export interface ConsistentDeps
+  extends NodeContext,
+    Pick<LeaderDeps, "onGcRoundMismatch" | "scheduleFlush"> {
+  readonly probes: OwnerProbes;
+  readonly replicaState: ReplicaStateView & { unfencedRebuilds(): Iterable<UnfencedRebuild> };
+  /** True once enough peers have reported whether this node's data directory was rolled back. */
+  isRollbackChecked(): boolean;
+  isWatermarkCurrent(partition: Partition): boolean;
+}
+
+export class ConsistentKeys {
+  readonly #deps: ConsistentDeps;
+  readonly #promises: Promises;
+  readonly #acceptor: Acceptor;
+  readonly #rounds: Rounds;
+  readonly #elections: Elections;
+  readonly #leader: Leader;
+  readonly #fence: RebuildFence;
+  #isRollbackChecked = false;
+
+  constructor(deps: ConsistentDeps) {
+    const { replicaState } = deps;
+    const isComplete = (partition: Partition): boolean => {
+      this.#isRollbackChecked ||= deps.isRollbackChecked();
+      const isHeld = this.#isRollbackChecked && deps.ring().holds(partition);
+      return isHeld && replicaState.of(partition) !== "rebuilding";
+    };
+    const promises = new Promises(deps);
+    this.#deps = deps;
+    this.#promises = promises;
+    this.#acceptor = new Acceptor({
+      promises,
+      isComplete,
+      stepDown: (...args) => this.#elections.stepDown(...args),
+      ...deps,
+    });
+    const rounds = new Rounds({ acceptor: this.#acceptor, ...deps });
+    this.#rounds = rounds;
+    this.#elections = new Elections({
+      rounds,
+      promises,
+      onElected: () => this.#leader.retryParked(),
+      ...deps,
+    });
+    this.#leader = new Leader({
+      rounds,
+      promises,
+      elections: this.#elections,
+      isComplete,
+      ...deps,
+    });
+    this.#fence = new RebuildFence({
+      rounds,
+      unfencedRebuilds: () => replicaState.unfencedRebuilds(),
+      ...deps,
+    });
+  }
+
+  /** Calls `onPromisesLost` if the saved promises cannot be read. */
+  start(onPromisesLost: (now: Millis) => void): void {
+    this.#promises.load(onPromisesLost);
+  }
+
+  /** The number of partitions that this node leads. */
+  get leaderCount(): number {
+    return this.#elections.leaderCount;
+  }
+
+  submit(task: KeyTask): void {
+    this.#leader.submit(task);
+  }
+
+  receive(
+    now: Millis,
+    from: NodeId,
+    message: MessageOf<"ballot-requests" | "ballot-replies">,
+  ): void {
+    if (message.kind === "ballot-replies") {
+      this.#deps.probes.recordReply(now, from);
+      this.#rounds.receive(now, from, message.epoch, message.replies);
+    } else
+      this.#acceptor.serve(now, from, message.requests, (_, replies) =>
+        this.#sendReplies(from, replies),
+      );
+  }
+
+  onFlush(now: Millis): void {
+    this.#leader.startBatches(now);
+  }
+
+  /** Call at the end of each event. */
+  sendRequests(now: Millis): void {
+    this.#rounds.flush(now);
+  }
+
+  onRingChanged(now: Millis): void {
+    this.#rounds.checkAll(now);
+  }
+
+  tick(now: Millis): void {
+    this.#rounds.checkAll(now);
+    this.#elections.answerClaims(now);
+    this.#leader.retryParked();
+    this.#leader.startBatches(now);
+    this.#fence.tick(now);
+  }
+
+  drain(): void {
+    this.#acceptor.drain();
+  }
+
+  get isDrained(): boolean {
+    return this.#acceptor.isDrained;
+  }
+
+  /** Splits the replies, because those with values could together exceed the frame limit. */
+  #sendReplies(to: NodeId, all: readonly BallotReply[]): void {
+    const { effects, ring } = this.#deps;
+    let [from, bytes] = [0, 0];
+    all.forEach(({ versions }, index) => {
+      for (const { value } of versions?.siblings ?? []) bytes += value.length;
+      if (bytes < frameBytesTarget && index < all.length - 1) return;
+      effects.send(to, {
+        kind: "ballot-replies",
+        epoch: ring().state.epoch,
+        replies: all.slice(from, index + 1),
+      });
+      [from, bytes] = [index + 1, 0];
+    });
+  }
+}

@@ -1,0 +1,191 @@
+/**
+ * Elects this node as the leader of partitions. Any owner may do so at any time, so safety needs
+ * neither failure detection nor clocks.
+ *
+ * 1. `claim`: the owners report their promises. A leader among them first finishes its writes, whose
+ *    outcome it could not learn after it is fenced.
+ * 2. `promise`: a majority promises a higher ballot. Only then does the leader read or write, so an
+ *    owner that loses its disk can learn from the others every ballot that it has served.
+ */
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { NodeContext } from "../node-context.ts";
+import type { OwnerProbes } from "../requests/owner-probes.ts";
+import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
+import type { Dot } from "../versions/versions.ts";
+import type { Promises } from "./promises.ts";
+import type { Round } from "./round.ts";
+import type { Rounds } from "./rounds.ts";
+
+export interface ElectionsDeps extends NodeContext {
+  readonly rounds: Rounds;
+  readonly promises: Promises;
+  readonly probes: OwnerProbes;
+  onElected(): void;
+}
+
+const tuning = {
+  electionMs: 2_000,
+  /** How long a claim waits for owners beyond the majority, one of which may be the leader. */
+  claimMs: 1_000,
+  /** How long a leader may delay its reply to a claim. */
+  stepDownMs: 600,
+  /** A new leader ignores claims for this long, so that rivals each serve some requests. */
+  termMsMin: 100,
+  /** The mean delay before a node that lost an election, or stepped down, tries again. */
+  backoffMs: 50,
+} as const;
+
+/** One ballot of a leader in one partition. */
+export class Term {
+  readonly ballot: Ballot;
+  readonly epoch: number;
+  readonly startedAt: Millis;
+  isEnded = false;
+  #sequence = 0;
+
+  constructor(ballot: Ballot, epoch: number, now: Millis) {
+    this.ballot = ballot;
+    this.epoch = epoch;
+    this.startedAt = now;
+  }
+
+  nextDot(): Dot {
+    return { actor: this.ballot, counter: ++this.#sequence };
+  }
+}
+
+class Leadership {
+  term: Term | undefined;
+  /** Identifies the running election. */
+  election: object | undefined;
+  notBefore: Millis = 0;
+  writesInFlight = 0;
+}
+
+interface Claim {
+  readonly state: Leadership;
+  readonly claimant: NodeId;
+  readonly deadlineAt: Millis;
+  done(now: Millis): void;
+}
+
+export class Elections {
+  readonly #deps: ElectionsDeps;
+  readonly #partitions: Leadership[] = [];
+  #claims: Claim[] = [];
+
+  constructor(deps: ElectionsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the term in which this node leads the partition, if any. */
+  termOf(partition: Partition): Term | undefined {
+    const term = this.#partitions[partition]?.term;
+    if (term === undefined || term.isEnded || term.epoch !== this.#deps.ring().state.epoch)
+      return undefined;
+    return term.ballot === this.#deps.promises.of(partition) ? term : undefined;
+  }
+
+  get leaderCount(): number {
+    return this.#partitions.filter((_, partition) => this.termOf(partition) !== undefined).length;
+  }
+
+  /** Starts an election, unless one is running or it is too early. */
+  campaign(now: Millis, partition: Partition): void {
+    const state = this.#stateOf(partition);
+    if (state.election !== undefined || now < state.notBefore) return;
+    const { rounds, ring, self, effects, probes } = this.#deps;
+    const election = {};
+    const deadlineAt = now + tuning.electionMs;
+    state.election = election;
+    const lose = (at: Millis): void => {
+      if (state.election === election) this.#backOff(at, state);
+    };
+    const promise = (at: Millis, ballot: Ballot, epoch: number): void =>
+      rounds.start(at, {
+        request: { kind: "promise", id: rounds.nextId(), partition, ballot },
+        deadlineAt,
+        // This node's own promise keeps it from using the ballot again after a restart.
+        isDone: (_, round) =>
+          round.hasMajority(ring()) && round.replyOf(ring(), self)?.status === "ok",
+        onEnd: (later, round, isMet) => {
+          if (!isMet || round.isFenced || state.election !== election) return lose(later);
+          state.election = undefined;
+          state.term = new Term(ballot, epoch, later);
+          effects.notice({ kind: "elected", partition });
+          this.#deps.onElected();
+        },
+      });
+    rounds.start(now, {
+      request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
+      deadlineAt,
+      isDone: (at, round) => round.hasMajority(ring()) && hasAllReplies(at, round, probes),
+      onEnd: (at, round, isMet) => {
+        if (!isMet || state.election !== election) return lose(at);
+        const { epoch } = ring().state;
+        const promised = highestBallot([promisedIn(round), this.#deps.promises.of(partition)]);
+        promise(at, ballotAbove(promised, epoch, self), epoch);
+      },
+    });
+  }
+
+  /** Handles a claim. Of two candidates, the earlier in the partition's owners continues. */
+  stepDown(now: Millis, partition: Partition, claimant: NodeId, done: (now: Millis) => void): void {
+    const state = this.#stateOf(partition);
+    const { self, ring } = this.#deps;
+    const owners = ring().owners(partition);
+    const rank = owners.indexOf(claimant);
+    if (state.election !== undefined && rank >= 0 && rank < owners.indexOf(self))
+      this.#backOff(now, state);
+    const claim = { state, claimant, deadlineAt: now + tuning.stepDownMs, done };
+    if (!this.#tryAnswer(now, claim)) this.#claims.push(claim);
+  }
+
+  onWriteStarted(partition: Partition): void {
+    this.#stateOf(partition).writesInFlight += 1;
+  }
+
+  onWriteEnded(now: Millis, partition: Partition): void {
+    if (--this.#stateOf(partition).writesInFlight === 0) this.answerClaims(now);
+  }
+
+  answerClaims(now: Millis): void {
+    for (const claim of this.#claims.splice(0))
+      if (!this.#tryAnswer(now, claim)) this.#claims.push(claim);
+  }
+
+  #tryAnswer(now: Millis, { state, claimant, deadlineAt, done }: Claim): boolean {
+    const { term, election } = state;
+    const isOwnClaim = claimant === this.#deps.self;
+    const isOverdue = now >= deadlineAt;
+    const isNew =
+      election !== undefined ||
+      (term?.isEnded === false && now - term.startedAt < tuning.termMsMin);
+    if (isNew && !isOwnClaim && !isOverdue) return false;
+    if (term !== undefined) term.isEnded = true;
+    if (!isOwnClaim) this.#backOff(now, state);
+    if (state.writesInFlight > 0 && !isOverdue) return false;
+    done(now);
+    return true;
+  }
+
+  #backOff(now: Millis, state: Leadership): void {
+    state.election = undefined;
+    state.notBefore = now + tuning.backoffMs / 2 + this.#deps.random.below(tuning.backoffMs);
+  }
+
+  #stateOf(partition: Partition): Leadership {
+    this.#partitions[partition] ??= new Leadership();
+    return this.#partitions[partition];
+  }
+}
+
+/** True once every usable owner has replied to a claim, or has had enough time. */
+export function hasAllReplies(now: Millis, round: Round, probes: OwnerProbes): boolean {
+  if (now - round.startedAt >= tuning.claimMs) return true;
+  return round.votes.every(({ node, reply }) => reply !== undefined || !probes.isResponsive(node));
+}
+
+export function promisedIn({ votes }: Round): Ballot {
+  return highestBallot(votes.map(({ reply }) => reply?.promised ?? noBallot));
+}

@@ -1,0 +1,316 @@
+/**
+ * Serves the consistent keys of the partitions that this node leads. Each key has one batch of
+ * requests in progress:
+ *
+ * 1. Read the local record. Unless this leader wrote it in this term, also read a majority.
+ * 2. Apply the batch (register.ts).
+ * 3. Write the new record to a majority. If nothing must be written, a majority must still confirm
+ *    the ballot, because another leader may have written the key.
+ */
+
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { StoreOutcome } from "../events.ts";
+import type { NodeContext } from "../node-context.ts";
+import {
+  type KeyQueue,
+  KeyQueues,
+  type KeyTask,
+  latestDeadlineOf,
+} from "../requests/key-queues.ts";
+import { findBucket } from "../ring/buckets.ts";
+import { majorityOf } from "../ring/consistent-buckets.ts";
+import { highestBallotIn } from "../versions/ballots.ts";
+import { digestOf } from "../versions/digest.ts";
+import { merge, type Versions } from "../versions/versions.ts";
+import type { Elections, Term } from "./elections.ts";
+import type { Promises } from "./promises.ts";
+import { applyBatch, type BatchOutcome, isSettled } from "./register.ts";
+import { hasJointMajority, type Round } from "./round.ts";
+import type { Rounds } from "./rounds.ts";
+
+export interface LeaderDeps extends NodeContext {
+  readonly rounds: Rounds;
+  readonly elections: Elections;
+  readonly promises: Promises;
+  isComplete(partition: Partition): boolean;
+  /** Makes this node and the peer agree on the partition's tombstone GC round. */
+  onGcRoundMismatch(now: Millis, peer: NodeId, partition: Partition, round: number): void;
+  /** Requests a call of `startBatches` at the end of this event-loop turn. */
+  scheduleFlush(): void;
+}
+
+interface Batch {
+  readonly queue: KeyQueue;
+  readonly partition: Partition;
+  readonly term: Term;
+  tasks: KeyTask[];
+}
+
+type Stored = Extract<StoreOutcome, { kind: "versions" }>;
+
+const noTargets: readonly NodeId[] = [];
+const copyDeadlineMs = 10_000;
+
+export class Leader {
+  readonly #deps: LeaderDeps;
+  readonly #queues = new KeyQueues();
+  #ready: KeyQueue[] = [];
+  /** Queues that wait for an election or a retry. */
+  #parked: KeyQueue[] = [];
+
+  constructor(deps: LeaderDeps) {
+    this.#deps = deps;
+  }
+
+  submit(task: KeyTask): void {
+    const queue = this.#queues.add(task);
+    if (queue !== undefined) this.#schedule(queue);
+  }
+
+  /** Call on each tick and after an election. */
+  retryParked(): void {
+    for (const queue of this.#parked.splice(0)) this.#schedule(queue);
+  }
+
+  /** Starts a batch for each waiting key. Their local reads share one store operation. */
+  startBatches(now: Millis): void {
+    const batches = this.#ready.splice(0).flatMap((queue) => this.#takeBatch(now, queue) ?? []);
+    if (batches.length === 0) return;
+    const reads = batches.map(({ queue }) => ({ key: queue.key, targets: noTargets }));
+    this.#deps.effects.store({ kind: "read-batch", reads }, (outcome, later) => {
+      const unconfirmed = new Map<Term, [Batch, BatchOutcome][]>();
+      batches.forEach((batch, index) => {
+        const stored = outcome.kind === "read-results" ? outcome.results[index]! : outcome;
+        // The stores would refuse a write under this ballot. Another data centre may use a higher one.
+        if (stored.kind === "versions" && stored.watermark !== undefined)
+          this.#deps.promises.raise(batch.partition, highestBallotIn(stored.watermark));
+        if (stored.kind === "failed") this.#fail(later, batch, failed(stored.code, stored.message));
+        else if (stored.kind !== "versions" || !this.#isLeading(batch)) this.#retry(batch);
+        else if (!isSettled(stored.versions, batch.term.ballot))
+          this.#readMajority(later, batch, stored);
+        else {
+          const applied = this.#apply(later, batch, stored);
+          if (applied === undefined) return;
+          unconfirmed.get(batch.term)?.push([batch, applied]) ??
+            unconfirmed.set(batch.term, [[batch, applied]]);
+        }
+      });
+      for (const group of unconfirmed.values()) this.#confirm(later, group);
+    });
+  }
+
+  #takeBatch(now: Millis, queue: KeyQueue): Batch | undefined {
+    if (this.#queues.release(queue)) return undefined;
+    const { elections } = this.#deps;
+    const partition = this.#deps.ring().partitionOf(queue.key);
+    const refusal = this.#refusalFor(partition);
+    const term = elections.termOf(partition);
+    if (refusal !== undefined) this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, refusal);
+    else if (term !== undefined) return { queue, partition, term, tasks: queue.tasks.splice(0) };
+    else {
+      elections.campaign(now, partition);
+      this.#parked.push(queue);
+    }
+    return undefined;
+  }
+
+  #refusalFor(partition: Partition): Failed | undefined {
+    const { self, liveness, isComplete } = this.#deps;
+    const ring = this.#deps.ring();
+    if (!ring.owners(partition).includes(self) || !isComplete(partition))
+      return failed("NOT_READY", `node ${self} has no complete replica of the key; retry`);
+    if (hasJointMajority(ring, partition, (node) => liveness.isLive(node))) return undefined;
+    const down = ring.replicas(partition).filter((node) => !liveness.isLive(node));
+    const problem = "a consistent bucket needs a majority of the key's owners";
+    return failed(
+      "QUORUM_UNAVAILABLE",
+      `${problem} (down: ${down.map((node) => `node ${node}`).join(", ")})`,
+    );
+  }
+
+  #isLeading({ partition, term }: Batch): boolean {
+    return this.#deps.elections.termOf(partition) === term && this.#deps.isComplete(partition);
+  }
+
+  /**
+   * Replies count only if they are from the local GC round. An owner in another round may lack a
+   * tombstone or an expired value that this one still has, or the reverse.
+   */
+  #readMajority(now: Millis, batch: Batch, local: Stored): void {
+    const { rounds, ring, self, onGcRoundMismatch } = this.#deps;
+    const { partition, term, queue } = batch;
+    const digest = digestOf(local.versions);
+    let isBehind = false;
+    rounds.start(now, {
+      request: {
+        kind: "read",
+        id: rounds.nextId(),
+        partition,
+        ballot: term.ballot,
+        key: queue.key,
+        digest,
+      },
+      deadlineAt: latestDeadlineOf(batch.tasks),
+      isDone: (at, round) => {
+        for (const vote of round.votes) {
+          const { node, reply } = vote;
+          if (reply?.status !== "ok" || !reply.isComplete || reply.round === local.round) continue;
+          if (node !== self) onGcRoundMismatch(at, node, partition, reply.round);
+          isBehind ||= reply.round > local.round;
+          vote.reply = { ...reply, status: "not-ready" };
+        }
+        return isBehind || round.hasMajority(ring());
+      },
+      onEnd: (at, round, isMet) => {
+        if (round.isFenced) term.isEnded = true;
+        if (!isMet || isBehind || !this.#isLeading(batch))
+          return this.#retryOrFail(at, batch, round);
+        let { versions } = local;
+        for (const { reply } of round.votes)
+          if (reply?.status === "ok" && reply.isComplete && reply.versions)
+            versions = merge(versions, reply.versions);
+        const applied = this.#apply(at, batch, { ...local, versions });
+        if (applied !== undefined) this.#succeed(at, batch, applied);
+      },
+    });
+  }
+
+  /** Applies the batch. Returns its outcome if it needs no write, and otherwise starts the write. */
+  #apply(now: Millis, batch: Batch, { versions, round }: Stored): BatchOutcome | undefined {
+    const { self, wallTime } = this.#deps;
+    const ring = this.#deps.ring();
+    batch.tasks = batch.tasks.filter(({ isAnswered }) => !isAnswered);
+    const outcome = applyBatch(
+      versions,
+      batch.tasks.map(({ command }) => command),
+      {
+        leader: self,
+        term: batch.term,
+        wallTime: wallTime(now),
+        bucketTtlMs: findBucket(ring.state, batch.queue.key.bucket)?.ttlMs ?? 0,
+        acks: majorityOf(ring.localOwners(batch.partition)),
+      },
+    );
+    if (outcome.record === undefined) return outcome;
+    this.#write(now, batch, outcome, outcome.record, round);
+    return undefined;
+  }
+
+  #write(
+    now: Millis,
+    batch: Batch,
+    outcome: BatchOutcome,
+    versions: Versions,
+    gcRound: number,
+  ): void {
+    const { rounds, elections, ring, self } = this.#deps;
+    const { partition, term, queue, tasks } = batch;
+    for (const [index, task] of tasks.entries()) task.mayBeApplied = outcome.hasChanged[index]!;
+    elections.onWriteStarted(partition);
+    rounds.start(now, {
+      request: {
+        kind: "write",
+        id: rounds.nextId(),
+        partition,
+        ballot: term.ballot,
+        key: queue.key,
+        versions,
+        round: gcRound,
+      },
+      deadlineAt: latestDeadlineOf(tasks),
+      // The next batch reads the local record, so wait for the local write too.
+      isDone: (_, round) => round.voteOf(self)?.reply !== undefined && round.hasMajority(ring()),
+      onEnd: (at, round, isMet) => {
+        // The local record may now be stale, or on a minority, although it has this term's ballot.
+        if (!isMet || round.isFenced || round.voteOf(self)?.reply?.status !== "ok")
+          term.isEnded = true;
+        if (isMet) {
+          this.#copyToOtherDataCentres(batch, versions, gcRound);
+          this.#succeed(at, batch, outcome);
+        } else {
+          const problem = "the write did not reach a majority of the key's owners";
+          const message = `${problem}${describeFailures(round)}; it may still be applied`;
+          const failure = failed("WRITE_TIMEOUT", message, { applied: "maybe" });
+          for (const task of tasks) if (task.mayBeApplied) task.finish(at, failure);
+          this.#retryOrFail(at, batch, round);
+        }
+        elections.onWriteEnded(at, partition);
+      },
+    });
+  }
+
+  /** Confirms the ballot for batches of one partition that only read. */
+  #confirm(now: Millis, group: readonly [Batch, BatchOutcome][]): void {
+    const { rounds } = this.#deps;
+    const { partition, term } = group[0]![0];
+    rounds.start(now, {
+      request: { kind: "promise", id: rounds.nextId(), partition, ballot: term.ballot },
+      deadlineAt: Math.max(...group.map(([{ tasks }]) => latestDeadlineOf(tasks))),
+      onEnd: (at, round, isMet) => {
+        if (round.isFenced) term.isEnded = true;
+        for (const [batch, outcome] of group) {
+          if (isMet) this.#succeed(at, batch, outcome);
+          else this.#retry(batch);
+        }
+      },
+    });
+  }
+
+  /** The copies are not acknowledged. Anti-entropy delivers those that are lost. */
+  #copyToOtherDataCentres({ partition, queue }: Batch, versions: Versions, round: number): void {
+    const { effects, liveness, ring } = this.#deps;
+    for (const group of ring().remoteReplicas(partition)) {
+      const write = {
+        kind: "write",
+        request: 0,
+        key: queue.key,
+        versions,
+        round,
+        repair: true,
+      } as const;
+      const copy = { ...write, hintFor: noTargets, relay: noTargets, deadlineMs: copyDeadlineMs };
+      for (const node of group) if (liveness.isLive(node)) effects.send(node, copy);
+    }
+  }
+
+  #succeed(now: Millis, { queue, tasks }: Batch, { results }: BatchOutcome): void {
+    for (const [index, task] of tasks.entries()) {
+      const result = results[index]!;
+      if (result.kind === "failed" && result.code === "PRECONDITION_FAILED")
+        this.#deps.effects.notice({ kind: "condition-refused" });
+      task.finish(now, result);
+    }
+    if (!this.#queues.release(queue)) this.#schedule(queue);
+  }
+
+  /** Retries the tasks that were not applied, unless an owner's error would only recur. */
+  #retryOrFail(now: Millis, batch: Batch, round: Round): void {
+    const isFull = round.votes.some(({ reply }) => reply?.failure === "DISK_FULL");
+    const problem = `the leader cannot bring a majority of the key's owners up to date${describeFailures(round)}`;
+    if (isFull) this.#fail(now, batch, failed("DISK_FULL", `${problem}; free up space`));
+    else this.#retry(batch);
+  }
+
+  #retry({ queue, tasks }: Batch): void {
+    queue.tasks = [...tasks, ...queue.tasks];
+    this.#parked.push(queue);
+  }
+
+  #fail(now: Millis, { queue, tasks }: Pick<Batch, "queue" | "tasks">, failure: Failed): void {
+    for (const task of tasks) task.finish(now, failure);
+    this.#schedule(queue);
+  }
+
+  #schedule(queue: KeyQueue): void {
+    if (this.#ready.push(queue) === 1) this.#deps.scheduleFlush();
+  }
+}
+
+function describeFailures({ votes }: Round): string {
+  const failures = votes.flatMap(({ node, reply }) => {
+    const failure = reply?.status === "fenced" ? "has a newer leader" : reply?.failure;
+    return failure === undefined ? [] : [`node ${node}: ${failure}`];
+  });
+  return failures.length === 0 ? "" : ` (${failures.join(", ")})`;
+}

@@ -1,0 +1,80 @@
+/** The highest ballot that this node has promised for each partition, and its metadata record. */
+import type { Millis, Partition } from "../base/ids.ts";
+import type { NodeContext } from "../node-context.ts";
+import { tryDecode } from "../protocol/reader.ts";
+import { encodeVersioned } from "../protocol/writer.ts";
+import { type Ballot, noBallot } from "../versions/ballots.ts";
+
+export const promisesRecordName = "ballots";
+const recordVersion = 1;
+
+export class Promises {
+  readonly #deps: NodeContext;
+  /** Undefined until loaded. Takes effect at once, although a reply must wait for the disk. */
+  #promised: Ballot[] | undefined;
+  #saved: readonly Ballot[] = [];
+  #waiters: ((now: Millis, isSaved: boolean) => void)[] = [];
+  #isSaving = false;
+
+  constructor(deps: NodeContext) {
+    this.#deps = deps;
+  }
+
+  /** Calls `onLost` if the record exists but cannot be read. */
+  load(onLost: (now: Millis) => void): void {
+    this.#deps.effects.store({ kind: "load-meta", name: promisesRecordName }, (outcome, now) => {
+      const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
+      const saved = bytes && decodePromises(bytes);
+      if (outcome.kind !== "meta" || (bytes && !saved)) onLost(now);
+      this.#saved = saved ?? new Array<Ballot>(this.#deps.ring().partitions).fill(noBallot);
+      this.#promised = [...this.#saved];
+    });
+  }
+
+  get isLoaded(): boolean {
+    return this.#promised !== undefined;
+  }
+
+  of(partition: Partition): Ballot {
+    return this.#promised?.[partition] ?? noBallot;
+  }
+
+  /** Promises the ballot unless a higher one is promised. Returns true if the disk has that promise. */
+  raise(partition: Partition, ballot: Ballot): boolean {
+    if (this.#promised !== undefined && ballot > this.of(partition))
+      this.#promised[partition] = ballot;
+    return (this.#saved[partition] ?? noBallot) >= ballot;
+  }
+
+  /** Saves all promises. Calls that arrive during a save share the next one. */
+  save(done: (now: Millis, isSaved: boolean) => void): void {
+    this.#waiters.push(done);
+    if (!this.#isSaving) this.#startSave();
+  }
+
+  #startSave(): void {
+    const waiters = this.#waiters.splice(0);
+    const promised = [...(this.#promised ?? [])];
+    const bytes = encodeVersioned(recordVersion, (writer) => {
+      writer.count(promised.length);
+      for (const ballot of promised) writer.hex(ballot, 8);
+    });
+    this.#isSaving = true;
+    this.#deps.effects.store(
+      { kind: "save-meta", name: promisesRecordName, bytes },
+      (outcome, now) => {
+        const isSaved = outcome.kind === "durable";
+        if (isSaved) this.#saved = promised;
+        for (const done of waiters) done(now, isSaved);
+        this.#isSaving = false;
+        if (this.#waiters.length > 0) this.#startSave();
+      },
+    );
+  }
+}
+
+function decodePromises(bytes: Uint8Array): Ballot[] | undefined {
+  return tryDecode(bytes, (reader) =>
+    reader.u8() === recordVersion ? reader.list(() => reader.actor(), 8) : undefined,
+  );
+}

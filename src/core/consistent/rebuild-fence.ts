@@ -1,0 +1,91 @@
+/**
+ * Fences a partition before this node rebuilds it. The node may have acknowledged a write and then
+ * lost it. That acknowledgement could still complete a majority with an owner that the rebuild has
+ * already copied. So the owners first promise a ballot above every leader's, and the rebuild counts
+ * only what it copies afterwards. A new owner learns the promises in the same way.
+ */
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { NodeContext, UnfencedRebuild } from "../node-context.ts";
+import type { OwnerProbes } from "../requests/owner-probes.ts";
+import { type Ballot, fenceAbove, noBallot } from "../versions/ballots.ts";
+import { hasAllReplies, promisedIn } from "./elections.ts";
+import type { Round } from "./round.ts";
+import type { Rounds } from "./rounds.ts";
+
+export interface RebuildFenceDeps extends NodeContext {
+  readonly rounds: Rounds;
+  readonly probes: OwnerProbes;
+  unfencedRebuilds(): Iterable<UnfencedRebuild>;
+}
+
+const checkIntervalMs = 100;
+const attemptMs = 3_000;
+
+export class RebuildFence {
+  readonly #deps: RebuildFenceDeps;
+  readonly #running = new Set<Partition>();
+  #nextCheckAt: Millis = 0;
+
+  constructor(deps: RebuildFenceDeps) {
+    this.#deps = deps;
+  }
+
+  tick(now: Millis): void {
+    if (now < this.#nextCheckAt) return;
+    this.#nextCheckAt = now + checkIntervalMs;
+    for (const rebuild of this.#deps.unfencedRebuilds())
+      if (!this.#running.has(rebuild.partition)) this.#claim(now, rebuild);
+  }
+
+  #claim(now: Millis, rebuild: UnfencedRebuild): void {
+    const { rounds, probes, ring } = this.#deps;
+    const { partition } = rebuild;
+    const { epoch } = ring().state;
+    this.#running.add(partition);
+    rounds.start(now, {
+      request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
+      deadlineAt: now + attemptMs,
+      isDone: (at, round) =>
+        (this.#meetsEveryMajority(round) && hasAllReplies(at, round, probes)) || undefined,
+      onEnd: (at, round, isMet) => {
+        if (isMet) this.#promise(at, rebuild, fenceAbove(promisedIn(round)), epoch);
+        else this.#running.delete(partition);
+      },
+    });
+  }
+
+  /** True if the owners that replied include one of every majority, or are all the others. */
+  #meetsEveryMajority(round: Round): boolean {
+    const ring = this.#deps.ring();
+    const owners = ring.localOwners(round.spec.request.partition);
+    const replies = owners
+      .filter((node) => node !== ring.self)
+      .map((node) => round.replyOf(ring, node));
+    const complete = replies.filter((reply) => reply?.status === "ok" && reply.isComplete);
+    return complete.length >= owners.length / 2 || replies.every((reply) => reply?.status === "ok");
+  }
+
+  #promise(now: Millis, rebuild: UnfencedRebuild, ballot: Ballot, epoch: number): void {
+    const { rounds, self, liveness } = this.#deps;
+    const { partition } = rebuild;
+    // An owner with an older ring could still accept a write that does not wait for this node.
+    const hasPromised = (round: Round, node: NodeId): boolean => {
+      const vote = round.voteOf(node);
+      const status = vote?.reply?.status;
+      return vote !== undefined && vote.epoch >= epoch && (status === "ok" || status === "fenced");
+    };
+    rounds.start(now, {
+      request: { kind: "promise", id: rounds.nextId(), partition, ballot },
+      deadlineAt: now + attemptMs,
+      isDone: (_, { votes }) =>
+        votes.every(({ node, reply }) => reply !== undefined || !liveness.isLive(node)) ||
+        undefined,
+      onEnd: (at, round) => {
+        this.#running.delete(partition);
+        if (!hasPromised(round, self)) return;
+        for (const { node } of round.votes)
+          if (hasPromised(round, node)) rebuild.recordFence(node, at);
+      },
+    });
+  }
+}

@@ -1,0 +1,163 @@
+/** Applies a batch of requests to the record of a consistent key. Has no effects. */
+import type { Failed } from "../base/failure.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
+import { lateWriteRefusal } from "../requests/late-put.ts";
+import { addToDecimal } from "../updates/counter.ts";
+import { absentKey, applyUpdate, type KeyState, type UpdateContext } from "../updates/update.ts";
+import { type Ballot, formatVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
+import { oldestFirst } from "../versions/last-write-wins.ts";
+import {
+  type CausalContext,
+  contextOf,
+  type Dot,
+  emptyContext,
+  isEmpty,
+  isExpired,
+  noVersions,
+  type Sibling,
+  type Versions,
+  withoutBallots,
+} from "../versions/versions.ts";
+
+export interface BatchOptions {
+  readonly leader: NodeId;
+  readonly term: { readonly ballot: Ballot; nextDot(): Dot };
+  readonly wallTime: Millis;
+  readonly bucketTtlMs: Millis;
+  readonly acks: number;
+}
+
+export interface BatchOutcome {
+  readonly results: readonly Result[];
+  /** Whether each command changed the key. The others can be repeated. */
+  readonly hasChanged: readonly boolean[];
+  /** The record that a majority must store before any result is revealed. */
+  readonly record: Versions | undefined;
+}
+
+/** A write with this context requires that the key is still absent. */
+const absentContext: CausalContext = { ...emptyContext, dots: [{ actor: noBallot, counter: 1 }] };
+
+/** True if the leader wrote the record in this term, so that no owner has a newer one. */
+export function isSettled(stored: Versions, ballot: Ballot): boolean {
+  return (
+    stampOf(stored)?.actor === ballot && stored.siblings.every(({ dot }) => isBallot(dot.actor))
+  );
+}
+
+export function applyBatch(
+  stored: Versions,
+  commands: readonly OwnerCommand[],
+  options: BatchOptions,
+): BatchOutcome {
+  const { term, leader, acks } = options;
+  const time = Math.floor(options.wallTime);
+  const found = storedValueOf(stored, term);
+  const hasExpired = found !== undefined && isExpired(found, time);
+  let current = hasExpired ? undefined : found;
+  let lastWrite: Dot | undefined;
+  const context: UpdateContext = {
+    now: options.wallTime,
+    bucketTtlMs: options.bucketTtlMs,
+    version: () => current && formatVersion(current.dot),
+    add: addToDecimal,
+  };
+  const hasChanged = commands.map(() => false);
+  const results = commands.map((command, index): Result => {
+    if (command.kind === "get") return foundResult(current, leader);
+    const refusal = refuseIfLate(command.sent, stored, time);
+    if (refusal !== undefined) return refusal;
+    const state: KeyState = current
+      ? { values: [current.value], expiresAt: current.expiresAt }
+      : absentKey;
+    const outcome = applyUpdate(state, command.update, context);
+    if (outcome.kind === "failed") return outcome;
+    const dot = outcome.state === state ? undefined : term.nextDot();
+    if (dot !== undefined) {
+      const {
+        values: [value],
+        expiresAt,
+      } = outcome.state;
+      current = value && { dot, operation: undefined, time, expiresAt, value };
+      lastWrite = dot;
+      hasChanged[index] = true;
+    }
+    const version = dot && formatVersion(dot);
+    return {
+      kind: "stored",
+      context: contextFor(current),
+      fastest: leader,
+      acks,
+      count: outcome.count,
+      version,
+      trace: undefined,
+    };
+  });
+  // An earlier leader's write may be on a minority, and a later leader's clock may be slower. So a
+  // value or an expiry is revealed only after this leader has written it.
+  const mustRestamp = hasExpired || (!isEmpty(stored) && !isSettled(stored, term.ballot));
+  const stamp = lastWrite ?? (mustRestamp ? term.nextDot() : undefined);
+  return { results, hasChanged, record: stamp && recordOf(stored, current, stamp, time) };
+}
+
+/**
+ * An ordinary write can arrive after the bucket was created, from a node that was unreachable. It
+ * counts as the key's first value, unless a leader has written the key.
+ */
+function storedValueOf(stored: Versions, term: BatchOptions["term"]): Sibling | undefined {
+  const last = stored.siblings.at(-1);
+  if (last === undefined || isBallot(last.dot.actor)) return last;
+  if (stampOf(stored) !== undefined) return undefined;
+  const { time, expiresAt, value } = oldestFirst(stored.siblings).at(-1)!;
+  return { dot: term.nextDot(), operation: undefined, time, expiresAt, value };
+}
+
+function recordOf(
+  stored: Versions,
+  value: Sibling | undefined,
+  stamp: Dot,
+  time: Millis,
+): Versions {
+  const ordinary = withoutBallots(stored);
+  const { vector, dots } = isEmpty(ordinary) ? noVersions : contextOf(ordinary);
+  return {
+    vector:
+      value?.dot === stamp
+        ? vector
+        : [...vector, { actor: stamp.actor, counter: stamp.counter, time }],
+    dots,
+    operations: noVersions.operations,
+    siblings: value === undefined ? noVersions.siblings : [value],
+  };
+}
+
+/** Refuses a write whose caller has given up, if the key was written after it was sent. */
+function refuseIfLate(
+  sent: { readonly at: Millis; readonly deadlineAt: Millis } | undefined,
+  { siblings, vector }: Versions,
+  now: Millis,
+): Failed | undefined {
+  if (sent === undefined || now <= sent.deadlineAt) return undefined;
+  const writtenAt = (siblings.at(-1) ?? vector.at(-1))?.time ?? 0;
+  return writtenAt >= sent.at ? lateWriteRefusal(sent, now) : undefined;
+}
+
+function foundResult(value: Sibling | undefined, leader: NodeId): ResultOf<"found"> {
+  return {
+    kind: "found",
+    values: value ? [value.value] : [],
+    context: contextFor(value),
+    fastest: leader,
+    degraded: false,
+    written: value ? [{ time: value.time, actor: value.dot.actor }] : [],
+    expiries: value ? [value.expiresAt] : [],
+    version: value && formatVersion(value.dot),
+    trace: undefined,
+  };
+}
+
+function contextFor(value: Sibling | undefined): CausalContext {
+  const { vector, operations } = emptyContext;
+  return value === undefined ? absentContext : { vector, dots: [value.dot], operations };
+}

@@ -1,0 +1,138 @@
+/** Runs rounds: sends their requests in one batch per owner, resends them, and counts the replies. */
+import type { Millis, NodeId } from "../base/ids.ts";
+import { ballotRequestsMax, frameBytesTarget } from "../base/limits.ts";
+import { NumberTable } from "../base/number-table.ts";
+import type { BallotReply, BallotRequest } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
+import type { OwnerProbes } from "../requests/owner-probes.ts";
+import { unionOf } from "../ring/check-ring.ts";
+import { payloadBytesOf } from "../versions/versions.ts";
+import type { Acceptor } from "./acceptor.ts";
+import { hasJointMajority, Round, type RoundSpec, type Vote } from "./round.ts";
+
+export interface RoundsDeps extends NodeContext {
+  readonly probes: OwnerProbes;
+  readonly acceptor: Pick<Acceptor, "serve">;
+}
+
+/** Resend delays for an owner that is not ready, and for one that has not replied. */
+const notReadyRetryMs = 100;
+const resendMs = 500;
+
+export class Rounds {
+  readonly #deps: RoundsDeps;
+  readonly #running = new NumberTable<Round>();
+  #unsent: { readonly to: NodeId; readonly requests: BallotRequest[]; bytes: number }[] = [];
+  #lastId: number;
+
+  constructor(deps: RoundsDeps) {
+    this.#deps = deps;
+    // IDs include the start time, so that a reply from before a restart cannot match a new round.
+    this.#lastId = (Math.floor(deps.started) % 2 ** 32) * 2 ** 20;
+  }
+
+  nextId(): number {
+    return ++this.#lastId;
+  }
+
+  /** Never calls `spec.onEnd` synchronously. */
+  start(now: Millis, spec: RoundSpec): void {
+    const round = new Round(spec, now);
+    this.#running.add(spec.request.id, round);
+    this.#sendToNewOwners(now, round);
+  }
+
+  receive(now: Millis, from: NodeId, epoch: number, replies: readonly BallotReply[]): void {
+    for (const reply of replies) {
+      const round = this.#running.get(reply.id);
+      const vote = round?.voteOf(from);
+      if (round === undefined || vote === undefined) continue;
+      vote.reply = reply;
+      vote.epoch = epoch;
+      this.#check(now, round);
+    }
+  }
+
+  /** Call on each tick and after a ring change. */
+  checkAll(now: Millis): void {
+    for (const id of this.#running.keys()) {
+      const round = this.#running.get(id);
+      if (round === undefined) continue;
+      this.#sendToNewOwners(now, round);
+      for (const vote of round.votes) this.#resendIfDue(now, round, vote);
+      this.#check(now, round);
+    }
+  }
+
+  /** Sends the requests of this event. Call at its end. */
+  flush(now: Millis): void {
+    const { effects, self, acceptor, ring } = this.#deps;
+    while (this.#unsent.length > 0) {
+      const batches = this.#unsent;
+      this.#unsent = [];
+      for (const { to, requests } of batches) {
+        if (to !== self) effects.send(to, { kind: "ballot-requests", requests });
+        else
+          acceptor.serve(now, self, requests, (at, replies) =>
+            this.receive(at, self, ring().state.epoch, replies),
+          );
+      }
+    }
+  }
+
+  #check(now: Millis, round: Round): void {
+    const { spec } = round;
+    const ring = this.#deps.ring();
+    const isMet = spec.isDone === undefined ? round.hasMajority(ring) : spec.isDone(now, round);
+    const mayAccept = (node: NodeId): boolean => {
+      const status = round.voteOf(node)?.reply?.status;
+      return (
+        status === "ok" ||
+        (status !== "fenced" && status !== "failed" && this.#deps.liveness.isLive(node))
+      );
+    };
+    const isOpen = isMet === undefined || hasJointMajority(ring, spec.request.partition, mayAccept);
+    if (!isMet && isOpen && now < spec.deadlineAt) return;
+    this.#running.take(spec.request.id);
+    spec.onEnd(now, round, isMet === true);
+  }
+
+  #sendToNewOwners(now: Millis, round: Round): void {
+    const ring = this.#deps.ring();
+    const { partition } = round.spec.request;
+    const [owners, pending] = [ring.localOwners(partition), ring.localPendingOwners(partition)];
+    for (const node of pending === undefined ? owners : unionOf(owners, pending)) {
+      if (round.voteOf(node) !== undefined || !this.#deps.liveness.isLive(node)) continue;
+      round.votes.push({ node, sentAt: now, reply: undefined, epoch: 0 });
+      this.#send(node, round.spec.request);
+    }
+  }
+
+  #resendIfDue(now: Millis, round: Round, vote: Vote): void {
+    const { self, liveness, probes } = this.#deps;
+    const { node, reply, sentAt } = vote;
+    if (!liveness.isLive(node) || now - sentAt < notReadyRetryMs) return;
+    if (reply === undefined && node !== self) probes.watch(now, node);
+    const isDue =
+      reply === undefined
+        ? node !== self && now - sentAt >= resendMs
+        : reply.status === "not-ready" || (reply.status === "ok" && !reply.isComplete);
+    if (!isDue) return;
+    vote.sentAt = now;
+    this.#send(node, round.spec.request);
+  }
+
+  #send(to: NodeId, request: BallotRequest): void {
+    let batch = this.#unsent.findLast((one) => one.to === to);
+    if (
+      batch === undefined ||
+      batch.requests.length === ballotRequestsMax ||
+      batch.bytes >= frameBytesTarget
+    ) {
+      batch = { to, requests: [], bytes: 0 };
+      this.#unsent.push(batch);
+    }
+    batch.requests.push(request);
+    if (request.kind === "write") batch.bytes += payloadBytesOf(request);
+  }
+}

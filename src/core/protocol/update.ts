@@ -1,0 +1,89 @@
+/** Encodes and decodes the operation of an `update` command. */
+import { conditionVersionsMax } from "../base/limits.ts";
+import type { Condition, Update } from "../updates/update.ts";
+import { kindsByCode } from "./kinds.ts";
+import { UnsupportedError, type WireReader } from "./reader.ts";
+import type { WireWriter } from "./writer.ts";
+
+const updateCodes = { set: 1, delete: 2, increment: 3, expire: 4 } as const;
+const updateKinds = kindsByCode(updateCodes);
+const conditionKinds = [undefined, "absent", "present", "version"] as const;
+
+export function writeUpdate(writer: WireWriter, update: Update): void {
+  writer.u8(updateCodes[update.kind]);
+  if (update.kind === "set" || update.kind === "delete") writeCondition(writer, update.condition);
+  if (update.kind === "set") writer.block(update.value);
+  if (update.kind === "expire") writer.varint(update.ttlMs);
+  if (update.kind === "increment") {
+    writeInteger(writer, update.by);
+    writeOptional(writer, update.initialTtlMs);
+  }
+  if (update.kind === "set" || update.kind === "increment") {
+    writeOptional(writer, update.ttlMs);
+    writeOptional(writer, update.expiresAt);
+  }
+}
+
+export function readUpdate(reader: WireReader): Update {
+  const code = reader.u8();
+  const kind = updateKinds.get(code);
+  switch (kind) {
+    case "set": {
+      const condition = readCondition(reader);
+      return {
+        kind,
+        value: reader.block(),
+        ttlMs: readOptional(reader),
+        expiresAt: readOptional(reader),
+        condition,
+      };
+    }
+    case "delete":
+      return { kind, condition: readCondition(reader) };
+    case "increment":
+      return {
+        kind,
+        by: readInteger(reader),
+        initialTtlMs: readOptional(reader),
+        ttlMs: readOptional(reader),
+        expiresAt: readOptional(reader),
+      };
+    case "expire":
+      return { kind, ttlMs: reader.varint() };
+    case undefined:
+      throw new UnsupportedError(reader.offset, `unknown update ${code}`);
+  }
+}
+
+function writeCondition(writer: WireWriter, condition: Condition | undefined): void {
+  writer.u8(conditionKinds.indexOf(condition?.kind));
+  if (condition?.kind !== "version") return;
+  writer.count(condition.versions.length);
+  for (const version of condition.versions) writer.text(version);
+}
+
+function readCondition(reader: WireReader): Condition | undefined {
+  const kind = conditionKinds[reader.u8Below(conditionKinds.length, "condition")];
+  if (kind !== "version") return kind && { kind };
+  return { kind, versions: reader.list(() => reader.text(), 1, conditionVersionsMax) };
+}
+
+/** Writes a safe integer as a sign byte and a magnitude. */
+export function writeInteger(writer: WireWriter, value: number): void {
+  writer.u8(Number(value < 0));
+  writer.varint(Math.abs(value));
+}
+
+export function readInteger(reader: WireReader): number {
+  return reader.u8Below(2, "sign") === 1 ? 0 - reader.varint() : reader.varint();
+}
+
+/** Writes the number plus 1, or 0 for undefined. */
+export function writeOptional(writer: WireWriter, number: number | undefined): void {
+  writer.varint(number === undefined ? 0 : number + 1);
+}
+
+export function readOptional(reader: WireReader): number | undefined {
+  const number = reader.varint();
+  return number === 0 ? undefined : number - 1;
+}

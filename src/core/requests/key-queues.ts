@@ -1,0 +1,48 @@
+/** The queues in which a key's owner collects the requests that it applies together. */
+import type { Millis } from "../base/ids.ts";
+import { type Key, toMapKey } from "../base/key.ts";
+import type { OwnerCommand, Result } from "../commands.ts";
+
+/** A request in the queue of its key. */
+export interface KeyTask {
+  readonly command: OwnerCommand;
+  readonly deadlineAt: Millis;
+  /** Once true, the task is skipped, because its caller was told that it was not applied. */
+  readonly isAnswered: boolean;
+  /** Set before a write that includes the task is sent. */
+  mayBeApplied: boolean;
+  finish(now: Millis, result: Result): void;
+}
+
+export interface KeyQueue {
+  readonly key: Key;
+  /** The result of `toMapKey`. */
+  readonly name: string;
+  tasks: KeyTask[];
+}
+
+export class KeyQueues {
+  readonly #queues = new Map<string, KeyQueue>();
+
+  /** Returns the key's queue if it was idle. The caller then serves it until `release` succeeds. */
+  add(task: KeyTask): KeyQueue | undefined {
+    const { key } = task.command;
+    const name = toMapKey(key);
+    const known = this.#queues.get(name);
+    known?.tasks.push(task);
+    if (known !== undefined) return undefined;
+    const queue = { key, name, tasks: [task] };
+    this.#queues.set(name, queue);
+    return queue;
+  }
+
+  /** Removes the queue and returns true, unless a task is waiting in it. */
+  release(queue: KeyQueue): boolean {
+    if (queue.tasks.length > 0) queue.tasks = queue.tasks.filter(({ isAnswered }) => !isAnswered);
+    return queue.tasks.length === 0 && this.#queues.delete(queue.name);
+  }
+}
+
+export function latestDeadlineOf(tasks: readonly KeyTask[]): Millis {
+  return tasks.reduce((latest, { deadlineAt }) => Math.max(latest, deadlineAt), 0);
+}

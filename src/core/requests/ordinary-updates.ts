@@ -1,0 +1,217 @@
+/**
+ * Applies updates in ordinary buckets. The owner reads the key with a quorum, applies all waiting
+ * updates, and replicates one put. Two owners that do so at once, in a partition, create siblings.
+ */
+import { assert } from "../../../native-free-engine/base/assert.ts";
+import type { Failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { deadlineMsMin } from "../base/limits.ts";
+import type {
+  CommandOf,
+  PutCommand,
+  Result,
+  ResultCallback,
+  ResultOf,
+  UpdateCommand,
+} from "../commands.ts";
+import { CounterWriters } from "../updates/counter-writers.ts";
+import {
+  type Applied,
+  applyUpdate,
+  isDeduplicated,
+  type KeyState,
+  type UpdateContext,
+} from "../updates/update.ts";
+import { isLaterWrite } from "../versions/last-write-wins.ts";
+import { containsOperation, joinOperations, type Operation } from "../versions/operations.ts";
+import { type KeyQueue, KeyQueues, type KeyTask, latestDeadlineOf } from "./key-queues.ts";
+import { lateWriteRefusal, mayBeLate, mayUndoWrite } from "./late-put.ts";
+import { type CoordinatorDeps, requestDefaultsOf } from "./pending-request.ts";
+import { failedReadPrefix } from "./set.ts";
+
+export interface OrdinaryUpdatesDeps extends CoordinatorDeps {
+  now(): Millis;
+  /** Coordinates a get or a put on this node. */
+  run(command: CommandOf<"get" | "put">, answer: ResultCallback): void;
+}
+
+type Found = ResultOf<"found">;
+
+/** The updates of one write, applied in order. */
+interface Plan {
+  readonly outcomes: readonly (Applied | Failed)[];
+  /** Undefined if nothing must be written. */
+  readonly state: KeyState | undefined;
+  /** The IDs of the deduplicated updates, which the key must remember. */
+  readonly operations: readonly Operation[];
+  /** True if the values are those that were read. */
+  readonly keepsValues: boolean;
+}
+
+export class OrdinaryUpdates {
+  readonly #deps: OrdinaryUpdatesDeps;
+  readonly #queues = new KeyQueues();
+  readonly #counterWriters: CounterWriters;
+
+  constructor(deps: OrdinaryUpdatesDeps) {
+    this.#deps = deps;
+    this.#counterWriters = new CounterWriters(deps.self, deps.started);
+  }
+
+  submit(task: KeyTask): void {
+    const queue = this.#queues.add(task);
+    if (queue !== undefined) this.#read(queue);
+  }
+
+  #read(queue: KeyQueue): void {
+    if (this.#queues.release(queue)) return;
+    // Later tasks wait for the next read, so that each sees the writes from before it began.
+    const taken = takeTasksWithSameQuorums(queue);
+    const { key, r, strict } = updateOf(taken[0]!);
+    const deadlineMs = this.#remainingMs(taken);
+    this.#deps.run({ kind: "get", key, r, strict, deadlineMs, trace: false }, (result) => {
+      const tasks = taken.filter(({ isAnswered }) => !isAnswered);
+      if (result.kind === "found") this.#write(queue, tasks, result);
+      else {
+        assert(result.kind === "failed", "a get has no other result");
+        const failure = { ...result, message: failedReadPrefix + result.message };
+        this.#finish(queue, tasks, () => failure);
+      }
+    });
+  }
+
+  #write(queue: KeyQueue, tasks: readonly KeyTask[], found: Found): void {
+    const plan = this.#plan(queue, tasks, found);
+    const finish = (stored: Result): void =>
+      this.#finish(queue, tasks, (index) => {
+        const outcome = plan.outcomes[index]!;
+        if (outcome.kind === "failed") return outcome;
+        if (stored.kind !== "stored") return stored;
+        const { context, fastest, acks, trace } = stored;
+        const degraded = found.degraded || undefined;
+        return { kind: "stored", context, fastest, acks, degraded, count: outcome.count, trace };
+      });
+    if (plan.state === undefined) {
+      const { context, fastest } = found;
+      finish({ kind: "stored", context, fastest, acks: 0, trace: undefined });
+      return;
+    }
+    tasks.forEach((task, index) => {
+      task.mayBeApplied = plan.outcomes[index]!.kind === "applied";
+    });
+    this.#deps.run(this.#putFor(tasks, found, plan, plan.state), finish);
+  }
+
+  #plan({ key, name }: KeyQueue, tasks: readonly KeyTask[], found: Found): Plan {
+    const { wallTime, now, replicaState } = this.#deps;
+    const { ttlMs, resolver } = requestDefaultsOf(this.#deps, key.bucket);
+    const ring = this.#deps.ring();
+    const partition = ring.partitionOf(key);
+    const isOwner =
+      ring.owners(partition).includes(ring.self) && replicaState.of(partition) !== "rebuilding";
+    const context: UpdateContext = {
+      now: wallTime(now()),
+      bucketTtlMs: ttlMs,
+      version: () => undefined,
+      add: (values, by) => this.#counterWriters.add(name, isOwner, values, by),
+    };
+    const read = stateOf(found, resolver === "lww");
+    let state = read;
+    let mustWrite = false;
+    let keepsValues = true;
+    const operations: Operation[] = [];
+    const outcomes = tasks.map(updateOf).map((command): Applied | Failed => {
+      const { update, operation, sent } = command;
+      if (isDeduplicated(update)) {
+        const known = [found.context.operations, operations];
+        if (known.some((ids) => containsOperation(ids, operation))) {
+          // The earlier attempt may be on fewer than w replicas.
+          mustWrite = true;
+          return { kind: "applied", state, count: 1 };
+        }
+        const isLate =
+          sent &&
+          mayBeLate(sent, context.now) &&
+          (resolver === "lww" || context.now > sent.deadlineAt);
+        if (isLate && mayUndoWrite(command, sent, found, context.now))
+          return lateWriteRefusal(sent, context.now);
+        operations.push({ ...operation, retried: true });
+      }
+      const outcome = applyUpdate(state, update, context);
+      if (outcome.kind === "failed") return outcome;
+      // A delete always leaves a tombstone, because the read may have missed a value.
+      mustWrite ||= outcome.state !== read || update.kind === "delete";
+      keepsValues &&= update.kind === "expire";
+      state = outcome.state;
+      return outcome;
+    });
+    return { outcomes, state: mustWrite ? state : undefined, operations, keepsValues };
+  }
+
+  #putFor(tasks: readonly KeyTask[], found: Found, plan: Plan, state: KeyState): PutCommand {
+    const { wallTime, now, random } = this.#deps;
+    const { key, w, strict, trace, operation } = updateOf(tasks[0]!);
+    const { values, expiresAt } = state;
+    const { vector, dots, operations } = found.context;
+    // Several updates get an ID of their own. The store would skip them all if one was a duplicate.
+    const at = Math.floor(wallTime(now()));
+    const isAlone = tasks.length === 1;
+    const isLww = requestDefaultsOf(this.#deps, key.bucket).resolver === "lww";
+    return {
+      kind: "put",
+      key,
+      context: isAlone
+        ? found.context
+        : { vector, dots, operations: joinOperations(operations, plan.operations) },
+      value: values.at(-1),
+      ttlMs: undefined,
+      expiresAt,
+      olderSiblings:
+        values.length > 1 ? values.slice(0, -1).map((value) => ({ value, expiresAt })) : undefined,
+      // With a new timestamp, the same value would hide one that was written after the read.
+      writtenAt:
+        isLww && plan.keepsValues
+          ? Math.max(0, ...found.written.map(({ time }) => time))
+          : undefined,
+      operation: isAlone
+        ? (plan.operations[0] ?? operation)
+        : { at, nonce: random.below(2 ** 32), retried: false },
+      w,
+      strict,
+      deadlineMs: this.#remainingMs(tasks),
+      trace,
+    };
+  }
+
+  #finish(queue: KeyQueue, tasks: readonly KeyTask[], resultAt: (index: number) => Result): void {
+    for (const [index, task] of tasks.entries()) task.finish(this.#deps.now(), resultAt(index));
+    this.#read(queue);
+  }
+
+  #remainingMs(tasks: readonly KeyTask[]): Millis {
+    return Math.max(deadlineMsMin, Math.floor(latestDeadlineOf(tasks) - this.#deps.now()));
+  }
+}
+
+function updateOf({ command }: KeyTask): UpdateCommand {
+  assert(command.kind === "update", "only a consistent bucket queues reads");
+  return command;
+}
+
+function takeTasksWithSameQuorums({ tasks }: KeyQueue): KeyTask[] {
+  const first = updateOf(tasks[0]!);
+  const differs = ({ r, w, strict, trace }: UpdateCommand): boolean =>
+    r !== first.r || w !== first.w || strict !== first.strict || trace !== first.trace;
+  const end = tasks.findIndex((task) => differs(updateOf(task)));
+  return tasks.splice(0, end < 0 ? tasks.length : end);
+}
+
+/** Under last-write-wins the winner's expiry counts, and otherwise the latest. */
+function stateOf({ values, written, expiries = [] }: Found, isLww: boolean): KeyState {
+  const siblings = values
+    .map((value, index) => ({ value, ...written[index]!, expiresAt: expiries[index] ?? 0 }))
+    .sort((a, b) => Number(isLaterWrite(a, b)) - Number(isLaterWrite(b, a)));
+  const times = (isLww ? siblings.slice(-1) : siblings).map(({ expiresAt }) => expiresAt);
+  const expiresAt = times.includes(0) ? 0 : Math.max(0, ...times);
+  return { values: siblings.map(({ value }) => value), expiresAt };
+}

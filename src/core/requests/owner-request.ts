@@ -1,0 +1,214 @@
+/**
+ * Carries an update, or a read of a consistent key, to the key's first usable owner. The request
+ * moves on to the next owner only if it was certainly not applied, or can be repeated safely.
+ */
+import { type Failed, failed, retryableCodes } from "../base/failure.ts";
+import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import { deadlineMsMin } from "../base/limits.ts";
+import type { OwnerCommand, Result, ResultCallback } from "../commands.ts";
+import type { ReplicaMessage } from "../messages.ts";
+import { homeOwnersOf } from "../ring/consistent-buckets.ts";
+import { isDeduplicated } from "../updates/update.ts";
+import type { KeyTask } from "./key-queues.ts";
+import type { OwnerProbes } from "./owner-probes.ts";
+import { PendingRequest, type RequestDeps, timeoutCheckIntervalMs } from "./pending-request.ts";
+
+export interface OwnerRoute {
+  readonly probes: OwnerProbes;
+  /** The home data centre of a consistent bucket, or undefined for an ordinary bucket. */
+  readonly home: string | undefined;
+  /** False for a request that another node forwarded. */
+  readonly mayForward: boolean;
+  /** This node's queues for the bucket's kind. */
+  readonly queues: { submit(task: KeyTask): void };
+}
+
+/** A forwarded update fails with `applied: "maybe"` after the owner has been silent for this long. */
+const silentMsMax = 1_600;
+const retryMs = 50;
+
+export class PendingOwnerRequest extends PendingRequest implements KeyTask {
+  command: OwnerCommand;
+  deadlineAt: Millis = 0;
+  mayBeApplied = false;
+  readonly #route: OwnerRoute;
+  readonly #answer: ResultCallback;
+  #state: "waiting" | "probing" | "forwarded" | "local" = "waiting";
+  #target: NodeId = 0;
+  #triedNodes: readonly NodeId[] = [];
+  /** An earlier attempt of a deduplicated update may have been applied. */
+  #isRetry = false;
+  #lastFailure: Failed | undefined;
+
+  constructor(
+    deps: RequestDeps,
+    id: RequestId,
+    command: OwnerCommand,
+    route: OwnerRoute,
+    answer: ResultCallback,
+  ) {
+    super(deps, id);
+    this.command = command;
+    this.#route = route;
+    this.#answer = answer;
+  }
+
+  start(now: Millis): Millis {
+    this.deadlineAt = now + this.command.deadlineMs;
+    if (this.#route.mayForward) this.#tryNextOwner(now);
+    else this.#runLocally();
+    return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
+  }
+
+  receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
+    if (message.kind !== "forward-reply" || this.#state !== "forwarded" || from !== this.#target)
+      return;
+    this.#route.probes.recordReply(now, from);
+    this.finish(now, message.result);
+  }
+
+  finish(now: Millis, result: Result): void {
+    if (this.isAnswered) return;
+    if (result.kind !== "failed" || !this.#route.mayForward || !this.#mayTryAgain(result)) {
+      this.#reply(result);
+      return;
+    }
+    this.#lastFailure = result;
+    this.#retry(now, result.applied !== "no");
+  }
+
+  onTimer(now: Millis): Millis {
+    if (now >= this.deadlineAt) this.#failWithTimeout(`within ${this.command.deadlineMs} ms`);
+    else if (this.#state === "waiting") this.#tryNextOwner(now);
+    else if (this.#state !== "local") this.#checkTarget(now);
+    return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
+  }
+
+  get #isRepeatable(): boolean {
+    const { command } = this;
+    return (
+      command.kind === "get" || (this.#route.home === undefined && isDeduplicated(command.update))
+    );
+  }
+
+  /** A refusal with a retry delay comes from an owner that works, so no other should take over. */
+  #mayTryAgain({ code, applied, retryAfterMs }: Failed): boolean {
+    if (!retryableCodes.has(code) || retryAfterMs > 0) return false;
+    return applied === "no" || this.#isRepeatable;
+  }
+
+  #checkTarget(now: Millis): void {
+    const { probes } = this.#route;
+    const isLive = this.deps.liveness.isLive(this.#target);
+    const silentMs = isLive ? probes.watch(now, this.#target) : silentMsMax;
+    if (probes.isResponsive(this.#target)) return;
+    if (this.#state === "probing") this.#retry(now, false);
+    else if (this.#isRepeatable) this.#retry(now, this.command.kind === "update");
+    else if (silentMs >= silentMsMax) this.#failWithTimeout(`from node ${this.#target}`);
+  }
+
+  #retry(now: Millis, mayBeApplied: boolean): void {
+    const { command } = this;
+    this.mayBeApplied = false;
+    this.#isRetry ||= mayBeApplied;
+    if (mayBeApplied && command.kind === "update")
+      this.command = { ...command, operation: { ...command.operation, retried: true } };
+    this.#tryNextOwner(now);
+  }
+
+  #tryNextOwner(now: Millis): void {
+    const { self } = this.deps;
+    const target = this.#chooseOwner();
+    const failure = this.#lastFailure;
+    this.#state = "waiting";
+    if (this.deadlineAt - now < deadlineMsMin / 2) return;
+    if (target !== undefined) {
+      this.#triedNodes = [...this.#triedNodes, target];
+      this.#target = target;
+      if (target === self) this.#runLocally();
+      else this.#forward(now);
+    } else if (
+      this.#route.home === undefined &&
+      !this.#triedNodes.includes(self) &&
+      (failure?.code ?? "NOT_READY") === "NOT_READY"
+    ) {
+      // An ordinary bucket stays writeable without its owners.
+      this.#triedNodes = [...this.#triedNodes, self];
+      this.#runLocally();
+    } else if (failure?.code === "NOT_READY" && this.deadlineAt - now > 2 * retryMs) {
+      // The owners are starting, or have not seen the latest ring. The timer tries them again.
+      this.#triedNodes = [];
+    } else
+      this.#reply(
+        failure ?? failed("QUORUM_UNAVAILABLE", "none of the key's owners can be reached"),
+      );
+  }
+
+  /** Picks the first usable owner that was not tried. Rebuilding owners come last. */
+  #chooseOwner(): NodeId | undefined {
+    const { home, probes } = this.#route;
+    const { liveness, replicaState, self } = this.deps;
+    const ring = this.deps.ring();
+    const partition = ring.partitionOf(this.command.key);
+    const owners =
+      home === undefined ? ring.localOwners(partition) : homeOwnersOf(ring, partition, home);
+    let rebuilding: NodeId | undefined;
+    for (const node of owners) {
+      if (this.#triedNodes.includes(node) || !probes.isUsable(node)) continue;
+      const isRebuilding =
+        node === self ? replicaState.of(partition) === "rebuilding" : liveness.isRebuilding?.(node);
+      if (!isRebuilding) return node;
+      rebuilding ??= node;
+    }
+    return rebuilding;
+  }
+
+  #runLocally(): void {
+    this.#state = "local";
+    this.#route.queues.submit(this);
+  }
+
+  #forward(now: Millis): void {
+    const { probes } = this.#route;
+    const target = this.#target;
+    const receiver = probes.startedOf(now, target);
+    if (receiver === undefined) {
+      this.#state = "probing";
+      probes.probe(now, target, (later) => {
+        if (this.isAnswered || this.#state !== "probing" || this.#target !== target) return;
+        if (probes.isUsable(target)) this.#forward(later);
+        else this.#retry(later, false);
+      });
+      return;
+    }
+    this.#state = "forwarded";
+    this.mayBeApplied = true;
+    // The owner's timeout error arrives before this request times out.
+    const remainingMs = this.deadlineAt - now;
+    const deadlineMs = Math.max(
+      deadlineMsMin,
+      Math.floor(remainingMs - Math.min(retryMs, remainingMs / 10)),
+    );
+    const command = { ...this.command, deadlineMs };
+    const { effects, started } = this.deps;
+    effects.send(target, { kind: "forward", request: this.id, started, receiver, command });
+  }
+
+  #failWithTimeout(when: string): void {
+    const problem = `no answer ${when}`;
+    if (this.command.kind === "get") this.#reply(failed("READ_TIMEOUT", problem));
+    else if (this.mayBeApplied)
+      this.#reply(
+        failed("WRITE_TIMEOUT", `${problem}; the write may still be applied`, { applied: "maybe" }),
+      );
+    else this.#reply(failed("QUORUM_UNAVAILABLE", `too few of the key's owners answered ${when}`));
+  }
+
+  #reply(result: Result): void {
+    const isUncertain = this.#isRetry && result.kind === "failed" && result.applied === "no";
+    this.isAnswered = true;
+    this.deps.table.onAnswered();
+    this.end();
+    this.#answer(isUncertain ? { ...result, applied: "maybe" } : result);
+  }
+}

@@ -1,0 +1,65 @@
+/** Checks a command against its bucket's kind. A put in a consistent bucket becomes an update. */
+import { type Failed, failed } from "../base/failure.ts";
+import type { KeyCommand, OwnerCommand, PutCommand, UpdateCommand } from "../commands.ts";
+import type { BucketResolver } from "../ring/ring-state.ts";
+import { type Condition, conditionOf, isDeduplicated, type Update } from "../updates/update.ts";
+import { formatVersion, isBallot, noBallot } from "../versions/ballots.ts";
+import type { CausalContext } from "../versions/versions.ts";
+
+export function checkOrdinaryUpdate(
+  command: UpdateCommand,
+  resolver: BucketResolver,
+): UpdateCommand | Failed {
+  const { update } = command;
+  if (command.operation.retried && !isDeduplicated(update)) return repeatRefusal();
+  if (conditionOf(update) !== undefined) {
+    const problem = "only a consistent bucket has compare-and-set";
+    return failed(
+      "INVALID_ARGUMENT",
+      `${problem}; create one with "kvctl bucket create NAME --consistent"`,
+    );
+  }
+  if (update.kind !== "increment" || resolver !== "lww") return command;
+  const problem = "an lww bucket would discard concurrent increments";
+  return failed("INVALID_ARGUMENT", `${problem}; use a counter bucket or no resolver`);
+}
+
+export function toConsistentCommand(command: KeyCommand): OwnerCommand | Failed {
+  if (command.kind === "get") return command;
+  // A client that does not know the bucket's kind may hedge or repeat a write.
+  if (command.operation.retried) return repeatRefusal();
+  if (command.kind === "update") return command;
+  if (command.olderSiblings?.length)
+    return failed("INVALID_ARGUMENT", "a consistent bucket has no siblings; write one value");
+  const { key, operation, sent, deadlineMs } = command;
+  const quorums = { r: undefined, w: undefined, strict: false };
+  return {
+    kind: "update",
+    key,
+    update: updateOf(command),
+    operation,
+    sent,
+    deadlineMs,
+    trace: false,
+    ...quorums,
+  };
+}
+
+function repeatRefusal(): Failed {
+  const problem = "the write is not repeated, because its first attempt may have been applied";
+  return failed("WRITE_TIMEOUT", `${problem}; read the key to find out`, { applied: "maybe" });
+}
+
+function updateOf({ value, ttlMs, expiresAt, context }: PutCommand): Update {
+  const condition = context && conditionOfContext(context);
+  return value === undefined
+    ? { kind: "delete", condition }
+    : { kind: "set", value, ttlMs, expiresAt, condition };
+}
+
+/** The context of a consistent key holds its version, or `noBallot` if the key was absent. */
+function conditionOfContext({ dots }: CausalContext): Condition {
+  const versions = dots.filter(({ actor }) => isBallot(actor));
+  if (versions[0]?.actor === noBallot) return { kind: "absent" };
+  return { kind: "version", versions: versions.map(formatVersion) };
+}

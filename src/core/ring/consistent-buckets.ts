@@ -1,0 +1,34 @@
+/** Finds the consistent buckets of a ring, and the owners that lead their keys. */
+import type { NodeId, Partition } from "../base/ids.ts";
+import type { RingView } from "./ring.ts";
+import type { Consistency, RingState } from "./ring-state.ts";
+
+const bucketsByRing = new WeakMap<RingState, ReadonlyMap<string, Consistency>>();
+
+/** Includes the buckets that are being created. */
+export function consistentBucketsOf(state: RingState): ReadonlyMap<string, Consistency> {
+  let buckets = bucketsByRing.get(state);
+  if (buckets === undefined) {
+    buckets = new Map(
+      state.buckets.flatMap(({ name, consistency }) => (consistency ? [[name, consistency]] : [])),
+    );
+    bucketsByRing.set(state, buckets);
+  }
+  return buckets;
+}
+
+/** Returns the owners in the home data centre. If it has none left, the first owner's takes over. */
+export function homeOwnersOf(
+  ring: Pick<RingView, "owners" | "dcOf">,
+  partition: Partition,
+  home: string,
+): readonly NodeId[] {
+  const owners = ring.owners(partition);
+  const inDc = (dc: string | undefined) => owners.filter((node) => ring.dcOf(node) === dc);
+  const inHome = inDc(home);
+  return inHome.length > 0 ? inHome : inDc(ring.dcOf(owners[0] ?? 0));
+}
+
+export function majorityOf(owners: readonly NodeId[]): number {
+  return (owners.length >> 1) + 1;
+}

@@ -1,0 +1,54 @@
+/**
+ * Chooses this node's writer name in each PN-Counter. A merge keeps the highest totals of a writer,
+ * so an increment is lost if the writer adds it to stale totals. The node takes a new name whenever
+ * a read may lack its own last write, and otherwise keeps one name per counter until it restarts.
+ */
+import { setBounded } from "../base/bounded-map.ts";
+import type { Failed } from "../base/failure.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
+import { counterOf, notACounter, outOfRange } from "./counter.ts";
+import type { Sum } from "./update.ts";
+
+const rememberedKeysMax = 16_384;
+
+export class CounterWriters {
+  readonly #prefix: string;
+  /** This node's last entry in recently written counters, least recently used first. */
+  readonly #lastWritten = new Map<string, { readonly writer: string; readonly totals: string }>();
+  #nameCount = 0;
+
+  constructor(node: NodeId, started: Millis) {
+    this.#prefix = `${node}.${Math.floor(started).toString(36)}.`;
+  }
+
+  /** `isOwner` means that the values include the local replica, and so this node's older writes. */
+  add(key: string, isOwner: boolean, values: readonly Uint8Array[], by: number): Sum | Failed {
+    const current = counterOf(values);
+    if (current === undefined) return notACounter();
+    const writer = this.#currentWriter(key, isOwner, current) ?? this.#newWriter();
+    const total = ((by < 0 ? current.down : current.up).get(writer) ?? 0) + Math.abs(by);
+    const count = pnCounter.value(current) + by;
+    if (!Number.isSafeInteger(total) || !Number.isSafeInteger(count)) return outOfRange(by);
+    const counter = pnCounter.add(current, { by, writer });
+    const last = { writer, totals: totalsOf(counter, writer) };
+    setBounded(this.#lastWritten, key, last, rememberedKeysMax);
+    return { kind: "sum", value: pnCounter.encode(counter), count };
+  }
+
+  #currentWriter(key: string, isOwner: boolean, counter: PnCounter): string | undefined {
+    const last = this.#lastWritten.get(key);
+    if (last !== undefined)
+      return last.totals === totalsOf(counter, last.writer) ? last.writer : undefined;
+    const writers = isOwner ? [...counter.up.keys(), ...counter.down.keys()] : [];
+    return writers.find((writer) => writer.startsWith(this.#prefix));
+  }
+
+  #newWriter(): string {
+    return this.#prefix + (this.#nameCount++).toString(36);
+  }
+}
+
+function totalsOf({ up, down }: PnCounter, writer: string): string {
+  return `${up.get(writer)} ${down.get(writer)}`;
+}

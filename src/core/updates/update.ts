@@ -1,0 +1,138 @@
+/**
+ * The operations that a key's owner applies. Each is a pure function of the key's state, its
+ * arguments and the time. Ordinary and consistent buckets share them.
+ */
+import { unreachable } from "../../../native-free-engine/base/assert.ts";
+import { compare } from "../../../native-free-engine/base/bytes.ts";
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+
+export type Update =
+  | ({
+      readonly kind: "set";
+      readonly value: Uint8Array;
+      readonly condition: Condition | undefined;
+    } & Expiry)
+  | { readonly kind: "delete"; readonly condition: Condition | undefined }
+  /** Without `ttlMs` or `expiresAt`, the key keeps its expiry time. */
+  | ({
+      readonly kind: "increment";
+      readonly by: number;
+      /** The TTL if the key is absent; 0 means no expiry. Default: the bucket's TTL. */
+      readonly initialTtlMs: number | undefined;
+    } & Expiry)
+  /** `ttlMs` 0 removes the expiry. */
+  | { readonly kind: "expire"; readonly ttlMs: number };
+
+interface Expiry {
+  /** 0 means no expiry. */
+  readonly ttlMs: number | undefined;
+  /** Overrides `ttlMs`; 0 means never. */
+  readonly expiresAt: Millis | undefined;
+}
+
+/** Only a consistent bucket accepts a condition. `version` holds if the value has one of them. */
+export type Condition =
+  | { readonly kind: "absent" | "present" }
+  | { readonly kind: "version"; readonly versions: readonly string[] };
+
+export interface KeyState {
+  /** The siblings, oldest first. Empty if the key is absent. */
+  readonly values: readonly Uint8Array[];
+  /** 0 means never. */
+  readonly expiresAt: Millis;
+}
+
+export interface UpdateContext {
+  readonly now: Millis;
+  readonly bucketTtlMs: Millis;
+  /** The version of the current value, in a consistent bucket. */
+  version(): string | undefined;
+  /** The two kinds of bucket encode counters differently (counter.ts). */
+  add(values: readonly Uint8Array[], by: number): Sum | Failed;
+}
+
+export interface Sum {
+  readonly kind: "sum";
+  readonly value: Uint8Array;
+  readonly count: number;
+}
+
+export interface Applied {
+  readonly kind: "applied";
+  /** The same object as before if nothing changed. */
+  readonly state: KeyState;
+  /** The total after an increment. For `delete` and `expire`, 1 if the key had a value, else 0. */
+  readonly count: number | undefined;
+}
+
+export const absentKey: KeyState = { values: [], expiresAt: 0 };
+
+export function applyUpdate(
+  state: KeyState,
+  update: Update,
+  context: UpdateContext,
+): Applied | Failed {
+  const { values } = state;
+  const exists = values.length > 0;
+  const condition = conditionOf(update);
+  const refusal = condition && checkCondition(condition, context.version());
+  if (refusal !== undefined) return refusal;
+  const after = (ttlMs: number): Millis => (ttlMs === 0 ? 0 : Math.ceil(context.now + ttlMs));
+  switch (update.kind) {
+    case "set": {
+      const expiresAt = update.expiresAt ?? after(update.ttlMs ?? context.bucketTtlMs);
+      return applied(withValue(update.value, expiresAt, context), undefined);
+    }
+    case "delete":
+      return applied(exists ? absentKey : state, Number(exists));
+    case "increment": {
+      const sum = context.add(values, update.by);
+      if (sum.kind === "failed") return sum;
+      const { ttlMs, initialTtlMs = context.bucketTtlMs } = update;
+      const kept = exists ? state.expiresAt : after(initialTtlMs);
+      const expiresAt = update.expiresAt ?? (ttlMs === undefined ? kept : after(ttlMs));
+      return applied(withValue(sum.value, expiresAt, context), sum.count);
+    }
+    case "expire":
+      if (!exists) return applied(state, 0);
+      return applied({ values: withoutCopies(values), expiresAt: after(update.ttlMs) }, 1);
+    default:
+      return unreachable(update);
+  }
+}
+
+export function conditionOf(update: Update): Condition | undefined {
+  return update.kind === "set" || update.kind === "delete" ? update.condition : undefined;
+}
+
+/**
+ * Whether an ordinary bucket applies the update once, however often it is sent. The key remembers
+ * such operation IDs. It could not also remember the results of increments.
+ */
+export function isDeduplicated(update: Update): boolean {
+  return update.kind === "expire" || (update.kind === "delete" && update.condition === undefined);
+}
+
+function checkCondition(condition: Condition, version: string | undefined): Failed | undefined {
+  const refuse = (problem: string): Failed => failed("PRECONDITION_FAILED", problem);
+  if (condition.kind === "absent")
+    return version === undefined ? undefined : refuse("the key already has a value");
+  if (version === undefined) return refuse("the key has no value");
+  if (condition.kind !== "version" || condition.versions.includes(version)) return undefined;
+  return refuse(`the key is at version ${version}; read it again`);
+}
+
+/** A value that has already expired deletes the key, so that no later update sees it. */
+function withValue(value: Uint8Array, expiresAt: Millis, { now }: UpdateContext): KeyState {
+  return expiresAt !== 0 && expiresAt <= now ? { ...absentKey } : { values: [value], expiresAt };
+}
+
+function applied(state: KeyState, count: number | undefined): Applied {
+  return { kind: "applied", state, count };
+}
+
+/** Keeps the newest of equal values, so that the last-write-wins winner stays last. */
+function withoutCopies(values: readonly Uint8Array[]): readonly Uint8Array[] {
+  return values.filter((one, i) => !values.some((other, j) => j > i && compare(one, other) === 0));
+}

@@ -1,0 +1,90 @@
+/**
+ * Ballots, and their place in a key's versions. A consistent bucket has no format of its own: a
+ * ballot is an actor ID with a reserved prefix, and a write's dot is (ballot, sequence number).
+ *
+ * The highest such dot of a record is its stamp, and a merge keeps only the record with the higher
+ * stamp. A value's own dot is its version. A delete, or a value that a later leader wrote again, has
+ * its stamp in the version vector.
+ */
+import type { Actor, NodeId } from "../base/ids.ts";
+
+interface Dot {
+  readonly actor: Actor;
+  readonly counter: number;
+}
+
+/** The parts of a key's versions that can hold a ballot. */
+interface StampedRecord {
+  readonly vector: readonly Dot[];
+  readonly dots: readonly Dot[];
+  readonly siblings: readonly { readonly dot: Dot }[];
+}
+
+/** `ff`, a 40-bit term and a 16-bit node ID, in hex. Ballots compare as strings. */
+export type Ballot = Actor;
+
+/** No ordinary actor has this prefix. */
+const ballotPrefix = "ff";
+const hexF = "f".charCodeAt(0);
+/** Terms reserved per ring epoch. Ballots therefore rise even if every promise is lost. */
+const termsPerEpoch = 1 << 12;
+const nodeIdMax = 0xffff;
+
+export const noBallot: Ballot = ballotOf(0, 0);
+
+export function isBallot(actor: Actor): boolean {
+  return actor.charCodeAt(0) === hexF && actor.charCodeAt(1) === hexF;
+}
+
+/** Returns the node's first ballot above `promised`. */
+export function ballotAbove(promised: Ballot, epoch: number, node: NodeId): Ballot {
+  return ballotOf(Math.max(termOf(promised) + 1, epoch * termsPerEpoch), node);
+}
+
+/** Returns a ballot above `promised` that no leader uses, and that is below every later term. */
+export function fenceAbove(promised: Ballot): Ballot {
+  return ballotOf(termOf(promised), nodeIdMax);
+}
+
+function higherBallot(a: Ballot, b: Ballot): Ballot {
+  return a > b ? a : b;
+}
+
+export function highestBallot(actors: Iterable<Actor>): Ballot {
+  let highest = noBallot;
+  for (const actor of actors) highest = higherBallot(highest, actor);
+  return highest;
+}
+
+const highestByWatermark = new WeakMap<object, Ballot>();
+
+/** Returns the highest ballot among the counters of a GC watermark, which never change. */
+export function highestBallotIn(counters: ReadonlyMap<Actor, number>): Ballot {
+  const highest = highestByWatermark.get(counters) ?? highestBallot(counters.keys());
+  highestByWatermark.set(counters, highest);
+  return highest;
+}
+
+/** Returns undefined for the record of an ordinary key. Ballots sort last in each list. */
+export function stampOf({ vector, dots, siblings }: StampedRecord): Dot | undefined {
+  return higherStamp(higherStamp(vector.at(-1), dots.at(-1)), siblings.at(-1)?.dot);
+}
+
+/** Formats the version that clients see. Later versions sort after earlier ones. */
+export function formatVersion({ actor, counter }: Dot): string {
+  return `${actor.slice(ballotPrefix.length)}${counter.toString(16).padStart(14, "0")}`;
+}
+
+function higherStamp(a: Dot | undefined, b: Dot | undefined): Dot | undefined {
+  if (a === undefined || !isBallot(a.actor)) return b && isBallot(b.actor) ? b : undefined;
+  if (b === undefined || b.actor < a.actor) return a;
+  return b.actor > a.actor || b.counter > a.counter ? b : a;
+}
+
+function ballotOf(term: number, node: NodeId): Ballot {
+  return ballotPrefix + term.toString(16).padStart(10, "0") + node.toString(16).padStart(4, "0");
+}
+
+function termOf(ballot: Ballot): number {
+  return Number.parseInt(ballot.slice(ballotPrefix.length, -4), 16);
+}
