@@ -63,7 +63,7 @@ groups:
       - alert: EverwriteHighLatency
         expr: |
           histogram_quantile(0.99, sum by (job, instance, le) (
-            rate(everwrite_request_duration_seconds_bucket{op=~"get|put|delete"}[5m])
+            rate(everwrite_request_duration_seconds_bucket{op=~"get|put|delete|increment|expire"}[5m])
           )) > 0.25
         for: 10m
         labels:

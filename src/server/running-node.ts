@@ -281,6 +281,9 @@ export class NodeServer implements RunningNode {
         nativeConnections: this.#clients.connectionCount,
         hintsDelivered: counters.hintsDelivered,
         readRepairs: counters.notices.get("read-repair") ?? 0,
+        partitionsLed: core.leaderCount,
+        leaderChanges: counters.notices.get("elected") ?? 0,
+        conditionsRefused: counters.notices.get("condition-refused") ?? 0,
       }),
     });
   }

@@ -24,6 +24,9 @@ interface NodeSnapshot extends LocalStatus {
   readonly nativeConnections: number;
   readonly hintsDelivered: number;
   readonly readRepairs: number;
+  readonly partitionsLed: number;
+  readonly leaderChanges: number;
+  readonly conditionsRefused: number;
   readonly damagedTables: number;
   readonly damageFound: number;
   readonly scrubbedBytes: number;
@@ -130,6 +133,19 @@ export class NodeMonitor {
       ),
       counter("everwrite_read_repairs_total", "Read repairs that this node sent.", () =>
         read("readRepairs"),
+      ),
+      gauge("everwrite_partitions_led", "Partitions whose consistent keys this node leads.", () =>
+        read("partitionsLed"),
+      ),
+      counter(
+        "everwrite_leader_changes_total",
+        "Times that this node became the leader of a partition.",
+        () => read("leaderChanges"),
+      ),
+      counter(
+        "everwrite_conditions_refused_total",
+        "Writes that this node refused as leader, because their condition was false.",
+        () => read("conditionsRefused"),
       ),
       gauge(
         "everwrite_damaged_tables",

@@ -7,7 +7,7 @@ import { commandTraits } from "../../core/commands.ts";
 import type { ClusterCode } from "../../errors.ts";
 import { counter, type Metric, type Sample } from "./metric.ts";
 
-const requestOps = Object.values(commandTraits).flatMap(({ ops }) => ops);
+const requestOps = [...new Set(Object.values(commandTraits).flatMap(({ ops }) => ops))];
 export type RequestOp = (typeof requestOps)[number];
 
 /** The statistics of one protocol's requests. */
@@ -19,7 +19,7 @@ const bucketBoundsSeconds = [...latencyBoundsMs.map((ms) => ms / 1000), Number.P
  * The error codes that are exported at 0 from startup. Prometheus computes a rate from two samples,
  * so it would miss the first burst of a series that appears with its first error. These are the
  * failures of a node and the refusals that operators watch. Codes for malformed input are left
- * out, because each code adds ten series.
+ * out, because each code adds a series for every operation and protocol.
  */
 const initialErrorCodes: readonly ClusterCode[] = [
   "QUORUM_UNAVAILABLE",
@@ -40,6 +40,8 @@ const initialErrorCodes: readonly ClusterCode[] = [
   "AUTH_FAILED",
   "FORBIDDEN",
 ];
+/** Normal answers to a valid request, which the console does not count as errors. */
+const expectedCodes: ReadonlySet<string> = new Set(["NOT_FOUND", "PRECONDITION_FAILED"]);
 const durationName = "everwrite_request_duration_seconds";
 
 /** The statistics of one operation on one protocol. */
@@ -68,7 +70,8 @@ export class RequestStats {
 
   /** Adds the requests since startup to `sum`. */
   addTo(sum: { errors: number; readonly latencies: number[] }): void {
-    for (const [code, count] of this.#errorCounts) if (code !== "NOT_FOUND") sum.errors += count;
+    for (const [code, count] of this.#errorCounts)
+      if (!expectedCodes.has(code)) sum.errors += count;
     this.#bucketCounts.forEach((count, bucket) => {
       sum.latencies[bucket] = (sum.latencies[bucket] ?? 0) + count;
     });
