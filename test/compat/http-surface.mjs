@@ -41,7 +41,7 @@ export const collectHttp = collector("http", async (scenario) => {
   await observe("PUT", "/v1/kv/?bucket=b", { ...key, body: "v" });
   await observe("GET", "/v1/kv/?bucket=b", key);
   await observe("DELETE", "/v1/kv/k?r=1&w=1&strict=true");
-  await observe("POST", "/v1/kv/k");
+  await observe("PATCH", "/v1/kv/k");
   for (const path of [
     ...["/v1/kv/absent", "/v1/kv/k?r=9", "/v1/kv?bucket=b&prefix=.&limit=10", "/no-such-route"],
     ...["/v1/status", "/v1/ring", "/v1/buckets", "/console/"],

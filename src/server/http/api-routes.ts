@@ -1,9 +1,18 @@
 /** The route table of the `/v1` API. It drives both request handling and the OpenAPI document. */
-import { deleteBatch, entriesBody, getBatch, keysBody, putBatch } from "./batch-handlers.ts";
+import { invalidArgument } from "../../errors.ts";
+import {
+  deleteBatch,
+  deletesBody,
+  entriesBody,
+  getBatch,
+  keysBody,
+  putBatch,
+} from "./batch-handlers.ts";
 import { bucketBody, createBucket } from "./bucket-handlers.ts";
-import { readKey, writeKey } from "./key-handlers.ts";
+import { incrementBody, incrementKey, readKey, writeKey } from "./key-handlers.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
 import { parseQuery, type Query } from "./parameters.ts";
+import { hasPreconditions } from "./preconditions.ts";
 import { deletePrefix, listKeys } from "./range-handlers.ts";
 import { jsonResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
@@ -21,7 +30,7 @@ const table: readonly ApiRoute[] = [
     op: "get",
     operationId: "getKey",
     summary: "Read a key",
-    parameters: ["r", "strict", "bucket", "timeoutMs"],
+    parameters: ["as", "r", "strict", "bucket", "timeoutMs"],
     responses: responses.read,
     handle: readKey,
   },
@@ -44,6 +53,17 @@ const table: readonly ApiRoute[] = [
     parameters: ["r", "w", "strict", "bucket", "timeoutMs"],
     responses: responses.write,
     handle: writeKey,
+  },
+  {
+    method: "POST",
+    path: "/v1/kv/{key}",
+    op: "increment",
+    operationId: "incrementKey",
+    summary: "Add to a counter",
+    parameters: ["r", "w", "strict", "ttlMs", "bucket", "timeoutMs"],
+    body: incrementBody,
+    responses: responses.increment,
+    handle: incrementKey,
   },
   {
     method: "GET",
@@ -97,7 +117,7 @@ const table: readonly ApiRoute[] = [
     operationId: "deleteBatch",
     summary: "Delete several keys",
     parameters: ["r", "w", "strict", "bucket", "timeoutMs"],
-    body: keysBody,
+    body: deletesBody,
     responses: responses.batch,
     handle: deleteBatch,
   },
@@ -165,7 +185,16 @@ export function apiRoutes(): Route[] {
     path: route.path,
     op: route.op,
     describe: () => describeOperation(route),
-    handle: (request: AuthenticatedRequest) =>
-      route.handle(request, parseQuery(request.query, route.parameters)),
+    handle: (request: AuthenticatedRequest) => {
+      if (
+        hasPreconditions(request.message.headers) &&
+        route.method !== "GET" &&
+        route.handle !== writeKey
+      ) {
+        const problem = `${route.method} ${route.path} does not take If-Match or If-None-Match`;
+        throw invalidArgument(`${problem}; use them on a PUT or DELETE of one key`);
+      }
+      return route.handle(request, parseQuery(request.query, route.parameters));
+    },
   }));
 }

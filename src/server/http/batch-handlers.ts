@@ -1,11 +1,17 @@
 /** Handles the batch routes. A malformed list does nothing; otherwise each key has its own result. */
 import { z } from "zod";
-import { ttlMsMax } from "../../core/base/limits.ts";
+import type { Condition } from "../../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../errors.ts";
 import type { BatchWrite, Read } from "../requests/operations.ts";
 import { decodeKey, decodeValue, encodeValue, withJsonBody } from "./json-body.ts";
-import { formatContext, hasCallerClosed, parseContextText, ttlOf } from "./key-handlers.ts";
-import type { Query } from "./parameters.ts";
+import {
+  checkConditionAllowed,
+  formatContext,
+  hasCallerClosed,
+  parseContextText,
+  ttlOf,
+} from "./key-handlers.ts";
+import { type Query, ttlSchema } from "./parameters.ts";
 import { jsonResponse, statusOf } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 
@@ -19,14 +25,25 @@ const key = z.string().meta({ description: "Percent-encoded, as in a listing." }
 const listOf = <Item extends z.ZodType>(item: Item) =>
   z.array(z.unknown()).max(batchKeysMax).pipe(z.array(item).max(batchKeysMax));
 
+const ifVersion = z
+  .string()
+  .regex(/^[!-~]{1,64}$/)
+  .optional()
+  .meta({ description: "Write only if the key has this version." });
+
 export const keysBody = z.strictObject({ keys: listOf(key) });
+export const deletesBody = z.strictObject({
+  keys: listOf(z.union([key, z.strictObject({ key, ifVersion })])),
+});
 export const entriesBody = z.strictObject({
   entries: listOf(
     z.strictObject({
       key,
       value: z.string(),
-      ttlMs: z.union([z.number().positive().max(ttlMsMax), z.literal("Infinity")]).optional(),
+      ttlMs: ttlSchema.optional(),
       context: z.string().min(1).optional(),
+      ifVersion,
+      ifAbsent: z.boolean().optional().meta({ description: "Write only if the key has no value." }),
     }),
   ),
 });
@@ -54,14 +71,18 @@ export const getBatch = withJsonBody(keysBody, async ({ operations }, query, bod
 });
 
 export const putBatch = withJsonBody(entriesBody, (request, query, { entries }) => {
-  const writes = decodeEach(entries, ({ key, value, ttlMs, context }): BatchWrite => {
+  const writes = decodeEach(entries, (entry): BatchWrite => {
+    const { key, value, ttlMs } = entry;
+    const context = parseContextText(entry.context);
     if (context !== undefined && query.blind)
       throw invalidArgument("pass either context or blind=true, not both");
     return {
       key: decodeKey(key),
       value: decodeValue(value, query),
       ttlMs: ttlOf(ttlMs ?? query.ttlMs),
-      context: query.blind ? new Uint8Array(0) : parseContextText(context),
+      context,
+      isBlind: query.blind,
+      condition: conditionOf(request, query, entry, context),
     };
   });
   return writeBatch(
@@ -72,10 +93,39 @@ export const putBatch = withJsonBody(entriesBody, (request, query, { entries }) 
   );
 });
 
-export const deleteBatch = withJsonBody(keysBody, (request, query, { keys }) => {
-  const writes = decodeEach(keys, (key) => ({ key: decodeKey(key), value: undefined }));
-  return writeBatch(request, query, keys, writes);
+export const deleteBatch = withJsonBody(deletesBody, (request, query, { keys }) => {
+  const items = keys.map((item) => (typeof item === "string" ? { key: item } : item));
+  const writes = decodeEach(items, (item) => ({
+    key: decodeKey(item.key),
+    value: undefined,
+    condition: conditionOf(request, query, item, undefined),
+  }));
+  return writeBatch(
+    request,
+    query,
+    items.map(({ key }) => key),
+    writes,
+  );
 });
+
+interface ConditionalItem {
+  readonly key: string;
+  readonly ifVersion?: string | undefined;
+  readonly ifAbsent?: boolean | undefined;
+}
+
+function conditionOf(
+  { operations }: AuthenticatedRequest,
+  query: Query,
+  { ifVersion, ifAbsent }: ConditionalItem,
+  context: Uint8Array | undefined,
+): Condition | undefined {
+  if (ifVersion === undefined && !ifAbsent) return undefined;
+  checkConditionAllowed(operations, query, context, ifAbsent ? "ifAbsent" : "ifVersion");
+  if (ifVersion === undefined) return { kind: "absent" };
+  if (ifAbsent) throw invalidArgument("pass either ifVersion or ifAbsent, not both");
+  return { kind: "version", versions: [ifVersion] };
+}
 
 async function writeBatch(
   { operations, message }: AuthenticatedRequest,
@@ -87,9 +137,10 @@ async function writeBatch(
   const entries = writes.map((write) => ({ ...write, hasCallerClosed: isClosed }));
   const outcomes = await operations.writeMany(query.bucket ?? "", entries, query);
   const results = outcomes.map((outcome) =>
-    settle(outcome, ({ result: { acks, degraded }, context }) => ({
+    settle(outcome, ({ result: { acks, degraded, version }, context }) => ({
       status: 204,
       context: formatContext(context),
+      version,
       acks,
       degraded,
     })),
@@ -112,7 +163,11 @@ function decodeEach<Item, T>(items: readonly Item[], decode: (item: Item) => T):
 function describeRead({ result, context, value, ttlMs }: Read, query: Query) {
   const common = { context: formatContext(context), degraded: result.degraded || undefined };
   if (result.values.length === 0) return { status: 404, ...common };
-  const found = { ...common, ttlMs: Number.isFinite(ttlMs) ? ttlMs : undefined };
+  const found = {
+    ...common,
+    ttlMs: Number.isFinite(ttlMs) ? ttlMs : undefined,
+    version: result.version,
+  };
   if (value !== undefined) return { status: 200, value: encodeValue(value, query), ...found };
   return { status: 300, values: result.values.map((one) => encodeValue(one, query)), ...found };
 }

@@ -13,6 +13,8 @@ export const bucketBody = z.strictObject({
   w: z.int().optional(),
   resolver: z.enum(resolverNames).optional(),
   ttlMs: z.int().optional(),
+  consistent: z.boolean().optional(),
+  home: z.string().optional().meta({ description: "The home data centre of a consistent bucket." }),
 });
 
 export const createBucket = withJsonBody(bucketBody, async ({ operations, rest }, _, settings) => {

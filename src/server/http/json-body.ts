@@ -23,7 +23,8 @@ export function withJsonBody<Schema extends z.ZodType>(
     const bytes = await request.readBody(jsonBodyBytesMax);
     const isJson =
       /^application\/json\s*(;|$)/i.test(type) && (encoding ?? "identity") === "identity";
-    if (bytes.length > 0 && !isJson) {
+    const isOmitted = bytes.length === 0 && schema.safeParse({}).success;
+    if (!isOmitted && !isJson) {
       const message = "the body must be uncompressed JSON; send Content-Type: application/json";
       return problemResponse(invalidArgument(message), { status: 415 });
     }

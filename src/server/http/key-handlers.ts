@@ -1,12 +1,21 @@
-/** Handles GET, PUT and DELETE of one key. */
+/** Handles GET, PUT, DELETE and POST of one key. */
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
+import { z } from "zod";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import { failedReadPrefix } from "../../core/requests/set.ts";
+import { notACounter, numberOf } from "../../core/updates/counter.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
-import { parseContext } from "../requests/operations.ts";
-import type { Query } from "./parameters.ts";
+import { type Operations, parseContext } from "../requests/operations.ts";
+import { withJsonBody } from "./json-body.ts";
+import { type Query, ttlSchema } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
-import { contentHeaders, problemResponse, quote } from "./responses.ts";
+import {
+  entityTagHeader,
+  hasPreconditions,
+  parsePreconditions,
+  writeConditionOf,
+} from "./preconditions.ts";
+import { contentHeaders, jsonResponse, problemResponse, quote } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 
 /**
@@ -19,6 +28,8 @@ const noBytes = new Uint8Array(0);
 export async function readKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
   const { bucket = "" } = query;
   const key = percentDecode(encodedKey(request));
+  // Refuse malformed headers even if the key is absent, and they are not evaluated.
+  if (request.operations.isConsistent(bucket)) parsePreconditions(request.message.headers);
   const { result, context, value, ttlMs } = await request.operations.get(bucket, key, query);
   const { values } = result;
   const headers = contentHeaders("application/octet-stream");
@@ -32,6 +43,13 @@ export async function readKey(request: AuthenticatedRequest, query: Query): Prom
       { headers },
     );
   if (ttlMs !== undefined) headers["Everwrite-Ttl-Ms"] = `${ttlMs}`;
+  Object.assign(headers, entityTagHeader(result.version));
+  if (query.as === "number") {
+    const number = numberOf(value === undefined ? values : [value]);
+    if (number === undefined)
+      return problemResponse({ code: "WRONG_TYPE", message: notACounter().message });
+    return jsonResponse({ value: number }, headers);
+  }
   if (value !== undefined) return { status: 200, headers, body: value };
   headers["Content-Type"] = "application/json";
   const encoded = values.map((sibling) => Buffer.from(sibling).toString("base64"));
@@ -50,23 +68,78 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
   const context = parseContextText(message.headers["everwrite-context"]);
   if (context !== undefined && query.blind)
     throw invalidArgument("pass either Everwrite-Context or blind=true, not both");
+  if (hasPreconditions(message.headers))
+    checkConditionAllowed(operations, query, context, "If-Match or If-None-Match");
+  const condition = writeConditionOf(message.headers, isDelete);
   // A DELETE also waits for its body, so that a truncated request has no effect.
   const body = await request.readBody();
   const write = {
     key,
     value: isDelete ? undefined : body,
     ttlMs: ttlOf(query.ttlMs),
+    context,
+    isBlind: query.blind,
+    condition,
     hasCallerClosed: await hasCallerClosed(message),
   };
-  const stored = await (context === undefined && !query.blind
-    ? operations.overwrite(write, query).catch(rethrowFailedRead)
-    : operations.put(write, context, query).catch(rethrowWithHttpRemedy));
+  const stored = await operations
+    .write(write, query)
+    .catch(context === undefined && !query.blind ? rethrowFailedRead : rethrowWithHttpRemedy);
   const headers = {
     "Everwrite-Context": formatContext(stored.context),
     "Everwrite-Acks": `${stored.result.acks}`,
     ...(stored.result.degraded && { "Everwrite-Degraded": "true" }),
+    ...(!isDelete && entityTagHeader(stored.result.version)),
   };
   return { status: 204, headers };
+}
+
+export const incrementBody = z.strictObject({
+  increment: z.int().meta({ description: "The number to add. May be negative." }),
+  initialTtlMs: ttlSchema.optional().meta({ description: "The TTL if the key is created." }),
+});
+
+export const incrementKey = withJsonBody(incrementBody, async (request, query, body) => {
+  const { operations, message } = request;
+  const key = operations.authorizeWrite(
+    query.bucket ?? "",
+    percentDecode(encodedKey(request)),
+    false,
+  );
+  if (message.headers["everwrite-context"] !== undefined)
+    throw invalidArgument("an increment does not take Everwrite-Context; omit the header");
+  if (query.ttlMs !== undefined && body.initialTtlMs !== undefined)
+    throw invalidArgument("pass either ttlMs or initialTtlMs, not both");
+  const increment = {
+    key,
+    by: body.increment,
+    ttlMs: ttlOf(query.ttlMs),
+    initialTtlMs: ttlOf(body.initialTtlMs),
+    hasCallerClosed: await hasCallerClosed(message),
+  };
+  const { result } = await operations.increment(increment, query);
+  const headers = {
+    "Everwrite-Acks": `${result.acks}`,
+    ...(result.degraded && { "Everwrite-Degraded": "true" }),
+    ...entityTagHeader(result.version),
+  };
+  return jsonResponse({ value: result.count }, headers);
+});
+
+/** Throws INVALID_ARGUMENT unless a write may have the condition that the caller calls `name`. */
+export function checkConditionAllowed(
+  operations: Operations,
+  { bucket = "", blind }: Query,
+  context: Uint8Array | undefined,
+  name: string,
+): void {
+  if (!operations.isConsistent(bucket)) {
+    const problem = `${name} is not supported here: only a consistent bucket has compare-and-set`;
+    const remedy = 'create one with "kvctl bucket create NAME --consistent"';
+    throw invalidArgument(`${problem}; ${remedy}, or send the context to keep concurrent writes`);
+  }
+  if (context !== undefined || blind)
+    throw invalidArgument(`${name} cannot be combined with a context or blind=true; omit one`);
 }
 
 export function ttlOf(ttlMs: Query["ttlMs"]): number | undefined {
@@ -107,12 +180,6 @@ function encodedKey({ rest, message }: AuthenticatedRequest): string {
 
 /** Refuses headers that change the meaning of a write, because ignoring them could lose data. */
 function refuseUnsupportedHeaders(headers: IncomingHttpHeaders): HttpResponse | undefined {
-  if (headers["if-match"] !== undefined || headers["if-none-match"] !== undefined) {
-    const problem = "If-Match and If-None-Match are not supported: there is no compare-and-set";
-    return problemResponse(
-      invalidArgument(`${problem}; send Everwrite-Context to keep concurrent writes`),
-    );
-  }
   if (headers["content-range"] !== undefined)
     return problemResponse(invalidArgument("Content-Range is not supported; send the whole value"));
   // Node decodes only the chunked framing, so `gzip, chunked` would store the compressed bytes.

@@ -43,6 +43,11 @@ const contextHeader = {
   required: true,
   schema: contextSchema,
 };
+const entityTag = {
+  description:
+    "The key's version in double quotes. Only in a consistent bucket, and not for a DELETE.",
+  schema: string,
+};
 const readHeaders = {
   "Everwrite-Context": contextHeader,
   "Everwrite-Ttl-Ms": {
@@ -55,7 +60,7 @@ const readHeaders = {
   },
 };
 const writeHeaders = {
-  "Everwrite-Context": contextHeader,
+  ETag: entityTag,
   "Everwrite-Acks": {
     description: "The number of replicas that acknowledged.",
     required: true,
@@ -66,6 +71,7 @@ const writeHeaders = {
     schema: boolean,
   },
 };
+const valueHeaders = { ...readHeaders, ETag: entityTag };
 const member = { id: integer, address: string, state: string, dc: string };
 const integerOrNull = { type: ["integer", "null"] };
 const keyCount = {
@@ -101,13 +107,14 @@ const applied = { type: "string", enum: ["no", "maybe", "yes"] };
 const content = { value: string, values: array(string) };
 const listedKey = object(
   { key: string },
-  { ...content, bytes: integer, siblings: integer, expiresAt: integer },
+  { ...content, bytes: integer, siblings: integer, expiresAt: integer, version: string },
 );
 const keyResult = object(
   { key: string, status: { ...integer, description: "As for a request of this key alone." } },
   {
     ...content,
     context: contextSchema,
+    version: string,
     ttlMs: { type: "number", description: "Omitted if the key does not expire." },
     acks: integer,
     degraded: boolean,
@@ -116,6 +123,7 @@ const keyResult = object(
     applied,
   },
 );
+const consistency = { consistent: boolean, home: string };
 const jsonBodyErrors = {
   413: problem(`The body exceeds ${jsonBodyBytesMax} bytes.`),
   415: problem("The body is not uncompressed application/json."),
@@ -123,7 +131,11 @@ const jsonBodyErrors = {
 
 export const responses = {
   read: {
-    200: { description: "The value.", headers: readHeaders, content: rawBytes },
+    200: {
+      description: "The value, or JSON for as=number.",
+      headers: valueHeaders,
+      content: { ...rawBytes, "application/json": { schema: object({ value: integer }) } },
+    },
     300: {
       ...json("Differing siblings from concurrent writes.", {
         values: array({ type: "string", contentEncoding: "base64" }),
@@ -131,15 +143,25 @@ export const responses = {
       }),
       headers: readHeaders,
     },
-    304: { description: "The key has a value, and If-None-Match is *.", headers: readHeaders },
+    304: { description: "The value matches If-None-Match.", headers: valueHeaders },
     404: { ...problem("The key has no value."), headers: readHeaders },
-    412: problem("If-Match is not *. Values have no entity tags."),
+    409: problem("With as=number, the value is not a counter."),
+    412: problem("The value does not match If-Match."),
   },
   write: {
-    204: { description: "The write reached its quorum.", headers: writeHeaders },
+    204: {
+      description: "The write reached its quorum.",
+      headers: { "Everwrite-Context": contextHeader, ...writeHeaders },
+    },
     409: problem("A write with a context or blind=true would exceed the sibling limit."),
+    412: problem("In a consistent bucket, the condition is false or the context is outdated."),
     413: problem(`The body exceeds ${valueBytesMax} bytes.`),
     415: problem("The body has a Content-Encoding."),
+  },
+  increment: {
+    200: { ...json("The new total.", { value: integer }), headers: writeHeaders },
+    409: problem("The value is not a counter."),
+    ...jsonBodyErrors,
   },
   list: {
     200: json("Percent-encoded keys. Pass `next` as `cursor` until it is null.", {
@@ -159,14 +181,18 @@ export const responses = {
     ...jsonBodyErrors,
   },
   createBucket: {
-    200: json("The bucket.", {
-      name: string,
-      r: integer,
-      w: integer,
-      resolver: string,
-      ttlMs: integer,
-    }),
-    409: problem("The bucket exists with different settings."),
+    200: json(
+      "The bucket.",
+      {
+        name: string,
+        r: integer,
+        w: integer,
+        resolver: string,
+        ttlMs: integer,
+      },
+      consistency,
+    ),
+    409: problem("The bucket exists with different settings, or cannot become consistent."),
     ...jsonBodyErrors,
   },
   status: {
@@ -219,6 +245,7 @@ export const responses = {
             {
               hasData: { type: "boolean", description: "Omitted outside the token's scope." },
               ...keyCount,
+              ...consistency,
             },
           ),
         ),
@@ -270,12 +297,33 @@ const contextParameter = {
   schema: contextSchema,
 };
 
+const ifMatchParameter = {
+  name: "If-Match",
+  in: "header",
+  description:
+    "Entity tags, of which the key must have one, or * for any value. A write needs a consistent bucket.",
+  schema: string,
+};
+const ifNoneMatchParameter = {
+  name: "If-None-Match",
+  in: "header",
+  description:
+    "On a read, entity tags or *. On a PUT in a consistent bucket, * requires that the key has no value.",
+  schema: string,
+};
+const keyHeadersByMethod = {
+  GET: [ifMatchParameter, ifNoneMatchParameter],
+  PUT: [contextParameter, ifMatchParameter, ifNoneMatchParameter],
+  DELETE: [contextParameter, ifMatchParameter],
+  POST: [],
+};
+
 export function describeOperation(operation: Operation): object {
   const { method, path, operationId, summary } = operation;
   const parameters = operation.parameters.map(describeParameter);
   const isKeyRoute = path.endsWith("{key}");
   if (isKeyRoute) parameters.unshift(keyParameter, keyHeaderParameter);
-  if (isKeyRoute && method !== "GET") parameters.push(contextParameter);
+  if (isKeyRoute) parameters.push(...keyHeadersByMethod[method]);
   if (path.endsWith("{name}")) parameters.unshift(nameParameter);
   const rawBody = method === "PUT" ? { content: rawBytes } : undefined;
   const requestBody = operation.body ? describeJsonBody(operation.body) : rawBody;
@@ -317,7 +365,7 @@ function buildDocument(routes: readonly Route[]): object {
   for (const { path, method, describe, isPublic, op } of routes) {
     if (describe === undefined) continue;
     const operation = { ...describe(), ...(isPublic && { security: [] }) };
-    const head = op === "get" && { head: describeHead(operation) };
+    const head = method === "GET" && op === "get" && { head: describeHead(operation) };
     paths[path] = { ...paths[path], [method.toLowerCase()]: operation, ...head };
   }
   return {

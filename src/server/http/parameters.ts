@@ -27,6 +27,7 @@ interface Parameter {
 
 export const listLimitDefault = 100;
 const listLimitMax = 1_000;
+export const ttlSchema = z.union([z.number().positive().max(ttlMsMax), z.literal("Infinity")]);
 
 /** Converts decimal numbers and booleans, and leaves other text as it is. */
 function decodeScalar(bytes: Buffer): unknown {
@@ -65,7 +66,7 @@ const parameters = {
   ttlMs: {
     purpose: "The time to live in milliseconds, by default that of the bucket",
     decode: decodeScalar,
-    schema: z.union([z.number().positive().max(ttlMsMax), z.literal("Infinity")]),
+    schema: ttlSchema,
     rule: "above 0 and at most ten years, or Infinity for no expiry",
     code: "TTL_INVALID",
   },
@@ -95,7 +96,17 @@ const parameters = {
   lte: { ...bound, purpose: "Only the keys up to this one" },
   reverse: { ...flag, purpose: "List the keys in descending order" },
   values: { ...flag, purpose: "List each key as an object, with its value" },
-  details: { ...flag, purpose: "List each key as an object, with its size and expiry time" },
+  details: {
+    ...flag,
+    purpose: "List each key as an object, with its size, expiry time and version",
+  },
+  as: {
+    purpose: "Return the number of a counter as JSON",
+    decode: String,
+    schema: z.enum(["number"]),
+    rule: "number",
+    code: "INVALID_ARGUMENT",
+  },
   valueEncoding: {
     purpose: "The form of values in JSON",
     decode: String,

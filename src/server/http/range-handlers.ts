@@ -24,11 +24,12 @@ export async function listKeys(
 }
 
 function describeEntry(operations: Operations, entry: Entry, query: Query): object {
-  const { value, values, expiresAt } = operations.resolveEntry(entry);
+  const { value, values, expiresAt, version } = operations.resolveEntry(entry);
   const details = query.details && {
     bytes: value?.length ?? values.reduce((sum, one) => sum + one.length, 0),
     siblings: value === undefined ? values.length : 1,
     expiresAt: Number.isFinite(expiresAt) ? expiresAt : undefined,
+    version,
   };
   const content =
     query.values &&

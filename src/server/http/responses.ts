@@ -10,9 +10,9 @@ export function textResponse(status: number, body: string): HttpResponse {
   return { status, headers: contentHeaders("text/plain; charset=utf-8"), body };
 }
 
-export function jsonResponse(value: unknown): HttpResponse {
+export function jsonResponse(value: unknown, headers?: HttpResponse["headers"]): HttpResponse {
   const body = `${JSON.stringify(value)}\n`;
-  return { status: 200, headers: contentHeaders("application/json"), body };
+  return { status: 200, headers: { ...headers, ...contentHeaders("application/json") }, body };
 }
 
 const statusByCode: Partial<Record<ClusterCode, number>> = {
@@ -24,6 +24,8 @@ const statusByCode: Partial<Record<ClusterCode, number>> = {
   ROUTE_UNKNOWN: 404,
   TOO_MANY_SIBLINGS: 409,
   BUCKET_EXISTS: 409,
+  WRONG_TYPE: 409,
+  PRECONDITION_FAILED: 412,
   VALUE_TOO_LARGE: 413,
   HOST_REFUSED: 421,
 };

@@ -1,5 +1,5 @@
 /**
- * Get, put, overwrite, scan page and admin, for listeners whose callers have no Everwrite client.
+ * Get, write, increment, scan page and admin, for listeners whose callers have no Everwrite client.
  * The node does the client's work for them: it validates keys, creates operation IDs and resolves
  * siblings. Each function rejects with a ClusterError.
  */
@@ -15,8 +15,19 @@ import type { AdminCommandName, AdminReply } from "../../core/admin/command-tabl
 import type { Failed } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import { deadlineMsDefault, requestsPerBatchMax } from "../../core/base/limits.ts";
-import type { Command, CommandOf, PutCommand, ResultOf, SendTime } from "../../core/commands.ts";
+import type {
+  Command,
+  CommandOf,
+  PutCommand,
+  ResultOf,
+  SendTime,
+  UpdateCommand,
+} from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
+import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
+import { clusterProtocolOf } from "../../core/ring/ring-state.ts";
+import type { Condition, Update } from "../../core/updates/update.ts";
+import { formatVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import type { Entry } from "../../core/versions/versions.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../../errors.ts";
@@ -38,6 +49,12 @@ export interface Write {
   readonly value: Uint8Array | undefined;
   /** Infinity for no expiry. Default: the bucket's TTL. */
   readonly ttlMs?: number | undefined;
+  /** The signed context of a read, or empty for that of an unwritten key. */
+  readonly context?: Uint8Array | undefined;
+  /** Write without reading first. Excludes `context`. */
+  readonly isBlind?: boolean | undefined;
+  /** Needs a consistent bucket. Excludes `context` and `isBlind`. */
+  readonly condition?: Condition | undefined;
   /** A caller that has closed its connection may have given up, and written on another node. */
   readonly hasCallerClosed?: boolean;
 }
@@ -45,8 +62,14 @@ export interface Write {
 /** An entry of `writeMany`. */
 export interface BatchWrite extends Omit<Write, "key"> {
   readonly key: Uint8Array;
-  /** The signed context of a read. Empty for a blind write, and undefined to overwrite the key. */
-  readonly context?: Uint8Array | undefined;
+}
+
+export interface Increment extends Pick<Write, "key" | "hasCallerClosed"> {
+  readonly by: number;
+  /** Infinity for no expiry. Default: the key keeps its expiry time. */
+  readonly ttlMs: number | undefined;
+  /** Applies only if the key is absent. Default: the bucket's TTL. */
+  readonly initialTtlMs: number | undefined;
 }
 
 export interface Read extends SignedResult<"found"> {
@@ -100,9 +123,9 @@ export class Operations {
   }
 
   /**
-   * Runs `put` for each entry that has a context and `overwrite` for the others, in batches. Returns
-   * a result for each, in input order, and never rejects. Entries with the same key run one after
-   * another, so the last one wins. The timeout applies to each key.
+   * Runs `write` for each entry, in batches. Returns a result for each, in input order, and never
+   * rejects. Entries with the same key run one after another, so the last one wins. The timeout
+   * applies to each key.
    */
   writeMany(
     bucket: string,
@@ -110,11 +133,9 @@ export class Operations {
     options: CallOptions,
   ): Promise<PromiseSettledResult<SignedResult<"stored">>[]> {
     const lastWrites = new Map<string, Promise<unknown>>();
-    return this.#runBatches(entries, async ({ key: keyBytes, context, ...fields }) => {
+    return this.#runBatches(entries, async ({ key: keyBytes, ...fields }) => {
       const write = { ...fields, key: checkedKey(bucket, keyBytes) };
-      const attempt = () =>
-        context === undefined ? this.overwrite(write, options) : this.put(write, context, options);
-      const run = () => retryIfOverloaded(attempt, options);
+      const run = () => retryIfOverloaded(() => this.write(write, options), options);
       const name = toMapKey(write.key);
       const stored = lastWrites.get(name)?.then(run, run) ?? run();
       lastWrites.set(name, stored);
@@ -125,7 +146,7 @@ export class Operations {
   /** Deletes the keys as the client's `clear` does, and returns their number. */
   deleteAll(keys: AsyncIterable<Key>, options: CallOptions): Promise<number> {
     return deleteScannedKeys(keys, deletesPerBatch, async (key) => {
-      const attempt = () => this.overwrite({ key, value: undefined }, options);
+      const attempt = () => this.write({ key, value: undefined }, options);
       return (await retryIfOverloaded(attempt, options)).result;
     });
   }
@@ -139,31 +160,39 @@ export class Operations {
     return key;
   }
 
-  /** Supersedes the values that the signed `context` covers. Without one, the write is blind. */
-  put(
-    write: Write,
-    context: Uint8Array | undefined,
-    options: CallOptions,
-  ): Promise<SignedResult<"stored">> {
-    const timeoutMs = timeoutMsOf(options);
-    const sent = this.#requests.sendTimeOf(timeoutMs, write.hasCallerClosed === true);
-    return this.#execute(putCommand(write, options, timeoutMs, sent), context);
+  isConsistent(bucket: string): boolean {
+    return consistentBucketsOf(this.#requests.node.ring()).has(bucket);
   }
 
-  /** Runs the core's set, which reads the key and supersedes the values that it finds. */
-  async overwrite(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
-    const { r, w, strict = false } = options;
-    const timeoutMs = timeoutMsOf(options);
-    const sent = this.#requests.sendTimeOf(timeoutMs, write.hasCallerClosed === true);
-    const readFirst = { r, isOnlyAttempt: true } as const;
-    const { stored, isSuperseded } = await this.#requests.overwriteRetries.run({
-      group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(write.key)}`,
-      timeoutMs,
-      attempt: (deadlineMs) =>
-        this.#execute(putCommand(write, options, deadlineMs, sent, readFirst)),
-    });
-    // The other write's context would let this caller supersede a value that it has not read.
-    return isSuperseded ? { result: stored.result, context: undefined } : stored;
+  /**
+   * In an ordinary bucket, supersedes the values that the context covers, or else those that the key
+   * has. In a consistent bucket a context is a condition, and no write is repeated or merged.
+   */
+  async write(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
+    const { key, context, condition } = write;
+    if (condition !== undefined || (this.isConsistent(key.bucket) && !context?.length)) {
+      const absent = context && ({ kind: "absent" } as const);
+      return this.#update(write, updateOf(write, condition ?? absent), options);
+    }
+    if (context === undefined && !write.isBlind) return this.#overwrite(write, options);
+    const sent = this.#sendTimeOf(write, options);
+    return this.#execute(putCommand(write, options, timeoutMsOf(options), sent), context);
+  }
+
+  /** The result's `count` is the new total. */
+  async increment(increment: Increment, options: CallOptions): Promise<SignedResult<"stored">> {
+    if (!this.#hasUpdates) {
+      const problem = "an increment over HTTP needs cluster protocol 3";
+      throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node`);
+    }
+    const update: Update = {
+      kind: "increment",
+      by: increment.by,
+      ttlMs: toWireTtl(increment.ttlMs),
+      initialTtlMs: toWireTtl(increment.initialTtlMs),
+      expiresAt: undefined,
+    };
+    return this.#update(increment, update, options);
   }
 
   listPage(listing: Omit<Listing, "timeoutMs"> & CallOptions): Promise<ListingPage> {
@@ -177,7 +206,9 @@ export class Operations {
     const values = siblings.map(({ value }) => value);
     const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
     const expiries = siblings.map(({ expiresAt }) => expiresAt);
-    return { values, ...this.#resolve(key.bucket, { values, written, expiries }) };
+    const dot = siblings.at(-1)?.dot;
+    const version = dot && isBallot(dot.actor) ? formatVersion(dot) : undefined;
+    return { values, version, ...this.#resolve(key.bucket, { values, written, expiries }) };
   }
 
   async admin<Name extends AdminCommandName>(
@@ -192,6 +223,48 @@ export class Operations {
   /** Returns what `kvctl status --json` prints. */
   async status(): Promise<object> {
     return statusJson(await this.admin("status"));
+  }
+
+  /** Whether the cluster has the `update` command. */
+  get #hasUpdates(): boolean {
+    return clusterProtocolOf(this.#requests.node.ring()) >= 3;
+  }
+
+  /** Reads the key and supersedes the values that it finds. */
+  async #overwrite(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
+    const { key, value } = write;
+    const { r, w, strict = false } = options;
+    const timeoutMs = timeoutMsOf(options);
+    const sent = this.#sendTimeOf(write, options);
+    const readFirst = { r, isOnlyAttempt: true } as const;
+    // A delete waits in the owner's queue, so that a concurrent increment does not undo it.
+    const isQueued = value === undefined && this.#hasUpdates;
+    const { stored, isSuperseded } = await this.#requests.overwriteRetries.run({
+      group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(key)}`,
+      timeoutMs,
+      attempt: (deadlineMs) =>
+        this.#execute(
+          isQueued
+            ? updateCommand(key, updateOf(write, undefined), options, deadlineMs, sent)
+            : putCommand(write, options, deadlineMs, sent, readFirst),
+        ),
+    });
+    // The other write's context would let this caller supersede a value that it has not read.
+    return isSuperseded ? { result: stored.result, context: undefined } : stored;
+  }
+
+  /** Sends an update to the key's owner, once. */
+  #update(
+    write: Write | Increment,
+    update: Update,
+    options: CallOptions,
+  ): Promise<SignedResult<"stored">> {
+    const sent = this.#sendTimeOf(write, options);
+    return this.#execute(updateCommand(write.key, update, options, timeoutMsOf(options), sent));
+  }
+
+  #sendTimeOf({ hasCallerClosed }: Write | Increment, options: CallOptions): SendTime {
+    return this.#requests.sendTimeOf(timeoutMsOf(options), hasCallerClosed === true);
   }
 
   /** `expiresAt` is Infinity for never, and undefined if the key is absent or the replicas did not say. */
@@ -284,6 +357,22 @@ function putCommand(
     deadlineMs,
     trace: false,
   };
+}
+
+function updateOf({ value, ttlMs }: Write, condition: Condition | undefined): Update {
+  if (value === undefined) return { kind: "delete", condition };
+  return { kind: "set", value, ttlMs: toWireTtl(ttlMs), expiresAt: undefined, condition };
+}
+
+function updateCommand(
+  key: Key,
+  update: Update,
+  { r, w, strict = false }: CallOptions,
+  deadlineMs: number,
+  sent: SendTime,
+): UpdateCommand {
+  const operation = newOperation();
+  return { kind: "update", key, update, operation, sent, r, w, strict, deadlineMs, trace: false };
 }
 
 function toError({ code, message, applied }: Failed): ClusterError {

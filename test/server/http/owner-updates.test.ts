@@ -1,0 +1,181 @@
+/** Counters and conditional requests over HTTP, on a three-node cluster. */
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { RunningNode } from "../../../src/index.ts";
+import { waitFor } from "../../support/wait-for.mjs";
+import { NodeFixture } from "../node-fixture.ts";
+import { send } from "./http-client.ts";
+
+const fixture = new NodeFixture();
+const nodes: RunningNode[] = [];
+let sentCount = 0;
+
+/** Sends each request to the next node, so that most are forwarded. */
+function call(line: string, headers: Record<string, string> = {}, body = "") {
+  return send(nodes[sentCount++ % nodes.length]!, line, { headers, body });
+}
+
+function callJson(line: string, body: object, headers: Record<string, string> = {}) {
+  return call(line, { "content-type": "application/json", ...headers }, JSON.stringify(body));
+}
+
+async function metricSum(name: string): Promise<number> {
+  const pages = await Promise.all(nodes.map((node) => send(node, "GET /metrics")));
+  const lines = pages.flatMap(({ text }) => text.split("\n"));
+  const samples = lines.filter((line) => line.startsWith(`everwrite_${name} `));
+  return samples.reduce((sum, line) => sum + Number(line.split(" ")[1]), 0);
+}
+
+beforeAll(async () => {
+  nodes.push(await fixture.start("a"));
+  for (const name of ["b", "c"]) {
+    nodes.push(await fixture.start(name, { join: [nodes[0]!.address] }));
+    await nodes.at(-1)!.joined;
+  }
+  // During a join, the nodes may disagree on a key's first owner.
+  await waitFor("the joins to finish", async () => {
+    const statuses = await Promise.all(nodes.map((node) => send(node, "GET /v1/status")));
+    return statuses.every(({ json }) => json.transfers === 0 && json.nodes.length === 3);
+  });
+  const created = await callJson("PUT /v1/buckets/c", { consistent: true });
+  expect(created.status).toBe(200);
+});
+afterAll(() => fixture.close());
+
+describe.each(["ordinary", "c"])("a counter in the bucket %s", (bucket) => {
+  const url = (key: string) => `/v1/kv/${key}?bucket=${bucket}`;
+
+  test("returns each total once to concurrent callers", async () => {
+    await call(`PUT ${url("hits")}`, {}, "30");
+    const adds = Array.from({ length: 30 }, () =>
+      callJson(`POST ${url("hits")}`, { increment: -2 }),
+    );
+    expect(new Set((await Promise.all(adds)).map(({ json }) => json.value)).size).toBe(30);
+    expect((await call(`GET ${url("hits")}&as=number`)).json).toEqual({ value: -30 });
+    await call(`DELETE ${url("hits")}`);
+    expect((await call(`GET ${url("hits")}&as=number`)).outcome).toBe("404 NOT_FOUND");
+  });
+
+  test("is reset by a delete among concurrent increments", async () => {
+    await callJson(`POST ${url("reset")}`, { increment: 1000 });
+    const add = () => callJson(`POST ${url("reset")}`, { increment: 1 });
+    await Promise.all([add(), add(), call(`DELETE ${url("reset")}`), add(), add()]);
+    expect((await add()).json.value).toBeLessThanOrEqual(5);
+  });
+
+  test("takes initialTtlMs only when it is created, and ttlMs always", async () => {
+    const ttlMs = async () => Number((await call(`GET ${url("ttl")}`)).headers["everwrite-ttl-ms"]);
+    await callJson(`POST ${url("ttl")}`, { increment: 1, initialTtlMs: 600_000 });
+    await callJson(`POST ${url("ttl")}`, { increment: 1, initialTtlMs: 9_000_000 });
+    expect(await ttlMs()).toBeLessThanOrEqual(600_001);
+    await callJson(`POST ${url("ttl")}&ttlMs=Infinity`, { increment: 1 });
+    expect(await ttlMs()).toBe(Number.POSITIVE_INFINITY);
+  });
+
+  test("refuses other values and bad requests", async () => {
+    await call(`PUT ${url("text")}`, {}, "five");
+    expect((await call(`GET ${url("text")}&as=number`)).outcome).toBe("409 WRONG_TYPE");
+    expect((await callJson(`POST ${url("text")}`, { increment: 1 })).outcome).toBe(
+      "409 WRONG_TYPE",
+    );
+    const line = `POST ${url("refused")}`;
+    for (const body of ["", '{"increment":1}'])
+      expect((await call(line, {}, body)).status).toBe(415);
+    for (const body of [{}, { increment: 0.5 }, { increment: "1" }, { increment: 2 ** 53 }])
+      expect((await callJson(line, body)).status).toBe(400);
+    for (const name of ["if-match", "if-none-match", "everwrite-context"])
+      expect((await callJson(line, { increment: 1 }, { [name]: "*" })).status).toBe(400);
+    expect((await call(`GET ${url("refused")}`)).status).toBe(404);
+  });
+});
+
+describe("in a consistent bucket", () => {
+  const url = (key: string) => `/v1/kv/${key}?bucket=c`;
+  const refused = "412 PRECONDITION_FAILED";
+
+  test.each([
+    ["if-none-match", "*"],
+    ["everwrite-context", "0"],
+  ])("%s: %s lets one of many callers create a key", async (name, value) => {
+    const before = await metricSum("conditions_refused_total");
+    const puts = await Promise.all(
+      Array.from({ length: 9 }, (_, i) => call(`PUT ${url(name)}`, { [name]: value }, `${i}`)),
+    );
+    expect(puts.map(({ outcome }) => outcome).sort()).toEqual(["204", ...Array(8).fill(refused)]);
+    const winner = puts.findIndex(({ status }) => status === 204);
+    const { text, headers } = await call(`GET ${url(name)}`);
+    expect([text, headers.etag]).toEqual([`${winner}`, puts[winner]!.headers.etag]);
+    expect(await metricSum("conditions_refused_total")).toBe(before + 8);
+    expect(await metricSum("partitions_led")).toBeGreaterThan(0);
+    expect(await metricSum("leader_changes_total")).toBeGreaterThan(0);
+  });
+
+  test("If-Match compares strong tags", async () => {
+    const write = async (method: string, tags: string) =>
+      (await call(`${method} ${url("cas")}`, { "if-match": tags })).outcome;
+    expect(await write("PUT", "*")).toBe(refused);
+    const etag = (await call(`PUT ${url("cas")}`)).headers.etag!;
+    expect(etag).toMatch(/^"\w+"$/);
+    for (const tags of [`W/${etag}`, '"a,b"', '""', '"\xff"'])
+      expect(await write("PUT", tags)).toBe(refused);
+    expect(await write("PUT", `"x" , W/"y",, ${etag},`)).toBe("204");
+    expect(await write("DELETE", etag)).toBe(refused);
+    expect(await write("DELETE", "*")).toBe("204");
+    expect(await write("DELETE", "*")).toBe(refused);
+  });
+
+  test("a read evaluates its conditions against the version", async () => {
+    const etag = (await call(`PUT ${url("read")}`, {}, "v")).headers.etag!;
+    const read = (headers: Record<string, string>) => call(`GET ${url("read")}`, headers);
+    expect(await read({ "if-none-match": `W/${etag}` })).toMatchObject({
+      status: 304,
+      headers: { etag },
+    });
+    expect((await read({ "if-none-match": '"x"', "if-match": etag })).text).toBe("v");
+    expect((await read({ "if-match": `W/${etag}` })).outcome).toBe(refused);
+  });
+
+  test.each<[string, Record<string, string>]>([
+    ["PUT", { "if-match": "unquoted" }],
+    ["PUT", { "if-match": "" }],
+    ["PUT", { "if-match": '"a" "b"' }],
+    ["PUT", { "if-match": '"a", *' }],
+    ["PUT", { "if-match": Array(1000).fill('"a"').join() }],
+    ["PUT", { "if-none-match": '"a"' }],
+    ["PUT", { "if-none-match": "*", "if-match": "*" }],
+    ["PUT", { "if-none-match": "*", "everwrite-context": "0" }],
+    ["DELETE", { "if-none-match": "*" }],
+    ["GET", { "if-none-match": "unquoted" }],
+  ])("%s refuses invalid conditions (%#)", async (method, headers) => {
+    expect((await call(`${method} ${url("bad")}`, headers)).outcome).toBe("400 INVALID_ARGUMENT");
+  });
+
+  test("batches and listings carry versions and conditions", async () => {
+    const batch = async (name: string, body: object, query = "") =>
+      (await callJson(`POST /v1/batch/${name}?bucket=c${query}`, body)).json.results;
+    const entry = { key: "batch", value: "" };
+    const entries = [
+      { ...entry, ifAbsent: true },
+      { ...entry, ifAbsent: true },
+      { ...entry, context: "0" },
+    ];
+    const puts = await batch("put", { entries });
+    expect(puts).toMatchObject([{ status: 204 }, { status: 412, applied: "no" }, { status: 412 }]);
+    const [{ version }] = await batch("put", { entries: [entry] }, "&blind=true");
+    expect(version > puts[0].version).toBe(true);
+    expect(await batch("get", { keys: ["batch"] })).toMatchObject([{ version }]);
+    const listing = await call("GET /v1/kv?bucket=c&prefix=batch&details=true");
+    expect(listing.json.keys).toMatchObject([{ version }]);
+    const keys = [puts[0].version, version].map((ifVersion) => ({ key: "batch", ifVersion }));
+    expect(await batch("delete", { keys })).toMatchObject([{ status: 412 }, { status: 204 }]);
+  });
+});
+
+test("an ordinary bucket has no ETag, and refuses conditions with a remedy", async () => {
+  expect((await call("PUT /v1/kv/plain")).headers.etag).toBeUndefined();
+  const entries = [{ key: "plain", value: "", ifAbsent: true }];
+  for (const { status, json } of [
+    await call("PUT /v1/kv/plain", { "if-match": 'W/"x"' }),
+    await callJson("POST /v1/batch/put", { entries }),
+  ])
+    expect([status, json.detail]).toEqual([400, expect.stringContaining("--consistent")]);
+});
