@@ -24,6 +24,7 @@ import type { NodeConfig } from "./server/config/config.ts";
 import type { RunningNode } from "./server/server.ts";
 import type { Restored, RestoreOptions } from "./server/storage/restore.ts";
 
+export { DELETE, type ModifyFunction } from "../native-free-engine/base/modify.ts";
 export type {
   CustomEncoding,
   KeyEncoding,

@@ -6,6 +6,7 @@
  * whether a write took effect. A key or value of the wrong type causes a `TypeError` with the code
  * INVALID_ARGUMENT.
  */
+import type { DELETE, ModifyFunction } from "../../native-free-engine/base/modify.ts";
 import type {
   CustomEncoding,
   DecodedValue,
@@ -54,10 +55,14 @@ export type KeyOf<K> = K extends "utf8" ? string : Uint8Array;
 /** A built-in resolver, by name (`"lww"`) or by value (`resolvers.lww`). `siblings` merges nothing. */
 export type BuiltInResolver = ResolverName | "siblings" | { readonly resolverName: ResolverName };
 
-/** Computes a key's new value from its current values. Returning undefined deletes the key. */
+/** Computes a key's new value from its current values. `DELETE` or undefined deletes the key. */
 export type UpdateFunction<V = Uint8Array> = (
   values: V[],
-) => ValueInput<V> | undefined | PromiseLike<ValueInput<V> | undefined>;
+) =>
+  | ValueInput<V>
+  | typeof DELETE
+  | undefined
+  | PromiseLike<ValueInput<V> | typeof DELETE | undefined>;
 
 export interface ConnectOptions {
   /**
@@ -138,7 +143,8 @@ export interface GetOptions<V = Uint8Array> extends ReadOptions {
 export interface PutOptions extends CallOptions {
   /**
    * The causal context of an earlier read or write. The new value replaces the values that the
-   * context covers. Without a context, existing values remain as siblings.
+   * context covers. Without a context, existing values remain as siblings. In a consistent bucket,
+   * a context acts as `ifVersion`.
    */
   readonly context?: Context | undefined;
   /**
@@ -158,7 +164,30 @@ export interface PutOptions extends CallOptions {
   readonly expiresAt?: number | undefined;
 }
 
-export type SetOptions = ReadOptions & Omit<PutOptions, "context">;
+/** A false condition causes PRECONDITION_FAILED. An ordinary bucket refuses any condition. */
+export interface Conditions {
+  /**
+   * Writes only if the key is at this version. An explicit `undefined`, which is the version of an
+   * absent key, requires that the key is absent.
+   */
+  readonly ifVersion?: string | undefined;
+  /** Writes only if the key is absent. */
+  readonly ifAbsent?: boolean | undefined;
+}
+
+export type SetOptions = ReadOptions & Omit<PutOptions, "context"> & Conditions;
+
+/** Options of `modify`. Without `ttlMs` or `expiresAt`, the key keeps its expiry time. */
+export type ModifyOptions<V = Uint8Array> = GetOptions<V> & Omit<PutOptions, "context">;
+
+/** Without `ttlMs` or `expiresAt`, an existing key keeps its expiry time. */
+export interface IncrementOptions extends GetOptions, PutOptions {
+  /**
+   * The TTL if this call creates the key, as for a fixed window. Not allowed with `ttlMs` or
+   * `expiresAt`. Can fail with PROTOCOL_UNSUPPORTED during an upgrade; see docs/upgrading.md.
+   */
+  readonly initialTtlMs?: number | undefined;
+}
 
 /** Options of `expire` and `deleteMany`, which read each key and then write it. */
 export type ReadWriteOptions = ReadOptions & Pick<PutOptions, "w">;
@@ -200,7 +229,7 @@ export interface SiblingInput<V = Uint8Array> {
 
 export type PutSiblingsOptions = Omit<PutOptions, "ttlMs" | "expiresAt">;
 
-export interface DeleteOptions extends CallOptions {
+export interface DeleteOptions extends CallOptions, Pick<Conditions, "ifVersion"> {
   /** The causal context of the values to delete. Default: read the key and delete all values. */
   readonly context?: Context | undefined;
   /** Quorum of the read that precedes a delete without a context, as in `GetOptions.r`. */
@@ -220,6 +249,8 @@ export interface Found<V = Uint8Array> {
    * as one value. Accessing it throws CONFLICT if siblings differ and no resolver merged them.
    */
   readonly value: V | undefined;
+  /** In a consistent bucket, the version of the value. Undefined if the key is absent. */
+  readonly version?: string | undefined;
   /**
    * True if the read may have missed values: it found none and fewer than r owners with complete
    * data replied, or no such owner replied at all.
@@ -245,6 +276,11 @@ export interface Stored {
   /** The number of replicas that had acknowledged the write when the coordinator replied. */
   readonly acks: number;
   /**
+   * In a consistent bucket, the version of this write: an opaque string that sorts after the key's
+   * earlier versions. Undefined after a delete of an absent key.
+   */
+  readonly version?: string | undefined;
+  /**
    * True if the call read the key first and that read was degraded. The write is stored, but values
    * on unreachable owners were not replaced or deleted, and will return with those owners. Repeat
    * the call then, or pass `strict` to fail while owners are down.
@@ -252,6 +288,12 @@ export interface Stored {
   readonly degraded?: boolean | undefined;
   /** The request's timeline as JSON, if the `trace` option was set. */
   readonly trace?: string | undefined;
+}
+
+/** The result of `update`. */
+export interface Updated<V = Uint8Array> extends Stored {
+  /** The last result of the update function, or undefined if it deleted the key. */
+  readonly value: V | undefined;
 }
 
 export interface ScanOptions {
@@ -344,7 +386,7 @@ export interface Bucket<V = Uint8Array> {
   /**
    * Overwrites the key: reads its context, then writes the value with it. The previous expiry time
    * is not kept. One client's calls apply in order. Concurrent calls from different clients leave
-   * siblings, or one value in an `lww` bucket.
+   * siblings, or one value in an `lww` or consistent bucket.
    */
   set(key: BytesInput, value: ValueInput<V>, options?: SetOptions): Promise<Stored>;
   /** `get` with a `valueEncoding` for this call. */
@@ -352,6 +394,11 @@ export interface Bucket<V = Uint8Array> {
     key: BytesInput,
     options: GetOptions<ValueOf<T, E>> & EncodingOption<E>,
   ): Promise<Found<ValueOf<T, E>>>;
+  /** `get` with a narrower value type, as in `get<Todo>(key)`. The type is not verified. */
+  get<T extends V = V>(
+    key: BytesInput,
+    options?: GetOptions<NoInfer<T>>,
+  ): Promise<Found<NoInfer<T>>>;
   /**
    * Reads a key. An absent key is not an error: its `values` are empty. Rejects with
    * QUORUM_UNAVAILABLE or READ_TIMEOUT if too few replicas reply.
@@ -369,7 +416,10 @@ export interface Bucket<V = Uint8Array> {
    * TOO_MANY_SIBLINGS if the key would exceed a sibling limit.
    */
   put(key: BytesInput, object: ValueInput<V>, options?: PutOptions): Promise<Stored>;
-  /** Deletes the values that `options.context` covers. Concurrently written values survive. */
+  /**
+   * Deletes the key, in order with the increments of all clients. With `options.context`, deletes
+   * only the values that it covers. In an ordinary bucket, a concurrent `set` or `put` survives.
+   */
   delete(key: BytesInput, options?: DeleteOptions): Promise<Stored>;
   /** An alias of `delete`. */
   del(key: BytesInput, options?: DeleteOptions): Promise<Stored>;
@@ -379,8 +429,8 @@ export interface Bucket<V = Uint8Array> {
   ttl(key: BytesInput, options?: ReadOptions): Promise<number | undefined>;
   /**
    * Rewrites the key's distinct values with a new TTL; Infinity removes the expiry. Returns false
-   * and writes nothing if the key is absent. Like any write, it survives a concurrent delete by
-   * another client.
+   * and writes nothing if the key is absent. It is applied in order with the increments and
+   * deletes of all clients.
    */
   expire(key: BytesInput, ttlMs: number, options?: ReadWriteOptions): Promise<boolean>;
   /**
@@ -391,7 +441,7 @@ export interface Bucket<V = Uint8Array> {
   /** `setMany` with a `valueEncoding` for this call. */
   setMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     entries: Iterable<WriteEntry<ValueOf<T, E>, SetOptions>>,
-    options: SetOptions & EncodingOption<E>,
+    options: Omit<SetOptions, "ifVersion"> & EncodingOption<E>,
   ): Promise<WriteResult[]>;
   /**
    * Calls `set` for each entry, and returns a result for each in input order. The batch is not
@@ -399,7 +449,7 @@ export interface Bucket<V = Uint8Array> {
    */
   setMany(
     entries: Iterable<WriteEntry<V, SetOptions>>,
-    options?: SetOptions,
+    options?: Omit<SetOptions, "ifVersion">,
   ): Promise<WriteResult[]>;
   /** `putMany` with a `valueEncoding` for this call. */
   putMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
@@ -413,20 +463,46 @@ export interface Bucket<V = Uint8Array> {
   ): Promise<WriteResult[]>;
   /** Like `setMany`, but calls `delete`. */
   deleteMany(keys: Iterable<BytesInput>, options?: ReadWriteOptions): Promise<WriteResult[]>;
+  /** `modify` with a `valueEncoding` for this call. */
+  modify<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    key: BytesInput,
+    fn: ModifyFunction<ValueOf<T, E>>,
+    options: ModifyOptions<ValueOf<T, E>> & EncodingOption<E>,
+  ): Promise<ValueOf<T, E> | undefined>;
+  /** `modify` with a narrower value type, as in `modify<Todo>(key, fn)`. */
+  modify<T extends V = V>(
+    key: BytesInput,
+    fn: ModifyFunction<NoInfer<T>>,
+    options?: ModifyOptions<NoInfer<T>>,
+  ): Promise<NoInfer<T> | undefined>;
+  /**
+   * Passes the key's value to `fn`, stores the result and returns it. If `fn` returns `DELETE`, the
+   * key is deleted; if it returns undefined, the call rejects with INVALID_ARGUMENT. `fn` may be
+   * async, but must not await another write of the same key.
+   *
+   * In a consistent bucket the change is atomic: after a version conflict, `fn` runs again on the
+   * new value. The call rejects with CONFLICT if conflicts last until its timeout. In an ordinary
+   * bucket, concurrent clients can leave siblings, which cause CONFLICT unless a resolver applies.
+   */
+  modify(
+    key: BytesInput,
+    fn: ModifyFunction<V>,
+    options?: ModifyOptions<V>,
+  ): Promise<V | undefined>;
   /** `update` with a `valueEncoding` for this call. */
   update<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     merge: UpdateFunction<ValueOf<T, E>>,
     options: GetOptions<ValueOf<T, E>> & PutOptions & EncodingOption<E>,
-  ): Promise<Stored>;
+  ): Promise<Updated<ValueOf<T, E>>>;
   /**
    * Reads the key, passes its values to `merge` and writes the result, or deletes the key if the
    * result is undefined. The key keeps its expiry time unless the options set one. `merge` may be
    * async, but must not await another write of the same key, which would wait for this update.
    *
-   * The change is applied exactly once if a resolver applies (the `resolve` option or the
-   * bucket's), or if the result is a built-in CRDT. With a resolver, `merge` receives at most one
-   * value. The `lww` resolver keeps only one of several concurrent updates.
+   * The change is applied exactly once in a consistent bucket, if a resolver applies (the `resolve`
+   * option or the bucket's), or if the result is a built-in CRDT. With a resolver, `merge` receives
+   * at most one value. The `lww` resolver keeps only one of several concurrent updates.
    *
    * Otherwise `update` repeats until no sibling is left, so `merge` may run again on its own result
    * and must be idempotent. It rejects with CONFLICT after 16 rounds.
@@ -435,14 +511,21 @@ export interface Bucket<V = Uint8Array> {
     key: BytesInput,
     merge: UpdateFunction<V>,
     options?: GetOptions<V> & PutOptions,
-  ): Promise<Stored>;
+  ): Promise<Updated<V>>;
   /**
-   * Adds the integer `by` (default 1) to the key's PN-Counter, exactly once, and returns the new
-   * total. Concurrent calls may return the same total. An absent key counts as 0. Rejects with
-   * INVALID_ARGUMENT if the value is not a PN-Counter, the bucket uses `lww`, or `resolve` is set.
-   * The stored counter grows by about 20 bytes per client.
+   * Adds the integer `by` (default 1) at the key's owner, and returns the new total. An absent key
+   * counts as 0, and a decimal integer is a valid start. In an ordinary bucket, two calls can return
+   * the same total while nodes disagree about which owners are live.
+   *
+   * Rejects with INVALID_ARGUMENT if the value is not a counter, the bucket uses `lww`, or `resolve`
+   * is set. An increment that may have arrived is not repeated, and fails with `applied: "maybe"`.
    */
-  increment(key: BytesInput, by?: number, options?: GetOptions & PutOptions): Promise<number>;
+  increment(key: BytesInput, by?: number, options?: IncrementOptions): Promise<number>;
+  /**
+   * Reads a counter or a decimal integer, whatever the `valueEncoding`. Returns undefined if the key
+   * is absent. Rejects with WRONG_TYPE for any other value.
+   */
+  getNumber(key: BytesInput, options?: ReadOptions): Promise<number | undefined>;
   /** `putSiblings` with a `valueEncoding` for this call. */
   putSiblings<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
@@ -509,6 +592,16 @@ export interface BucketProperties {
   readonly ttlMs?: number | undefined;
 }
 
+export interface NewBucketProperties extends BucketProperties {
+  /**
+   * Makes every operation on a key linearizable, and allows conditional writes. Calls then fail
+   * without a majority of the key's owners. The bucket must have no data. Default: false.
+   */
+  readonly consistent?: boolean | undefined;
+  /** The data centre that serves a consistent bucket. Default: that of the node that creates it. */
+  readonly home?: string | undefined;
+}
+
 export interface Client<V = Uint8Array> extends Bucket<V>, AsyncDisposable {
   /** `bucket` with its own encoding, as in `bucket<Cart>("carts", { valueEncoding: "json" })`. */
   bucket<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
@@ -526,7 +619,11 @@ export interface Client<V = Uint8Array> extends Bucket<V>, AsyncDisposable {
    * Creates a bucket, and resolves once every reachable live node uses its properties. Rejects with
    * BUCKET_EXISTS if the bucket exists with different properties. `dropBucket` removes one.
    */
-  createBucket(name: string, properties?: BucketProperties, options?: CallOptions): Promise<void>;
+  createBucket(
+    name: string,
+    properties?: NewBucketProperties,
+    options?: CallOptions,
+  ): Promise<void>;
   /**
    * Changes only the given properties. Rejects with BUCKET_UNKNOWN unless `createBucket` has
    * created the bucket.

@@ -3,14 +3,22 @@
  * builds each call from the requests of a `ReadWriter`. Values are `unknown` here; the overloads in
  * api.ts give callers the type that their encoding produces.
  */
+import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
+import {
+  DELETE,
+  isThenable,
+  type ModifyFunction,
+  missingResultMessage,
+} from "../../native-free-engine/base/modify.ts";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import {
   type KeyEncoding,
   type ValueCodec,
   viewCodec,
 } from "../../native-free-engine/base/value-encoding.ts";
-import type { Key } from "../core/base/key.ts";
-import { ClusterError, invalidType } from "../errors.ts";
+import { type Key, toMapKey } from "../core/base/key.ts";
+import { numberOf } from "../core/updates/counter.ts";
+import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type {
   Bucket,
   BytesInput,
@@ -19,7 +27,9 @@ import type {
   EncodingOption,
   Found,
   GetOptions,
+  IncrementOptions,
   KeyScanOptions,
+  ModifyOptions,
   PutOptions,
   PutSiblingsOptions,
   ReadOptions,
@@ -28,22 +38,25 @@ import type {
   SetOptions,
   SiblingInput,
   Stored,
+  Updated,
   UpdateFunction,
   WriteResult,
 } from "./api.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
 import { deleteScannedKeys } from "./clear.ts";
 import { mapConcurrently } from "./concurrency.ts";
-import type { Incrementer } from "./increment.ts";
+import { queueIncrement } from "./increment-batch.ts";
 import {
   boundOptionNames,
   checkExpiry,
   checkedCodec,
+  checkedCondition,
   checkedKey,
   checkedKeyBytes,
   checkedKeyList,
   checkedTimeout,
   checkedValue,
+  checkIncrement,
   checkOptions,
   checkSiblingList,
   deadlineAfter,
@@ -52,26 +65,28 @@ import {
 } from "./input.ts";
 import { KeyRequests, type ReadWriter } from "./key-requests.ts";
 import { queueOverwrite } from "./overwrite.ts";
-import { isCustomResolver, resolverNameOf } from "./resolvers.ts";
-import { applyResolver, decodeFound, findBucketResolver, foundFromScan } from "./results.ts";
+import { isCustomResolver, lww, resolverNameOf } from "./resolvers.ts";
+import {
+  applyResolver,
+  decodeFound,
+  findBucketResolver,
+  foundFromScan,
+  mergedValues,
+} from "./results.ts";
 import { scanBucket } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
 import { Update, type UpdateDeps } from "./update.ts";
 
-export interface ClusterBucketDeps extends UpdateDeps {
-  readonly incrementer: Incrementer;
-}
-
 type WithEncoding<Options> = Options & Partial<EncodingOption>;
 
 export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
-  readonly #deps: ClusterBucketDeps;
+  readonly #deps: UpdateDeps;
   readonly #name: string;
   readonly #codec: ValueCodec;
   readonly #session: ClusterSession | undefined;
   readonly #requests: ReadWriter;
 
-  constructor(name: string, deps: ClusterBucketDeps, codec: ValueCodec, session?: ClusterSession) {
+  constructor(name: string, deps: UpdateDeps, codec: ValueCodec, session?: ClusterSession) {
     this.#name = name;
     this.#deps = deps;
     this.#codec = codec;
@@ -112,7 +127,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 
   async delete(key: BytesInput, rawOptions: DeleteOptions = {}): Promise<Stored> {
     const options = lenientOptions("delete", rawOptions);
-    if (options.context !== undefined && options.context !== null)
+    if (options.context !== undefined && options.context !== null && !checkedCondition(options))
       return this.#requests.put(this.#keyOf(key), undefined, options);
     return this.#overwrite(this.#keyOf(key), undefined, { ...options });
   }
@@ -124,6 +139,16 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   async has(key: BytesInput, options: ReadOptions = {}): Promise<boolean> {
     checkOptions("has", options);
     return (await this.#requests.get(key, options)).values.length > 0;
+  }
+
+  async getNumber(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
+    checkOptions("getNumber", options);
+    const values = mergedValues(await this.#requests.get(key, options));
+    if (values.length === 0) return undefined;
+    const number = numberOf(values);
+    if (number !== undefined) return number;
+    const problem = "the key's value is neither a decimal integer nor a PN-Counter";
+    throw new ClusterError("WRONG_TYPE", `${problem}; read it with get()`);
   }
 
   async ttl(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
@@ -139,31 +164,61 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     return this.#newUpdate(this.#keyOf(key), options).expire(ttlMs);
   }
 
+  async modify(
+    key: BytesInput,
+    fn: ModifyFunction<unknown>,
+    options: WithEncoding<ModifyOptions<unknown>> = {},
+  ): Promise<unknown> {
+    checkOptions("modify", options);
+    checkFunction("modify", fn);
+    checkExpiry(options);
+    const codec = this.#codecOf(options);
+    let written: Uint8Array | undefined;
+    const encode = (value: unknown): Uint8Array | undefined => {
+      if (value === undefined) throw invalidType(missingResultMessage);
+      written = value === DELETE ? undefined : checkedValue(codec.encode(value, key));
+      return written;
+    };
+    const update = this.#newUpdate(this.#keyOf(key), withByteResolver(options, codec, key));
+    await update.modify(({ value }) => encodeResult(fn(value && codec.decode(value, key)), encode));
+    return written && codec.decode(copyForCaller(written), key);
+  }
+
   async update(
     key: BytesInput,
     merge: UpdateFunction<unknown>,
     rawOptions: WithEncoding<GetOptions<unknown> & PutOptions> = {},
-  ): Promise<Stored> {
+  ): Promise<Updated<unknown>> {
     const options = lenientOptions("update", rawOptions);
-    if (typeof merge !== "function") {
-      throw invalidType(
-        `update takes a function, got ${describeType(merge)}; use set() for a value`,
-      );
-    }
+    checkFunction("update", merge);
     const codec = this.#codecOf(options);
     const update = this.#newUpdate(this.#keyOf(key), withByteResolver(options, codec, key));
-    const encode = (value: unknown) =>
-      value === undefined ? undefined : checkedValue(codec.encode(value, key));
-    return update.run((values) => {
-      const result = merge(values.map((bytes) => codec.decode(bytes, key)));
-      // Copy a synchronous result at once, because the function may reuse its buffer.
-      return isThenable(result) ? Promise.resolve(result).then(encode) : encode(result);
-    });
+    let written: Uint8Array | undefined;
+    const encode = (value: unknown): Uint8Array | undefined => {
+      const isDelete = value === undefined || value === DELETE;
+      written = isDelete ? undefined : checkedValue(codec.encode(value, key));
+      return written;
+    };
+    const stored = await update.run((found) =>
+      encodeResult(merge(mergedValues(found).map((bytes) => codec.decode(bytes, key))), encode),
+    );
+    // The getter is not enumerable, so the result prints and serializes like that of any write.
+    const get = () => written && codec.decode(copyForCaller(written), key);
+    return Object.defineProperty({ ...stored }, "value", { get }) as Updated<unknown>;
   }
 
-  async increment(key: BytesInput, by = 1, options: GetOptions & PutOptions = {}): Promise<number> {
-    checkOptions("increment", options);
-    return this.#deps.incrementer.add(this.#newUpdate(this.#keyOf(key), options), by);
+  async increment(input: BytesInput, by = 1, options: IncrementOptions = {}): Promise<number> {
+    const key = this.#keyOf(input);
+    checkIncrement(by, options);
+    const isLww = findBucketResolver(this.#deps.ring(), this.#name) === lww;
+    if ((isLww && !this.#requests.isConsistent) || options.resolve !== undefined) {
+      const problem = "an lww bucket or a resolve option would discard concurrent increments";
+      throw invalidArgument(`${problem}; use a counter bucket or no resolver`);
+    }
+    const increment = { by, options, session: this.#session };
+    return queueIncrement(this.#deps.updateQueue, toMapKey(key), increment, () =>
+      this.#newUpdate(key, { ...options, signal: undefined }),
+    );
   }
 
   async putSiblings(
@@ -313,11 +368,13 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   }
 
   async #overwrite(key: Key, value: Uint8Array | undefined, options: SetOptions): Promise<Stored> {
-    const write = { value, options, session: this.#session };
+    const condition = checkedCondition(options);
+    const { isConsistent } = this.#requests;
+    const write = { value, options, condition, isConsistent, session: this.#session };
     return queueOverwrite(this.#deps.updateQueue, this.#newUpdate(key, options), write);
   }
 
-  #newUpdate(key: Key, options: GetOptions & PutOptions): Update {
+  #newUpdate(key: Key, options: IncrementOptions): Update {
     return new Update(this.#deps, this.#requests, key, options);
   }
 
@@ -334,7 +391,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 export class SessionBucket extends ClusterBucket {
   readonly #session: ClusterSession;
 
-  constructor(name: string, deps: ClusterBucketDeps, codec: ValueCodec, session: ClusterSession) {
+  constructor(name: string, deps: UpdateDeps, codec: ValueCodec, session: ClusterSession) {
     super(name, deps, codec, session);
     this.#session = session;
   }
@@ -359,11 +416,12 @@ function withByteResolver(
   return { ...options, resolve: (values) => codec.encode(resolve(values.map(decode)), key) };
 }
 
-function isThenable(value: unknown): value is PromiseLike<unknown> {
-  return (
-    typeof value === "object" &&
-    value !== null &&
-    "then" in value &&
-    typeof value.then === "function"
-  );
+function checkFunction(call: string, fn: unknown): void {
+  if (typeof fn !== "function")
+    throw invalidType(`${call} takes a function, got ${describeType(fn)}; use set() for a value`);
+}
+
+/** Encodes a synchronous result at once, because the caller's function may reuse its buffer. */
+function encodeResult<T>(result: unknown, encode: (value: unknown) => T): T | Promise<T> {
+  return isThenable(result) ? Promise.resolve(result).then(encode) : encode(result);
 }

@@ -1,6 +1,7 @@
 /**
  * Dispatches calls to connections and handles timeouts, retries and hedging. One deadline covers
- * all attempts of a call. All attempts of a write share an operation ID, so it applies once.
+ * all attempts of a call. All attempts of a write share an operation ID, so it applies once. A write
+ * that nodes do not deduplicate is sent again only if it was certainly not applied.
  */
 
 import {
@@ -26,13 +27,17 @@ import {
   connectionLostFailure,
   hasSideEffects,
   isLateWriteRefusal,
+  isRepeatable,
+  isServedByFirstOwner,
   type NodeConnection,
   retryPolicyOf,
+  silentNodeError,
 } from "./call.ts";
 import type { NodeReply } from "./connection.ts";
 import { Hedging } from "./hedging.ts";
 import type { OutageRetries } from "./outage-retries.ts";
 import { isLate } from "./request-window.ts";
+import { silentMsMax } from "./silence.ts";
 
 /** Interval of the single timer that checks all calls for timeouts and hedging. */
 const tickIntervalMs = 5;
@@ -163,6 +168,10 @@ export class CallDispatcher {
     call.lastFailure = failed;
     if (failed.applied !== "no") call.mayBeApplied = true;
     if (call.attempts.length > 0) return;
+    if (call.mayBeApplied && !isRepeatable(call)) {
+      this.#fail(call, callFailedError(call, failed));
+      return;
+    }
     if (isLateWriteRefusal(failed) && !call.hasRepeatedAttempt) {
       call.hasRepeatedAttempt = true;
       this.#send(call, attempt.connection, now);
@@ -198,8 +207,8 @@ export class CallDispatcher {
     call.lastFailure = failed;
     if (hasSideEffects(call)) call.mayBeApplied = true;
     if (call.attempts.length > 0) return;
-    if (call.attemptCount < attemptsMax || this.#outageRetries !== undefined)
-      this.#tryDispatch(call, performance.now());
+    const hasAttemptsLeft = call.attemptCount < attemptsMax || this.#outageRetries !== undefined;
+    if (hasAttemptsLeft && isRepeatable(call)) this.#tryDispatch(call, performance.now());
     else this.#fail(call, callFailedError(call, failed));
   }
 
@@ -248,6 +257,7 @@ export class CallDispatcher {
       if (now >= call.deadline) this.#onTimeout(call, now);
       else if (allConnectionsBusy && shouldShed(call, now))
         this.#fail(call, this.#timeoutError(call));
+      else if (this.#checkSilence(call, now)) this.#fail(call, silentNodeError());
       else {
         const target = this.#hedging.chooseTarget(call, now);
         if (target !== undefined) this.#send(call, target, now);
@@ -259,6 +269,18 @@ export class CallDispatcher {
       this.#tryDispatch(call, now);
     }
     this.dispatchWaiting();
+  }
+
+  /** Returns true if the call waits for a silent node, and can neither fail over nor wait longer. */
+  #checkSilence(call: Call, now: number): boolean {
+    const last = call.attempts.at(-1);
+    if (last === undefined || !isServedByFirstOwner(call.request)) return false;
+    const silentMs = Math.min(last.connection.checkSilence(now), now - last.sentAt);
+    if (silentMs < silentMsMax || isRepeatable(call) || this.#outageRetries !== undefined)
+      return false;
+    // Failing early helps only if the caller's next call can go to another node.
+    const next = this.#connections.choose(call.request, [last.connection], now);
+    return next !== undefined && next !== last.connection;
   }
 
   #onTimeout(call: Call, now: number): void {

@@ -8,6 +8,7 @@ import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
 import { type Command, copyPut, copyUpdate, isWrite } from "../core/commands.ts";
+import { isDeduplicated } from "../core/updates/update.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { NodeReply, ReplyListener } from "./connection.ts";
 
@@ -15,6 +16,8 @@ export interface CallRequest {
   readonly command: Command;
   /** The high 32 bits of the key's hash, which select the partition. Undefined means any node. */
   readonly position: Pick<Key, "high"> | undefined;
+  /** The key's bucket. `home` is set if it is consistent, and follows the client's ring. */
+  readonly bucket?: { readonly home: string | undefined };
   readonly signedContext: Uint8Array | undefined;
   /** The preferred coordinator, or 0 for none. */
   readonly preferred: NodeId;
@@ -32,6 +35,8 @@ export interface NodeConnection {
   avoidUntil: number;
   send(command: Command, signedContext: Uint8Array | undefined, listener: ReplyListener): number;
   cancel(request: number): void;
+  /** Call regularly while a reply is due. Returns how long the node has been silent, in ms. */
+  checkSilence(now: number): number;
   recordLatency(ms: number): void;
   /** Adapts the in-flight request limit. `ms` is how long a request took to succeed or time out. */
   adjustWindow(now: number, ms: number, timeoutMs: number): void;
@@ -185,11 +190,29 @@ export function commandForAttempt(call: Call, remainingMs: number): Command {
   }
   // A set marked `retried` may leave the old value as a sibling, so mark it only if an earlier
   // attempt may be stored.
-  const isRetry = command.readFirst ? appliedStatusOf(call) !== "no" : call.attemptCount > 0;
+  // A consistent bucket refuses any write that is marked.
+  const isExact = command.readFirst !== undefined || isServedByFirstOwner(call.request);
+  const isRetry = isExact ? appliedStatusOf(call) !== "no" : call.attemptCount > 0;
   const put = copyPut(command);
   put.operation = { at, nonce, retried: retried || isRetry };
   put.deadlineMs = deadlineMs;
   return put;
+}
+
+/** Updates, and all requests of consistent keys, run on the key's first live owner. */
+export function isServedByFirstOwner({ command, bucket }: Partial<CallRequest>): boolean {
+  return command?.kind === "update" || bucket?.home !== undefined;
+}
+
+/** Whether the call may be sent again after an attempt that may have been applied. */
+export function isRepeatable({ request: { command, bucket } }: Call): boolean {
+  if (!isWrite(command)) return true;
+  return bucket?.home === undefined && (command.kind === "put" || isDeduplicated(command.update));
+}
+
+export function silentNodeError(): ClusterError {
+  const message = "the node stopped responding; the write may still be applied";
+  return new ClusterError("WRITE_TIMEOUT", message);
 }
 
 export function hasSideEffects({ request: { command } }: Call): boolean {

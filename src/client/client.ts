@@ -24,9 +24,10 @@ import type {
   Endpoint,
   ExportedEntry,
   ExportOptions,
+  NewBucketProperties,
   ScanOptions,
 } from "./api.ts";
-import { ClusterBucket, type ClusterBucketDeps } from "./bucket.ts";
+import { ClusterBucket } from "./bucket.ts";
 import { CallDispatcher } from "./call-dispatcher.ts";
 import { dropBucket } from "./drop-bucket.ts";
 import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
@@ -35,16 +36,19 @@ import {
   checkBucket,
   checkedBucketProperties,
   checkedCodec,
+  checkedNewBucketProperties,
   checkedSignal,
   checkedTimeout,
   checkOptions,
   lenientOptions,
   resolveConnectOptions,
 } from "./input.ts";
+import { requireUpdates } from "./key-requests.ts";
 import { OutageRetries } from "./outage-retries.ts";
 import { ConnectionPool, type ConnectionPoolOptions } from "./pool.ts";
 import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
+import type { UpdateDeps } from "./update.ts";
 import { UpdateQueue } from "./update-queue.ts";
 
 /**
@@ -104,7 +108,7 @@ class ClusterClient
 {
   readonly #codec: ValueCodec;
   readonly #pool: ConnectionPool;
-  readonly #deps: ClusterBucketDeps;
+  readonly #deps: UpdateDeps;
   readonly #changeListeners = new Set<() => void>();
 
   constructor(
@@ -179,11 +183,13 @@ class ClusterClient
 
   async createBucket(
     name: string,
-    properties: BucketProperties = {},
+    properties: NewBucketProperties = {},
     options?: CallOptions,
   ): Promise<void> {
     checkBucket(name);
-    await this.admin("bucket-create", { ...checkedBucketProperties(properties), name }, options);
+    const checked = checkedNewBucketProperties(properties);
+    if (checked.consistent) requireUpdates(this.#pool.ring, "a consistent bucket");
+    await this.admin("bucket-create", { ...checked, name }, options);
   }
 
   async setBucket(

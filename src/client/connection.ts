@@ -23,6 +23,7 @@ import type { DialOptions, DialTls, Socket } from "../transport/sockets.ts";
 import { RequestBatcher } from "./request-batcher.ts";
 import { RequestWindow } from "./request-window.ts";
 import { routingCostOf } from "./routing.ts";
+import { SilenceTimer } from "./silence.ts";
 
 export interface NodeReply {
   readonly result: Result;
@@ -63,6 +64,11 @@ export class Connection {
   #supportsBatches = false;
   readonly #socket: Socket;
   readonly #inFlightLimit = new RequestWindow();
+  /** `watch-ring` serves as the ping. It omits the time, which a frozen node would read late. */
+  readonly #silence = new SilenceTimer(() =>
+    this.#enqueue({ kind: "watch-ring", wallTime: undefined }),
+  );
+  #sendProgress = 0;
   #lastRequestId = 0;
   /** Messages that wait for the flush at the end of this event-loop turn. */
   #unsentCount = 0;
@@ -112,6 +118,11 @@ export class Connection {
     return this.#socket.bufferedBytes + unsentBytes <= bufferedBytesMax;
   }
 
+  /** True if the node has not answered a ping. It stays true until the node sends anything. */
+  get isUnresponsive(): boolean {
+    return this.#silence.isUnresponsive;
+  }
+
   /** Moving average of the reply latency, but at least `minRoundTripMs`. */
   get latencyMs(): number {
     if (!Number.isFinite(this.#minRoundTripMs)) return this.#latencyMs;
@@ -152,6 +163,21 @@ export class Connection {
   cancel(request: number): void {
     this.#pendingRequests.take(request);
     this.#closeWhenIdle();
+  }
+
+  checkSilence(now: number): number {
+    const { bufferedBytes, sendProgress } = this.#socket;
+    // A node that is still reading a large backlog has not received the ping yet.
+    if (bufferedBytes > 0 && sendProgress !== this.#sendProgress) this.#resetSilence();
+    this.#sendProgress = sendProgress;
+    const silentMs = this.#silence.check(now);
+    if (this.isUnresponsive) this.avoidUntil = Number.POSITIVE_INFINITY;
+    return silentMs;
+  }
+
+  #resetSilence(): void {
+    if (this.isUnresponsive) this.avoidUntil = 0;
+    this.#silence.reset();
   }
 
   adjustWindow(now: number, ms: number, timeoutMs: number): void {
@@ -212,6 +238,7 @@ export class Connection {
 
   #receive(bytes: Uint8Array): void {
     this.lastReceivedAt = performance.now();
+    this.#resetSilence();
     const frame = decodeFrame(bytes, this.#socket.version);
     if (frame.kind === "invalid") {
       this.abort(`${this.address} sent a malformed frame: ${frame.why}`);

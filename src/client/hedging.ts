@@ -3,12 +3,18 @@
  *
  * A coordinator hedges its own reads, but that does not help if the coordinator itself hangs with
  * its connections open. With client-side hedging, the call then waits for one hedge delay instead
- * of timing out. Writes are safe to hedge because all attempts share one operation ID.
+ * of timing out. A write is hedged only if nodes deduplicate it by its operation ID.
  */
 import { HedgeBudget } from "../core/base/hedge-budget.ts";
 import { hedgeOneIn } from "../core/base/limits.ts";
 import { commandTraits } from "../core/commands.ts";
-import type { Call, ConnectionSource, NodeConnection } from "./call.ts";
+import {
+  type Call,
+  type ConnectionSource,
+  isRepeatable,
+  isServedByFirstOwner,
+  type NodeConnection,
+} from "./call.ts";
 
 /** A request is overdue after this multiple of its connection's mean latency. */
 const overdueLatencyFactor = 4;
@@ -37,12 +43,14 @@ export class Hedging {
   chooseTarget(call: Call, now: number): NodeConnection | undefined {
     const { command, timeoutMs } = call.request;
     const last = call.attempts.at(-1);
-    const { hedge } = commandTraits[command.kind];
-    if (last === undefined || hedge === "never") return undefined;
+    const hedge = command.kind === "update" ? "if-silent" : commandTraits[command.kind].hedge;
+    if (last === undefined || hedge === "never" || !isRepeatable(call)) return undefined;
     if (call.attempts.length >= concurrentAttemptsMax || now < call.nextAttemptAt) return undefined;
 
     const { connection, sentAt } = last;
-    const hedgesOnLatency = this.#isEnabled && hedge === "if-slow";
+    // Another node would only forward the request to the same first owner.
+    const hedgesOnLatency =
+      this.#isEnabled && hedge === "if-slow" && !isServedByFirstOwner(call.request);
     const failoverMs = Math.min(failoverDelayMsMax, Math.max(failoverDelayMsMin, timeoutMs / 4));
     const hedgeMs = Math.max(hedgeDelayMsMin, overdueLatencyFactor * connection.latencyMs);
     const delayMs = hedgesOnLatency ? Math.min(hedgeMs, failoverMs) : failoverMs;
@@ -57,7 +65,8 @@ export class Hedging {
     // all other cases the cluster may be overloaded, so rate-limit the extra requests.
     const isFailover = isSilent && now - target.lastReceivedAt <= responsiveWithinMs;
     if (!isFailover && !this.budget.tryAcquire()) return undefined;
-    connection.avoidUntil = now + Math.max(avoidSlowNodeMsMin, 2 * delayMs);
+    const avoidMs = Math.max(avoidSlowNodeMsMin, 2 * delayMs);
+    connection.avoidUntil = Math.max(connection.avoidUntil, now + avoidMs);
     return target;
   }
 }

@@ -1,14 +1,13 @@
 /**
- * Increments PN-Counters without losing counts. A merge keeps the highest total of each writer, so
+ * Increments PN-Counters before cluster protocol 3. A merge keeps each writer's highest total, so
  * an increment is lost if the writer adds it to a stale total. The client therefore remembers the
  * totals that it wrote. If a read returns different totals, the client switches to a new writer
  * name.
  */
 import { setBounded } from "../core/base/bounded-map.ts";
-import { fromSiblings } from "../core/crdt/crdt.ts";
 import { type PnCounter, pnCounter } from "../core/crdt/pn-counter.ts";
+import { counterOf, notACounter } from "../core/updates/counter.ts";
 import { invalidArgument } from "../errors.ts";
-import type { Update } from "./update.ts";
 
 /** Maximum PN-Counter keys to remember. An evicted key gets a new writer name on its next use. */
 const countersMax = 100_000;
@@ -20,29 +19,10 @@ export class Incrementer {
     { readonly writer: string; readonly totals: string }
   >();
 
-  async add(update: Update, by: number): Promise<number> {
-    if (!Number.isSafeInteger(by)) {
-      throw invalidArgument(`an increment must be an integer, got ${String(by)}`);
-    }
-    if (update.isLww || update.hasResolveOption) {
-      const problem = "an lww bucket or a resolve option would discard concurrent increments";
-      throw invalidArgument(`${problem}; use a counter bucket or no resolver`);
-    }
-    let counter = pnCounter.empty;
-    await update.run((values) => {
-      const current = fromSiblings(pnCounter, values);
-      if (current === undefined) {
-        throw invalidArgument(
-          "the key's value is not a PN-Counter; delete it first, or use another key",
-        );
-      }
-      counter = this.#applyIncrement(update.name, current, by);
-      return pnCounter.encode(counter);
-    });
-    return pnCounter.value(counter);
-  }
-
-  #applyIncrement(name: string, current: PnCounter, by: number): PnCounter {
+  /** Merges the values of the key `name`, and adds `by` under this client's writer name. */
+  add(name: string, values: readonly Uint8Array[], by: number): PnCounter {
+    const current = counterOf(values);
+    if (current === undefined) throw invalidArgument(notACounter().message);
     const last = this.#lastWrittenTotals.get(name);
     const isCurrent =
       last !== undefined && last.totals === formatWriterTotals(current, last.writer);

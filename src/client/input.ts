@@ -26,14 +26,18 @@ import {
 import { copyToSlab, tryEncodeAscii } from "../core/base/slab.ts";
 import type { ExpiringValue } from "../core/commands.ts";
 import { validateBucketName } from "../core/ring/buckets.ts";
+import type { Condition } from "../core/updates/update.ts";
 import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type {
   BucketProperties,
   BytesInput,
   CallOptions,
+  Conditions,
   ConnectOptions,
   DeleteOptions,
   GetOptions,
+  IncrementOptions,
+  NewBucketProperties,
   PutOptions,
   ScanOptions,
   SiblingInput,
@@ -45,6 +49,8 @@ import { resolverNameOf } from "./resolvers.ts";
 /** Default limit on pending calls. It is high because applications often start calls in bulk. */
 const callsMaxDefault = 32_768;
 
+const versionCharactersMax = 64;
+
 type OptionNames<T> = Readonly<Record<keyof T, true>>;
 
 const callOptionNames: OptionNames<CallOptions> = {
@@ -55,7 +61,11 @@ const callOptionNames: OptionNames<CallOptions> = {
 };
 const getOptionNames: OptionNames<GetOptions> = { ...callOptionNames, r: true, resolve: true };
 const writeOptionNames = { ...callOptionNames, context: true, w: true } as const;
-const deleteOptionNames: OptionNames<DeleteOptions> = { ...writeOptionNames, r: true };
+const deleteOptionNames: OptionNames<DeleteOptions> = {
+  ...writeOptionNames,
+  r: true,
+  ifVersion: true,
+};
 const putOptionNames: OptionNames<PutOptions> = {
   ...writeOptionNames,
   ttlMs: true,
@@ -87,19 +97,21 @@ const optionNamesByMethod = {
   bucket: { valueEncoding: true },
   get: { ...getOptionNames, valueEncoding: true },
   getMany: { ...getOptionNames, valueEncoding: true },
+  getNumber: readOptionNames,
   has: readOptionNames,
   ttl: readOptionNames,
   put: { ...putOptionNames, valueEncoding: true },
   putMany: { ...callOptionNames, w: true, ...valueOptionNames },
-  set: { ...readWriteOptionNames, ...valueOptionNames },
-  setMany: { ...readWriteOptionNames, ...valueOptionNames },
+  set: { ...readWriteOptionNames, ...valueOptionNames, ifVersion: true, ifAbsent: true },
+  setMany: { ...readWriteOptionNames, ...valueOptionNames, ifAbsent: true },
   expire: readWriteOptionNames,
   delete: deleteOptionNames,
   deleteMany: readWriteOptionNames,
   clear: { prefix: true, ...boundOptionNames, ...readWriteOptionNames },
   putSiblings: { ...writeOptionNames, valueEncoding: true },
   update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
-  increment: { ...getOptionNames, ...putOptionNames },
+  modify: { ...getOptionNames, w: true, ...valueOptionNames },
+  increment: { ...getOptionNames, ...putOptionNames, initialTtlMs: true },
   scan: { ...keysOptionNames, values: true, valueEncoding: true },
   keys: keysOptionNames,
   exportEntries: { ...orderedOptionNames, bucket: true, allBuckets: true, allOwners: true },
@@ -175,6 +187,33 @@ export function checkedContext(input: Context | undefined): Context | undefined 
   if (input.bytes.length <= contextBytesMax) return input;
   const message = `context is ${input.bytes.length} bytes, over the limit of ${contextBytesMax}`;
   throw new ClusterError("CONTEXT_TOO_LARGE", `${message}; read the key again for a new context`);
+}
+
+export function checkedCondition(options: Conditions & PutOptions): Condition | undefined {
+  const { ifVersion, ifAbsent = false } = options;
+  if (typeof ifAbsent !== "boolean")
+    throw invalidType(`ifAbsent must be true or false, got ${describeType(ifAbsent)}`);
+  if (!("ifVersion" in options)) return ifAbsent ? { kind: "absent" } : undefined;
+  if (options.context) throw invalidArgument("pass either ifVersion or context, not both");
+  if (ifVersion === undefined) return { kind: "absent" };
+  if (ifAbsent) throw invalidArgument("pass either ifVersion or ifAbsent, not both");
+  if (typeof ifVersion !== "string")
+    throw invalidType(`ifVersion must be a string, got ${describeType(ifVersion)}`);
+  if (ifVersion.length <= versionCharactersMax && /^[!-~]+$/.test(ifVersion))
+    return { kind: "version", versions: [ifVersion] };
+  const quoted = JSON.stringify(ifVersion.slice(0, versionCharactersMax));
+  throw invalidArgument(`ifVersion must be the version of a read or write, got ${quoted}`);
+}
+
+export function checkIncrement(by: number, options: IncrementOptions): void {
+  checkOptions("increment", options);
+  if (!Number.isSafeInteger(by))
+    throw invalidArgument(`an increment must be an integer, got ${String(by)}`);
+  checkedSignal(options.signal);
+  checkExpiry(options);
+  const hasInitialTtl = toWireTtl(options.initialTtlMs, "initialTtlMs") !== undefined;
+  if (hasInitialTtl && (options.ttlMs ?? options.expiresAt) !== undefined)
+    throw invalidArgument("pass only one of initialTtlMs, ttlMs and expiresAt");
 }
 
 export function checkedSignal(input: AbortSignal | undefined): AbortSignal | undefined {
@@ -275,16 +314,34 @@ export function checkBucket(name: string): void {
 }
 
 /** Rejects unknown properties, so that a misspelt one is not silently ignored. */
-export function checkedBucketProperties(input: BucketProperties): BucketProperties {
+export function checkedBucketProperties(
+  input: BucketProperties,
+  otherNames: readonly string[] = [],
+): BucketProperties {
   if (input === null || input === undefined)
     throw invalidType(`bucket properties must be an object, got ${describeType(input)}`);
   const { r, w, resolver: nameOrValue, ttlMs, ...unknown } = input;
   const resolver = typeof nameOrValue === "function" ? resolverNameOf(nameOrValue) : nameOrValue;
-  const [unknownName] = Object.keys(unknown);
+  const unknownName = Object.keys(unknown).find((name) => !otherNames.includes(name));
   const wireTtlMs = ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlMs;
   if (unknownName === undefined) return { r, w, resolver, ttlMs: wireTtlMs };
-  const message = `unknown bucket property ${JSON.stringify(unknownName)}; use r, w, resolver or ttlMs`;
+  if (unknownName === "consistent" || unknownName === "home")
+    throw invalidArgument(`${unknownName} cannot be changed; pass it to createBucket`);
+  const names = [...otherNames, "r", "w", "resolver"].join(", ");
+  const message = `unknown bucket property ${JSON.stringify(unknownName)}; use ${names} or ttlMs`;
   throw invalidArgument(message);
+}
+
+export function checkedNewBucketProperties(input: NewBucketProperties): NewBucketProperties {
+  if (input === null || typeof input !== "object") return checkedBucketProperties(input);
+  const { consistent = false, home } = input;
+  if (typeof consistent !== "boolean")
+    throw invalidType(`consistent must be true or false, got ${describeType(consistent)}`);
+  if (home !== undefined && typeof home !== "string")
+    throw invalidType(`home must be the name of a data centre, got ${describeType(home)}`);
+  if (home !== undefined && !consistent) throw invalidArgument("home requires consistent: true");
+  const properties = checkedBucketProperties(input, ["consistent", "home"]);
+  return consistent ? { ...properties, consistent, home } : properties;
 }
 
 export function checkedTimeout(input: number | undefined, fallback = deadlineMsDefault): number {
@@ -306,12 +363,12 @@ export function checkedQuorum(name: "r" | "w", input: number | undefined): numbe
  * Converts a TTL to its wire form, in which 0 means no expiry. An input of 0 is rejected, because
  * the caller may have meant "already expired".
  */
-export function toWireTtl(input: number | undefined): number | undefined {
+export function toWireTtl(input: number | undefined, name = "ttlMs"): number | undefined {
   if (input === undefined) return undefined;
   if (input === Number.POSITIVE_INFINITY) return 0;
   if (Number.isFinite(input) && input > 0 && input <= ttlMsMax) return Math.ceil(input);
   const expected = "above 0 and at most ten years, or Infinity for no expiry";
-  throw new ClusterError("TTL_INVALID", `ttlMs must be ${expected}, got ${String(input)}`);
+  throw new ClusterError("TTL_INVALID", `${name} must be ${expected}, got ${String(input)}`);
 }
 
 /** Validates the expiry options of a write that is sent later. */

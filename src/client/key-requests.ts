@@ -2,7 +2,9 @@
 
 import type { Key } from "../core/base/key.ts";
 import type { ExpiringValue, PutCommand } from "../core/commands.ts";
-import { clusterProtocolOf } from "../core/ring/ring-state.ts";
+import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
+import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
+import type { Update } from "../core/updates/update.ts";
 import { ClusterError } from "../errors.ts";
 import type {
   BytesInput,
@@ -10,6 +12,7 @@ import type {
   GetOptions,
   PutOptions,
   PutSiblingsOptions,
+  ReadWriteOptions,
   SiblingInput,
   Stored,
 } from "./api.ts";
@@ -42,11 +45,21 @@ export type WriteOptions = PutOptions & Pick<PutCommand, "writtenAt" | "readFirs
 /** The options of a read, with the internal one that sessions use. */
 export type ReadOptions = GetOptions & { readonly withWatermark?: boolean };
 
+export interface UpdateResult {
+  readonly stored: Stored;
+  /** The total after an increment. For a delete or an expire, 1 if the key had a value, else 0. */
+  readonly count: number;
+}
+
 /** The operations from which all other key operations are built. Sessions implement them too. */
 export interface ReadWriter {
   /** Whether a put may use `readFirst`, which leaves the read of the context to the node. */
   readonly supportsReadFirst: boolean;
+  /** Whether the bucket is consistent, according to the client's ring. The ring may be stale. */
+  readonly isConsistent: boolean;
   get(key: BytesInput, options: ReadOptions): Promise<Found>;
+  /** Applies an update at the key's owner. Requires `supportsUpdates`. */
+  update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult>;
   /**
    * Takes a validated key and value, and does not copy them. An undefined value deletes the values
    * that `options.context` covers. May throw synchronously.
@@ -57,6 +70,27 @@ export interface ReadWriter {
     siblings: readonly SiblingInput[],
     options: PutSiblingsOptions,
   ): Promise<Stored>;
+}
+
+export function supportsUpdates(ring: RingState | undefined): boolean {
+  return ring !== undefined && clusterProtocolOf(ring) >= 3;
+}
+
+export function requireUpdates(ring: RingState | undefined, feature: string): void {
+  if (supportsUpdates(ring)) return;
+  const message = `${feature} needs cluster protocol 3; upgrade every node to 0.3.0 or later`;
+  throw new ClusterError("PROTOCOL_UNSUPPORTED", message);
+}
+
+/** Converts the expiry options of an update to their wire form. */
+export function wireExpiryOf({
+  ttlMs,
+  expiresAt,
+}: PutOptions): Pick<PutCommand, "ttlMs"> & { expiresAt: number | undefined } {
+  return {
+    ttlMs: toWireTtl(ttlMs),
+    expiresAt: expiresAt === undefined ? undefined : toWireExpiry(expiresAt),
+  };
 }
 
 export class KeyRequests implements ReadWriter {
@@ -71,6 +105,43 @@ export class KeyRequests implements ReadWriter {
   get supportsReadFirst(): boolean {
     const ring = this.#deps.ring();
     return ring !== undefined && clusterProtocolOf(ring) >= 2;
+  }
+
+  /** The home data centre, if the bucket is consistent. */
+  get home(): string | undefined {
+    const ring = this.#name === "" ? undefined : this.#deps.ring();
+    return ring && consistentBucketsOf(ring).get(this.#name)?.home;
+  }
+
+  get isConsistent(): boolean {
+    return this.home !== undefined;
+  }
+
+  async update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult> {
+    const reply = await this.#deps.calls.run({
+      command: {
+        kind: "update",
+        key,
+        update,
+        operation: newOperation(),
+        r: checkedQuorum("r", options.r),
+        w: checkedQuorum("w", options.w),
+        strict: options.strict === true,
+        deadlineMs: 0,
+        trace: options.trace === true,
+      },
+      position: key,
+      bucket: this,
+      signedContext: undefined,
+      preferred: 0,
+      timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
+      signal: checkedSignal(options.signal),
+    });
+    const { result } = reply;
+    return {
+      stored: storedFromReply(reply),
+      count: (result.kind === "stored" && result.count) || 0,
+    };
   }
 
   get(key: BytesInput, options: ReadOptions): Promise<Found> {
@@ -93,7 +164,16 @@ export class KeyRequests implements ReadWriter {
   }
 
   put(key: Key, value: Uint8Array | undefined, options: WriteOptions): Promise<Stored> {
-    return this.#deps.calls.run(this.#writeRequest(key, value, options)).then(storedFromReply);
+    const request = this.#writeRequest(key, value, options);
+    if (request.signedContext?.length !== 0 || !this.isConsistent)
+      return this.#deps.calls.run(request).then(storedFromReply);
+    // An empty context covers no value, but a node would take it for an unconditional write.
+    const condition = { kind: "absent" } as const;
+    const update: Update =
+      value === undefined
+        ? { kind: "delete", condition }
+        : { kind: "set", value, condition, ...wireExpiryOf(options) };
+    return this.update(key, update, options).then(({ stored }) => stored);
   }
 
   async putSiblings(
@@ -104,6 +184,8 @@ export class KeyRequests implements ReadWriter {
     const older = checkedSiblings(siblings);
     const newest = older.pop()!;
     const expiring = { ...options, expiresAt: newest.expiresAt || Number.POSITIVE_INFINITY };
+    if (older.length === 0 && this.isConsistent)
+      return this.put(checkedKey(this.#name, key), newest.value, expiring);
     const request = this.#writeRequest(checkedKey(this.#name, key), newest.value, expiring, older);
     return storedFromReply(await this.#deps.calls.run(request));
   }
@@ -120,6 +202,7 @@ export class KeyRequests implements ReadWriter {
         watermark: options.withWatermark ? "wanted" : "unwanted",
       },
       position: key,
+      bucket: this,
       signedContext: undefined,
       preferred: 0,
       timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
@@ -152,6 +235,7 @@ export class KeyRequests implements ReadWriter {
         trace: options.trace === true,
       },
       position: key,
+      bucket: this,
       signedContext: context?.bytes,
       preferred: context?.fastest ?? 0,
       timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),

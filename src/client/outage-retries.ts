@@ -1,12 +1,13 @@
 /**
  * The retry policy of kvctl's bulk commands, which must outlast a pause of the cluster. A call is
  * retried until its timeout. Its attempts share one operation ID, so a write applies once even if a
- * paused node later runs an attempt that had timed out.
+ * paused node later runs an attempt that had timed out. A write that nodes do not deduplicate is
+ * retried only if it was certainly not applied.
  */
 
 import { performance } from "../../native-free-engine/base/real-timers.ts";
 import { type Failed, retryableCodes } from "../core/base/failure.ts";
-import { type Call, hasSideEffects } from "./call.ts";
+import { type Call, hasSideEffects, isRepeatable } from "./call.ts";
 
 const outageCodes = new Set(["READ_TIMEOUT", "WRITE_TIMEOUT", "QUORUM_UNAVAILABLE"]);
 
@@ -26,9 +27,9 @@ export class OutageRetries {
     return outageCodes.has(code) || retryableCodes.get(code) === "later";
   }
 
-  /** Limits an attempt, so that a lost message leaves time for a retry. A repair needs all of it. */
+  /** Limits an attempt, so that a lost message leaves time for a retry. Some calls get no retry. */
   attemptTimeoutMs(call: Call, remainingMs: number): number {
     const isAdmin = call.request.command.kind === "admin" && hasSideEffects(call);
-    return isAdmin ? remainingMs : Math.min(remainingMs, this.#attemptMs);
+    return isAdmin || !isRepeatable(call) ? remainingMs : Math.min(remainingMs, this.#attemptMs);
   }
 }

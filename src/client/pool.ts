@@ -16,7 +16,13 @@ import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { type ClusterCode, type ClusterError, messageOf } from "../errors.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { dial } from "../transport/sockets.ts";
-import type { CallRequest, ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts";
+import {
+  type CallRequest,
+  type ConnectFailure,
+  type ConnectionSource,
+  isServedByFirstOwner,
+  type NodeConnection,
+} from "./call.ts";
 import { Connection } from "./connection.ts";
 import type { CredentialSource, Credentials } from "./credentials.ts";
 import {
@@ -81,6 +87,7 @@ export class ConnectionPool implements ConnectionSource {
   #members: readonly Member[] = [];
   #addressByNode: ReadonlyMap<NodeId, string> = new Map();
   #nodeByAddress: ReadonlyMap<string, NodeId> = new Map();
+  #dcByNode: ReadonlyMap<NodeId, string> = new Map();
   #downNodes: ReadonlySet<NodeId> = new Set();
   #roundRobinIndex = 0;
   #isClosed = false;
@@ -96,16 +103,19 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   choose(
-    { position, preferred }: Pick<CallRequest, "position" | "preferred">,
+    request: Pick<CallRequest, "position" | "preferred"> & Partial<CallRequest>,
     tried: readonly NodeConnection[],
     now = performance.now(),
   ): Connection | undefined {
+    const { position, preferred } = request;
     const ring = this.#ring;
     if (!this.#options.isAware || ring === undefined || position === undefined) {
       return pickCandidate(this.#roundRobinConnections(), tried, now);
     }
     const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
-    const best = this.#bestOwnerConnection(owners, preferred, now);
+    const best = isServedByFirstOwner(request)
+      ? this.#firstOwnerConnection(owners, request.bucket?.home, tried)
+      : this.#bestOwnerConnection(owners, preferred, now);
     if (best !== undefined && !tried.includes(best)) return best;
     const { live, down } = rankOwners({
       owners,
@@ -125,6 +135,25 @@ export class ConnectionPool implements ConnectionSource {
       (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
     );
     return pickPreferringLive([...liveOwners, ...nonOwners], downOwners, tried, now);
+  }
+
+  /**
+   * Finds the first live owner in the data centre `home`, or else in the local one. Any other node
+   * forwards to the owner that it considers first, so a wrong choice costs only one hop.
+   */
+  #firstOwnerConnection(
+    owners: readonly NodeId[],
+    home: string | undefined,
+    tried: readonly NodeConnection[],
+  ): Connection | undefined {
+    for (const owner of owners) {
+      const isInDc =
+        home === undefined ? this.#dcSelector.isLocal(owner) : this.#dcByNode.get(owner) === home;
+      if (!isInDc || this.#downNodes.has(owner)) continue;
+      const connection = this.#connectionTo(owner);
+      if (connection?.isUnresponsive === false && !tried.includes(connection)) return connection;
+    }
+    return undefined;
   }
 
   /**
@@ -341,6 +370,7 @@ export class ConnectionPool implements ConnectionSource {
     const members = state.members.filter((member) => member.state !== "left");
     this.#addressByNode = new Map(members.map(({ id, address }) => [id, address]));
     this.#nodeByAddress = new Map(members.map(({ id, address }) => [address, id]));
+    this.#dcByNode = new Map(members.map(({ id, dc }) => [id, dc]));
     this.#members = members;
     this.#selectDataCentre();
     for (const [address, { reconnectTimer, connection }] of this.#endpoints) {

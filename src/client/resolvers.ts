@@ -1,7 +1,8 @@
 /** Built-in sibling resolvers. They are pure, so all clients compute the same bytes. */
 
-import { decodeJson, fromSiblings } from "../core/crdt/crdt.ts";
+import { decodeJson } from "../core/crdt/crdt.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
+import { counterOf } from "../core/updates/counter.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { invalidArgument } from "../errors.ts";
 
@@ -74,10 +75,10 @@ function isLosslessNumber(number: number): boolean {
   return Number.isFinite(number) && (Number.isSafeInteger(number) || !Number.isInteger(number));
 }
 
-/** Merges PN-Counters, keeping the counts of every writer. */
+/** Merges PN-Counters and decimal start values, keeping the counts of every writer. */
 const counter: Resolver = (siblings) => {
   const values = siblings.map(({ value }) => value);
-  const merged = fromSiblings(pnCounter, values);
+  const merged = counterOf(values);
   return merged === undefined || values.length === 0 ? undefined : pnCounter.encode(merged);
 };
 

@@ -5,6 +5,7 @@ import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts
 import type { Result } from "../core/commands.ts";
 import { findBucket } from "../core/ring/buckets.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
+import { formatVersion, isBallot } from "../core/versions/ballots.ts";
 import { areAllEqual } from "../core/versions/equal-siblings.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import type { Versions } from "../core/versions/versions.ts";
@@ -36,7 +37,9 @@ export function foundFromScan({ siblings }: Versions): Found {
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
   const context = new Context(copyForCaller(noBytes));
-  return new FoundValues({ written, expiries }, values, context, undefined, values);
+  const dot = siblings.at(-1)?.dot;
+  const version = dot !== undefined && isBallot(dot.actor) ? formatVersion(dot) : undefined;
+  return new FoundValues({ written, expiries, version }, values, context, undefined, values);
 }
 
 export function applyCustomResolver(
@@ -103,8 +106,9 @@ export function collapseIfEqual(values: readonly Uint8Array[]): readonly Uint8Ar
 export function storedFromReply({ result, signedContext }: NodeReply): Stored {
   if (result.kind !== "stored") throw unexpectedReplyError(result);
   const context = new Context(copyForCaller(signedContext ?? noBytes), result.fastest);
-  const { acks, trace } = result;
-  return withDegraded(trace ? { context, acks, trace } : { context, acks }, result);
+  const { acks, trace, version } = result;
+  const stored = version === undefined ? { context, acks } : { context, acks, version };
+  return withDegraded(trace ? { ...stored, trace } : stored, result);
 }
 
 /** Marks a write as degraded if the read that supplied its context was. */
@@ -122,6 +126,8 @@ class FoundValues<V> implements Found<V> {
   readonly written: Found["written"];
   readonly degraded: boolean;
   readonly trace: string | undefined;
+  /** Only results from a consistent bucket have this property. */
+  declare readonly version?: string;
   readonly #expiries: Found["expiries"];
   readonly #mergedValue: V | undefined;
   readonly #hasConflict: boolean;
@@ -139,6 +145,7 @@ class FoundValues<V> implements Found<V> {
     this.degraded = fields.degraded === true;
     this.trace = fields.trace;
     this.context = context;
+    if (fields.version !== undefined) this.version = fields.version;
     this.#expiries = fields.expiries;
     this.#mergedValue = merged;
     this.#hasConflict = merged === undefined && !areAllEqual(bytes);

@@ -10,6 +10,8 @@
 import { setBounded } from "../core/base/bounded-map.ts";
 import type { Key } from "../core/base/key.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
+import type { Update } from "../core/updates/update.ts";
+import { isBallot } from "../core/versions/ballots.ts";
 import { type CausalContext, includesContext } from "../core/versions/versions.ts";
 import { hasWatermark } from "../core/versions/watermark-context.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
@@ -19,12 +21,13 @@ import type {
   GetOptions,
   PutOptions,
   PutSiblingsOptions,
+  ReadWriteOptions,
   SiblingInput,
   Stored,
 } from "./api.ts";
 import { Context } from "./context.ts";
 import { checkedTimeout, copyInputBytes, deadlineAfter } from "./input.ts";
-import type { ReadWriter } from "./key-requests.ts";
+import type { ReadWriter, UpdateResult } from "./key-requests.ts";
 
 /** Maximum number of keys that a session tracks, with LRU eviction. */
 const keysMax = 10_000;
@@ -51,6 +54,16 @@ export class ClusterSession implements ReadWriter {
   get token(): string {
     const seen = [...this.#contextsByKey].map(([key, contexts]) => [key, contexts.map(String)]);
     return Buffer.from(JSON.stringify(seen)).toString("base64url");
+  }
+
+  get isConsistent(): boolean {
+    return this.#deps.bucket.isConsistent;
+  }
+
+  async update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult> {
+    const result = await this.#deps.bucket.update(key, update, options);
+    this.#recordContext(toHex(key.bytes), result.stored);
+    return result;
   }
 
   async get(key: BytesInput, options: GetOptions = {}): Promise<Found> {
@@ -97,12 +110,14 @@ export class ClusterSession implements ReadWriter {
 
   #includesSeenWrites(hexKey: string, found: Found): boolean {
     const received = decodeUnverifiedContext(found.context.bytes);
+    if (isConsistentContext(received)) return true;
     return this.#seenContexts(hexKey).every((seen) => includesContext(received, seen));
   }
 
   #recordContext<T extends { readonly context: Context }>(hexKey: string, result: T): T {
     const { context } = result;
     const received = decodeUnverifiedContext(context.bytes);
+    if (isConsistentContext(received)) return result;
     const others = (this.#contextsByKey.get(hexKey) ?? []).filter(
       (known) => !includesContext(received, decodeUnverifiedContext(known.bytes)),
     );
@@ -122,6 +137,11 @@ export class ClusterSession implements ReadWriter {
       throw new ClusterError("CONTEXT_INVALID", message, { cause });
     }
   }
+}
+
+/** Reads of a consistent key are linearizable, so a session neither tracks nor checks them. */
+function isConsistentContext({ vector, dots }: CausalContext): boolean {
+  return vector.length === 0 && dots.length === 1 && isBallot(dots[0]!.actor);
 }
 
 function isQuorumFailure(error: unknown): boolean {

@@ -1,4 +1,4 @@
-/** Read-modify-write of one key. It implements `update`, `set`, `delete` and `expire`. */
+/** Read-modify-write of one key. It runs at the key's owner if possible, or else in the client. */
 
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
@@ -6,27 +6,31 @@ import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
+import type { Condition, Update as OwnerUpdate } from "../core/updates/update.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
-import { ClusterError, isClusterError } from "../errors.ts";
-import type { BytesInput, Found, GetOptions, PutOptions, Stored } from "./api.ts";
+import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
+import type { BytesInput, Found, IncrementOptions, PutOptions, Stored } from "./api.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
+import type { Incrementer } from "./increment.ts";
 import {
   checkedQuorum,
   checkedSignal,
   checkedTimeout,
   checkedValue,
   deadlineAfter,
+  toWireTtl,
 } from "./input.ts";
-import type { ReadWriter, WriteOptions } from "./key-requests.ts";
-import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
 import {
-  expiryOf,
-  findBucketResolver,
-  mergedValues,
-  withDegraded,
-  writtenValues,
-} from "./results.ts";
+  type ReadWriter,
+  requireUpdates,
+  supportsUpdates,
+  type UpdateResult,
+  type WriteOptions,
+  wireExpiryOf,
+} from "./key-requests.ts";
+import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
+import { expiryOf, findBucketResolver, withDegraded, writtenValues } from "./results.ts";
 import { scanForKey } from "./scan.ts";
 import type { ClientDeps } from "./scan-pages.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
@@ -35,16 +39,19 @@ import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 const mergeRoundsMax = 16;
 /** Maximum random backoff, as a multiple of the duration of the last read-write round. */
 const backoffFactorMax = 32;
+/** A backoff takes at most this fraction of the remaining time, so older calls retry sooner. */
+const backoffFractionMax = 1 / 8;
 
 const crdts: readonly Crdt<unknown>[] = [pnCounter, gSet, orSet];
 
 export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
+  readonly incrementer: Incrementer;
 }
 
 /** A key's new value. Undefined deletes the key. */
 type NewValue = BytesInput | undefined;
-type ChangeFunction = (values: Uint8Array[]) => NewValue | Promise<NewValue>;
+type ChangeFunction = (found: Found) => NewValue | Promise<NewValue>;
 /** Merges siblings without reapplying the update. Returns undefined if they cannot be merged. */
 type SiblingMerger = (found: Found) => Uint8Array | undefined;
 type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
@@ -56,11 +63,11 @@ export class Update {
   readonly #deps: UpdateDeps;
   readonly #bucketOrSession: ReadWriter;
   readonly #key: Key;
-  readonly #options: GetOptions & PutOptions;
+  readonly #options: IncrementOptions;
   #remainingMs: () => number;
   #backoffCount = 0;
 
-  constructor(deps: UpdateDeps, target: ReadWriter, key: Key, options: GetOptions & PutOptions) {
+  constructor(deps: UpdateDeps, target: ReadWriter, key: Key, options: IncrementOptions) {
     this.name = toMapKey(key);
     this.#deps = deps;
     this.#bucketOrSession = target;
@@ -71,11 +78,7 @@ export class Update {
 
   /** Whether this update uses the last-write-wins resolver, which keeps only one sibling. */
   get isLww(): boolean {
-    return this.#builtInResolver() === lww;
-  }
-
-  get hasResolveOption(): boolean {
-    return this.#options.resolve !== undefined;
+    return this.#builtInResolver() === lww && !this.#bucketOrSession.isConsistent;
   }
 
   /** This update's entry for the per-key queue. */
@@ -84,30 +87,74 @@ export class Update {
     return { name: this.name, waitMs: this.#remainingMs(), signal };
   }
 
+  /** Writes the result of `change`, and leaves any new siblings to later reads. */
+  async modify(change: ChangeFunction): Promise<void> {
+    await this.#deps.updateQueue.run(this.queueEntry(), () =>
+      this.#readThenWrite((found, value) => this.#write(value, found), change),
+    );
+  }
+
+  /** Writes the result of `change`, and merges any new siblings. */
   async run(change: ChangeFunction): Promise<Stored> {
     const entry = this.queueEntry();
-    return this.#deps.updateQueue.run(entry, async () => {
-      const { stored, value } = await this.#readThenWrite(
-        async (found, value) => ({ stored: await this.#write(value, found), value }),
-        change,
-      );
-      if (value === undefined) return stored;
-      // If the bucket's resolver accepts this value's format (JSON arrays for `union`, for
-      // example), reads will merge any siblings, so the update is complete.
-      const isAccepted = this.#builtInResolver()?.([{ value, time: 0, actor: "" }]) !== undefined;
-      if (isAccepted && !this.hasResolveOption) return stored;
-      const isResolved = isAccepted || isCustomResolver(this.#options.resolve);
-      const merge = isResolved ? (found: Found) => found.value : crdtMergeFor(value);
-      if (merge === undefined)
-        return this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
-      // Ignore a failure to merge siblings. The change is already stored, and an error could make
-      // the caller apply it twice.
-      return this.#mergeSiblings(entry, stored, value, merge).catch(() => stored);
+    return this.#deps.updateQueue.run(entry, () => this.#changeAndMerge(entry, change));
+  }
+
+  /** Returns the new total. `entry` must be at the head of the key's queue. */
+  async increment(entry: QueuedUpdate, by: number): Promise<number> {
+    const ring = this.#deps.ring();
+    const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
+    if (initialTtlMs !== undefined) requireUpdates(ring, "initialTtlMs");
+    if (supportsUpdates(ring)) {
+      const update = {
+        kind: "increment",
+        by,
+        initialTtlMs,
+        ...wireExpiryOf(this.#options),
+      } as const;
+      return (await this.#applyAtOwner(update).catch(throwWrongTypeAsInvalidArgument)).count;
+    }
+    let counter = pnCounter.empty;
+    await this.#changeAndMerge(entry, ({ values }) => {
+      counter = this.#deps.incrementer.add(this.name, values, by);
+      return pnCounter.encode(counter);
     });
+    return pnCounter.value(counter);
+  }
+
+  async #changeAndMerge(entry: QueuedUpdate, change: ChangeFunction): Promise<Stored> {
+    const { stored, value } = await this.#readThenWrite(
+      async (found, value) => ({ stored: await this.#write(value, found), value }),
+      change,
+    );
+    // A write with a version went to a consistent bucket, which has no siblings.
+    if (value === undefined || stored.version !== undefined) return stored;
+    // If the bucket's resolver accepts this value's format (JSON arrays for `union`, for
+    // example), reads will merge any siblings, so the update is complete.
+    const isAccepted = this.#builtInResolver()?.([{ value, time: 0, actor: "" }]) !== undefined;
+    if (isAccepted && this.#options.resolve === undefined) return stored;
+    const isResolved = isAccepted || isCustomResolver(this.#options.resolve);
+    const merge = isResolved ? (found: Found) => found.value : crdtMergeFor(value);
+    if (merge === undefined)
+      return this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
+    // Ignore a failure to merge siblings. The change is already stored, and an error could make
+    // the caller apply it twice.
+    return this.#mergeSiblings(entry, stored, value, merge).catch(() => stored);
   }
 
   /** Replaces the key's values and expiry. The caller must be at the head of the key's queue. */
-  async overwrite(value: Uint8Array | undefined, expiry: Expiry): Promise<Stored> {
+  async overwrite(
+    value: Uint8Array | undefined,
+    expiry: Expiry,
+    condition?: Condition,
+  ): Promise<Stored> {
+    const ring = this.#deps.ring();
+    if (condition !== undefined) requireUpdates(ring, "a conditional write");
+    if (value === undefined && supportsUpdates(ring))
+      return (await this.#applyAtOwner({ kind: "delete", condition })).stored;
+    if (value !== undefined && (condition !== undefined || this.#bucketOrSession.isConsistent))
+      return (await this.#applyAtOwner({ kind: "set", value, condition, ...wireExpiryOf(expiry) }))
+        .stored;
     // A delete always reads first. A retry with `readFirst` may supersede nothing, and would then
     // report success without deleting.
     if (value !== undefined && this.#bucketOrSession.supportsReadFirst) {
@@ -146,6 +193,8 @@ export class Update {
     };
     const entry = this.queueEntry();
     return this.#deps.updateQueue.run(entry, async () => {
+      if (supportsUpdates(this.#deps.ring()))
+        return (await this.#applyAtOwner({ kind: "expire", ttlMs: toWireTtl(ttlMs)! })).count > 0;
       const written = await this.#readThenWrite(rewrite);
       if (written === undefined) return false;
       if (this.isLww) return true;
@@ -156,6 +205,21 @@ export class Update {
       );
       return true;
     });
+  }
+
+  /** Starts again after a contention error, as `#readThenWrite` does. */
+  async #applyAtOwner(update: OwnerUpdate): Promise<UpdateResult> {
+    const { r, w, strict, trace, signal } = this.#options;
+    for (;;) {
+      const startedAt = performance.now();
+      const options = { r, w, strict, trace, signal, timeoutMs: this.#remainingMs() };
+      try {
+        return await this.#bucketOrSession.update(this.#key, update, options);
+      } catch (error) {
+        if (!isContentionError(error) || this.#remainingMs() <= deadlineMsMin) throw error;
+      }
+      await this.#backOff(startedAt);
+    }
   }
 
   /**
@@ -178,13 +242,13 @@ export class Update {
 
   async #applyChange(change: ChangeFunction, found: Found): Promise<Uint8Array | undefined> {
     const remainingMs = this.#remainingMs();
-    const value = await change([...mergedValues(found)]);
+    const value = await change(found);
     // Time spent in the caller's function does not count towards the timeout.
     this.#remainingMs = deadlineAfter(remainingMs);
     return value === undefined ? undefined : checkedValue(value);
   }
 
-  /** Reads the key and calls `write`. Starts again after TOO_MANY_SIBLINGS or CONFLICT. */
+  /** Reads the key and calls `write`. Starts again after a contention error or a version conflict. */
   async #readThenWrite<T>(
     write: (found: Found, changed: Uint8Array | undefined) => Promise<T>,
     change?: ChangeFunction,
@@ -192,12 +256,18 @@ export class Update {
     for (;;) {
       const startedAt = performance.now();
       const found = await this.#read();
+      const readAt = performance.now();
       // An error from the caller's function is never retried, whatever its code.
       const changed = change && (await this.#applyChange(change, found));
+      const changeMs = performance.now() - readAt;
       try {
         return await write(found, changed);
       } catch (error) {
-        if (!isContentionError(error) || this.#remainingMs() <= deadlineMsMin) throw error;
+        if (isClusterError(error, "PRECONDITION_FAILED") && error.applied === "no") {
+          // A round that the timeout interrupts would leave the outcome unknown.
+          const roundMs = performance.now() - startedAt - changeMs;
+          if (this.#remainingMs() <= deadlineMsMin + 2 * roundMs) throw versionConflictError(error);
+        } else if (!isContentionError(error) || this.#remainingMs() <= deadlineMsMin) throw error;
       }
       await this.#backOff(startedAt);
     }
@@ -306,9 +376,9 @@ export class Update {
   #backOff(roundStartedAt: number, wakeUp?: Promise<void>): Promise<void> {
     const roundMs = performance.now() - roundStartedAt;
     this.#backoffCount += 1;
-    const ms = Math.random() * roundMs * Math.min(backoffFactorMax, 2 ** this.#backoffCount);
+    const ms = roundMs * Math.min(backoffFactorMax, 2 ** this.#backoffCount);
     return this.#deps.updateQueue.sleep(
-      Math.min(ms, this.#remainingMs()),
+      Math.random() * Math.min(ms, backoffFractionMax * this.#remainingMs()),
       this.#options.signal,
       wakeUp,
     );
@@ -318,6 +388,16 @@ export class Update {
 function isContentionError(error: unknown): boolean {
   if (!isClusterError(error) || error.applied !== "no") return false;
   return error.code === "TOO_MANY_SIBLINGS" || error.code === "CONFLICT";
+}
+
+function versionConflictError(cause: ClusterError): ClusterError {
+  const problem = "other clients changed the key after every read until the timeout";
+  return new ClusterError("CONFLICT", `${problem}; retry, or raise timeoutMs`, { cause });
+}
+
+/** Releases before 0.3.0 reject an increment of another type of value with INVALID_ARGUMENT. */
+function throwWrongTypeAsInvalidArgument(error: unknown): never {
+  throw isClusterError(error, "WRONG_TYPE") ? invalidArgument(error.message) : error;
 }
 
 /** Keeps the newest of identical values, so the last-write-wins winner comes last. */
