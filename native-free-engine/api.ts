@@ -3,6 +3,7 @@
  * set. An argument of the wrong type causes a `TypeError` with the code INVALID_ARGUMENT, and any
  * other failure an `EngineError`.
  */
+import type { DELETE, ModifyFunction } from "./base/modify.ts";
 import type {
   DecodedValue,
   KeyEncoding,
@@ -112,15 +113,29 @@ export interface WriteOptions {
 
 export interface PutOptions extends WriteOptions, EntryOptions {}
 
+export interface SetOptions extends PutOptions {
+  /** Rejects with PRECONDITION_FAILED if the key has a value. The check and the write are atomic. */
+  readonly ifAbsent?: boolean | undefined;
+}
+
 export interface UpdateOptions extends WriteOptions {
   /** New time to live in milliseconds, or Infinity for none. Default: keep the expiry time. */
   readonly ttlMs?: number | undefined;
 }
 
+export interface IncrementOptions extends UpdateOptions {
+  /** The TTL if this call creates the key, as for a fixed window. Not allowed with `ttlMs`. */
+  readonly initialTtlMs?: number | undefined;
+}
+
 /** Computes a key's new value. `undefined` stands for a missing key, as argument and as result. */
 export type UpdateFunction<V> = (
   value: V | undefined,
-) => ValueInput<V> | undefined | PromiseLike<ValueInput<V> | undefined>;
+) =>
+  | ValueInput<V>
+  | typeof DELETE
+  | undefined
+  | PromiseLike<ValueInput<V> | typeof DELETE | undefined>;
 
 /** The expiry of one entry. Set at most one of these options. */
 export interface EntryOptions {
@@ -299,7 +314,13 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
     options: ReadOptions & { valueEncoding: E },
   ): Promise<DecodedValue<E> | undefined>;
   get<T>(key: BytesInput, options: ReadOptions & WithEncoding<T>): Promise<T | undefined>;
+  get<T extends V = V>(key: BytesInput, options?: ReadOptions): Promise<NoInfer<T> | undefined>;
   get(key: BytesInput, options?: ReadOptions): Promise<V | undefined>;
+  /**
+   * Reads a counter of `increment`, or `undefined` if the key is missing. Rejects with WRONG_TYPE if
+   * the value is not a safe integer.
+   */
+  getNumber(key: BytesInput, options?: ReadOptions & EncodingOptions): Promise<number | undefined>;
   /** Synchronous `get`. Blocks the event loop if it has to read from disk. */
   getSync<E extends ValueEncoding>(
     key: BytesInput,
@@ -333,8 +354,14 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
   ): Promise<void>;
   put<T>(key: BytesInput, value: T, options: PutOptions & { valueEncoding: "json" }): Promise<void>;
   put(key: BytesInput, value: ValueInput<V>, options?: PutOptions): Promise<void>;
-  /** Alias of `put`. */
-  set: Engine<V>["put"];
+  /** Like `put`, and also takes the condition `ifAbsent`. */
+  set<E extends ValueEncoding>(
+    key: BytesInput,
+    value: ValueInput<DecodedValue<E>>,
+    options: SetOptions & { valueEncoding: E },
+  ): Promise<void>;
+  set<T>(key: BytesInput, value: T, options: SetOptions & { valueEncoding: "json" }): Promise<void>;
+  set(key: BytesInput, value: ValueInput<V>, options?: SetOptions): Promise<void>;
   /** Deletes a key. Succeeds if the key does not exist. */
   delete(key: BytesInput, options?: WriteOptions): Promise<void>;
   /** Alias of `delete`. */
@@ -376,7 +403,27 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
    * runs once and may be async. If it throws, nothing is written. Updates of one key run in call
    * order. A put or delete made while `fn` runs is ordered after the update and overwrites it.
    * Rejects with DEADLOCK if nested updates would wait for each other.
+   *
+   * If `fn` returns `DELETE`, the key is deleted. If it returns undefined, the call rejects with
+   * INVALID_ARGUMENT.
    */
+  modify<E extends ValueEncoding>(
+    key: BytesInput,
+    fn: ModifyFunction<DecodedValue<E>>,
+    options: UpdateOptions & { valueEncoding: E },
+  ): Promise<DecodedValue<E> | undefined>;
+  modify<T>(
+    key: BytesInput,
+    fn: ModifyFunction<T>,
+    options: UpdateOptions & WithEncoding<T>,
+  ): Promise<T | undefined>;
+  modify<T extends V = V>(
+    key: BytesInput,
+    fn: ModifyFunction<NoInfer<T>>,
+    options?: UpdateOptions,
+  ): Promise<NoInfer<T> | undefined>;
+  modify(key: BytesInput, fn: ModifyFunction<V>, options?: UpdateOptions): Promise<V | undefined>;
+  /** Like `modify`, but a result of undefined deletes the key. */
   update<E extends ValueEncoding>(
     key: BytesInput,
     fn: UpdateFunction<DecodedValue<E>>,
@@ -396,7 +443,7 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
   increment(
     key: BytesInput,
     by?: number,
-    options?: UpdateOptions & EncodingOptions,
+    options?: IncrementOptions & EncodingOptions,
   ): Promise<number>;
   /** Atomically sets the TTL of `key`; Infinity removes it. Returns false if the key is missing. */
   expire(key: BytesInput, ttlMs: number, options?: WriteOptions): Promise<boolean>;

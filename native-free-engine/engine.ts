@@ -11,6 +11,7 @@ import type {
   EncodingOptions,
   Engine,
   EngineStats,
+  IncrementOptions,
   KeysOptions,
   LevelStats,
   Pair,
@@ -19,6 +20,7 @@ import type {
   Range,
   ReadOptions,
   Scan,
+  SetOptions,
   Snapshot,
   UpdateFunction,
   UpdateOptions,
@@ -27,6 +29,7 @@ import type {
 import { absolutePath } from "./base/absolute-path.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
 import { type HasFormatVersion, setFormatVersion } from "./base/format-version.ts";
+import type { ModifyFunction } from "./base/modify.ts";
 import { describeType } from "./base/text.ts";
 import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encoding.ts";
 import { garbageBytes } from "./blob/usage.ts";
@@ -42,6 +45,7 @@ import {
   batchOptionNames,
   checkOptions,
   type EncodedScanOptions,
+  incrementOptionNames,
   keysOptionNames,
   putOptionNames,
   rangeOptionNames,
@@ -50,6 +54,7 @@ import {
   rejectUnknownOptions,
   resolveKeyEncoding,
   resolveValueCodec,
+  setOptionNames,
   updateOptionNames,
   writeOptionNames,
 } from "./options.ts";
@@ -67,7 +72,7 @@ import {
   toDeleteOperations,
   toPutOperations,
 } from "./write/bulk.ts";
-import { Updater, type UpdateSettings } from "./write/updater.ts";
+import { decodeCounter, Updater, type UpdateSettings } from "./write/updater.ts";
 
 const emptyValue = new Uint8Array(0);
 /** Default `options` argument. Hot paths skip option validation when they receive this object. */
@@ -109,6 +114,16 @@ export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSum
 
   [directGet](key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined> {
     return this.#components.reader.getDirect(key, this.#prepareRead(noOptions));
+  }
+
+  async getNumber(
+    key: BytesInput,
+    options: ReadOptions & EncodingOptions = noOptions,
+  ): Promise<number | undefined> {
+    const mark = this.#prepareRead(options);
+    const codec = this.#counterCodecFor(options);
+    const bytes = await this.#components.reader.get(key, mark);
+    return bytes && decodeCounter(bytes, key, codec);
   }
 
   getSync<T = Uint8Array>(
@@ -154,9 +169,18 @@ export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSum
     value: unknown,
     options: PutOptions & EncodingOptions = noOptions,
   ): Promise<void> {
+    return this.#put(key, value, options, putOptionNames);
+  }
+
+  #put(
+    key: BytesInput,
+    value: unknown,
+    options: PutOptions & EncodingOptions,
+    names: Record<string, true>,
+  ): Promise<void> {
     try {
       this.#checkWritable();
-      if (options !== noOptions) rejectUnknownOptions(options, putOptionNames);
+      if (options !== noOptions) rejectUnknownOptions(options, names);
       const usesReserve = (options.useReservedSpace ?? options.frees) === true;
       this.#components.diskSpace.checkWriteAllowed(usesReserve ? "reserved" : "normal");
       const codec = this.#codecFor(options);
@@ -173,10 +197,17 @@ export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSum
   async set(
     key: BytesInput,
     value: unknown,
-    options: PutOptions & EncodingOptions = noOptions,
+    options: SetOptions & EncodingOptions = noOptions,
   ): Promise<void> {
-    if (options !== noOptions) checkOptions(options, putOptionNames);
-    await this.put(key, value, options);
+    if (options !== noOptions) checkOptions(options, setOptionNames);
+    const { ifAbsent = false } = options;
+    if (typeof ifAbsent !== "boolean")
+      throw argumentError(`ifAbsent must be true or false, got ${describeType(ifAbsent)}`);
+    if (!ifAbsent) return this.#put(key, value, options, setOptionNames);
+    const { sync, usesReserve } = this.#prepareUpdate(options, setOptionNames);
+    const expiry = hasExpiryOption(options) ? expiryOf(options, this.#components.clock.now()) : 0;
+    const encoded = this.#codecFor(options).encode(value, key);
+    await this.#updater.setIfAbsent(key, encoded, { sync, usesReserve, ttlMs: undefined, expiry });
   }
 
   delete(key: BytesInput, options: WriteOptions = noOptions): Promise<void> {
@@ -244,6 +275,22 @@ export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSum
     return deleteScannedKeys(this.keys(range), (operations) => this.batch(operations, { sync }));
   }
 
+  async modify<T = Uint8Array>(
+    key: BytesInput,
+    fn: ModifyFunction<T>,
+    options: UpdateOptions & EncodingOptions = noOptions,
+  ): Promise<T | undefined> {
+    const settings = this.#prepareUpdate(options, updateOptionNames);
+    const codec = this.#codecFor(options);
+    return (await this.#updater.update(
+      "modify",
+      key,
+      fn as ModifyFunction<unknown>,
+      codec,
+      settings,
+    )) as T | undefined;
+  }
+
   async update<T = Uint8Array>(
     key: BytesInput,
     fn: UpdateFunction<T>,
@@ -251,21 +298,22 @@ export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSum
   ): Promise<T | undefined> {
     const settings = this.#prepareUpdate(options, updateOptionNames);
     const codec = this.#codecFor(options);
-    return (await this.#updater.update(key, fn as UpdateFunction<unknown>, codec, settings)) as
-      | T
-      | undefined;
+    return (await this.#updater.update(
+      "update",
+      key,
+      fn as UpdateFunction<unknown>,
+      codec,
+      settings,
+    )) as T | undefined;
   }
 
   async increment(
     key: BytesInput,
     by = 1,
-    options: UpdateOptions & EncodingOptions = noOptions,
+    options: IncrementOptions & EncodingOptions = noOptions,
   ): Promise<number> {
-    const settings = this.#prepareUpdate(options, updateOptionNames);
-    const codec = this.#codecFor(options);
-    const isBuiltIn =
-      typeof (options.valueEncoding ?? this.#components.settings.valueEncoding) === "string";
-    return this.#updater.increment(key, by, isBuiltIn ? counterCodec : codec, settings);
+    const settings = this.#prepareUpdate(options, incrementOptionNames);
+    return this.#updater.increment(key, by, this.#counterCodecFor(options), settings);
   }
 
   async expire(
@@ -380,13 +428,20 @@ export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSum
     return resolveValueCodec(options.valueEncoding, this.#valueCodec);
   }
 
-  #prepareUpdate(options: UpdateOptions, names: Record<string, true>): UpdateSettings {
+  #counterCodecFor(options: EncodingOptions): ValueCodec {
+    const codec = this.#codecFor(options);
+    const encoding = options.valueEncoding ?? this.#components.settings.valueEncoding;
+    return typeof encoding === "string" ? counterCodec : codec;
+  }
+
+  #prepareUpdate(options: IncrementOptions, names: Record<string, true>): UpdateSettings {
     this.#checkWritable();
     checkOptions(options, names);
     return {
       sync: options.sync ?? this.#syncByDefault,
       usesReserve: (options.useReservedSpace ?? options.frees) === true,
       ttlMs: options.ttlMs,
+      initialTtlMs: options.initialTtlMs,
     };
   }
 

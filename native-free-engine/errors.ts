@@ -50,6 +50,12 @@ export const engineCodes = {
     meaning:
       "a WAL write or sync failed, or its file is gone; reopen the database to resume writes",
   },
+  PRECONDITION_FAILED: { exit: 4, applied: "no", meaning: "the condition of a write is false" },
+  WRONG_TYPE: {
+    exit: 4,
+    applied: "no",
+    meaning: "the key's value is not of the type that the operation needs",
+  },
   READ_ONLY: { exit: 2, applied: "no", meaning: "the database was opened read-only" },
   WORKER: { exit: 1, applied: "no", meaning: "a flush or compaction thread crashed or hung" },
 } as const;

@@ -23,6 +23,7 @@ export type {
   EngineOptions,
   EngineStats,
   EntryOptions,
+  IncrementOptions,
   KeysOptions,
   KeyValue,
   LevelStats,
@@ -33,6 +34,7 @@ export type {
   ReadOptions,
   Scan,
   ScanOptions,
+  SetOptions,
   Snapshot,
   UpdateFunction,
   UpdateOptions,
@@ -40,6 +42,7 @@ export type {
   WriteOptions,
 } from "./api.ts";
 export { batchBytesMax, keyBytesMax, valueBytesMax } from "./base/limits.ts";
+export { DELETE, type ModifyFunction } from "./base/modify.ts";
 export type {
   CustomEncoding,
   DecodedValue,

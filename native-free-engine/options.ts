@@ -7,11 +7,13 @@ import type {
   EncodingOptions,
   EngineOptions,
   EntryOptions,
+  IncrementOptions,
   KeysOptions,
   PutOptions,
   Range,
   ReadOptions,
   ScanOptions,
+  SetOptions,
   UpdateOptions,
   WriteOptions,
 } from "./api.ts";
@@ -282,6 +284,14 @@ export const entryOptionNames: OptionNames<EntryOptions & EncodingOptions> = {
 export const putOptionNames: OptionNames<PutOptions & EncodingOptions> = {
   ...batchOptionNames,
   ...entryOptionNames,
+};
+export const setOptionNames: OptionNames<SetOptions & EncodingOptions> = {
+  ...putOptionNames,
+  ifAbsent: true,
+};
+export const incrementOptionNames: OptionNames<IncrementOptions & EncodingOptions> = {
+  ...updateOptionNames,
+  initialTtlMs: true,
 };
 export const rangeOptionNames: OptionNames<Range> = {
   prefix: true,

@@ -1,5 +1,5 @@
 /**
- * Atomic read-modify-write: `update`, `increment` and `expire`.
+ * Atomic read-modify-write: `modify`, `update`, `increment`, `expire` and a conditional `set`.
  *
  * Updates of one key hold its lock in turn. Puts, deletes and batches take no lock. If one of them
  * writes the key between an update's read and write, the update is ordered immediately before it
@@ -12,6 +12,7 @@ import type { BytesInput } from "../api.ts";
 import { copyForCaller } from "../base/copy-out.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
 import { copyKey } from "../base/key-buffer.ts";
+import { DELETE, isThenable, missingResultMessage } from "../base/modify.ts";
 import { describeType } from "../base/text.ts";
 import { describeKey, type ValueCodec } from "../base/value-encoding.ts";
 import type { Clock } from "../env/clock.ts";
@@ -36,6 +37,10 @@ export interface UpdateSettings {
   readonly usesReserve: boolean;
   /** The new TTL. Undefined keeps the expiry time, and Infinity removes it. */
   readonly ttlMs: number | undefined;
+  /** The TTL if the key is missing. */
+  readonly initialTtlMs?: number | undefined;
+  /** The new expiry time, or 0 for never. Overrides the TTLs. */
+  readonly expiry?: number;
 }
 
 /** The value to store (undefined deletes the key) and the result to return to the caller. */
@@ -77,6 +82,7 @@ export class Updater {
   }
 
   update(
+    call: "modify" | "update",
     keyInput: BytesInput,
     fn: (value: unknown) => unknown,
     codec: ValueCodec,
@@ -84,7 +90,7 @@ export class Updater {
   ): Promise<unknown> {
     if (typeof fn !== "function") {
       throw argumentError(
-        `update requires a function, got ${describeType(fn)}; use set to store a value`,
+        `${call} requires a function, got ${describeType(fn)}; use set to store a value`,
       );
     }
     return this.#readModifyWrite(keyInput, settings, async (current, key, lock) => {
@@ -92,13 +98,20 @@ export class Updater {
         const returned = fn(current && codec.decode(current.value, key));
         return isThenable(returned) ? this.#rejectOnClose(returned) : returned;
       });
-      if (next === undefined) return { value: undefined, result: undefined };
-      const encoded = codec.encode(next, key);
-      checkedOperationBytes(kindValue, key, encoded);
-      const value = copyForCaller(typeof encoded === "string" ? Buffer.from(encoded) : encoded);
+      if (next === undefined && call === "modify") throw argumentError(missingResultMessage);
+      if (next === undefined || next === DELETE) return { value: undefined, result: undefined };
+      const value = checkedCopy(key, codec.encode(next, key));
       // Decode the stored bytes, so that the result equals what `get` would return. Pass a copy,
       // because a custom decoder may modify its input.
       return { value, result: codec.decode(copyForCaller(value), key) };
+    });
+  }
+
+  setIfAbsent(keyInput: BytesInput, encoded: BytesInput, settings: UpdateSettings): Promise<void> {
+    const value = checkedCopy(copyKey(keyInput), encoded);
+    return this.#readModifyWrite(keyInput, settings, (current, key) => {
+      if (current === undefined) return { value, result: undefined };
+      throw new EngineError("PRECONDITION_FAILED", `key ${describeKey(key)} already has a value`);
     });
   }
 
@@ -112,6 +125,8 @@ export class Updater {
       const actual = typeof by === "number" ? by : describeType(by);
       throw argumentError(`the increment must be a safe integer, got ${actual}`);
     }
+    if (settings.initialTtlMs !== undefined && settings.ttlMs !== undefined)
+      throw argumentError("pass either initialTtlMs or ttlMs, not both");
     return this.#readModifyWrite(keyInput, settings, (current, key) => {
       const count = current === undefined ? 0 : codec.decode(current.value, key);
       if (typeof count !== "number" || !Number.isSafeInteger(count)) {
@@ -162,7 +177,7 @@ export class Updater {
   ): Promise<R> {
     const key = copyKey(keyInput);
     // Reject an invalid TTL before the update function runs.
-    this.#newExpiry(settings.ttlMs, undefined);
+    this.#newExpiry(settings, undefined);
     const { request, granted } = this.#locks.acquire(key);
     this.#activeCount += 1;
     let change: Change<R>;
@@ -215,8 +230,9 @@ export class Updater {
     key: Uint8Array,
     current: StoredEntry | undefined,
     value: BytesInput | undefined,
-    { sync, usesReserve, ttlMs }: UpdateSettings,
+    settings: UpdateSettings,
   ): Promise<void> {
+    const { sync, usesReserve } = settings;
     const { commit, diskSpace } = this.#deps;
     // A missing key needs no tombstone, but the delete that removed it may still fail.
     if (value === undefined && current === undefined && !sync) {
@@ -228,7 +244,7 @@ export class Updater {
     }
     diskSpace.checkWriteAllowed(usesReserve || value === undefined ? "reserved" : "normal");
     if (value === undefined) return commit.write(kindTombstone, key, "", 0, sync);
-    const expiry = this.#newExpiry(ttlMs, current);
+    const expiry = this.#newExpiry(settings, current);
     return commit.write(expiry === 0 ? kindValue : kindExpiring, key, value, expiry, sync);
   }
 
@@ -238,7 +254,10 @@ export class Updater {
     if (lastRollbackError !== previous) throw lastRollbackError;
   }
 
-  #newExpiry(ttlMs: number | undefined, current: StoredEntry | undefined): number {
+  #newExpiry(settings: UpdateSettings, current: StoredEntry | undefined): number {
+    if (settings.expiry !== undefined) return settings.expiry;
+    const isInitial = current === undefined && settings.initialTtlMs !== undefined;
+    const ttlMs = isInitial ? settings.initialTtlMs : settings.ttlMs;
     if (ttlMs === undefined) return current?.expiry ?? 0;
     return ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlToExpiry(ttlMs, this.#deps.clock.now());
   }
@@ -260,8 +279,22 @@ export class Updater {
   }
 }
 
-function isThenable(value: unknown): value is PromiseLike<unknown> {
-  return typeof (value as { then?: unknown } | null | undefined)?.then === "function";
+/** Decodes a value that `increment` would accept. Throws WRONG_TYPE for any other. */
+export function decodeCounter(bytes: Uint8Array, key: BytesInput, codec: ValueCodec): number {
+  let cause: unknown;
+  try {
+    const count = codec.decode(bytes, key);
+    if (typeof count === "number" && Number.isSafeInteger(count)) return count;
+  } catch (error) {
+    cause = error;
+  }
+  const message = `the value of key ${describeKey(key)} is not a safe integer; read it with get`;
+  throw new EngineError("WRONG_TYPE", message, cause === undefined ? {} : { cause });
+}
+
+function checkedCopy(key: Uint8Array, encoded: BytesInput): Uint8Array {
+  checkedOperationBytes(kindValue, key, encoded);
+  return copyForCaller(typeof encoded === "string" ? Buffer.from(encoded) : encoded);
 }
 
 function closedError(): EngineError {

@@ -65,9 +65,7 @@ export class Connection {
   readonly #socket: Socket;
   readonly #inFlightLimit = new RequestWindow();
   /** `watch-ring` serves as the ping. It omits the time, which a frozen node would read late. */
-  readonly #silence = new SilenceTimer(() =>
-    this.#enqueue({ kind: "watch-ring", wallTime: undefined }),
-  );
+  readonly #silence = new SilenceTimer(() => this.#enqueue({ kind: "watch-ring" }));
   #sendProgress = 0;
   #lastRequestId = 0;
   /** Messages that wait for the flush at the end of this event-loop turn. */

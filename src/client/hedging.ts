@@ -43,7 +43,7 @@ export class Hedging {
   chooseTarget(call: Call, now: number): NodeConnection | undefined {
     const { command, timeoutMs } = call.request;
     const last = call.attempts.at(-1);
-    const hedge = command.kind === "update" ? "if-silent" : commandTraits[command.kind].hedge;
+    const { hedge } = commandTraits[command.kind];
     if (last === undefined || hedge === "never" || !isRepeatable(call)) return undefined;
     if (call.attempts.length >= concurrentAttemptsMax || now < call.nextAttemptAt) return undefined;
 

@@ -190,7 +190,8 @@ export const commandTraits = {
   },
   update: {
     access: "write",
-    hedge: "never",
+    // Only if it is deduplicated.
+    hedge: "if-silent",
     ops: ["put", "delete", "increment", "expire"],
     protocol: () => 3,
   },
