@@ -19,7 +19,7 @@ import type { ClientMessage, Message } from "../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
 import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
-import type { DialOptions, DialTls, Socket } from "../transport/sockets.ts";
+import { type DialOptions, type DialTls, isGoingAway, type Socket } from "../transport/sockets.ts";
 import { RequestBatcher } from "./request-batcher.ts";
 import { RequestWindow } from "./request-window.ts";
 import { routingCostOf } from "./routing.ts";
@@ -277,6 +277,14 @@ export class Connection {
       .keys()
       .map((request) => this.#pendingRequests.take(request));
     this.#deps.onClose(reason, code);
-    for (const listener of listeners) listener?.onDisconnect(reason);
+    if (!this.#isLeaving || !isGoingAway(reason)) {
+      for (const listener of listeners) listener?.onDisconnect(reason);
+      return;
+    }
+    // A stopping node answers every request that it accepted before it sends its close frame. The
+    // others crossed its go-away message and were not applied, so any of them can be sent again.
+    this.lastReceivedAt = performance.now();
+    const result = failed("CLOSED", `${this.address} has shut down`);
+    for (const listener of listeners) listener?.onReply({ result, signedContext: undefined });
   }
 }

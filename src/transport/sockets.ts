@@ -321,3 +321,8 @@ class WebSocketConnection implements Socket {
     this.#events.onClose(reason, code, clock);
   }
 }
+
+/** Whether the `reason` of `onClose` reports a close frame with the status 1001, "going away". */
+export function isGoingAway(reason: string): boolean {
+  return /: closed with 1001\b/.test(reason);
+}

@@ -1,6 +1,13 @@
 /** Type tests of the client API. types.test.ts compiles this file; it is never run. */
 import { expectTypeOf } from "vitest";
-import { type Bucket, type Client, connect, type Found, resolvers } from "../../src/index.ts";
+import {
+  type Bucket,
+  type Client,
+  connect,
+  DELETE,
+  type Found,
+  resolvers,
+} from "../../src/index.ts";
 
 interface Cart {
   items: string[];
@@ -25,6 +32,16 @@ expectTypeOf(await text.bucket("b").session().get("k")).toEqualTypeOf<Found<stri
 
 const json = await connect("localhost", { valueEncoding: "json" });
 expectTypeOf(await json.bucket<Cart>("b").get("k")).toEqualTypeOf<Found<Cart>>();
+
+expectTypeOf(await json.get<Cart>("k")).toEqualTypeOf<Found<Cart>>();
+expectTypeOf(await json.get("k")).toEqualTypeOf<Found<unknown>>();
+expectTypeOf(await json.modify<Cart>("k", (cart) => cart ?? DELETE)).toEqualTypeOf<
+  Cart | undefined
+>();
+await text.modify("k", async (value) => (value === "" ? DELETE : `${value}!`));
+await text.set("k", "v", { ifVersion: (await text.get("k")).version });
+// @ts-expect-error The function must return a value or DELETE.
+await text.modify("k", () => {});
 
 const valueEncoding = { encode: (n: number) => `${n}`, decode: (b: Uint8Array) => b.length };
 expectTypeOf(await bytes.bucket("b", { valueEncoding }).get("k")).toEqualTypeOf<Found<number>>();

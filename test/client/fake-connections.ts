@@ -27,6 +27,10 @@ export class FakeConnection implements NodeConnection {
     this.cancelled.push(request);
   }
 
+  checkSilence(now: number): number {
+    return now - this.lastReceivedAt;
+  }
+
   recordLatency(): void {}
 
   adjustWindow(_now: number, _ms: number, _timeoutMs: number): void {}

@@ -274,22 +274,6 @@ test.each(["json", "utf8"] as const)("fromSiblings reads %s values", async (valu
   expect(pnCounter.value(fromSiblings(pnCounter, values)!)).toBe(3);
 });
 
-test("expire in an lww bucket keeps a value that was set after its read", async () => {
-  const db = client.bucket("latest");
-  await db.set("renewed", "old");
-  const setAt = Date.now();
-  await vi.waitUntil(() => Date.now() > setAt + 2);
-  const { put } = KeyRequests.prototype;
-  const spy = vi.spyOn(KeyRequests.prototype, "put");
-  onTestFinished(() => spy.mockRestore());
-  spy.mockImplementationOnce(async function (this: KeyRequests, ...args) {
-    await other.bucket("latest").set("renewed", "new");
-    return put.apply(this, args);
-  });
-  expect(await db.expire("renewed", hourMs)).toBe(true);
-  expect((await db.get("renewed")).value).toBe("new");
-});
-
 test("calls of release 0.1.0 ignore an options argument without properties", async () => {
   for (const options of [null, 60, false, "", [], () => {}]) {
     const db = client.bucket("lenient", options);

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { Incrementer } from "../../src/client/increment.ts";
 import { UpdateQueue } from "../../src/client/update-queue.ts";
-import { type Client, fromSiblings, pnCounter } from "../../src/index.ts";
+import { type Client, fromSiblings, pnCounter, resolvers } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { text } from "./fake-node.ts";
 
@@ -71,14 +71,11 @@ test("increment counts exactly and refuses other values", async () => {
   expect(text((await client.get("name")).value)).toBe("Ada");
 });
 
-test("increment loses nothing after a stale read", async () => {
+test("an increment before protocol 3 loses nothing after a stale read", () => {
   const increments = new Incrementer();
   const written = [];
-  const readingFirst = (count) => ({
-    name: "key",
-    run: async (change) => written.push(change(written.slice(0, count))),
-  });
-  for (const count of [0, 1, 1]) await increments.add(readingFirst(count), 1);
+  for (const count of [0, 1, 1])
+    written.push(pnCounter.encode(increments.add("key", written.slice(0, count), 1)));
   expect(totalOf(written)).toBe(3);
   expect(fromSiblings(pnCounter, written).up.size).toBe(2);
 });
@@ -149,4 +146,11 @@ test("putSiblings stores a set over the limits of put, but cannot add to one", a
   expect(values.map((value) => value[0])).toEqual(siblings.map((_, i) => i));
   const added = client.putSiblings("large", siblings.slice(0, 2), longTimeout);
   await expect(added).rejects.toMatchObject({ code: "TOO_MANY_SIBLINGS" });
+});
+
+test("the counter resolver and an increment before protocol 3 accept a decimal start", () => {
+  const start = Buffer.from("5");
+  const counter = pnCounter.encode(new Incrementer().add("key", [start], 1));
+  const siblings = [start, counter].map((value) => ({ value, time: 0, actor: "" }));
+  expect(totalOf([resolvers.counter(siblings)])).toBe(6);
 });

@@ -1,6 +1,7 @@
 /** Tests `update`, `increment`, `expire` and `ttl`. */
 import { expect, test } from "vitest";
 import type { Engine } from "../../../native-free-engine/api.ts";
+import { DELETE } from "../../../native-free-engine/base/modify.ts";
 import { createDeferred } from "../../../native-free-engine/write/wal-syncer.ts";
 import { openMemoryEngine } from "../memory-engine.ts";
 
@@ -179,4 +180,36 @@ test("increment stores decimal text and rejects other values and overflow", asyn
   }
   await db.put("k", `${Number.MAX_SAFE_INTEGER}`);
   await expect(db.increment("k")).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+});
+
+test("modify deletes only for DELETE, and writes nothing for undefined", async () => {
+  const { db } = await openMemoryEngine();
+  expect(await db.modify("k", addOne)).toBe(1);
+  await expect(db.modify("k", async () => {})).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  expect(await db.getNumber("k")).toBe(1);
+  expect(await db.modify("k", () => DELETE)).toBe(undefined);
+  expect(await db.getNumber("k")).toBe(undefined);
+  await db.set("k", "text", { valueEncoding: "utf8" });
+  await expect(db.getNumber("k")).rejects.toMatchObject({ code: "WRONG_TYPE" });
+});
+
+test("one of several sets with ifAbsent wins, and sees a put that was not awaited", async () => {
+  const { db } = await openMemoryEngine();
+  const put = db.put("taken", 0);
+  const keys = ["taken", "free", "free"];
+  const sets = keys.map((key, i) => db.set(key, i, { ifAbsent: true, ttlMs: 60_000 }));
+  const codes = await Promise.all(sets.map((set) => set.catch(({ code }) => code)));
+  await put;
+  expect(codes).toEqual(["PRECONDITION_FAILED", undefined, "PRECONDITION_FAILED"]);
+  expect(await db.getMany(["taken", "free"])).toEqual([0, 1]);
+  expect(await db.ttl("free")).toBeLessThanOrEqual(60_000);
+});
+
+test("initialTtlMs applies only if increment creates the key", async () => {
+  const { db } = await openMemoryEngine();
+  await db.increment("k", 1, { initialTtlMs: 60_000 });
+  await db.increment("k", 1, { initialTtlMs: 600_000 });
+  expect(await db.ttl("k")).toBeLessThanOrEqual(60_000);
+  const invalid = db.increment("k", 1, { initialTtlMs: -1 });
+  await expect(invalid).rejects.toMatchObject({ code: "TTL_INVALID" });
 });
