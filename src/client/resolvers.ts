@@ -78,8 +78,10 @@ function isLosslessNumber(number: number): boolean {
 /** Merges PN-Counters and decimal start values, keeping the counts of every writer. */
 const counter: Resolver = (siblings) => {
   const values = siblings.map(({ value }) => value);
+  // Plain numbers from concurrent sets are a conflict. A merge would discard all but the highest.
+  if (!values.some((value) => pnCounter.decode(value) !== undefined)) return undefined;
   const merged = counterOf(values);
-  return merged === undefined || values.length === 0 ? undefined : pnCounter.encode(merged);
+  return merged && pnCounter.encode(merged);
 };
 
 export type ResolverName = "lww" | "union" | "counter";

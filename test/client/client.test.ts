@@ -87,18 +87,18 @@ describe("arguments", () => {
     const untyped = (options: object) => options as never;
     const refused = expect.objectContaining({
       code: "INVALID_ARGUMENT",
-      message: expect.stringMatching(/ has no option gte; valid options: .*timeoutMs/),
+      message: expect.stringMatching(/ has no option start; valid options: .*timeoutMs/),
     });
-    expect(() => client.scan(untyped({ gte: "a" }))).toThrow(refused);
+    expect(() => client.scan(untyped({ start: "a" }))).toThrow(refused);
     for (const target of [client, client.session()]) {
-      const options = untyped({ gte: 1 });
+      const options = untyped({ start: 1 });
       await expect(target.get("a", options)).rejects.toEqual(refused);
       await expect(target.getMany([], options)).rejects.toEqual(refused);
       await expect(target.put("a", "b", options)).rejects.toEqual(refused);
       await expect(target.delete("a", options)).rejects.toEqual(refused);
       await expect(target.update("a", () => "b", options)).rejects.toEqual(refused);
     }
-    await expect(client.buckets(untyped({ gte: 1 }))).rejects.toEqual(refused);
+    await expect(client.buckets(untyped({ start: 1 }))).rejects.toEqual(refused);
     expect(node.commands).toEqual([]);
   });
 

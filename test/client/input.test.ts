@@ -71,7 +71,7 @@ describe("keys and values", () => {
   test.each([
     ["KEY_EMPTY", () => input.checkedKey("", "")],
     ["KEY_TOO_LARGE", () => input.checkedKey("", "x".repeat(1025))],
-    ["KEY_TOO_LARGE", () => input.checkedPrefix("x".repeat(1025))],
+    ["KEY_TOO_LARGE", () => input.checkedBound("x".repeat(1025), "prefix")],
     ["KEY_ENCODING", () => input.checkedKey("", "\ud800")],
     ["KEY_ENCODING", () => input.checkedValue("\udc00")],
     ["VALUE_TOO_LARGE", () => input.checkedValue(new Uint8Array((1 << 20) + 1))],
@@ -88,7 +88,7 @@ describe("keys and values", () => {
   test("at their limits are accepted", () => {
     expect(input.checkedKey("", "x".repeat(1024)).bytes.length).toBe(1024);
     expect(input.checkedValue(new Uint8Array(1 << 20)).length).toBe(1 << 20);
-    expect(input.checkedPrefix(undefined).length).toBe(0);
+    expect(input.checkedBound(undefined, "prefix")).toBe(undefined);
     expect(() => input.checkBucket("ü".repeat(32))).not.toThrow();
   });
 

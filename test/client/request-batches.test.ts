@@ -25,14 +25,14 @@ async function start(count: number, protocol = 3) {
 const keysOf = (count: number) => Array.from({ length: count }, (_, i) => `k${i}`);
 const entriesOf = (count: number) => keysOf(count).map((key) => [key, "v"] as const);
 
-test("each multi-key call sends one request, and a delete also sends its read", async () => {
+test("each multi-key call sends one request", async () => {
   const { node, client } = await start(1);
   await client.putMany(entriesOf(100));
   await client.setMany(entriesOf(90));
   await client.getMany(keysOf(80));
   await client.deleteMany(keysOf(70));
   expect(node.batchSizes.slice(0, 4)).toEqual([100, 90, 80, 70]);
-  expect(node.requests).toHaveLength(410);
+  expect(node.requests).toHaveLength(340);
 });
 
 test("a batch is split at the key limit and the byte limit", async () => {

@@ -98,7 +98,8 @@ describe("counter", () => {
   });
 
   test("does not merge values that are not PN-Counters", () => {
-    expect(counter([count(8, "A"), written("7")])).toBeUndefined();
+    expect(counter([count(8, "A"), written("seven")])).toBeUndefined();
+    expect(counter([written("8"), written("7")])).toBeUndefined();
     expect(counter([])).toBeUndefined();
   });
 });
