@@ -147,6 +147,17 @@ export type StoreWork =
       readonly partitions: readonly Partition[];
       readonly now: Millis;
     }
+  /**
+   * Waits for the bucket's earlier writes, then looks for an unexpired value in all hints or in the
+   * data of the partitions. Outcome: `value-search`.
+   */
+  | {
+      readonly kind: "find-value";
+      readonly bucket: string;
+      readonly place: "hints" | "data";
+      readonly partitions: readonly Partition[];
+      readonly now: Millis;
+    }
   /** Reports the keys and bytes of the partitions, without reading data. Outcome: `key-counts`. */
   | { readonly kind: "count-keys"; readonly partitions: readonly Partition[]; readonly now: Millis }
   /** Reads engine statistics, after starting a compaction if `compact`. Outcome: `storage`. */
@@ -311,6 +322,7 @@ export type StoreOutcome =
       readonly diskFull: boolean;
       readonly damagedTables?: readonly DamagedTable[] | undefined;
     }
+  | { readonly kind: "value-search"; readonly hasValue: boolean }
   | { readonly kind: "scrubbed"; readonly report: ScrubReport }
   | { readonly kind: "buckets"; readonly names: readonly string[]; readonly complete: boolean }
   | ({ readonly kind: "key-counts" } & KeyCounts)

@@ -87,6 +87,14 @@ export class KeyQueue {
     pendingWrite.onComplete((failure) => this.#onWriteComplete(state, failure));
   }
 
+  /** Returns the keys that have queued tasks or pending writes. */
+  activeKeys(): Key[] {
+    const keys: Key[] = [];
+    for (const low of this.#keyStates.keys())
+      for (let state = this.#keyStates.get(low); state; state = state.next) keys.push(state.key);
+    return keys;
+  }
+
   /** Resolves when there are no queued tasks or pending writes. */
   idle(): Promise<void> {
     if (this.#keyStates.size === 0) return Promise.resolve();

@@ -6,8 +6,8 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import { type Key, keyOf } from "../core/base/key.ts";
 import { decodeRing } from "../core/protocol/ring.ts";
-import { withoutHidden } from "../core/requests/visible.ts";
-import { findBucket } from "../core/ring/buckets.ts";
+import { withOneValue, withoutHidden } from "../core/requests/visible.ts";
+import { bucketRecordsOf, findBucket } from "../core/ring/buckets.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Versions } from "../core/versions/versions.ts";
@@ -56,7 +56,12 @@ export class NodeDirectory {
     const saved = await engine.get(metaKey("ring"));
     const buckets = saved === undefined ? [] : decodeRing(saved)?.buckets;
     if (buckets === undefined) throw corruptionError("a malformed ring record");
-    return new NodeDirectory(engine, await ActorTable.load(engine), now, buckets);
+    return new NodeDirectory(
+      engine,
+      await ActorTable.load(engine),
+      now,
+      bucketRecordsOf({ buckets }),
+    );
   }
 
   private constructor(
@@ -95,6 +100,7 @@ export class NodeDirectory {
     if (decoded.kind === "invalid") throw corruptionError(decoded.why);
     const resolver = findBucket(this, bucket)?.resolver ?? "siblings";
     let { versions } = decoded;
+    if (findBucket(this, bucket)?.consistent) versions = withOneValue(versions);
     if (resolver === "lww") versions = { ...versions, siblings: oldestFirst(versions.siblings) };
     const visible = withoutHidden(versions, { now: this.#now, resolver }).siblings;
     const expiries = visible.map(({ expiresAt }) => (expiresAt === 0 ? undefined : expiresAt));

@@ -97,6 +97,10 @@ export class RecordStore {
     commit.onComplete(() => hints.adjustPendingWrites(cached.target, -1));
   }
 
+  activeKeys(): Key[] {
+    return this.#queue.activeKeys();
+  }
+
   idle(): Promise<void> {
     return this.#queue.idle();
   }

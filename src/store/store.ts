@@ -18,6 +18,7 @@ import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
 import { countKeys } from "./count-keys.ts";
 import { DotAllocator } from "./dot-allocator.ts";
+import { hasValue } from "./find-value.ts";
 import { GcStatistics } from "./gc-statistics.ts";
 import { GcWatermarks } from "./gc-watermarks.ts";
 import { HintCounts } from "./hint-counts.ts";
@@ -286,6 +287,9 @@ export class Store {
         return this.#measureSize();
       case "list-buckets":
         return this.#listBuckets(work);
+      case "find-value":
+        await this.#writer.waitForWrites(work.bucket);
+        return { kind: "value-search", hasValue: await hasValue(this.#context, work) };
       case "count-keys":
         return countKeys(this.#context, work);
       case "storage":

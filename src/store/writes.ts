@@ -181,6 +181,23 @@ export class StoreWriter {
     });
   }
 
+  /** Resolves once the engine has every write of the bucket that was started before this call. */
+  waitForWrites(bucket: string): Promise<void> {
+    const { records } = this.#deps;
+    const keys = records.activeKeys().filter((key) => key.bucket === bucket);
+    return new Promise((resolve, reject) => {
+      const onCommit = countdown(keys.length, (failure) => {
+        if (failure === undefined) resolve();
+        else reject(failure);
+      });
+      const run = (state: KeyState): void => {
+        const targets = state.records.map(({ target }) => target);
+        whenDurable(state, targets, onCommit);
+      };
+      for (const key of keys) records.enqueue({ key, targets: [], run, fail: onCommit });
+    });
+  }
+
   /** Deletes the data records of `keys`. Checks `shouldDelete` just before each deletion. */
   remove(keys: readonly Key[], shouldDelete: () => boolean, onDone: CommitCallback): void {
     const onCommit = countdown(keys.length, onDone);

@@ -9,6 +9,7 @@ import type { ResultCallback } from "../commands.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
 import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
+import { BucketCreations } from "./bucket-creation.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import { adminCommandEntry } from "./command-table.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
@@ -26,13 +27,20 @@ const diagnosisTimeFraction = 0.2;
 /** The dependencies of handlers and survey answers, without those that `Admin` provides. */
 export type AdminDeps = Omit<
   CommandDeps & AnswerDeps,
-  "runSurvey" | "collectReports" | "announceGeneration" | "waitForEpoch" | "replyAtEpoch" | "now"
+  | "runSurvey"
+  | "collectReports"
+  | "announceGeneration"
+  | "waitForEpoch"
+  | "replyAtEpoch"
+  | "now"
+  | "createConsistentBucket"
 >;
 
 export class Admin {
   readonly #deps: AdminDeps;
   readonly #surveys: Surveys;
   readonly #protocolUpgrade: ProtocolUpgrade;
+  readonly #bucketCreations: BucketCreations;
   readonly #epochWaiters: EpochWaiters;
   readonly #handlerDeps: CommandDeps & AnswerDeps;
   #now: Millis = 0;
@@ -51,9 +59,11 @@ export class Admin {
         const question = { ask: "epoch", epoch } as const;
         if (!this.#surveys.ask(this.#now, question, broadcastTimeoutMs, () => done())) done();
       },
+      createConsistentBucket: (...args) => this.#bucketCreations.create(...args),
       replyAtEpoch: (epoch, reply) => this.#epochWaiters.waitFor(epoch, reply),
     };
     this.#surveys = new Surveys(this.#handlerDeps);
+    this.#bucketCreations = new BucketCreations({ surveys: this.#surveys, ...this.#handlerDeps });
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
   }
 
@@ -94,6 +104,7 @@ export class Admin {
     this.#now = now;
     this.#surveys.tick(now);
     this.#epochWaiters.tick();
+    this.#bucketCreations.tick(now);
     this.#protocolUpgrade.tick(now);
   }
 

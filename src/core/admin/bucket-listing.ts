@@ -4,7 +4,7 @@
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import { bucketDefaults } from "../ring/bucket-changes.ts";
-import { findBucket } from "../ring/buckets.ts";
+import { bucketRecordsOf, findBucket } from "../ring/buckets.ts";
 import { type BucketRecord, currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import {
   type KeyCount,
@@ -69,10 +69,11 @@ export function buildBucketListing(
   const withData = new Set([...reports.values()].flatMap(({ names }) => names));
   const haveAllReported = currentMemberIds(state).every((id) => reports.get(id)?.complete);
   const { names, complete } = truncate([...withData], haveAllReported);
-  const all = new Set([...state.buckets.map(({ name }) => name), ...names]);
+  const records = bucketRecordsOf(state);
+  const all = new Set([...records.map(({ name }) => name), ...names]);
   const searched = new Set(only ?? all);
   const buckets = [...all].sort().map((name) => {
-    const record = findBucket(state, name);
+    const record = findBucket({ buckets: records }, name);
     const created = record !== undefined;
     const bucket = { name, ...bucketDefaults, ...record, created };
     return searched.has(name) ? { ...bucket, hasData: withData.has(name) } : bucket;

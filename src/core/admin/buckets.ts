@@ -6,18 +6,23 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeContext, Propose } from "../node-context.ts";
-import { type BucketUpdate, removeBucket } from "../ring/bucket-changes.ts";
-import { resolverNames, validateBucketName } from "../ring/buckets.ts";
-import type { RingState } from "../ring/ring-state.ts";
+import { type BucketUpdate, createBucket, removeBucket } from "../ring/bucket-changes.ts";
+import { bucketRecordsOf, resolverNames, validateBucketName } from "../ring/buckets.ts";
+import type { BucketRecord, RingState } from "../ring/ring-state.ts";
+import type { BucketCreations } from "./bucket-creation.ts";
 import type { AdminArguments, AdminRequest } from "./handler.ts";
 
 export interface BucketDeps extends NodeContext {
   readonly propose: Propose;
+  readonly createConsistentBucket: BucketCreations["create"];
   /** Calls `done` when every live node has installed the epoch, or on timeout. */
   waitForEpoch(epoch: number, done: () => void): void;
 }
 
-export type BucketSettings = Pick<RingState, "epoch" | "buckets">;
+export interface BucketSettings {
+  readonly epoch: number;
+  readonly buckets: readonly BucketRecord[];
+}
 
 export function changeBucket(
   apply: (state: RingState, update: BucketUpdate) => RingState | Failed,
@@ -30,11 +35,20 @@ export function changeBucket(
         if ("kind" in outcome) answer(outcome);
         else deps.waitForEpoch(outcome.epoch, () => answer(bucketSettingsOf(outcome)));
       };
-      const home = deps.ring().dcOf(deps.self) ?? "";
-      const consistency = args["consistent"] === true ? { home, isPending: false } : undefined;
-      deps.propose(now, (state) => apply(state, { ...update, consistency }), done, deadlineMs);
+      deps.propose(now, (state) => apply(state, update), done, deadlineMs);
     }
   };
+}
+
+export function handleCreateBucket(deps: BucketDeps, request: AdminRequest<BucketSettings>): void {
+  const { now, deadlineMs, args, answer } = request;
+  const update = parseBucketUpdate(args);
+  if ("kind" in update || !update.consistent) changeBucket(createBucket)(deps, request);
+  else {
+    deps.createConsistentBucket(now, update, deadlineMs, (outcome) =>
+      answer("kind" in outcome ? outcome : bucketSettingsOf(outcome)),
+    );
+  }
 }
 
 /** Removes only the settings. The client deletes the keys (client/drop-bucket.ts). */
@@ -43,12 +57,13 @@ export function dropBucket(deps: BucketDeps, request: AdminRequest<BucketSetting
   else changeBucket(removeBucket)(deps, request);
 }
 
-export function bucketSettingsOf({ epoch, buckets }: RingState): BucketSettings {
-  return { epoch, buckets };
+export function bucketSettingsOf(state: RingState): BucketSettings {
+  return { epoch: state.epoch, buckets: bucketRecordsOf(state) };
 }
 
 /** Parses bucket arguments and checks their types. ring/bucket-changes.ts checks the ranges. */
-function parseBucketUpdate({ name, r, w, resolver, ttlMs }: AdminArguments): BucketUpdate | Failed {
+function parseBucketUpdate(args: AdminArguments): BucketUpdate | Failed {
+  const { name, r, w, resolver, ttlMs, consistent, home } = args;
   const invalid = (why: string): Failed => failed("INVALID_ARGUMENT", why);
   if (typeof name !== "string") return invalid("a bucket name is required");
   const problem = validateBucketName(name);
@@ -56,8 +71,13 @@ function parseBucketUpdate({ name, r, w, resolver, ttlMs }: AdminArguments): Buc
   if (!isOptionalNumber(r) || !isOptionalNumber(w) || !isOptionalNumber(ttlMs)) {
     return invalid("bucket properties r, w and ttlMs must be numbers");
   }
+  if (consistent !== undefined && typeof consistent !== "boolean")
+    return invalid("bucket property consistent must be true or false");
+  if (home !== undefined && typeof home !== "string")
+    return invalid("bucket property home must be the name of a data centre");
   const known = resolverNames.find((one) => one === resolver);
-  if (resolver === undefined || known !== undefined) return { name, r, w, resolver: known, ttlMs };
+  if (resolver === undefined || known !== undefined)
+    return { name, r, w, resolver: known, ttlMs, consistent, home };
   return invalid(`resolver must be one of ${resolverNames.join(", ")}`);
 }
 

@@ -5,11 +5,17 @@
 
 import { failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
-import { createBucket, setBucket } from "../ring/bucket-changes.ts";
+import { setBucket } from "../ring/bucket-changes.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
 import type { ActivityReply } from "./activity.ts";
 import type { BucketListing } from "./bucket-listing.ts";
-import { type BucketSettings, bucketSettingsOf, changeBucket, dropBucket } from "./buckets.ts";
+import {
+  type BucketSettings,
+  bucketSettingsOf,
+  changeBucket,
+  dropBucket,
+  handleCreateBucket,
+} from "./buckets.ts";
 import { handleBindCertificate } from "./certificates.ts";
 import { checkpointReply, parseCheckpointArguments } from "./checkpoint.ts";
 import { type AdminCommandEntry, local, serverCommand, survey } from "./command-entry.ts";
@@ -183,7 +189,7 @@ const adminCommands = {
       else request.answer(bucketSettingsOf(deps.ring().state));
     },
   },
-  "bucket-create": { role: "admin", audit: true, run: changeBucket(createBucket) },
+  "bucket-create": { role: "admin", audit: true, run: handleCreateBucket },
   "bucket-set": { role: "admin", audit: true, run: changeBucket(setBucket) },
   "bucket-drop": {
     role: "admin",

@@ -65,6 +65,11 @@ interface QuestionTypes {
   scrub: [{ readonly action: ScrubAction }, ScrubReport];
   buckets: [BucketsQuestion, BucketsReport];
   "bucket-sizes": [BucketSizesQuestion, BucketSizesReport];
+  /** Looks for an unexpired value of a bucket that became pending in `epoch`. */
+  "bucket-value": [
+    { readonly bucket: string; readonly epoch: number; readonly place: "hints" | "data" },
+    { readonly hasValue: boolean },
+  ];
   activity: [ActivityQuestion, ActivityReport];
   /** `compact` starts a full compaction before the report. */
   storage: [{ readonly compact: boolean }, StorageReport];
@@ -155,6 +160,19 @@ export const questions: {
       isObject(value) &&
       isNonNegativeNumber(value["partitions"]) &&
       isListOf(value["buckets"], isBucketSize),
+  },
+  "bucket-value": {
+    isValid: ({ bucket, epoch, place }) =>
+      isBucket(bucket) && isNonNegativeNumber(epoch) && (place === "hints" || place === "data"),
+    answer: (deps, { bucket, epoch, place }, reply) =>
+      // With an older ring, this node could accept a write after it has answered.
+      deps.replyAtEpoch(epoch, (reached) => {
+        if (reached.epoch < epoch) return reply(null);
+        const partitions = deps.ring().heldPartitions();
+        const now = deps.wallTime(deps.now());
+        deps.effects.store({ kind: "find-value", bucket, place, partitions, now }, reply);
+      }),
+    isAnswer: (value) => isObject(value) && typeof value["hasValue"] === "boolean",
   },
   activity: {
     isValid: ({ lastMs }) => lastMs === undefined || isNonNegativeNumber(lastMs),

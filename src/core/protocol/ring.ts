@@ -8,10 +8,11 @@ import { bucketsMax, membersMax, stagedChangesMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import { resolverNames } from "../ring/buckets.ts";
 import type {
-  BucketRecord,
+  Consistency,
   Member,
   MemberCertificate,
   Move,
+  RingBucket,
   RingState,
   StagedChange,
 } from "../ring/ring-state.ts";
@@ -58,7 +59,11 @@ export function writeConsistency(writer: WireWriter, { buckets }: RingState): vo
     if (consistency === undefined) return;
     writer.varint(index);
     writer.text(consistency.home);
-    writer.u8(Number(consistency.isPending));
+    const { pending } = consistency;
+    writer.varint(pending?.epoch ?? 0);
+    if (pending === undefined) return;
+    writer.varint(pending.ttlMs);
+    writer.u8(Number(pending.hadRecord));
   });
 }
 
@@ -68,11 +73,18 @@ export function readConsistency(reader: WireReader, { buckets }: RingState): voi
   for (let left = reader.count(3, bucketsMax); left > 0; left--) {
     const index = reader.varint();
     if (index <= previous || index >= buckets.length) reader.fail(`invalid bucket index ${index}`);
-    const consistency = { home: reader.text(), isPending: reader.u8Below(2, "pending flag") === 1 };
-    Object.assign(buckets[index]!, { consistency });
+    Object.assign(buckets[index]!, { consistency: readBucketConsistency(reader) });
     previous = index;
   }
   if (previous < 0) reader.fail("the list of consistent buckets is empty");
+}
+
+function readBucketConsistency(reader: WireReader): Consistency {
+  const home = reader.text();
+  const epoch = reader.varint();
+  if (epoch === 0) return { home };
+  const ttlMs = reader.varint();
+  return { home, pending: { epoch, ttlMs, hadRecord: reader.u8Below(2, "record flag") === 1 } };
 }
 
 /** Caches each ring's canonical encoding, since a ring is saved and sent to every connection. */
@@ -156,7 +168,7 @@ function readRingFields(reader: WireReader): RingState {
   return { clusterId, generation, epoch, n, members, owners, moves, buckets, staged };
 }
 
-function readBucket(reader: WireReader): BucketRecord {
+function readBucket(reader: WireReader): RingBucket {
   const name = reader.text();
   const r = reader.varint();
   const w = reader.varint();

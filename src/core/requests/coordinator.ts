@@ -15,6 +15,7 @@ import {
   type ResultCallback,
 } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import type { Consistency } from "../ring/ring-state.ts";
 import { ForwardReceiver, PendingForward } from "./forward.ts";
@@ -226,8 +227,7 @@ export class Coordinator {
         ? checkOrdinaryUpdate(given, requestDefaultsOf(this.#deps, bucket).resolver)
         : toConsistentCommand(given);
     if (command.kind === "failed") answer(command);
-    else if (consistency?.isPending)
-      answer(failed("NOT_READY", `bucket ${JSON.stringify(bucket)} is being created; retry`));
+    else if (consistency?.pending) answer(bucketPending(bucket));
     else {
       const queues = consistency === undefined ? this.#ordinaryUpdates : leader;
       const route = { probes, home: consistency?.home, mayForward, queues };

@@ -3,10 +3,10 @@
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
 import { hasOwnToken, type Key } from "../base/key.ts";
-import type { BucketResolver } from "../ring/ring-state.ts";
+import type { BucketResolver, Consistency } from "../ring/ring-state.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
-import { withoutHidden } from "./visible.ts";
+import { withOneValue, withoutHidden } from "./visible.ts";
 
 export interface ReplicaPage {
   readonly entries: readonly Entry[];
@@ -20,6 +20,8 @@ export interface MergePagesOptions {
   /** The order of the entries in each page. */
   order(a: Key, b: Key): number;
   resolverOf(bucket: string): BucketResolver;
+  /** Default: none. */
+  readonly consistentBuckets?: ReadonlyMap<string, Consistency>;
   /** Default: every key is wanted. */
   isWanted?(key: Key): boolean;
   readonly limit: number;
@@ -59,6 +61,8 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       versions = merge(versions, all[at]!.versions);
     }
     last = key;
+    const consistency = options.consistentBuckets?.get(key.bucket);
+    if (consistency && !consistency.pending) versions = withOneValue(versions);
     const visible = withoutHidden(versions, { now, resolver });
     if (visible.siblings.length > 0 && options.isWanted?.(key) !== false && hasOwnToken(key))
       merged.push({ key, versions: options.keysOnly ? noVersions : visible });

@@ -11,7 +11,9 @@ import type { ExpiringValue, PutCommand, Result, ResultCallback } from "../comma
 import type { StoreOutcome } from "../events.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { bucketPending } from "../ring/bucket-changes.ts";
 import { unionOf } from "../ring/check-ring.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { type CausalContext, type Change, emptyContext } from "../versions/versions.ts";
 import {
   PendingCommand,
@@ -56,6 +58,11 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const placement = placements.placeWrite(ring, partition, strict);
     const [local] = placement.writes;
     if (local === undefined) return now;
+    // The bucket became consistent after the write was admitted, as during the read of a set.
+    if (consistentBucketsOf(ring.state).has(key.bucket)) {
+      this.#fail(bucketPending(key.bucket));
+      return now;
+    }
     this.#replicas = new WriteReplicas(this.deps, local, {
       id: this.id,
       key,

@@ -10,6 +10,7 @@ import type { Key } from "../base/key.ts";
 import { pageKeysMax } from "../base/limits.ts";
 import type { CommandOf } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
 import { type PagePlan, type PageReply, type PageSource, PendingPage } from "./pending-page.ts";
 import { requestDefaultsOf } from "./pending-request.ts";
@@ -55,7 +56,9 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const { bucket, limit, keysOnly, reverse } = this.command;
     const { resolver } = requestDefaultsOf(this.deps, bucket);
     const order = (a: Key, b: Key): number => compare(a.bytes, b.bytes) * (reverse ? -1 : 1);
-    return mergePages(pages, { order, limit, keysOnly, now, resolverOf: () => resolver });
+    const consistentBuckets = consistentBucketsOf(this.deps.ring().state);
+    const resolverOf = () => resolver;
+    return mergePages(pages, { order, limit, keysOnly, now, resolverOf, consistentBuckets });
   }
 
   protected override earlyFailure(

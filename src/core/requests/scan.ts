@@ -5,6 +5,7 @@ import { pageKeysMax } from "../base/limits.ts";
 import { matchesFilter, type ScanFilter } from "../base/scan-filter.ts";
 import type { CommandOf } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
 import { compareKeys, type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
 import { type PagePlan, type PageReply, PendingPage } from "./pending-page.ts";
@@ -60,6 +61,7 @@ export class PendingScan extends PendingPage<ScanCommand> {
     return mergePages(pages, {
       order: compareKeys,
       resolverOf: (bucket) => requestDefaultsOf(this.deps, bucket).resolver,
+      consistentBuckets: consistentBucketsOf(this.deps.ring().state),
       isWanted: (key) => matchesFilter(key, filter),
       limit: this.command.limit,
       keysOnly: filter.keysOnly,
@@ -76,6 +78,7 @@ export class PendingScan extends PendingPage<ScanCommand> {
   #readQuorum(): number {
     const { r } = requestDefaultsOf(this.deps, this.command.bucket);
     if (!this.command.allBuckets) return r;
-    return Math.max(r, ...this.deps.ring().state.buckets.map((bucket) => bucket.r));
+    const { buckets, n } = this.deps.ring().state;
+    return Math.max(r, ...buckets.map((bucket) => (bucket.consistency ? (n >> 1) + 1 : bucket.r)));
   }
 }

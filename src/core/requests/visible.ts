@@ -3,7 +3,8 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { ResultOf } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
-import { isLaterSibling } from "../versions/last-write-wins.ts";
+import { isBallot, stampOf } from "../versions/ballots.ts";
+import { isLaterSibling, oldestFirst } from "../versions/last-write-wins.ts";
 import { counterOf } from "../versions/vector.ts";
 import {
   compareDots,
@@ -55,6 +56,19 @@ export function withoutHidden(versions: Versions, options: VisibilityOptions): V
     .map(({ dot }) => dot)
     .filter(({ actor, counter }) => counterOf(vector, actor) < counter);
   return { vector, dots: [...dots, ...hiddenDots].sort(compareDots), operations, siblings };
+}
+
+/**
+ * Keeps the value that a get of a consistent key would return. The key can also hold ordinary
+ * writes, from a node that was unreachable when the bucket was created (consistent/register.ts).
+ */
+export function withOneValue(versions: Versions): Versions {
+  const { siblings } = versions;
+  if (siblings.every(({ dot }) => isBallot(dot.actor))) return versions;
+  const kept = stampOf(versions)
+    ? siblings.filter(({ dot }) => isBallot(dot.actor))
+    : oldestFirst(siblings).slice(-1);
+  return { ...versions, siblings: kept };
 }
 
 function visibleSiblings(

@@ -5,7 +5,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax, bucketsMax, ttlMsMax } from "../base/limits.ts";
 import { findBucket, resolverNames, validateBucketName } from "./buckets.ts";
-import type { BucketRecord, BucketResolver, Consistency, RingState } from "./ring-state.ts";
+import type { BucketResolver, RingBucket, RingState } from "./ring-state.ts";
 
 /** Omitted properties keep their current value, or the default for a new bucket. */
 export interface BucketUpdate {
@@ -14,26 +14,23 @@ export interface BucketUpdate {
   readonly w?: number | undefined;
   readonly resolver?: BucketResolver | undefined;
   readonly ttlMs?: number | undefined;
-  readonly consistency?: Consistency | undefined;
+  readonly consistent?: boolean | undefined;
+  readonly home?: string | undefined;
 }
 
 export const bucketDefaults = { r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
 
-/** Idempotent. Fails with `BUCKET_EXISTS` if the bucket exists with different properties. */
+/** Creates an ordinary bucket. Idempotent, but fails if the bucket has different properties. */
 export function createBucket(state: RingState, update: BucketUpdate): RingState | Failed {
-  const { name, consistency } = update;
-  const record = applyUpdate(
-    { name, ...bucketDefaults, ...(consistency && { consistency }) },
-    update,
-  );
+  if (update.home !== undefined)
+    return failed("INVALID_ARGUMENT", "only a consistent bucket has a home data centre");
+  const record = applyUpdate({ name: update.name, ...bucketDefaults }, update);
   const error = validateBucket(state, record);
   if (error !== undefined) return error;
   const existing = findBucket(state, update.name);
-  if (existing !== undefined) {
-    if (hasSameProperties(existing, record)) return state;
-    const problem = `bucket ${JSON.stringify(update.name)} already exists`;
-    return failed("BUCKET_EXISTS", `${problem} with ${formatProperties(existing)}`);
-  }
+  if (existing?.consistency?.pending) return bucketPending(update.name);
+  if (existing !== undefined)
+    return hasSameProperties(existing, record) ? state : bucketExists(existing);
   if (state.buckets.length >= bucketsMax) {
     return failed("INVALID_ARGUMENT", `the cluster has reached the limit of ${bucketsMax} buckets`);
   }
@@ -46,6 +43,13 @@ export function setBucket(state: RingState, update: BucketUpdate): RingState | F
     const name = JSON.stringify(update.name.slice(0, bucketBytesMax));
     return failed("BUCKET_UNKNOWN", `bucket ${name} does not exist; create it first`);
   }
+  const { consistency } = existing;
+  if (consistency?.pending) return bucketPending(update.name);
+  const { consistent = consistency !== undefined, home = consistency?.home } = update;
+  if (consistent !== (consistency !== undefined) || home !== consistency?.home) {
+    const problem = "consistent and home are set when a bucket is created";
+    return failed("INVALID_ARGUMENT", `${problem}; drop the bucket and create it again`);
+  }
   const record = applyUpdate(existing, update);
   const error = validateBucket(state, record);
   if (error !== undefined) return error;
@@ -53,21 +57,34 @@ export function setBucket(state: RingState, update: BucketUpdate): RingState | F
 }
 
 /** Removes the bucket's record, if it has one. Its keys are not affected. */
-export function removeBucket(state: RingState, { name }: BucketUpdate): RingState {
+export function removeBucket(state: RingState, { name }: { readonly name: string }): RingState {
   if (findBucket(state, name) === undefined) return state;
   const buckets = state.buckets.filter((bucket) => bucket.name !== name);
   return { ...state, epoch: state.epoch + 1, buckets };
 }
 
-function applyUpdate(record: BucketRecord, update: BucketUpdate): BucketRecord {
+export function bucketExists(existing: RingBucket): Failed {
+  const problem = `bucket ${JSON.stringify(existing.name)} already exists`;
+  return failed("BUCKET_EXISTS", `${problem} with ${formatProperties(existing)}`);
+}
+
+export function bucketPending(name: string): Failed {
+  return failed("NOT_READY", `bucket ${JSON.stringify(name)} is being created; retry`);
+}
+
+function applyUpdate(record: RingBucket, update: BucketUpdate): RingBucket {
   const { r = record.r, w = record.w, resolver = record.resolver, ttlMs = record.ttlMs } = update;
   return { ...record, r, w, resolver, ttlMs };
 }
 
-function validateBucket({ n }: RingState, record: BucketRecord): Failed | undefined {
+export function validateBucket({ n }: RingState, record: RingBucket): Failed | undefined {
   const { name, resolver, ttlMs } = record;
   const problem = validateBucketName(name);
   if (problem !== undefined) return failed("INVALID_ARGUMENT", problem);
+  if (record.consistency && (record.r !== 0 || record.w !== 0 || resolver !== "siblings")) {
+    const reason = "a consistent bucket always uses a majority and has no siblings";
+    return failed("INVALID_ARGUMENT", `${reason}; omit r, w and resolver`);
+  }
   for (const quorum of ["r", "w"] as const) {
     const value = record[quorum];
     if (Number.isInteger(value) && value >= 0 && value <= n) continue;
@@ -83,16 +100,17 @@ function validateBucket({ n }: RingState, record: BucketRecord): Failed | undefi
   return failed("TTL_INVALID", `bucket TTL must be ${bounds}, got ${ttlMs}`);
 }
 
-function withBucket(state: RingState, record: BucketRecord): RingState {
+export function withBucket(state: RingState, record: RingBucket): RingState {
   const others = state.buckets.filter(({ name }) => name !== record.name);
   const buckets = [...others, record].sort((a, b) => (a.name < b.name ? -1 : 1));
   return { ...state, epoch: state.epoch + 1, buckets };
 }
 
-function hasSameProperties(a: BucketRecord, b: BucketRecord): boolean {
+function hasSameProperties(a: RingBucket, b: RingBucket): boolean {
   return formatProperties(a) === formatProperties(b);
 }
 
-function formatProperties({ r, w, resolver, ttlMs }: BucketRecord): string {
+function formatProperties({ r, w, resolver, ttlMs, consistency }: RingBucket): string {
+  if (consistency) return `consistent true, home ${consistency.home}, ttl ${ttlMs} ms`;
   return `r ${r}, w ${w}, resolver ${resolver}, ttl ${ttlMs} ms`;
 }

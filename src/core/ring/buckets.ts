@@ -1,15 +1,15 @@
 /** Bucket lookup and name validation. */
 import { bucketBytesMax } from "../base/limits.ts";
-import type { BucketRecord, BucketResolver, RingState } from "./ring-state.ts";
+import type { BucketRecord, BucketResolver, RingBucket, RingState } from "./ring-state.ts";
 
 /** Do not reorder: a resolver is encoded as its index in this list, on the wire and on disk. */
 export const resolverNames: readonly BucketResolver[] = ["siblings", "lww", "union", "counter"];
 
 /** Finds a bucket's record by binary search. Only explicitly created buckets have a record. */
-export function findBucket(
-  { buckets }: Pick<RingState, "buckets">,
+export function findBucket<Bucket extends BucketRecord | RingBucket>(
+  { buckets }: { readonly buckets: readonly Bucket[] },
   name: string,
-): BucketRecord | undefined {
+): Bucket | undefined {
   let low = 0;
   let high = name === "" ? 0 : buckets.length;
   while (low < high) {
@@ -20,6 +20,15 @@ export function findBucket(
     else high = middle;
   }
   return undefined;
+}
+
+/** Returns the records that users see. A pending bucket appears as it was before. */
+export function bucketRecordsOf({ buckets }: Pick<RingState, "buckets">): BucketRecord[] {
+  return buckets.flatMap(({ consistency, ...record }): BucketRecord[] => {
+    if (consistency === undefined) return [record];
+    if (consistency.pending) return consistency.pending.hadRecord ? [record] : [];
+    return [{ ...record, consistent: true, home: consistency.home }];
+  });
 }
 
 /** Returns an error message, or undefined if the name is valid. */

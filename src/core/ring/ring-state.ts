@@ -52,14 +52,29 @@ export interface BucketRecord {
   /** Default TTL of writes in milliseconds; 0 means no expiry. */
   readonly ttlMs: number;
   /** Present if every operation on a key of the bucket is linearizable. */
+  readonly consistent?: true;
+  /** The data centre whose nodes lead the keys of a consistent bucket. */
+  readonly home?: string;
+}
+
+/** A bucket as the ring stores it. */
+export interface RingBucket extends Omit<BucketRecord, "consistent" | "home"> {
+  /** Present if the bucket is consistent, or is about to be. */
   readonly consistency?: Consistency;
 }
 
 export interface Consistency {
   /** The data centre whose owners lead the keys. The others hold asynchronous copies. */
   readonly home: string;
-  /** True while the bucket is being created. It then refuses all requests. */
-  readonly isPending: boolean;
+  /** Present while the bucket is being created. It then refuses all reads and writes of keys. */
+  readonly pending?: {
+    /** The epoch in which the bucket became pending. */
+    readonly epoch: number;
+    /** The TTL that the bucket will have. */
+    readonly ttlMs: number;
+    /** Whether the record stays if the creation fails. */
+    readonly hadRecord: boolean;
+  };
 }
 
 export type BucketResolver = "siblings" | "lww" | "union" | "counter";
@@ -89,7 +104,7 @@ export interface RingState {
    */
   readonly moves: readonly Move[];
   /** The buckets that have been created, sorted by name. */
-  readonly buckets: readonly BucketRecord[];
+  readonly buckets: readonly RingBucket[];
   /** Uncommitted membership changes, oldest first. */
   readonly staged: readonly StagedChange[];
   /** The protocol version that every member supports. Absent means 1. It never decreases. */

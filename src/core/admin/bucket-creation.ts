@@ -1,0 +1,177 @@
+/**
+ * Creates consistent buckets. Only a bucket without data qualifies, so a creation must exclude
+ * ordinary writes:
+ *
+ * 1. An epoch makes the bucket pending. A node with that epoch refuses the bucket's writes.
+ * 2. Each member waits for the epoch and for its earlier writes, then looks for a value.
+ * 3. A second epoch makes the bucket consistent, or restores its earlier state.
+ *
+ * Fewer members than a write quorum may be unreachable, because every acknowledged write is then on
+ * a member that answered. Any voter can run steps 2 and 3, and does so if the creator has failed.
+ */
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import { votersOf } from "../consensus/proposer.ts";
+import type { NodeContext, Propose, RingCallback } from "../node-context.ts";
+import type { BucketUpdate } from "../ring/bucket-changes.ts";
+import { findBucket } from "../ring/buckets.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { beginCreation, endCreation } from "../ring/pending-buckets.ts";
+import type { RingState } from "../ring/ring-state.ts";
+import type { Surveys } from "./survey.ts";
+
+export interface BucketCreationDeps extends NodeContext {
+  /** The default write quorum. */
+  readonly w: number;
+  readonly propose: Propose;
+  readonly surveys: Surveys;
+  /** Calls `done` when every live node has installed the epoch, or on timeout. */
+  waitForEpoch(epoch: number, done: () => void): void;
+}
+
+/** Identical requests share one creation, which saves an epoch and two surveys for each. */
+interface Creation {
+  readonly update: BucketUpdate;
+  waiters: { readonly deadlineAt: Millis; readonly done: RingCallback }[];
+}
+
+/** Receives the reason why the bucket cannot become consistent, if there is one. */
+type CheckCallback = (refusal: Failed | undefined) => void;
+
+const tuning = {
+  /** A frozen member counts as unreachable after this time. */
+  surveyMs: 1_500,
+  proposalMs: 5_000,
+  /** The first voter takes over a bucket that has been pending for this long. */
+  takeoverMs: 5_000,
+  takeoverMsPerVoter: 500,
+  /** The part of a request's timeout after which it is answered. */
+  deadlineFraction: 0.9,
+} as const;
+
+export class BucketCreations {
+  readonly #deps: BucketCreationDeps;
+  readonly #creations = new Map<string, Creation>();
+  /** When to take over each pending bucket, by the epoch in which it became pending. */
+  #takeoverAt = new Map<number, Millis>();
+  #now: Millis = 0;
+
+  constructor(deps: BucketCreationDeps) {
+    this.#deps = deps;
+  }
+
+  create(now: Millis, update: BucketUpdate, timeoutMs: Millis, done: RingCallback): void {
+    this.#now = now;
+    const id = JSON.stringify(update);
+    const creation = this.#creations.get(id) ?? { update, waiters: [] };
+    creation.waiters.push({ deadlineAt: now + tuning.deadlineFraction * timeoutMs, done });
+    if (this.#creations.has(id)) return;
+    this.#creations.set(id, creation);
+    this.#begin(creation, (outcome) => {
+      this.#creations.delete(id);
+      for (const waiter of creation.waiters) waiter.done(outcome);
+    });
+  }
+
+  tick(now: Millis): void {
+    this.#now = now;
+    for (const creation of this.#creations.values()) this.#expireWaiters(creation);
+    const { state, self } = this.#deps.ring();
+    const rank = votersOf(state).indexOf(self);
+    const buckets = consistentBucketsOf(state);
+    if (rank < 0 || buckets.size === 0) return;
+    const delayMs = tuning.takeoverMs + rank * tuning.takeoverMsPerVoter;
+    const earlier = this.#takeoverAt;
+    this.#takeoverAt = new Map();
+    for (const [name, { pending }] of buckets) {
+      if (pending === undefined) continue;
+      const at = earlier.get(pending.epoch) ?? now + delayMs;
+      this.#takeoverAt.set(pending.epoch, now < at ? at : now + delayMs);
+      // Ignore the outcome: if the bucket stays pending, a later tick tries again.
+      if (now >= at) this.#finish(name, pending.epoch, () => {});
+    }
+  }
+
+  #expireWaiters(creation: Creation): void {
+    const expired = creation.waiters.filter(({ deadlineAt }) => this.#now >= deadlineAt);
+    if (expired.length === 0) return;
+    creation.waiters = creation.waiters.filter((waiter) => !expired.includes(waiter));
+    const problem = `bucket ${JSON.stringify(creation.update.name)} was not created in time`;
+    const message = `${problem}; check that a majority of the nodes is up, and create it again`;
+    for (const { done } of expired)
+      done(failed("QUORUM_UNAVAILABLE", message, { applied: "maybe" }));
+  }
+
+  #begin(creation: Creation, done: RingCallback): void {
+    const { propose, ring, self, waitForEpoch } = this.#deps;
+    const { update } = creation;
+    const home = ring().dcOf(self) ?? "";
+    const onBegun: RingCallback = (state) => {
+      if ("kind" in state) return done(state);
+      const pending = findBucket(state, update.name)?.consistency?.pending;
+      if (pending === undefined) return waitForEpoch(state.epoch, () => done(state));
+      this.#finish(update.name, pending.epoch, (failure) => {
+        if (failure !== undefined) done(failure);
+        // The bucket may have the properties of another request, so compare them.
+        else if (creation.waiters.length > 0) this.#begin(creation, done);
+        else done(ring().state);
+      });
+    };
+    propose(this.#now, (state) => beginCreation(state, update, home), onBegun, tuning.proposalMs);
+  }
+
+  /** Ends the creation that began in `epoch`. Reports no failure if another node completed it. */
+  #finish(name: string, epoch: number, done: CheckCallback): void {
+    const { propose, waitForEpoch } = this.#deps;
+    this.#check(name, epoch, (refusal) => {
+      const change = (state: RingState): RingState =>
+        endCreation(state, { name, epoch, isEmpty: refusal === undefined });
+      const onEnded: RingCallback = (state) => {
+        if ("kind" in state) return done({ ...state, applied: "maybe" });
+        const consistency = findBucket(state, name)?.consistency;
+        if (refusal === undefined || (consistency && !consistency.pending)) done(undefined);
+        else waitForEpoch(state.epoch, () => done(refusal));
+      };
+      propose(this.#now, change, onEnded, tuning.proposalMs);
+    });
+  }
+
+  /** Checks hints before data, so that it finds a hint that is delivered during the check. */
+  #check(bucket: string, epoch: number, done: CheckCallback): void {
+    const { ring, surveys } = this.#deps;
+    const { state } = ring();
+    const w = findBucket(state, bucket)?.w || this.#deps.w;
+    const members = state.members.filter(
+      (one) => one.state === "member" || one.state === "leaving",
+    );
+    const ask = (place: "hints" | "data", nodes: readonly NodeId[], next: typeof askForData) => {
+      const question = { ask: "bucket-value", bucket, epoch, place } as const;
+      const onAnswers = (answers: ReadonlyMap<NodeId, { readonly hasValue: boolean }>): void => {
+        const holder = nodes.find((node) => answers.get(node)?.hasValue);
+        const silent = members.map(({ id }) => id).filter((node) => !answers.has(node));
+        if (holder !== undefined) done(notEmptyError(bucket, holder, place));
+        else if (silent.length >= w) done(unreachableError(bucket, silent, w));
+        else next([...answers.keys()]);
+      };
+      if (!surveys.ask(this.#now, question, tuning.surveyMs, onAnswers, nodes))
+        done(failed("OVERLOADED", "too many admin commands are running; try again later"));
+    };
+    const askForData = (nodes: readonly NodeId[]): void =>
+      ask("data", nodes, () => done(undefined));
+    const ids = members.map(({ id }) => id);
+    ask("hints", ids, askForData);
+  }
+}
+
+function notEmptyError(bucket: string, node: NodeId, place: "hints" | "data"): Failed {
+  const problem = `bucket ${JSON.stringify(bucket)} has ${place} on node ${node}`;
+  const rule = "only a bucket without data can become consistent";
+  return failed("BUCKET_EXISTS", `${problem}, and ${rule}; drop it first, or use another name`);
+}
+
+function unreachableError(bucket: string, nodes: readonly NodeId[], w: number): Failed {
+  const problem = `cannot check that bucket ${JSON.stringify(bucket)} has no data`;
+  const cause = `no reply from ${nodes.map((node) => `node ${node}`).join(", ")}`;
+  const remedy = `with w=${w}, at most ${w - 1} may be down`;
+  return failed("QUORUM_UNAVAILABLE", `${problem}: ${cause}; ${remedy}`);
+}
