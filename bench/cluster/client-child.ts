@@ -15,11 +15,15 @@ import {
   type ClientResult,
   type ClusterMeasurement,
   type ClusterRow,
+  type ClusterWorkload,
+  isUpdateWorkload,
   keysPerBatch,
+  type UpdateWorkload,
 } from "./plan.ts";
 import { loopbackBytes, readProcessUsage } from "./process-usage.ts";
 import type { StoreClient } from "./store.ts";
 import { getStore } from "./stores/all.ts";
+import { createUpdateWorkload, type Workload } from "./update-workloads.ts";
 
 const preloadConcurrency = 64;
 /** Keeps a preload batch under etcd's request limit of 1.5 MiB. */
@@ -34,9 +38,11 @@ runChildTask(async (plan: ClientPlan) => {
   await preloadKeys(client, plan, values);
   for (const row of rows) {
     try {
-      const load = createWorkload(plan, row, { client, values });
-      if (plan.warmUpSeconds > 0) await load(plan.warmUpSeconds);
-      const measurement = await measure(plan, client, () => load(plan.seconds));
+      const { run, verify } = await createWorkload(plan, row, { client, values });
+      if (plan.warmUpSeconds > 0) await run(plan.warmUpSeconds);
+      const measurement = await measure(plan, client, () => run(plan.seconds));
+      // Failed requests already invalidate the row, and leave the stored result uncertain.
+      if (measurement.failures === 0) await verify?.();
       await sendToParent<ClientResult>({ ...row, measurement });
     } catch (error) {
       const failure = error instanceof Error ? error.message : String(error);
@@ -81,13 +87,24 @@ interface WorkloadDeps {
   readonly values: ValuePool;
 }
 
-function createWorkload(
+async function createWorkload(
   plan: ClientPlan,
   { workload, callers }: ClusterRow,
   { client, values }: WorkloadDeps,
-): (seconds: number) => Promise<LoadResult> {
+): Promise<Workload> {
+  const random = new Xorshift32(7 * plan.round + callers);
+  if (!isUpdateWorkload(workload))
+    return { run: createLoad(plan, { workload, callers }, { client, values, random }) };
+  const updates = client.updates!;
+  return createUpdateWorkload(workload, { updates, values, random, n: plan.n, callers });
+}
+
+function createLoad(
+  plan: ClientPlan,
+  { workload, callers }: ClusterRow & { workload: Exclude<ClusterWorkload, UpdateWorkload> },
+  { client, values, random }: WorkloadDeps & { readonly random: Xorshift32 },
+): Workload["run"] {
   const { n, valueBytes, rate, round } = plan;
-  const random = new Xorshift32(7 * round + callers);
   let version = 0;
   const write = (index: number, caller: number): unknown =>
     client.write({ index, caller }, values.valueAt(index, ++version));

@@ -54,8 +54,8 @@ bench cluster [PART…]  benchmark local clusters (default: every part except pr
   faults               latency under: routing, frozen, killed, joining, leaving,
                        exchange (anti-entropy), compaction
 
---stores a,b           any of ${storeNames.slice(0, 5).join(", ")},
-                       ${storeNames.slice(5).join(", ")}
+--stores a,b           any of ${storeNames.slice(0, 4).join(", ")},
+                       ${storeNames.slice(4).join(", ")}
                        (default: all that are installed)
 --baseline D           also run each selected Everwrite store with the build in package
                        directory D, as baseline and baseline-sync

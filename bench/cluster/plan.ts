@@ -1,7 +1,16 @@
 /** Input and output of the client process, which benchmarks one store for one round. */
 import type { Percentiles } from "../lib/latency.ts";
 
-export const speedWorkloads = ["write", "putMany", "read", "read-one", "getMany"] as const;
+const updateWorkloads = ["set", "cas", "increment"] as const;
+export type UpdateWorkload = (typeof updateWorkloads)[number];
+export const speedWorkloads = [
+  "write",
+  "putMany",
+  "read",
+  "read-one",
+  "getMany",
+  ...updateWorkloads,
+] as const;
 export type ClusterWorkload = (typeof speedWorkloads)[number] | "paced";
 
 export const keysPerBatch = 100;
@@ -10,6 +19,10 @@ export const batchCallers = 8;
 
 export function isBatchWorkload(workload: ClusterWorkload): boolean {
   return workload === "putMany" || workload === "getMany";
+}
+
+export function isUpdateWorkload(workload: ClusterWorkload): workload is UpdateWorkload {
+  return updateWorkloads.some((name) => name === workload);
 }
 
 /** A workload at one concurrency level. Produces one row of the result table. */
@@ -69,5 +82,8 @@ export const workloadDescriptions: Readonly<Record<ClusterWorkload, string>> = {
   "read-one": "reads from one replica; same as read if the store has no read quorum",
   putMany: `overwrites of ${keysPerBatch} keys per call; rate and costs per key, latency per call`,
   getMany: `reads of ${keysPerBatch} keys per call; rate and costs per key, latency per call`,
+  set: "overwrites without a context or a condition",
+  cas: "overwrites on the condition that the key is at its last version",
+  increment: "increments of one key by all callers",
   paced: "50 % reads, 50 % writes at a fixed rate; latency from the scheduled start",
 };

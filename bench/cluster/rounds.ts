@@ -8,7 +8,13 @@ import { runChild } from "../lib/child-process.ts";
 import { withTempDirectory } from "../lib/cleanup.ts";
 import { rowLabel } from "../lib/measurement.ts";
 import type { BenchProgress } from "../lib/output.ts";
-import { type ClientPlan, type ClientResult, type ClusterRow, isBatchWorkload } from "./plan.ts";
+import {
+  type ClientPlan,
+  type ClientResult,
+  type ClusterRow,
+  isBatchWorkload,
+  isUpdateWorkload,
+} from "./plan.ts";
 import type { StoreAdapter } from "./store.ts";
 
 export interface RoundsOptions {
@@ -75,12 +81,13 @@ function estimateStoreSeconds(
 }
 
 function supportedRows(
-  { unsupportedWorkloads = [], supportsBatches }: StoreAdapter,
+  { unsupportedWorkloads = [], updateWorkloads = [], supportsBatches }: StoreAdapter,
   rows: readonly ClusterRow[],
 ): readonly ClusterRow[] {
-  return rows.filter(({ workload }) =>
-    isBatchWorkload(workload) ? supportsBatches : !unsupportedWorkloads.includes(workload),
-  );
+  return rows.filter(({ workload }) => {
+    if (isUpdateWorkload(workload)) return updateWorkloads.includes(workload);
+    return isBatchWorkload(workload) ? supportsBatches : !unsupportedWorkloads.includes(workload);
+  });
 }
 
 interface StoreRun {

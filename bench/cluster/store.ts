@@ -4,6 +4,7 @@
  * results with `valueLength`.
  */
 import type { DurabilityClass } from "../lib/measurement.ts";
+import type { UpdateWorkload } from "./plan.ts";
 
 export interface RunningStore {
   /** Client addresses as HOST:PORT. */
@@ -34,7 +35,23 @@ export interface StoreEntry {
   readonly value: Buffer;
 }
 
+export interface VersionedValue {
+  readonly value: Uint8Array | undefined;
+  readonly version?: string | undefined;
+}
+
+/** The calls of the update workloads. Keys are given by index. */
+export interface StoreUpdates {
+  set(index: number, value: Buffer): unknown;
+  readVersioned(indexes: readonly number[]): Promise<readonly VersionedValue[]>;
+  /** Returns the key's new version, or undefined if the key was not at `version`. */
+  compareAndSet?(index: number, value: Buffer, version: string): Promise<string | undefined>;
+  /** Adds 1 to a counter that all callers share, and returns its total. */
+  increment?(): Promise<number>;
+}
+
 export interface StoreClient {
+  readonly updates?: StoreUpdates;
   write(operation: StoreOperation, value: Buffer): unknown;
   /** Reads a key. `replicas` is the read quorum. A store without quorums ignores that argument. */
   read(operation: StoreOperation, replicas: number): unknown;
@@ -61,6 +78,8 @@ export interface StoreAdapter {
   readonly durability?: DurabilityClass | undefined;
   /** Whether the client has `writeMany` and `readMany`, which the batch workloads need. */
   readonly supportsBatches?: boolean;
+  /** The workloads for which the client's `updates` has the calls. */
+  readonly updateWorkloads?: readonly UpdateWorkload[];
   readonly unsupportedWorkloads?: readonly string[];
   /** Starts the servers, with their data in the empty `directory`. The caller removes it later. */
   start(directory: string, options: StoreStartOptions): Promise<RunningStore>;

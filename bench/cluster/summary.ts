@@ -101,6 +101,28 @@ const rateGoals: readonly RateGoal[] = [
     peerWorkload: "read",
     percentMin: 100,
   },
+  {
+    everwriteStore: "everwrite-consistent",
+    peer: "everwrite-sync",
+    workload: "set",
+    percentMin: 80,
+  },
+  {
+    everwriteStore: "everwrite-consistent",
+    peer: "everwrite-sync",
+    workload: "read",
+    percentMin: 80,
+  },
+  { everwriteStore: "everwrite-consistent", peer: "etcd", workload: "cas", percentMin: 400 },
+  ...["everwrite-sync", "everwrite-consistent"].map(
+    (store): RateGoal => ({
+      everwriteStore: store,
+      peer: store,
+      workload: "increment",
+      peerWorkload: "set",
+      percentMin: 100,
+    }),
+  ),
   { everwriteStore: "everwrite", peer: "baseline", workload: "write", percentMin: 100 },
   { everwriteStore: "everwrite", peer: "baseline", workload: "read", percentMin: 100 },
   { everwriteStore: "everwrite-sync", peer: "baseline-sync", workload: "write", percentMin: 100 },

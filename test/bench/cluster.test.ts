@@ -183,7 +183,12 @@ describe("rows", () => {
 
   test("Everwrite variants and baselines are recognized by name", () => {
     const names = allStores.map(({ name }: StoreAdapter) => name);
-    expect(names.filter(isEverwrite)).toEqual(["everwrite", "everwrite-sync", "everwrite-http"]);
+    expect(names.filter(isEverwrite)).toEqual([
+      "everwrite",
+      "everwrite-sync",
+      "everwrite-consistent",
+      "everwrite-http",
+    ]);
     expect(names.filter(isBaseline)).toEqual(["(ws)", "(ws-batched)"]);
   });
 });

@@ -11,12 +11,21 @@ interface EtcdModule {
 interface Connection {
   put(key: string): { value(value: Buffer): Promise<unknown> };
   get(key: string): { buffer(): Promise<Buffer | null> };
-  readonly kv: { txn(request: { success: object[] }): Promise<{ responses: TxnResponse[] }> };
+  readonly kv: { txn(request: { compare?: object[]; success: object[] }): Promise<TxnResult> };
   close(): void;
 }
 
-interface TxnResponse {
-  readonly response_range?: { readonly kvs: readonly { readonly value: Buffer }[] };
+interface TxnResult {
+  readonly header: { readonly revision: string };
+  readonly succeeded: boolean;
+  readonly responses: readonly {
+    readonly response_range?: { readonly kvs: readonly KeyValue[] };
+  }[];
+}
+
+interface KeyValue {
+  readonly value: Buffer;
+  readonly mod_revision: string;
 }
 
 const serverCount = 3;
@@ -33,14 +42,38 @@ export const etcdStore: StoreAdapter = {
   ...etcdServers,
   name: "etcd",
   package: "etcd3",
-  notes: [...etcdServers.notes, "a batch is one transaction"],
+  notes: [
+    ...etcdServers.notes,
+    "a batch is one transaction; cas is one that compares mod_revision",
+  ],
+  updateWorkloads: ["set", "cas"],
   supportsBatches: true,
   connect: async ({ endpoints, keys }): Promise<StoreClient> => {
     const { Etcd3 } = await loadPeer<EtcdModule>("etcd3");
     const hosts = endpoints.map((endpoint) => `http://${endpoint}`);
     const connection = new Etcd3({ hosts });
     const keyBytes = (index: number) => Buffer.from(keys[index] ?? "");
+    const readRanges = (indexes: readonly number[]) =>
+      connection.kv.txn({
+        success: indexes.map((index) => ({ request_range: { key: keyBytes(index) } })),
+      });
     return {
+      updates: {
+        set: (index, value) => connection.put(keys[index] ?? "").value(value),
+        readVersioned: async (indexes) =>
+          (await readRanges(indexes)).responses.map(({ response_range: range }) => ({
+            value: range?.kvs[0]?.value,
+            version: range?.kvs[0]?.mod_revision,
+          })),
+        compareAndSet: async (index, value, version) => {
+          const key = keyBytes(index);
+          const { succeeded, header } = await connection.kv.txn({
+            compare: [{ key, target: "Mod", result: "Equal", mod_revision: version }],
+            success: [{ request_put: { key, value } }],
+          });
+          return succeeded ? header.revision : undefined;
+        },
+      },
       // The put builder is a lazy thenable: it sends the request only when awaited.
       write: ({ index }, value) => connection.put(keys[index] ?? "").value(value),
       read: ({ index }) => connection.get(keys[index] ?? "").buffer(),
@@ -51,8 +84,7 @@ export const etcdStore: StoreAdapter = {
         return connection.kv.txn({ success });
       },
       readMany: async (indexes) => {
-        const success = indexes.map((index) => ({ request_range: { key: keyBytes(index) } }));
-        const { responses } = await connection.kv.txn({ success });
+        const { responses } = await readRanges(indexes);
         return responses.map((response) => response.response_range?.kvs[0]?.value);
       },
       valueLength: (answer) => (answer as Buffer | null)?.length ?? -1,

@@ -1,7 +1,14 @@
 /** Adapter for Everwrite: three `kvctl serve` processes with n = 3, r = 2 and w = 2. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type Client, type Context, connect, type Found } from "../../../src/index.ts";
+import {
+  type Bucket,
+  type Client,
+  type Context,
+  connect,
+  type Found,
+  type SetOptions,
+} from "../../../src/index.ts";
 import { fetchNodeStats, sumCounters } from "../node-stats.ts";
 import { type ServerProcess, startServer, stopAll } from "../servers.ts";
 import type {
@@ -10,6 +17,7 @@ import type {
   StoreConnectOptions,
   StoreEntry,
   StoreOperation,
+  StoreUpdates,
 } from "../store.ts";
 import { baselineBuild, currentBuild, type EverwriteBuild } from "./everwrite-build.ts";
 
@@ -38,7 +46,25 @@ const stablePollMs = 100;
 const contextReadConcurrency = 64;
 
 export const syncStore = createStore("everwrite-sync", "sync");
-export const everwriteStores: readonly StoreAdapter[] = [createStore("everwrite", "os"), syncStore];
+
+const consistentStore: StoreAdapter = {
+  ...syncStore,
+  name: "everwrite-consistent",
+  notes: ["a consistent bucket; write and putMany pass a context, which acts as a condition"],
+  unsupportedWorkloads: ["read-one"],
+  updateWorkloads: ["set", "cas", "increment"],
+  connect: async (request) => {
+    const client = await connect(request.endpoints);
+    await client.createBucket("bench", { consistent: true });
+    return new EverwriteClient(client, request, client.bucket("bench"));
+  },
+};
+
+export const everwriteStores: readonly StoreAdapter[] = [
+  createStore("everwrite", "os"),
+  syncStore,
+  consistentStore,
+];
 
 /** The `--baseline` counterpart of each Everwrite store, by that store's name. */
 export const baselineStores: ReadonlyMap<string, StoreAdapter> = new Map([
@@ -65,6 +91,7 @@ function createStore(name: string, durability: NodeDurability, build = currentBu
     name,
     durability: durability === "os" ? "os" : "power cut",
     supportsBatches: true,
+    updateWorkloads: build === currentBuild ? ["set", "increment"] : [],
     notes: [`durability ${durability}: a write is acknowledged once ${ackCondition}`],
     start: async (directory, { profiles }) => {
       const nodes = await spawnBenchCluster({ directory, nodes: 3, durability, profiles, build });
@@ -190,6 +217,7 @@ export async function connectEverwrite(
 /** Passes each key's last causal context to its next write, so that writes create no siblings. */
 export class EverwriteClient implements StoreClient {
   readonly #client: Client;
+  readonly #bucket: Bucket;
   readonly #endpoints: readonly string[];
   readonly #keys: readonly Buffer[];
   readonly #contexts: (Context | undefined)[];
@@ -197,30 +225,43 @@ export class EverwriteClient implements StoreClient {
   constructor(
     client: Client,
     { endpoints, keys }: Pick<StoreConnectOptions, "endpoints" | "keys">,
+    bucket: Bucket = client,
   ) {
     this.#client = client;
+    this.#bucket = bucket;
     this.#endpoints = endpoints;
     this.#keys = keys.map((key) => Buffer.from(key));
     this.#contexts = new Array(keys.length).fill(undefined);
   }
 
+  readonly updates: StoreUpdates = {
+    set: (index, value) => this.#set(index, value),
+    readVersioned: (indexes) => this.readMany(indexes),
+    compareAndSet: (index, value, ifVersion) =>
+      this.#set(index, value, { ifVersion }).catch((error) => {
+        if (error.code !== "PRECONDITION_FAILED") throw error;
+        return undefined;
+      }),
+    increment: () => this.#bucket.increment("counter"),
+  };
+
   async write({ index }: Pick<StoreOperation, "index">, value: Buffer): Promise<void> {
     const context = this.#contexts[index];
-    const stored = await this.#client.put(this.#key(index), value, { context });
+    const stored = await this.#bucket.put(this.#key(index), value, { context });
     this.#contexts[index] = stored.context;
   }
 
   read({ index }: Pick<StoreOperation, "index">, replicas: number): Promise<Found> {
-    return this.#client.get(this.#key(index), { r: replicas });
+    return this.#bucket.get(this.#key(index), { r: replicas });
   }
 
   async writeMany(entries: readonly StoreEntry[]): Promise<void> {
     // Release 0.1.0 has no `putMany`.
-    if (this.#client.putMany === undefined) {
+    if (this.#bucket.putMany === undefined) {
       await Promise.all(entries.map((entry) => this.write(entry, entry.value)));
       return;
     }
-    const results = await this.#client.putMany(
+    const results = await this.#bucket.putMany(
       entries.map(
         ({ index, value }) =>
           [this.#key(index), value, { context: this.#contexts[index] }] as const,
@@ -233,7 +274,7 @@ export class EverwriteClient implements StoreClient {
   }
 
   readMany(indexes: readonly number[]): Promise<Found[]> {
-    return this.#client.getMany(indexes.map((index) => this.#key(index)));
+    return this.#bucket.getMany(indexes.map((index) => this.#key(index)));
   }
 
   valueLength(answer: unknown): number {
@@ -258,6 +299,13 @@ export class EverwriteClient implements StoreClient {
 
   close(): Promise<void> {
     return this.#client.close();
+  }
+
+  /** Returns the new version, in a consistent bucket. */
+  async #set(index: number, value: Buffer, options?: SetOptions): Promise<string | undefined> {
+    const { context, version } = await this.#bucket.set(this.#key(index), value, options);
+    this.#contexts[index] = context;
+    return version;
   }
 
   #key(index: number): Buffer {
