@@ -3,6 +3,7 @@ import { spawn } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { describeCounter, isExact } from "../../bin/demo/cluster/counter.ts";
 import { type DashboardState, renderDashboard } from "../../bin/demo/cluster/dashboard.ts";
 import { compareReplicas, type ReplicaExport } from "../../bin/demo/cluster/replicas.ts";
 import type { RingState, Status } from "../../src/index.ts";
@@ -27,6 +28,8 @@ describe("kvctl demo", () => {
       "read",
       "kill -9",
       "back",
+      "counter",
+      "back again",
       "stopped",
       "compared",
     ]);
@@ -111,6 +114,22 @@ describe("replica comparison", () => {
     expect(all(first.replace("a1", "a2"), ...rest)).toBe(1);
     expect(all('{"key":"a","values":["a1","a2"],"versions":"v"}', ...rest)).toBe(1);
     expect(all(...lines, '{"key":"d","value":"d1","versions":"v"}')).toBe(1);
+  });
+});
+
+describe("counter check", () => {
+  const result = { numbers: [1, 2, 4], uncertain: 2, failed: 1, total: 4 };
+
+  test("reports how many uncertain increments were applied", () => {
+    expect(isExact(result)).toBe(true);
+    expect(describeCounter(result)).toBe(
+      "3 increments acknowledged, 2 uncertain (1 of them applied), 1 failed, total 4",
+    );
+  });
+
+  test("detects a repeated number, a lost increment and an extra one", () => {
+    for (const wrong of [{ numbers: [1, 2, 2] }, { total: 3 }, { total: 6 }])
+      expect(isExact({ ...result, ...wrong })).toBe(false);
   });
 });
 

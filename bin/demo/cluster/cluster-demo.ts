@@ -1,7 +1,7 @@
 /**
- * The cluster demo: starts node processes, imports data, kills one node under load, restarts it and
- * compares all replicas. Exits 0 only if every check passes. On exit it kills the nodes and, unless
- * --keep is set, deletes their directories.
+ * The cluster demo: starts node processes, imports data, and kills and restarts one node under load.
+ * It then does the same to the leader of a consistent counter, and compares all replicas. Exits 0 only
+ * if every check passes. On exit it kills the nodes and, unless --keep is set, deletes their directories.
  */
 
 import { join } from "node:path";
@@ -17,6 +17,7 @@ import { count, duration, plural, rate } from "../../cli/units.ts";
 import { isConverged } from "../../cluster/cluster-health.ts";
 import { type City, loadCities, parseRecordCount } from "../cities.ts";
 import { createDemoReporter, type DemoReporter } from "../reporter.ts";
+import { counterKey, describeCounter, isExact, runCounter } from "./counter.ts";
 import { type DashboardState, startDashboard } from "./dashboard.ts";
 import { type ExpectedValues, type LoadStats, newLoadStats, Workload } from "./load.ts";
 import { NodeProcess } from "./node-process.ts";
@@ -25,6 +26,9 @@ import { compareReplicas, exportReplica } from "./replicas.ts";
 const replicaCount = 3;
 const nodesMax = 9;
 const killPhaseWritesMax = 20_000;
+const counterBucket = "counters";
+const incrementsMax = 5_000;
+const incrementsMin = 500;
 const pollIntervalMs = 200;
 const convergenceTimeoutMs = 60_000;
 
@@ -78,7 +82,7 @@ class ClusterDemo {
   async run(records: number): Promise<void> {
     await this.#reporter.info(
       `Everwrite cluster demo: ${this.#nodes.length} node processes, ${replicaCount} replicas ` +
-        "per record, no leader.",
+        "per record.",
     );
     const cities = await loadCities(records, this.#reporter);
     await this.#startCluster();
@@ -91,7 +95,9 @@ class ClusterDemo {
       await this.#importCities(client, cities);
       await this.#verifyReads(second);
       await this.#killUnderLoad(last, cities);
-      await this.#restartNode(client, last);
+      await this.#restartNode(client, last, "back");
+      const leader = await this.#killCounterLeader(cities.length);
+      await this.#restartNode(client, leader, "back again");
     } finally {
       stopPolling.abort();
       await polling;
@@ -173,14 +179,36 @@ class ClusterDemo {
     });
   }
 
-  async #restartNode(client: Client, node: NodeProcess): Promise<void> {
+  /** Kills the leader of a consistent counter after a quarter of the increments. Returns that node. */
+  async #killCounterLeader(records: number): Promise<NodeProcess> {
+    const total = Math.max(incrementsMin, Math.min(incrementsMax, records));
+    const stats = this.#beginPhase("counting in a consistent bucket", (now) => now.writes / total);
+    await using client = await connect(this.#nodes.map(({ address }) => address));
+    await client.createBucket(counterBucket, { consistent: true });
+    const key = { bucket: counterBucket, key: Buffer.from(counterKey).toString("hex") };
+    const { owners } = (await client.admin("locate", key)) as { owners: { address: string }[] };
+    const leader = this.#nodes.find(({ address }) => address === owners[0]?.address) as NodeProcess;
+    let killed: Promise<unknown> | undefined;
+    const result = await runCounter(client.bucket(counterBucket), total, stats, () => {
+      if (stats.writes >= total / 4) killed ??= leader.kill();
+    });
+    await (killed ?? leader.kill());
+    const hasContinued = result.numbers.length > total / 2;
+    await this.#reporter.check(isExact(result) && hasContinued, "counter", {
+      pass: `kill -9 of a consistent counter's leader: ${describeCounter(result)}, no number twice`,
+      fail: `the consistent counter ${hasContinued ? "is wrong" : "stopped"}: ${describeCounter(result)}`,
+    });
+    return leader;
+  }
+
+  async #restartNode(client: Client, node: NodeProcess, step: string): Promise<void> {
     const hints = (await this.#refreshStatus(client)).hintsPending;
     this.#beginPhase("restarting the node and delivering hints");
     const started = performance.now();
     await node.start();
     const isReady = await this.#waitUntil(client, isConverged);
     const ms = performance.now() - started;
-    await this.#reporter.check(isReady, "back", {
+    await this.#reporter.check(isReady, step, {
       pass:
         `node restarted: ${plural(hints, "hint")} delivered and all Merkle roots match ` +
         `after ${duration(ms)}`,
