@@ -10,6 +10,7 @@ const usingBuild = {
   "deploy-check": "./deploy.mjs",
   drill: "./drill.mjs",
   "large-cache": "./large-cache.mjs",
+  linearizability: "./linearizability/main.mjs",
   load: "./load.mjs",
   "metrics-overhead": "./metrics-overhead.mjs",
   nemesis: "../nemesis/run.mjs",

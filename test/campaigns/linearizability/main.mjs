@@ -1,0 +1,195 @@
+/**
+ * `npm run campaign -- linearizability` uses a consistent bucket on real processes under faults, and
+ * checks the history with Porcupine. It needs Go. It also fails if a request fails during a rolling
+ * restart, or if a race has an inexact result. Failover times depend on the machine's load, so they
+ * are only printed.
+ */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Build } from "../../compat/build.mjs";
+import { waitFor } from "../../support/wait-for.mjs";
+import { ProcessCluster } from "./cluster.mjs";
+import { HistoryLoad } from "./history.mjs";
+import { buildChecker, withStaleRead } from "./porcupine.mjs";
+import { raceForNames, raceForNumbers } from "./races.mjs";
+
+if (process.argv.length > 2) {
+  console.error("usage: npm run campaign -- linearizability (it takes no arguments)");
+  process.exit(2);
+}
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
+
+const racers = 50;
+const historyClients = 8;
+/** Enough keys that every node leads some. */
+const failoverKeys = 32;
+
+const build = new Build();
+const { connect } = await build.import();
+const directory = mkdtempSync(join(tmpdir(), "everwrite-linearizability-"));
+const cluster = new ProcessCluster(build, directory);
+const clients = [];
+/** Failed checks. The campaign continues after one, so that the history is still checked. */
+const problems = [];
+
+await run().catch((error) => problems.push(error));
+await cluster.killAll();
+await Promise.all(clients.map((client) => client.close()));
+for (const problem of problems) console.error(problem);
+if (problems.length > 0) {
+  console.error(`linearizability failed; the history, node data and logs are in ${directory}`);
+  process.exit(1);
+}
+rmSync(directory, { recursive: true });
+log("linearizability passed");
+
+async function run() {
+  const check = buildChecker(directory);
+  log("bootstrap three nodes");
+  await cluster.add(3);
+  const [bucket] = await connectClients(1);
+  await clients[0].createBucket("consistent", { consistent: true });
+  const load = new HistoryLoad(await connectClients(historyClients));
+  const step = async (name, action) => {
+    log(name);
+    await action().catch((error) => {
+      if (error.code !== "ERR_ASSERTION") throw error;
+      problems.push(error);
+    });
+    const { length } = load.history;
+    await waitFor("100 more operations", () => load.history.length >= length + 100);
+    const failures = load.failures.splice(0);
+    log(`  ${failures.length} requests of the history failed`);
+    return failures;
+  };
+  const failures = await step("restart one node at a time", restartEach);
+  if (failures.length > 0) problems.push(`the rolling restart failed:\n${failures.join("\n")}`);
+  await step("kill one node, then freeze one", () => measureFailovers(bucket));
+  await step(`race ${racers} clients through two kills and a join`, race);
+  await step("wipe a node", wipeNode);
+  await step("freeze nodes, alone and in pairs", freezeNodes);
+  await step("kill every node", killAll);
+  await load.stop(bucket);
+  assert.deepEqual(load.failures, [], "requests failed after the last fault");
+  checkHistory(check, load.history);
+}
+
+/** Every second client sends requests to any node, which then forwards them to the leader. */
+function connectClients(count) {
+  return Promise.all(
+    Array.from({ length: count }, async (_, i) => {
+      const routing = i % 2 === 0 ? "aware" : "any";
+      const client = await connect(cluster.addresses, { valueEncoding: "utf8", routing });
+      clients.push(client);
+      return client.bucket("consistent");
+    }),
+  );
+}
+
+async function restartEach() {
+  for (const node of cluster.nodes) await restart(node, "SIGTERM");
+}
+
+async function restart(node, signal) {
+  await cluster.stop(node, signal);
+  await sleep(500);
+  await cluster.start(node);
+}
+
+async function measureFailovers(bucket) {
+  const [first, second] = cluster.nodes;
+  await timeUntilWritable(bucket);
+  const [, killedMs] = await Promise.all([
+    cluster.stop(first, "SIGKILL"),
+    timeUntilWritable(bucket),
+  ]);
+  log(`  failover after a kill: ${killedMs} ms (goal: 1000 ms)`);
+  await cluster.start(first);
+  await timeUntilWritable(bucket);
+  const frozenMs = await cluster.whileFrozen([second], () => timeUntilWritable(bucket));
+  log(`  failover after a freeze: ${frozenMs} ms (goal: 3000 ms)`);
+  await cluster.waitUntilHealthy();
+}
+
+/** Returns the milliseconds until a write has succeeded on each of the keys. */
+async function timeUntilWritable(bucket) {
+  const startedAt = performance.now();
+  const write = (i) => bucket.set(`failover-${i}`, "value").catch(() => false);
+  await Promise.all(
+    Array.from({ length: failoverKeys }, (_, i) =>
+      waitFor("a write to succeed", () => write(i), { intervalMs: 10, timeoutMs: 30_000 }),
+    ),
+  );
+  return Math.round(performance.now() - startedAt);
+}
+
+async function race() {
+  const buckets = await connectClients(racers);
+  let isRacing = true;
+  const injectFaults = async () => {
+    await sleep(500);
+    await restart(cluster.nodes[1], "SIGKILL");
+    await restart(cluster.nodes[2], "SIGKILL");
+    await cluster.add(1);
+  };
+  const raceInRounds = async () => {
+    let round = 0;
+    for (; isRacing; round++) {
+      const names = Array.from({ length: 50 }, (_, i) => `name-${round}-${i}`);
+      await raceForNames(buckets, names);
+    }
+    log(`  ${round} rounds of 50 names: each name had one winner`);
+  };
+  const count = async () => {
+    const counts = await raceForNumbers(buckets, "counter", () => isRacing);
+    log(`  the counter is exact: ${JSON.stringify(counts)}`);
+  };
+  const faults = injectFaults().finally(() => {
+    isRacing = false;
+  });
+  for (const result of await Promise.allSettled([faults, raceInRounds(), count()]))
+    if (result.status === "rejected") throw result.reason;
+}
+
+async function wipeNode() {
+  const [node] = cluster.nodes;
+  await cluster.stop(node, "SIGKILL");
+  cluster.wipe(node);
+  await sleep(500);
+  await cluster.start(node);
+}
+
+/** A pair is a majority of some keys' owners. A thawed leader does not know that it was replaced. */
+async function freezeNodes() {
+  const { nodes } = cluster;
+  for (const frozen of [...nodes.map((node) => [node]), nodes.slice(0, 2), nodes.slice(2)]) {
+    await cluster.whileFrozen(frozen, () => sleep(2_500));
+    await sleep(700);
+  }
+  await cluster.waitUntilHealthy();
+}
+
+async function killAll() {
+  await cluster.killAll();
+  await cluster.start(...cluster.nodes);
+}
+
+function checkHistory(check, history) {
+  writeFileSync(join(directory, "history.json"), JSON.stringify(history));
+  const countOf = (outcome) => history.filter((op) => op.outcome === outcome).length;
+  const keys = new Set(history.map(({ key }) => key)).size;
+  log(`check ${history.length} operations on ${keys} keys`);
+  log(`  ${countOf("refused")} conditions were false, and ${countOf("maybe")} writes uncertain`);
+  assert.deepEqual(check(history), { illegal: [], timedOut: [] });
+  log("  Porcupine accepts the history");
+  const corrupted = withStaleRead(history);
+  assert.deepEqual(check(corrupted).illegal, [corrupted[0].key], "a stale read was accepted");
+  log("  Porcupine rejects it with one stale read");
+}
+
+function log(text) {
+  console.log(`${process.uptime().toFixed(0).padStart(4)} s  ${text}`);
+}

@@ -1,0 +1,71 @@
+/** A consistent bucket on three nodes with real sockets. The campaign `linearizability` adds faults. */
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { type Client, connect, type RunningNode } from "../../src/index.ts";
+import { raceForNames, raceForNumbers } from "../campaigns/linearizability/races.mjs";
+import { freePorts } from "../compat/ports.mjs";
+import { waitFor } from "../support/wait-for.mjs";
+import { NodeFixture } from "./node-fixture.ts";
+
+const fixture = new NodeFixture();
+const nodes: RunningNode[] = [];
+let addresses: string[];
+let clients: Client<string>[] = [];
+
+async function startNodeAt(index: number): Promise<void> {
+  const seeds = index === 0 ? {} : { join: addresses.slice(0, 1) };
+  nodes[index] = await fixture.start(`n${index}`, { listen: addresses[index]!, ...seeds });
+}
+
+function waitUntilHealthy(): Promise<void> {
+  const isHealthy = async ({ address }: RunningNode) => {
+    const client = await connect(address, { routing: "any" });
+    const status = await client.admin("status").finally(() => client.close());
+    const live = status.nodes.filter(({ live }) => live).length;
+    return live === 3 && status.transfers + status.rebuilding === 0;
+  };
+  return waitFor("a healthy cluster", async () =>
+    (await Promise.all(nodes.map(isHealthy))).every(Boolean),
+  );
+}
+
+beforeAll(async () => {
+  addresses = (await freePorts(3)).map((port: number) => `127.0.0.1:${port}`);
+  for (const index of addresses.keys()) await startNodeAt(index);
+  await waitUntilHealthy();
+  clients = await Promise.all(
+    Array.from({ length: 50 }, () => connect(addresses, { valueEncoding: "utf8" })),
+  );
+  await clients[0]!.createBucket("races", { consistent: true });
+});
+
+afterAll(async () => {
+  await Promise.all(clients.map((client) => client.close()));
+  await fixture.close();
+});
+
+test("each of 50 names goes to one of 50 clients", async () => {
+  const buckets = clients.map((client) => client.bucket("races"));
+  const names = Array.from({ length: 50 }, (_, i) => `name-${i}`);
+  await expect(raceForNames(buckets, names)).resolves.toBeUndefined();
+});
+
+test("a rolling restart fails no increment", async () => {
+  let isRestarting = true;
+  // With 12 keys, each node is likely to lead one.
+  const races = clients
+    .slice(0, 12)
+    .map((client, i) =>
+      raceForNumbers([client.bucket("races")], `counter-${i}`, () => isRestarting),
+    );
+  try {
+    for (const index of addresses.keys()) {
+      await nodes[index]!.close();
+      await startNodeAt(index);
+      await waitUntilHealthy();
+    }
+  } finally {
+    isRestarting = false;
+  }
+  for (const counts of await Promise.all(races))
+    expect(counts).toMatchObject({ uncertain: 0, failed: 0, total: counts.acknowledged });
+});
