@@ -1,9 +1,9 @@
 /** A consistent bucket on three nodes with real sockets. The campaign `linearizability` adds faults. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Client, connect, type RunningNode } from "../../src/index.ts";
+import { waitUntilHealthy } from "../campaigns/linearizability/health.mjs";
 import { raceForNames, raceForNumbers } from "../campaigns/linearizability/races.mjs";
 import { freePorts } from "../compat/ports.mjs";
-import { waitFor } from "../support/wait-for.mjs";
 import { NodeFixture } from "./node-fixture.ts";
 
 const fixture = new NodeFixture();
@@ -16,22 +16,10 @@ async function startNodeAt(index: number): Promise<void> {
   nodes[index] = await fixture.start(`n${index}`, { listen: addresses[index]!, ...seeds });
 }
 
-function waitUntilHealthy(): Promise<void> {
-  const isHealthy = async ({ address }: RunningNode) => {
-    const client = await connect(address, { routing: "any" });
-    const status = await client.admin("status").finally(() => client.close());
-    const live = status.nodes.filter(({ live }) => live).length;
-    return live === 3 && status.transfers + status.rebuilding === 0;
-  };
-  return waitFor("a healthy cluster", async () =>
-    (await Promise.all(nodes.map(isHealthy))).every(Boolean),
-  );
-}
-
 beforeAll(async () => {
   addresses = (await freePorts(3)).map((port: number) => `127.0.0.1:${port}`);
   for (const index of addresses.keys()) await startNodeAt(index);
-  await waitUntilHealthy();
+  await waitUntilHealthy(connect, addresses);
   clients = await Promise.all(
     Array.from({ length: 50 }, () => connect(addresses, { valueEncoding: "utf8" })),
   );
@@ -61,7 +49,7 @@ test("a rolling restart fails no increment", async () => {
     for (const index of addresses.keys()) {
       await nodes[index]!.close();
       await startNodeAt(index);
-      await waitUntilHealthy();
+      await waitUntilHealthy(connect, addresses);
     }
   } finally {
     isRestarting = false;

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { freePorts } from "../../compat/ports.mjs";
+import { waitUntilHealthy } from "./health.mjs";
 
 export class ProcessCluster {
   nodes = [];
@@ -63,7 +64,7 @@ export class ProcessCluster {
   }
 
   async waitUntilHealthy() {
-    await this.#build.output(["-e", this.addresses.join(), "status", "--wait", "1m"]);
+    await waitUntilHealthy((await this.#build.import()).connect, this.addresses);
   }
 
   async killAll() {

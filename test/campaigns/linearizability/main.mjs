@@ -134,6 +134,10 @@ async function race() {
     await restart(cluster.nodes[1], "SIGKILL");
     await restart(cluster.nodes[2], "SIGKILL");
     await cluster.add(1);
+    await waitFor("the new node to own partitions", async () => {
+      const { nodes, transfers } = await clients[0].admin("status");
+      return transfers === 0 && nodes.every(({ partitions }) => partitions > 0);
+    });
   };
   const raceInRounds = async () => {
     let round = 0;
