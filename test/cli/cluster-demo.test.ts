@@ -29,7 +29,7 @@ describe("kvctl demo", () => {
       "kill -9",
       "back",
       "counter",
-      "back again",
+      "reread",
       "stopped",
       "compared",
     ]);

@@ -95,9 +95,9 @@ class ClusterDemo {
       await this.#importCities(client, cities);
       await this.#verifyReads(second);
       await this.#killUnderLoad(last, cities);
-      await this.#restartNode(client, last, "back");
+      await this.#restartNode(client, last);
       const leader = await this.#killCounterLeader(cities.length);
-      await this.#restartNode(client, leader, "back again");
+      await this.#restartCounterLeader(client, leader);
     } finally {
       stopPolling.abort();
       await polling;
@@ -193,6 +193,7 @@ class ClusterDemo {
       if (stats.writes >= total / 4) killed ??= leader.kill();
     });
     await (killed ?? leader.kill());
+    this.#expectedValues.set(counterKey, `${result.total}`);
     const hasContinued = result.numbers.length > total / 2;
     await this.#reporter.check(isExact(result) && hasContinued, "counter", {
       pass: `kill -9 of a consistent counter's leader: ${describeCounter(result)}, no number twice`,
@@ -201,18 +202,35 @@ class ClusterDemo {
     return leader;
   }
 
-  async #restartNode(client: Client, node: NodeProcess, step: string): Promise<void> {
+  async #restartNode(client: Client, node: NodeProcess): Promise<void> {
     const hints = (await this.#refreshStatus(client)).hintsPending;
     this.#beginPhase("restarting the node and delivering hints");
     const started = performance.now();
     await node.start();
     const isReady = await this.#waitUntil(client, isConverged);
     const ms = performance.now() - started;
-    await this.#reporter.check(isReady, step, {
+    await this.#reporter.check(isReady, "back", {
       pass:
         `node restarted: ${plural(hints, "hint")} delivered and all Merkle roots match ` +
         `after ${duration(ms)}`,
       fail: `not converged after ${duration(ms)}: ${JSON.stringify(this.#dashboard.status)}`,
+    });
+  }
+
+  /** The node has an old total on disk, and must not return it when it leads again. */
+  async #restartCounterLeader(client: Client, node: NodeProcess): Promise<void> {
+    this.#beginPhase("restarting the counter's leader");
+    await node.start();
+    await this.#waitUntil(client, ({ nodes }) => nodes.every(({ live }) => live));
+    await using restarted = await connect(node.address, { routing: "any" });
+    const total = (await restarted.bucket(counterBucket).getNumber(counterKey)) ?? 0;
+    const expected = Number(this.#expectedValues.get(counterKey));
+    const isReady = await this.#waitUntil(client, isConverged);
+    await this.#reporter.check(isReady && total === expected, "reread", {
+      pass: `the restarted leader reads the same total, ${count(total)}`,
+      fail: isReady
+        ? `the restarted leader reads ${count(total)}; expected ${count(expected)}`
+        : `not converged: ${JSON.stringify(this.#dashboard.status)}`,
     });
   }
 
