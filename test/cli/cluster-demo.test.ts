@@ -71,8 +71,8 @@ describe("kvctl demo", () => {
         return Number((await kvctl(["--db", db, "scan", "--count"])).stdout);
       });
       const copies = (await Promise.all(counts)).reduce((sum, count) => sum + count, 0);
-      // The demo writes 150 keys (100 cities and 50 new records), each with three replicas.
-      expect(copies).toBe(3 * 150);
+      // The demo writes 151 keys (100 cities, 50 new records and a counter), each with three replicas.
+      expect(copies).toBe(3 * 151);
     },
     300_000,
   );
