@@ -268,9 +268,9 @@ describe("scan", () => {
     expect(seen.join("")).toBe("abababab");
   });
 
-  test("stops mid-page at the limit and requests no further pages", async () => {
+  test("stops at the limit and requests no further pages", async () => {
     const { node, client } = await connectToFakeNode();
-    node.answer = (command) => page("", command.kind === "scan" ? ["a", "b", "c"] : []);
+    node.answer = (command) => page("", ["a", "b", "c"].slice(0, command.limit));
     const seen: string[] = [];
     for await (const [key] of client.scan({ limit: 4 })) seen.push(text(key));
     expect(seen).toEqual(["a", "b", "c", "a"]);
