@@ -189,7 +189,7 @@ describe("imports", () => {
     const eager =
       /^src\/((index|errors|node-settings)\.ts|client\/(context\.ts|crdt\/|resolvers\.ts))/;
     const shared =
-      /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(crdt|versions\/last-write-wins|base\/limits)|transport\/address)\.ts)/;
+      /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(crdt\/[\w-]+|updates\/counter|versions\/last-write-wins|base\/(failure|limits))|transport\/address)\.ts)/;
     const loaded = transitiveImports("src/index.ts");
     expect(loaded.filter((path) => !eager.test(path) && !shared.test(path))).toEqual([]);
   });
