@@ -29,6 +29,8 @@ export interface SimClusterOptions {
    * cost of simulating an idle cluster.
    */
   readonly tickMs?: number;
+  /** With "os", a power cut can lose acknowledged ordinary writes. Default: "sync". */
+  readonly durability?: "sync" | "os";
   /** Runs the scrub, table repair and the engine's other periodic work. Default: false. */
   readonly selfHealing?: boolean;
   /** Overrides the timing of tombstone GC. */
@@ -40,7 +42,7 @@ export interface SimClusterOptions {
 export function resolveSimOptions(options: SimClusterOptions): Required<SimClusterOptions> {
   const dcOf = (): string => "dc1";
   const defaults = { n: 3, r: 2, w: 2, partitions: 16, conditions: healthyNetwork, diskMsMax: 0 };
-  const engine = { memtableBytes: 256 << 10, tickMs: 50, selfHealing: false };
+  const engine = { memtableBytes: 256 << 10, tickMs: 50, selfHealing: false, durability: "sync" as const };
   return { ...defaults, ...engine, gcTuning: {}, protocol: protocolVersionMax, dcOf, ...options };
 }
 

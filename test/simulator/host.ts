@@ -66,6 +66,7 @@ export interface IncarnationDeps {
   readonly incarnation: number;
   readonly partitions: number;
   readonly memtableBytes: number;
+  readonly durability: "sync" | "os";
   readonly r: number;
   readonly w: number;
   readonly gcTuning: Partial<GcTuning>;
@@ -122,12 +123,13 @@ export function openDatabase(
   clock: Clock,
   memtableBytes = 256 << 10,
   healer?: Healer,
+  durability: "sync" | "os" = "sync",
 ): Promise<Engine> {
   return openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     databaseDirectory,
     {
-      durability: "sync",
+      durability,
       groupCommit: "turn",
       memtableBytes,
       cacheBytes: 1 << 20,
@@ -146,7 +148,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   if (deps.selfHealing) engineClock.enableBackgroundTimers();
   const healer = deps.selfHealing ? new Healer({ warn() {}, error() {} }) : undefined;
   // Most simulated nodes never shut down: they crash, or the simulation ends.
-  const engine = abandon(await openDatabase(disk, engineClock, memtableBytes, healer));
+  const engine = abandon(await openDatabase(disk, engineClock, memtableBytes, healer, deps.durability));
   if (healer !== undefined) await healer.recover(engine);
   let actorCount = 0;
   const newActor = (): string => actorOf(engineClock.now(), deps.incarnation, ++actorCount);

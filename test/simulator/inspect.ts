@@ -1,6 +1,7 @@
 /** Reads replica contents and ring state from a simulated cluster. */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
+import type { Key } from "../../src/core/base/key.ts";
 import type { StoreOutcome } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { isLaterSibling } from "../../src/core/versions/last-write-wins.ts";
@@ -33,17 +34,17 @@ export async function readReplicas(
 export async function versionsAt(
   cluster: SimCluster,
   node: NodeId,
-  text: string,
+  key: Key | string,
 ): Promise<Versions> {
   let found: StoreOutcome | undefined;
-  const reads = [{ key: keyFrom(text), targets: [] }];
+  const reads = [{ key: typeof key === "string" ? keyFrom(key) : key, targets: [] }];
   cluster.storeOf(node).run({ kind: "read-batch", reads }, (outcome) => {
     found = outcome;
   });
   await cluster.timeline.runUntil(cluster.timeline.now + 10_000, () => found !== undefined);
   if (found === undefined) throw new Error(`node ${node} does not answer`);
   const result = found.kind === "read-results" ? found.results[0] : undefined;
-  if (result?.kind !== "versions") throw new Error(`node ${node} cannot read ${text}`);
+  if (result?.kind !== "versions") throw new Error(`node ${node} cannot read ${JSON.stringify(key)}`);
   return result.versions;
 }
 

@@ -2,6 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { leanSeconds } from "./consistent/lean-run.ts";
 import { faultKindNames } from "./faults/catalog.ts";
 import { Operator } from "./operator.ts";
 import { reproCommand } from "./reproduce.ts";
@@ -14,9 +15,11 @@ const { values } = parseArgs({
     /** Number of consecutive seeds to run. */
     seeds: { type: "string", default: "1" },
     nodes: { type: "string" },
-    seconds: { type: "string", default: "60" },
+    /** Default: 60, or 10 with `--consistent`. */
+    seconds: { type: "string" },
     clients: { type: "string" },
     "basic-workload": { type: "boolean" },
+    consistent: { type: "boolean" },
     /** Default: 2 for every eighth seed, which uses the default GC settings, and otherwise 0. */
     "idle-days": { type: "string" },
     without: { type: "string" },
@@ -53,6 +56,7 @@ process.on("unhandledRejection", (error) => {
   process.exit(1);
 });
 
+const totals = { seeds: 0, checkedSeeds: 0, histories: 0, calls: 0 };
 const end = seed + Number(values.seeds);
 for (; seed < end; seed++) {
   const options = optionsOf(seed);
@@ -63,15 +67,20 @@ for (; seed < end; seed++) {
   if (values.shrink) await shrinkAndSave(options);
   if (!values.all) break;
 }
+print(
+  `checked ${totals.histories} histories of consistent keys, with ${totals.calls} completed calls, ` +
+    `in ${totals.checkedSeeds} of ${totals.seeds} seeds`,
+);
 
 function optionsOf(one: number): RunOptions {
   return {
     seed: one,
     nodes: parseNumber(values.nodes),
-    seconds: Number(values.seconds),
+    seconds: parseNumber(values.seconds) ?? (values.consistent ? leanSeconds : 60),
+    consistent: values.consistent,
     clients: parseNumber(values.clients),
     basicWorkload: values["basic-workload"],
-    idleDays: parseNumber(values["idle-days"]) ?? (one % 8 === 2 ? 2 : 0),
+    idleDays: parseNumber(values["idle-days"]) ?? (one % 8 === 2 && !values.consistent ? 2 : 0),
     without,
     script: parseList(values.script),
     eventsMax: parseNumber(values["until-event"]),
@@ -94,16 +103,28 @@ async function runAndReport(options: RunOptions): Promise<SimResult> {
   const answered = clients.reduce((sum, client) => sum + client.answered, 0);
   const sets = clients.reduce((sum, client) => sum + client.acknowledgedSets, 0);
   const batches = cluster.monitor.multiKeyBatches;
+  const calls = outcome.consistentHistories.flat();
+  const completed = calls.filter((call) => call.outcome === "ok" || call.outcome === "refused");
+  totals.seeds += 1;
+  if (!allowsDataLoss && calls.length > 0) {
+    totals.checkedSeeds += 1;
+    totals.histories += outcome.consistentHistories.length;
+    totals.calls += completed.length;
+  }
+  const ordinaryWorkloads = [
+      `${answered} operations answered, ${acked} of ${history.length} writes acknowledged`,
+      `${sets} sets acknowledged`,
+      `${outcome.realClientSteps} steps of real clients`,
+      `${batches.reads} read and ${batches.writes} write batches with several keys`,
+  ];
   print(
     [
       `seed ${options.seed}: ${violations.length === 0 ? "ok" : "FAILED"}`,
       allowsDataLoss ? "data loss allowed" : "no data loss allowed",
       `${injected.length} faults, ${cluster.timeline.eventCount} events`,
       `${simulatedSeconds.toFixed(0)} s simulated in ${cpuSeconds.toFixed(1)} s of CPU time`,
-      `${answered} operations answered, ${acked} of ${history.length} writes acknowledged`,
-      `${sets} sets acknowledged`,
-      `${outcome.realClientSteps} steps of real clients`,
-      `${batches.reads} read and ${batches.writes} write batches with several keys`,
+      ...(options.consistent ? [] : ordinaryWorkloads),
+      `${completed.length} of ${calls.length} consistent calls completed`,
       `converged after ${((convergedMs ?? Number.NaN) / 1_000).toFixed(1)} s`,
       `trace ${cluster.trace.digest()}`,
     ].join(", "),

@@ -7,6 +7,7 @@ export function reproCommand(options: RunOptions): string {
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (clients !== undefined) args.push(`--clients ${clients}`);
   if (options.basicWorkload) args.push("--basic-workload");
+  if (options.consistent) args.push("--consistent");
   if (options.idleDays !== undefined) args.push(`--idle-days ${options.idleDays}`);
   if (without.length > 0) args.push(`--without ${without.join(",")}`);
   if (script !== undefined) args.push(`--script "${script.join(",")}"`);

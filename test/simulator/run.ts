@@ -6,6 +6,10 @@ import { seededRandom } from "../../src/core/base/random.ts";
 import { ClientNetwork } from "./client/client-network.ts";
 import { RealClients } from "./client/real-clients.ts";
 import { SimCluster } from "./cluster.ts";
+import { CounterWorkload } from "./consistent/counters.ts";
+import { leanClusterOptions, leanFaultKinds } from "./consistent/lean-run.ts";
+import type { Call } from "./consistent/model.ts";
+import { ConsistentWorkload } from "./consistent/workload.ts";
 import { converge } from "./convergence.ts";
 import { withDeterminismGuard } from "./determinism-guard.ts";
 import { DiskLossBudget } from "./disk-loss-budget.ts";
@@ -30,6 +34,8 @@ export interface RunOptions {
   readonly clients?: number | undefined;
   /** Limits the clients to single gets, puts and deletes, without sets, bursts or real clients. */
   readonly basicWorkload?: boolean | undefined;
+  /** Runs only consistent keys and counters, on a smaller cluster (consistent/lean-run.ts). */
+  readonly consistent?: boolean | undefined;
   /** Days without requests between convergence and the final checks. Default: 0. */
   readonly idleDays?: number | undefined;
   /** Names of disabled fault kinds. */
@@ -49,6 +55,8 @@ export interface SimResult {
   readonly clients: readonly SimClient[];
   /** The number of steps that the real clients finished during the fault phase. */
   readonly realClientSteps: number;
+  /** The histories of the consistent keys. They are not checked if the run allows data loss. */
+  readonly consistentHistories: readonly (readonly Call[])[];
   /** Names of the faults that took effect. */
   readonly injected: readonly string[];
   /** Whether the run may destroy all acknowledged copies of a write. */
@@ -80,7 +88,7 @@ export async function runSeed(options: RunOptions): Promise<SimResult> {
   cluster.trace.keepsLines = options.eventsMax !== undefined;
   await cluster.prepare();
   return withDeterminismGuard(() => {
-    if (options.basicWorkload) return simulate(cluster, options);
+    if (options.basicWorkload || options.consistent) return simulate(cluster, options);
     const network = new ClientNetwork(cluster, options.seed);
     return network.run(() => simulate(cluster, options, new RealClients(network, options.seed)));
   });
@@ -92,7 +100,12 @@ async function simulate(
   realClients?: RealClients,
 ): Promise<SimResult> {
   const { seed, seconds = secondsDefault, without = [], script, idleDays = 0 } = options;
-  const operator = new Operator(new DiskLossBudget({ allowsDataLoss: seed % 5 === 4 }));
+  const isLean = options.consistent === true;
+  const operator = new Operator(
+    new DiskLossBudget({ allowsDataLoss: isLean ? seed % 25 === 24 : seed % 5 === 4 }),
+  );
+  const consistent = new ConsistentWorkload(cluster, seed);
+  const counters = new CounterWorkload(cluster, seed);
   const { allowsDataLoss } = operator.lossBudget;
   const history: ObservedWrite[] = [];
   const clients: SimClient[] = [];
@@ -100,23 +113,37 @@ async function simulate(
   let convergedMs: number | undefined;
   try {
     await cluster.start();
+    if (!options.basicWorkload) await consistent.prepare();
     await realClients?.prepare();
     cluster.network.recordsFrames = true;
     cluster.network.conditions = selectNetworkConditions({ seed, without });
+    if (isLean && seed % 2 === 0)
+      cluster.network.conditions = { ...cluster.network.conditions, delayMsMax: 8, loss: 0.005 };
     cluster.network.crossDcConditions = {
       ...cluster.network.conditions,
       delayMsMin: 40,
       delayMsMax: 120,
     };
-    clients.push(...startClients(cluster, options, history));
+    if (!isLean) clients.push(...startClients(cluster, options, history));
+    if (!options.basicWorkload) {
+      consistent.start(isLean ? (options.clients ?? 5) : 3, seconds * 1_000);
+      // With durability "os", ordinary writes do not survive every power cut.
+      if (!isLean || leanClusterOptions(seed, options.nodes).durability === "sync")
+        counters.start(2, seconds * 1_000);
+    }
     realClients?.start(seconds * 1_000);
-    const kinds = selectFaultKinds({ seed, without }, operator);
+    const kinds = (isLean ? leanFaultKinds : selectFaultKinds)({ seed, without }, operator);
     await runWithFaults(cluster, { seed, ms: seconds * 1_000, kinds, faultLog, injected, script });
+    consistent.recorder.measureClocks();
+    // A wrong clock postpones tombstone GC.
+    if (isLean) for (const id of cluster.ids) cluster.clockOf(id).setOffset(0);
     await healAndSettle(cluster, settleMs, (id) => operator.start(cluster, id));
     await realClients?.finish();
     if (!(await operator.finish(cluster))) violations.push("the ring did not stabilize");
     else {
-      const allKeys = new Set([...keys, ...history.map(({ key }) => key)]);
+      const allKeys = new Set([...(isLean ? [] : keys), ...history.map(({ key }) => key)]);
+      violations.push(...(await consistent.deleteAll()));
+      if (isLean) violations.push(...(await consistent.awaitCollection()));
       let converged = await converge(cluster, [...allKeys]);
       convergedMs = converged.tookMs;
       if (idleDays > 0 && converged.violations.length === 0) {
@@ -124,6 +151,7 @@ async function simulate(
         converged = await converge(cluster, [...allKeys]);
       }
       if (!allowsDataLoss) await realClients?.verify();
+      if (!allowsDataLoss) violations.push(...(await counters.verify()));
       const isApplied = (operation: string): boolean =>
         cluster.monitor.replies.isApplied(operation);
       const writes = history.map((write) => cluster.monitor.sets.withSupersededValues(write));
@@ -138,6 +166,7 @@ async function simulate(
   }
   violations.push(...cluster.monitor.violations, ...clients.flatMap((client) => client.violations));
   if (!allowsDataLoss) violations.push(...new Set(realClients?.violations));
+  if (!allowsDataLoss) violations.push(...consistent.recorder.check());
   const realClientSteps = realClients?.steps ?? 0;
   const report = [`SEED=${seed}`, ...faultLog, describeRing(cluster)].join("\n");
   return {
@@ -145,6 +174,7 @@ async function simulate(
     history,
     clients,
     realClientSteps,
+    consistentHistories: [...consistent.recorder.histories.values()],
     injected,
     allowsDataLoss,
     convergedMs,
@@ -153,7 +183,8 @@ async function simulate(
   };
 }
 
-function createCluster({ seed, nodes }: RunOptions): SimCluster {
+function createCluster({ seed, nodes, consistent }: RunOptions): SimCluster {
+  if (consistent) return new SimCluster(leanClusterOptions(seed, nodes));
   const memtableBytes = memtableSizes[seed % memtableSizes.length] ?? 8 << 10;
   const disk = { diskMsMax: 5, memtableBytes, tickMs };
   const overrides = { ...disk, ...(seed % 4 < 2 ? { gcTuning: fastGc } : {}) };

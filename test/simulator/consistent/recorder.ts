@@ -1,0 +1,112 @@
+/** Sends calls for consistent keys to simulated nodes, and records each key's history. */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { type Key, keyOf } from "../../../src/core/base/key.ts";
+import type { KeyCommand, Result } from "../../../src/core/commands.ts";
+import type { Update } from "../../../src/core/updates/update.ts";
+import type { SimCluster } from "../cluster.ts";
+import { textOf } from "../workload.ts";
+import { checkLinearizable } from "./linearizability.ts";
+import type { Call } from "./model.ts";
+
+export type Request = Pick<Call, "kind" | "value" | "ttlMs" | "condition">;
+export type Observed = Pick<Call, "outcome" | "result" | "existed" | "version">;
+
+export class Recorder {
+  /** The calls of each key, by "bucket/key". */
+  readonly histories = new Map<string, Call[]>();
+  /** One message per call that failed for another reason than its condition. */
+  readonly failures: string[] = [];
+  readonly #cluster: SimCluster;
+  #nonce = 0;
+  #clockErrorMs = 0;
+
+  constructor(cluster: SimCluster) {
+    this.#cluster = cluster;
+  }
+
+  /** Sends one attempt to `node`. */
+  send(node: NodeId, name: string, request: Request, deadlineMs = 2_000): Promise<Call> {
+    const command = commandFor(this.#cluster, name, request, ++this.#nonce, deadlineMs);
+    return this.record(name, request, async () => {
+      const result = await this.#cluster.request(node, command);
+      const observed = observe(request, result);
+      if (observed.outcome === "failed" || observed.outcome === "unknown")
+        this.failures.push(`${request.kind} of ${name} at node ${node}: ${JSON.stringify(result)}`);
+      return observed;
+    });
+  }
+
+  async record(name: string, request: Request, perform: () => Promise<Observed>): Promise<Call> {
+    const { timeline } = this.#cluster;
+    const start = timeline.now;
+    const history = this.histories.get(name) ?? [];
+    this.histories.set(name, history);
+    const index = history.push({ ...request, start, end: start, outcome: "unknown" }) - 1;
+    this.measureClocks();
+    const observed = await perform();
+    this.measureClocks();
+    history[index] = { ...request, start, end: timeline.now, ...observed };
+    return history[index];
+  }
+
+  /** Call after a clock may have changed. */
+  measureClocks(): void {
+    const cluster = this.#cluster;
+    const errors = cluster.ids.map((id) => cluster.clockOf(id).wall() - cluster.timeline.now);
+    this.#clockErrorMs = Math.max(this.#clockErrorMs, ...errors.map(Math.abs));
+  }
+
+  check(): string[] {
+    return [...this.histories].flatMap(([name, history]) => {
+      const violation = checkLinearizable(history, 2 * this.#clockErrorMs);
+      return violation === undefined ? [] : [`${name}: ${violation}`];
+    });
+  }
+}
+
+/** Parses "bucket/key". */
+export function keyNamed(name: string): Key {
+  const [bucket = "", key = ""] = name.split("/");
+  return keyOf(bucket, Buffer.from(key));
+}
+
+export function commandFor(
+  { timeline }: SimCluster,
+  name: string,
+  request: Request,
+  nonce: number,
+  deadlineMs: number,
+): KeyCommand {
+  const common = { key: keyNamed(name), r: undefined, strict: false, deadlineMs, trace: false };
+  if (request.kind === "get") return { kind: "get", ...common };
+  const operation = { at: Math.floor(timeline.now), nonce, retried: false };
+  return { kind: "update", update: updateFor(request), operation, w: undefined, ...common };
+}
+
+function updateFor({ kind, value, ttlMs = 0, condition: given }: Request): Update {
+  const condition =
+    typeof given === "object"
+      ? { kind: "version" as const, versions: [given.version] }
+      : given && { kind: given };
+  if (kind === "delete") return { kind, condition };
+  if (kind === "set")
+    return { kind, value: Buffer.from(`${value}`), condition, ttlMs, expiresAt: undefined };
+  if (kind === "increment")
+    return { kind, by: 1, initialTtlMs: ttlMs, ttlMs: undefined, expiresAt: undefined };
+  return { kind: "expire", ttlMs };
+}
+
+function observe({ kind }: Request, result: Result | undefined): Observed {
+  if (result?.kind === "found") {
+    // Siblings give NaN, which no history explains.
+    const text = result.values.map(textOf).join();
+    return { outcome: "ok", result: text ? Number(text) : undefined, version: result.version };
+  }
+  if (result?.kind === "stored") {
+    const { count, version } = result;
+    if (kind === "increment") return { outcome: "ok", result: count, version };
+    return { outcome: "ok", existed: kind === "set" ? undefined : count === 1, version };
+  }
+  if (result?.kind !== "failed" || result.applied !== "no") return { outcome: "unknown" };
+  return { outcome: result.code === "PRECONDITION_FAILED" ? "refused" : "failed" };
+}
