@@ -93,6 +93,11 @@ export class Coordinator {
       table: {
         onAnswered: () => this.#onAnswered(),
         remove: (id) => void this.#pendingRequests.take(id),
+        renumber: (request) => {
+          this.#pendingRequests.take(request.id);
+          request.id = ++this.#lastRequestId;
+          this.#pendingRequests.add(request.id, request);
+        },
         coordinate: (now, command, answer) => this.#coordinate(now, command, answer),
       },
     };

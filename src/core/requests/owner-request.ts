@@ -79,8 +79,12 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   onTimer(now: Millis): Millis {
     if (now >= this.deadlineAt) this.#failWithTimeout(`within ${this.command.deadlineMs} ms`);
-    else if (this.#state === "waiting") this.#tryNextOwner(now);
-    else if (this.#state !== "local") this.#checkTarget(now);
+    else if (this.#state === "waiting") {
+      // An owner repeats its refusal of a known ID, and a late copy of that refusal would pass for
+      // the result of the next attempt.
+      this.deps.table.renumber(this);
+      this.#tryNextOwner(now);
+    } else if (this.#state !== "local") this.#checkTarget(now);
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
   }
 

@@ -64,6 +64,8 @@ export interface RequestTable {
   /** Called once the client has its result. Replication or read repair may continue. */
   onAnswered(): void;
   remove(id: RequestId): void;
+  /** Gives the request a new ID. Call only from `onTimer`, because timers hold the ID. */
+  renumber(request: PendingRequest): void;
   /** Coordinates the command on this node, without forwarding it. */
   coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void;
 }
@@ -72,7 +74,7 @@ export const timeoutCheckIntervalMs = 50;
 
 /** The state machine of one request in flight (Dynamo, section 5). */
 export abstract class PendingRequest {
-  readonly id: RequestId;
+  id: RequestId;
   protected readonly deps: RequestDeps;
   /** The client has its result. Replication or read repair may continue until `isDone`. */
   isAnswered = false;
