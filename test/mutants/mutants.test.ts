@@ -20,6 +20,7 @@ const sets = [
   "ring",
   "transfer",
   "tombstone-gc",
+  "consistent",
   "access",
   "client",
 ];

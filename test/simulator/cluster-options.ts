@@ -42,7 +42,12 @@ export interface SimClusterOptions {
 export function resolveSimOptions(options: SimClusterOptions): Required<SimClusterOptions> {
   const dcOf = (): string => "dc1";
   const defaults = { n: 3, r: 2, w: 2, partitions: 16, conditions: healthyNetwork, diskMsMax: 0 };
-  const engine = { memtableBytes: 256 << 10, tickMs: 50, selfHealing: false, durability: "sync" as const };
+  const engine = {
+    memtableBytes: 256 << 10,
+    tickMs: 50,
+    selfHealing: false,
+    durability: "sync" as const,
+  };
   return { ...defaults, ...engine, gcTuning: {}, protocol: protocolVersionMax, dcOf, ...options };
 }
 

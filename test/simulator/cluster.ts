@@ -45,6 +45,9 @@ export class SimCluster {
   beforeEffect: (node: NodeId, effect: Effect) => void = () => {};
   /** Passes each effect to the nodes' client listeners, which need ring and liveness changes. */
   onEffect: (node: NodeId, effect: Effect) => void = () => {};
+  /** Test hook that drops a message by returning true. It may call `send` later to delay it. */
+  intercept: (from: NodeId, to: NodeId, message: Message, send: () => void) => boolean = () =>
+    false;
   readonly #options: Required<SimClusterOptions>;
   readonly #wire: Wire;
   readonly #driver: SimDriver;
@@ -82,7 +85,10 @@ export class SimCluster {
         this.beforeEffect(node, effect);
       },
       onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
-      post: (from, to, message) => this.#post(from, to, message),
+      post: (from, to, message) => {
+        const send = (): void => this.#post(from, to, message);
+        if (!this.intercept(from, to, message, send)) send();
+      },
     });
   }
 

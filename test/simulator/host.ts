@@ -148,7 +148,9 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   if (deps.selfHealing) engineClock.enableBackgroundTimers();
   const healer = deps.selfHealing ? new Healer({ warn() {}, error() {} }) : undefined;
   // Most simulated nodes never shut down: they crash, or the simulation ends.
-  const engine = abandon(await openDatabase(disk, engineClock, memtableBytes, healer, deps.durability));
+  const engine = abandon(
+    await openDatabase(disk, engineClock, memtableBytes, healer, deps.durability),
+  );
   if (healer !== undefined) await healer.recover(engine);
   let actorCount = 0;
   const newActor = (): string => actorOf(engineClock.now(), deps.incarnation, ++actorCount);

@@ -44,7 +44,8 @@ export async function versionsAt(
   await cluster.timeline.runUntil(cluster.timeline.now + 10_000, () => found !== undefined);
   if (found === undefined) throw new Error(`node ${node} does not answer`);
   const result = found.kind === "read-results" ? found.results[0] : undefined;
-  if (result?.kind !== "versions") throw new Error(`node ${node} cannot read ${JSON.stringify(key)}`);
+  if (result?.kind !== "versions")
+    throw new Error(`node ${node} cannot read ${JSON.stringify(key)}`);
   return result.versions;
 }
 

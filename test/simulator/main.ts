@@ -112,10 +112,10 @@ async function runAndReport(options: RunOptions): Promise<SimResult> {
     totals.calls += completed.length;
   }
   const ordinaryWorkloads = [
-      `${answered} operations answered, ${acked} of ${history.length} writes acknowledged`,
-      `${sets} sets acknowledged`,
-      `${outcome.realClientSteps} steps of real clients`,
-      `${batches.reads} read and ${batches.writes} write batches with several keys`,
+    `${answered} operations answered, ${acked} of ${history.length} writes acknowledged`,
+    `${sets} sets acknowledged`,
+    `${outcome.realClientSteps} steps of real clients`,
+    `${batches.reads} read and ${batches.writes} write batches with several keys`,
   ];
   print(
     [

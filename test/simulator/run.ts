@@ -7,7 +7,7 @@ import { ClientNetwork } from "./client/client-network.ts";
 import { RealClients } from "./client/real-clients.ts";
 import { SimCluster } from "./cluster.ts";
 import { CounterWorkload } from "./consistent/counters.ts";
-import { leanClusterOptions, leanFaultKinds } from "./consistent/lean-run.ts";
+import { leanClusterOptions, leanFaultKinds, unblockGc } from "./consistent/lean-run.ts";
 import type { Call } from "./consistent/model.ts";
 import { ConsistentWorkload } from "./consistent/workload.ts";
 import { converge } from "./convergence.ts";
@@ -135,9 +135,8 @@ async function simulate(
     const kinds = (isLean ? leanFaultKinds : selectFaultKinds)({ seed, without }, operator);
     await runWithFaults(cluster, { seed, ms: seconds * 1_000, kinds, faultLog, injected, script });
     consistent.recorder.measureClocks();
-    // A wrong clock postpones tombstone GC.
-    if (isLean) for (const id of cluster.ids) cluster.clockOf(id).setOffset(0);
-    await healAndSettle(cluster, settleMs, (id) => operator.start(cluster, id));
+    await healAndSettle(cluster, isLean ? 0 : settleMs, (id) => operator.start(cluster, id));
+    if (isLean) await unblockGc(cluster);
     await realClients?.finish();
     if (!(await operator.finish(cluster))) violations.push("the ring did not stabilize");
     else {

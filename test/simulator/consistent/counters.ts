@@ -48,7 +48,13 @@ export class CounterWorkload {
     const node = pickNode(cluster.serving, random);
     if (node === undefined) return;
     const counter = this.#counters[random.below(this.#counters.length)]!;
-    const command = commandFor(cluster, counter.name, { kind: "increment" }, random.below(2 ** 32), 800);
+    const command = commandFor(
+      cluster,
+      counter.name,
+      { kind: "increment" },
+      random.below(2 ** 32),
+      800,
+    );
     counter.max += 1;
     const result = await cluster.request(node, command);
     if (result?.kind === "stored") counter.min += 1;

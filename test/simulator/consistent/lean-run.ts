@@ -2,6 +2,7 @@
  * The settings of `npm run sim -- --consistent`. Few partitions, frequent faults and GC rounds, and
  * no other workloads make a seed about ten times as cheap as a full one.
  */
+import type { SimCluster } from "../cluster.ts";
 import type { SimClusterOptions } from "../cluster-options.ts";
 import type { FaultSelection } from "../faults/catalog.ts";
 import { selectFaultKinds } from "../faults/catalog.ts";
@@ -11,7 +12,7 @@ import type { Operator } from "../operator.ts";
 
 export const leanSeconds = 10;
 
-const gcTuning = {
+export const fastGc = {
   intervalMs: 500,
   retryMs: 300,
   surveyMs: 250,
@@ -39,7 +40,7 @@ export function leanClusterOptions(seed: number, nodes: number | undefined): Sim
     diskMsMax: random.below(2) === 0 ? 2 : 20,
     durability: random.below(2) === 0 ? "sync" : "os",
     selfHealing: random.below(4) === 0,
-    gcTuning,
+    gcTuning: fastGc,
   };
 }
 
@@ -50,5 +51,22 @@ export function leanFaultKinds(selection: FaultSelection, operator: Operator): S
     ({ name }) => name !== "crash" && randomStream(seed, `lean ${name}`).below(2) === 0,
   );
   const withCrashes = without.includes("crash") ? kinds : [...kinds, crashes(operator, 2)];
-  return withCrashes.map((kind) => ({ ...kind, everyMs: Math.ceil(kind.everyMs / (kind.name === "blackout" ? 1 : 3)) }));
+  return withCrashes.map((kind) => ({
+    ...kind,
+    everyMs: Math.ceil(kind.everyMs / (kind.name === "blackout" ? 1 : 3)),
+  }));
+}
+
+/**
+ * Corrects the clocks and reopens the connections of a healed cluster. A wrong clock postpones
+ * tombstone GC. So does a lost `no-hints` message, which a node sends again on a new connection.
+ */
+export async function unblockGc(cluster: SimCluster): Promise<void> {
+  for (const id of cluster.ids) cluster.clockOf(id).setOffset(0);
+  for (const up of [false, true]) {
+    for (const id of cluster.live)
+      for (const peer of cluster.live)
+        if (peer !== id) cluster.inject(id, { kind: "link", peer, up });
+    await cluster.run(up ? 2_000 : 100);
+  }
 }

@@ -65,7 +65,7 @@ function successors(
   if (expired !== undefined) next.push({ ...at, state: expired });
   for (const [i, group] of groups.entries()) {
     const call = group[at.used[i]!];
-    if (call === undefined || call.start > until) continue;
+    if (call === undefined || call.start >= until) continue;
     const isBlind = (call.kind === "set" || call.kind === "delete") && call.condition === undefined;
     const state = at.followsUnknown && isBlind ? undefined : step(at.state, call, skewMs);
     if (state === undefined || state === at.state) continue;
@@ -78,7 +78,7 @@ function successors(
 function candidatesAt({ first, ahead }: Position, completed: readonly Call[]) {
   const indexes: number[] = [];
   let until = Number.POSITIVE_INFINITY;
-  for (let i = first; i < completed.length && completed[i]!.start <= until; i++) {
+  for (let i = first; i < completed.length && completed[i]!.start < until; i++) {
     if (ahead.includes(i)) continue;
     indexes.push(i);
     until = Math.min(until, completed[i]!.end);

@@ -50,9 +50,11 @@ export class ConsistentWorkload {
         const node = pickNode(cluster.serving, random);
         const name = this.nextKey(random);
         const deadlineMs = 300 + random.below(1_200);
-        const call = node && this.recorder.send(node, name, this.nextRequest(name, random), deadlineMs);
+        const call =
+          node && this.recorder.send(node, name, this.nextRequest(name, random), deadlineMs);
         // A client that waited for a stuck node would leave the other nodes idle.
-        if (call) await Promise.race([call.then((one) => this.onEnded(name, one)), cluster.pause(250)]);
+        if (call)
+          await Promise.race([call.then((one) => this.onEnded(name, one)), cluster.pause(250)]);
         await cluster.pause(1 + random.below(pauseMsMax));
       }
     };
@@ -75,8 +77,20 @@ export class ConsistentWorkload {
     if (choice < 12) return { kind: "expire", ttlMs };
     if (choice < 13) return { kind: "delete" };
     if (choice < 14) return { kind: "delete", condition: version ? { version } : "present" };
-    const conditions = [undefined, undefined, "absent", "present", ifUnchanged, ifUnchanged] as const;
-    return { kind: "set", value: ++this.#sets * valueGap, ttlMs, condition: conditions[choice - 14] };
+    const conditions = [
+      undefined,
+      undefined,
+      "absent",
+      "present",
+      ifUnchanged,
+      ifUnchanged,
+    ] as const;
+    return {
+      kind: "set",
+      value: ++this.#sets * valueGap,
+      ttlMs,
+      condition: conditions[choice - 14],
+    };
   }
 
   onEnded(name: string, { version }: Call): void {

@@ -1,0 +1,121 @@
+/** The availability of consistent keys while owners fail, return and join. */
+import { expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { get, increment, Scenario, set } from "./scenario.ts";
+
+/** Increments the keys through each of `nodes`, in closed loops, until `work` has finished. */
+async function underLoad(
+  scenario: Scenario,
+  nodes: readonly NodeId[],
+  names: readonly string[],
+  work: () => Promise<unknown>,
+): Promise<void> {
+  let isDone = false;
+  const loop = async (node: NodeId, name: string): Promise<void> => {
+    while (!isDone) {
+      await scenario.recorder.send(node, name, increment, 5_000);
+      await scenario.cluster.pause(15);
+    }
+  };
+  const loops = Promise.all(nodes.flatMap((node) => names.map((name) => loop(node, name))));
+  await work();
+  isDone = true;
+  await scenario.settle(loops);
+  expect(scenario.recorder.check()).toEqual([]);
+}
+
+test.each([
+  { fault: "crash", limitMs: 1_000 },
+  { fault: "freeze", limitMs: 3_000 },
+] as const)("writes resume within $limitMs ms of a leader's $fault", async ({ fault, limitMs }) => {
+  const scenario = await Scenario.start();
+  const { cluster, name, recorder } = scenario;
+  const [leader, ...others] = scenario.owners;
+  await underLoad(scenario, others, [name], async () => {
+    await cluster.run(500);
+    cluster[fault](leader);
+    await cluster.run(limitMs);
+    const calls = recorder.histories.get(name)!;
+    const since = cluster.timeline.now - limitMs;
+    expect(calls.some(({ start, outcome }) => start > since && outcome === "ok")).toBe(true);
+  });
+  // Only the writes in flight may fail.
+  expect(recorder.failures.length).toBeLessThanOrEqual(others.length);
+});
+
+test("each node leads an equal share of the partitions", async () => {
+  const scenario = await Scenario.start({ nodes: 4, partitions: 32 });
+  for (let partition = 0; partition < 32; partition++) {
+    scenario.name = scenario.keyIn(partition);
+    await scenario.call(1, increment);
+  }
+  const { cluster } = scenario;
+  expect(cluster.ids.map((id) => cluster.coreOf(id).leaderCount)).toEqual([8, 8, 8, 8]);
+});
+
+test("a returning owner takes over a hot key without failing a request", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  const [first, ...others] = scenario.owners;
+  cluster.crash(first);
+  await underLoad(scenario, others, [scenario.name], async () => {
+    await cluster.run(1_000);
+    await cluster.restart(first);
+    await cluster.run(4_000);
+  });
+  expect(scenario.recorder.failures).toEqual([]);
+  expect(cluster.coreOf(first).leaderCount).toBe(1);
+});
+
+test("a join fails no request", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  const names = [0, 1, 2, 3].map((partition) => scenario.keyIn(partition));
+  await underLoad(scenario, [1, 3], names, async () => {
+    await cluster.join(2);
+    expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    await cluster.run(500);
+  });
+  expect(scenario.recorder.failures).toEqual([]);
+});
+
+test("a forwarded write succeeds once its owners are ready", async () => {
+  const scenario = await Scenario.start({ nodes: 4 });
+  const { cluster, owners } = scenario;
+  const forwarder = cluster.ids.find((id) => !owners.includes(id))!;
+  // A restarted owner is not ready until its peers have confirmed that it was not rolled back.
+  scenario.drop((_from, _to, { kind }) => kind === "lives-ask");
+  for (const id of owners) cluster.crash(id, 1);
+  for (const id of owners) await cluster.restart(id);
+  await cluster.run(3_000);
+  void cluster.pause(500).then(() => scenario.drop(() => false));
+  expect(await scenario.call(forwarder, set(10))).toMatchObject({ outcome: "ok" });
+});
+
+test("without a majority, reads fail and writes are not applied", async () => {
+  const scenario = await Scenario.start();
+  const [leader, ...others] = scenario.owners;
+  await scenario.call(leader, set(10));
+  for (const id of others) scenario.cluster.crash(id);
+  expect(await scenario.call(leader, get)).toMatchObject({ outcome: "failed" });
+  expect(await scenario.call(leader, set(20))).toMatchObject({ outcome: "failed" });
+});
+
+test("in an ordinary bucket, concurrent increments undo neither expire nor delete", async () => {
+  const scenario = await Scenario.start({ nodes: 4 });
+  const { cluster, recorder } = scenario;
+  for (let round = 0; round < 12; round++) {
+    scenario.name = `/counter ${round}`;
+    await scenario.call(1, set(1_000));
+    const request =
+      round % 2 === 0 ? ({ kind: "delete" } as const) : ({ kind: "expire", ttlMs: 300 } as const);
+    const calls = [1, 2, 3, 4, 1, 2].map((node, i) =>
+      recorder.send(node, scenario.name, i === round >> 1 ? request : increment),
+    );
+    await scenario.settle(Promise.all(calls));
+    await cluster.run(400);
+    const { result } = await scenario.call(3, increment);
+    expect(result).toBeLessThanOrEqual(request.kind === "delete" ? 6 : 1);
+  }
+  expect(recorder.failures).toEqual([]);
+});

@@ -1,0 +1,207 @@
+/** One scenario per rule of the consistent protocol. Each fails if its rule is removed. */
+import { expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import { isEmpty } from "../../../src/core/versions/versions.ts";
+import { versionsAt } from "../inspect.ts";
+import { healthyNetwork } from "../network.ts";
+import { fastGc } from "./lean-run.ts";
+import { keyNamed } from "./recorder.ts";
+import { carriesRecords, get, increment, isRequestOrData, Scenario, set } from "./scenario.ts";
+
+/** The first owner writes 10. The second takes over without its knowledge, and writes 20. */
+async function deposeLeader(scenario: Scenario): Promise<void> {
+  const [a, b] = scenario.owners;
+  await scenario.call(a, set(10));
+  scenario.bypass(a);
+  await scenario.call(b, get);
+  expect(await scenario.call(b, set(20))).toMatchObject({ outcome: "ok" });
+}
+
+async function expectFinalValue(scenario: Scenario, node: NodeId, result: number | undefined) {
+  const call = await scenario.call(node, get, 10_000);
+  expect(scenario.recorder.check()).toEqual([]);
+  expect(call).toMatchObject({ outcome: "ok", result });
+}
+
+test("a deposed leader returns no stale value", async () => {
+  const scenario = await Scenario.start();
+  await deposeLeader(scenario);
+  await expectFinalValue(scenario, scenario.owners[0], 20);
+});
+
+test("a deposed leader completes no write", async () => {
+  const scenario = await Scenario.start();
+  await deposeLeader(scenario);
+  await scenario.call(scenario.owners[0], increment);
+  await expectFinalValue(scenario, scenario.owners[0], 20);
+});
+
+test("promises survive a power cut", async () => {
+  const scenario = await Scenario.start();
+  const [a, ...others] = scenario.owners;
+  await deposeLeader(scenario);
+  for (const id of others) scenario.cluster.crash(id, 0);
+  for (const id of others) await scenario.cluster.restart(id);
+  await scenario.cluster.run(3_000);
+  await expectFinalValue(scenario, a, 20);
+});
+
+test("writes survive a power cut with durability os", async () => {
+  const scenario = await Scenario.start({ durability: "os" });
+  const { cluster } = scenario;
+  await scenario.call(1, set(10));
+  for (const id of cluster.ids) cluster.crash(id, 0);
+  for (const id of cluster.ids) await cluster.restart(id);
+  await cluster.run(3_000);
+  await expectFinalValue(scenario, 1, 10);
+});
+
+test("a new leader finds a write that it missed", async () => {
+  const scenario = await Scenario.start();
+  const [a, b] = scenario.owners;
+  scenario.bypass(b);
+  await scenario.call(a, set(10));
+  scenario.drop((_, to, message) => (to === a ? isRequestOrData(message) : "entries" in message));
+  await expectFinalValue(scenario, b, 10);
+});
+
+test("a timed-out write stays once it was read", async () => {
+  const scenario = await Scenario.start();
+  const [a, b] = scenario.owners;
+  await scenario.call(a, set(10));
+  scenario.drop((_from, _to, message) => carriesRecords(message));
+  expect(await scenario.call(a, set(20), 300)).toMatchObject({ outcome: "unknown" });
+  scenario.drop((_from, _to, message) => "entries" in message);
+  await scenario.call(a, get);
+  scenario.drop((_, to, message) => (to === a ? isRequestOrData(message) : "entries" in message));
+  await expectFinalValue(scenario, b, 20);
+});
+
+test("an expired key stays expired under a leader with a slower clock", async () => {
+  const scenario = await Scenario.start();
+  const [a, b] = scenario.owners;
+  scenario.cluster.clockOf(b).setOffset(-20_000);
+  await scenario.call(a, set(10, 500));
+  await scenario.cluster.run(1_000);
+  await expectFinalValue(scenario, a, undefined);
+  scenario.bypass(a);
+  await expectFinalValue(scenario, b, undefined);
+});
+
+test("an increment whose reply is lost is not repeated", async () => {
+  const scenario = await Scenario.start();
+  const [a, b] = scenario.owners;
+  await scenario.call(b, increment);
+  scenario.drop((from, _, { kind }) => from === a && /^(forward|probe)-reply$/.test(kind));
+  await scenario.call(b, increment);
+  await expectFinalValue(scenario, a, 2);
+});
+
+test("a duplicated frame increments once", async () => {
+  const scenario = await Scenario.start();
+  scenario.cluster.network.conditions = { ...healthyNetwork, repeat: 1 };
+  await scenario.call(scenario.owners[1], increment);
+  await scenario.cluster.run(100);
+  await expectFinalValue(scenario, 1, 1);
+});
+
+test("a write that a new leader overtakes in a store does not count", async () => {
+  const scenario = await Scenario.start();
+  const [a, b, c] = scenario.owners;
+  await scenario.call(a, increment);
+  await scenario.cluster.run(100);
+  const store = scenario.cluster.storeOf(c);
+  const run = store.run.bind(store);
+  let resume: (() => void) | undefined;
+  store.run = (work, done) => {
+    if (work.kind === "replicate" && resume === undefined) resume = () => run(work, done);
+    else run(work, done);
+  };
+  // Resent requests are dropped too.
+  scenario.drop(
+    (from, to, message) =>
+      isRequestOrData(message) && (to === a || (from === a && (to === b || resume !== undefined))),
+  );
+  const overtaken = scenario.recorder.send(a, scenario.name, increment, 8_000);
+  await scenario.cluster.run(50);
+  await scenario.call(b, get);
+  expect(await scenario.call(b, increment)).toMatchObject({ result: 2 });
+  resume?.();
+  await scenario.settle(overtaken);
+  await expectFinalValue(scenario, b, 2);
+});
+
+test("a rolled-back owner does not help a deposed leader", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  const [a, , c] = scenario.owners;
+  cluster.crash(c);
+  const image = cluster.imageOf(c);
+  await cluster.restart(c);
+  await cluster.run(3_000);
+  await deposeLeader(scenario);
+  scenario.drop((from, to, { kind }) => kind === "ballot-requests" && from !== c && to !== c);
+  cluster.crash(c);
+  cluster.restore(c, image);
+  await cluster.restart(c);
+  await cluster.run(3_000);
+  expect(await cluster.pollUntil(() => cluster.isRebuilt, 30_000)).toBe(true);
+  expect(await scenario.call(a, set(30))).toMatchObject({ outcome: "ok" });
+  await expectFinalValue(scenario, a, 30);
+});
+
+test.each([
+  { leader: "knows", isStale: false },
+  { leader: "has missed", isStale: true },
+])("a move keeps the writes of a leader that $leader the new ring", async ({ isStale }) => {
+  const scenario = await Scenario.start({ partitions: 16 });
+  const { cluster } = scenario;
+  const [leader, joiner] = [1, 4];
+  const isHiddenFromLeader = (from: NodeId, to: NodeId, message: object): boolean =>
+    isStale && to === leader && (from === joiner || "state" in message);
+  scenario.drop(isHiddenFromLeader);
+  await cluster.join(2);
+  // The move cannot end while the ring cannot change.
+  const holdMove: Parameters<Scenario["drop"]>[0] = (from, to, message) =>
+    message.kind === "accept" || isHiddenFromLeader(from, to, message);
+  scenario.drop(holdMove);
+  if (isStale) cluster.inject(joiner, { kind: "link", peer: leader, up: false });
+  await cluster.run(8_000);
+  const ring = new Ring(cluster.ring, 0);
+  const move = ring.activeMoves.find(({ partition }) => ring.owners(partition)[0] === leader)!;
+  expect(cluster.monitor.rebuildingAt(joiner)).not.toContain(move.partition);
+  scenario.name = scenario.keyIn(move.partition);
+  // Only the leader and one other old owner get the write. At most one of them stays.
+  const unaware = scenario.owners.find((id) => id !== leader && move.to.includes(id))!;
+  const holders = scenario.owners.filter((id) => id !== unaware);
+  scenario.drop(
+    (from, to, message) =>
+      holdMove(from, to, message) || (!holders.includes(to) && carriesRecords(message)),
+  );
+  await scenario.call(leader, set(10), 500);
+  scenario.drop(
+    (_, to, message) =>
+      "entries" in message ||
+      (holders.includes(to) ? isRequestOrData(message) : carriesRecords(message)),
+  );
+  cluster.inject(joiner, { kind: "link", peer: leader, up: true });
+  expect(await cluster.pollUntil(() => scenario.owners.includes(joiner), 60_000)).toBe(true);
+  await expectFinalValue(scenario, unaware, undefined);
+});
+
+test("a delayed copy does not undo a delete whose tombstone was collected", async () => {
+  const dcOf = (id: NodeId): string => (id <= 3 ? "west" : "east");
+  const scenario = await Scenario.start({ nodes: 4, dcOf, gcTuning: fastGc });
+  const { cluster } = scenario;
+  const delayed: (() => void)[] = [];
+  cluster.intercept = (_from, _to, { kind }, send) => kind === "write" && delayed.push(send) > 0;
+  await scenario.call(1, set(10));
+  scenario.drop(() => false);
+  await scenario.call(1, { kind: "delete" });
+  await cluster.run(10_000);
+  expect(delayed).toHaveLength(1);
+  delayed[0]!();
+  await cluster.run(100);
+  expect(isEmpty(await versionsAt(cluster, 4, keyNamed(scenario.name)))).toBe(true);
+});

@@ -1,0 +1,80 @@
+/** A cluster with a consistent bucket, for scripted tests of one key. */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import { SimCluster } from "../cluster.ts";
+import type { SimClusterOptions } from "../cluster-options.ts";
+import type { Call } from "./model.ts";
+import { keyNamed, Recorder, type Request } from "./recorder.ts";
+
+export const get: Request = { kind: "get" };
+export const increment: Request = { kind: "increment" };
+export const set = (value: number, ttlMs = 0): Request => ({ kind: "set", value, ttlMs });
+
+export class Scenario {
+  readonly cluster: SimCluster;
+  readonly recorder: Recorder;
+  /** The key that `call` uses. */
+  name = "locks/key";
+
+  private constructor(cluster: SimCluster) {
+    this.cluster = cluster;
+    this.recorder = new Recorder(cluster);
+  }
+
+  static async start(options: Partial<SimClusterOptions> = {}): Promise<Scenario> {
+    const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 4, diskMsMax: 2, ...options });
+    await cluster.start();
+    await cluster.admin(1, "bucket-create", { name: "locks", consistent: true });
+    await cluster.pollUntil(() => cluster.isStable, 10_000);
+    return new Scenario(cluster);
+  }
+
+  /** The key's first three owners. The first leads. */
+  get owners(): readonly [NodeId, NodeId, NodeId] {
+    const ring = new Ring(this.cluster.ring, 0);
+    const [a = 0, b = 0, c = 0] = ring.owners(ring.partitionOf(keyNamed(this.name)));
+    return [a, b, c];
+  }
+
+  /** Returns the name of a key in the partition. */
+  keyIn(partition: number): string {
+    const ring = new Ring(this.cluster.ring, 0);
+    for (let i = 0; ; i++)
+      if (ring.partitionOf(keyNamed(`locks/${i}`)) === partition) return `locks/${i}`;
+  }
+
+  call(node: NodeId, request: Request, deadlineMs = 4_000): Promise<Call> {
+    return this.settle(this.recorder.send(node, this.name, request, deadlineMs));
+  }
+
+  /** Advances virtual time until `work` resolves. */
+  async settle<T>(work: Promise<T>): Promise<T> {
+    let isDone = false;
+    void work.finally(() => {
+      isDone = true;
+    });
+    await this.cluster.runUntil(() => isDone);
+    return work;
+  }
+
+  /** Drops the matching messages, in place of those that an earlier call chose. */
+  drop(matches: (from: NodeId, to: NodeId, message: Message) => boolean): void {
+    this.cluster.intercept = matches;
+  }
+
+  /** Keeps requests and data from the node. It still gets gossip and replies. */
+  bypass(node: NodeId): void {
+    this.drop((_, to, message) => to === node && isRequestOrData(message));
+  }
+}
+
+export function isRequestOrData(message: Message): boolean {
+  return ["probe", "forward", "ballot-requests"].includes(message.kind) || "entries" in message;
+}
+
+/** Matches the writes of a leader, and anti-entropy. */
+export function carriesRecords(message: Message): boolean {
+  if (message.kind !== "ballot-requests") return "entries" in message;
+  return message.requests.some(({ kind }) => kind === "write");
+}
