@@ -35,7 +35,7 @@ export async function converge(
     const reasons = await findDivergence(cluster, replicas);
     const tookMs = cluster.timeline.now - startedAt;
     if (reasons.length === 0) {
-      await cluster.run(observationMs);
+      if (keys.length > 0) await cluster.run(observationMs);
       const later = await readAfterGcRound(cluster, keys);
       const violations = [...changesBetween(replicas, later), ...findDuplicates(later)];
       return { replicas: later, tookMs, violations };

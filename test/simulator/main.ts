@@ -15,7 +15,7 @@ const { values } = parseArgs({
     /** Number of consecutive seeds to run. */
     seeds: { type: "string", default: "1" },
     nodes: { type: "string" },
-    /** Default: 60, or 10 with `--consistent`. */
+    /** Default: 60, or 8 with `--consistent`. */
     seconds: { type: "string" },
     clients: { type: "string" },
     "basic-workload": { type: "boolean" },

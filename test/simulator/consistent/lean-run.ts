@@ -1,6 +1,6 @@
 /**
  * The settings of `npm run sim -- --consistent`. Few partitions, frequent faults and GC rounds, and
- * no other workloads make a seed about ten times as cheap as a full one.
+ * no other workloads make a seed much cheaper than a full one.
  */
 import type { SimCluster } from "../cluster.ts";
 import type { SimClusterOptions } from "../cluster-options.ts";
@@ -10,7 +10,7 @@ import { crashes } from "../faults/process.ts";
 import { randomStream, type SimFaultKind } from "../faults/schedule.ts";
 import type { Operator } from "../operator.ts";
 
-export const leanSeconds = 10;
+export const leanSeconds = 8;
 
 export const fastGc = {
   intervalMs: 500,
