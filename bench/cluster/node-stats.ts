@@ -16,10 +16,10 @@ export interface NodeStatsReply {
   readonly notices: Readonly<Record<string, number>>;
 }
 
-const requests = ["requests.get", "requests.put"];
+const requests = ["requests.get", "requests.put", "requests.update"];
 const peerMessageCounters = [
   ...["sent.read", "sent.read-reply", "sent.write", "sent.write-reply"],
-  ...["sent.forward", "sent.forward-reply"],
+  ...["sent.forward", "sent.forward-reply", "sent.ballot-requests", "sent.ballot-replies"],
 ];
 
 /** Fetches the counters of each endpoint. Rejects if any endpoint does not reply. */
