@@ -9,7 +9,7 @@ import { withBulkClient } from "../cluster/connection.ts";
 import { jsonLine } from "../data/export-formatter.ts";
 import { reasonToKeep } from "./existing-file.ts";
 import { writeBackupFile } from "./file-writer.ts";
-import type { Manifest } from "./format.ts";
+import { type Manifest, manifestLine } from "./format.ts";
 import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
 
@@ -43,7 +43,7 @@ export function createBackup(job: BackupJob): Promise<Created> {
       // The scan may have read keys of buckets that were created or dropped while it ran.
       const buckets = [...manifest.buckets, ...(await client.buckets())];
       manifest.buckets = [...new Map(buckets.map((bucket) => [bucket.name, bucket])).values()];
-      yield `${batch}${JSON.stringify({ manifest })}\n`;
+      yield batch + manifestLine(manifest);
     }
     let reason: string | undefined;
     const keepsOld = async (): Promise<boolean> => {

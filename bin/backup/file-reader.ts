@@ -10,6 +10,7 @@ import { createGunzip } from "node:zlib";
 import { z } from "zod";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
 import { messageOf } from "../../src/errors.ts";
+import type { BucketRecord } from "../../src/index.ts";
 import { escapeControls } from "../cli/bytes.ts";
 import { CommandError } from "../cli/exit.ts";
 import { readError } from "../cli/files.ts";
@@ -18,6 +19,7 @@ import { readLineBatches } from "../data/line-reader.ts";
 import {
   checksumAlgorithm,
   checksumBytes,
+  consistentResolver,
   formatVersion,
   type Manifest,
   magic,
@@ -42,13 +44,20 @@ const manifestSchema = z.object({
   degraded: z.boolean(),
   keys: unsigned,
   buckets: z.array(
-    z.object({
-      name: z.string(),
-      r: unsigned,
-      w: unsigned,
-      resolver: z.enum(["siblings", "lww", "union", "counter"]),
-      ttlMs: unsigned,
-    }),
+    z
+      .object({
+        name: z.string(),
+        r: unsigned,
+        w: unsigned,
+        resolver: z.enum(["siblings", "lww", "union", "counter", consistentResolver]),
+        ttlMs: unsigned,
+        consistent: z.boolean().optional(),
+        home: z.string().optional(),
+      })
+      .transform(({ resolver, consistent, home, ...rest }): BucketRecord => {
+        if (resolver !== consistentResolver && !consistent) return { ...rest, resolver };
+        return { ...rest, resolver: "siblings", consistent: true, ...(home && { home }) };
+      }),
   ),
 });
 

@@ -11,6 +11,16 @@ export const checksumBytes = 32;
 /** Distinguishes the manifest from the entry lines before it. */
 export const manifestPrefix = '{"manifest":';
 
+/** The `resolver` of a consistent bucket. Release 0.2.0 refuses it, but ignores unknown fields. */
+export const consistentResolver = "consistent";
+
+export function manifestLine(manifest: Manifest): string {
+  const buckets = manifest.buckets.map((bucket) =>
+    bucket.consistent ? { ...bucket, resolver: consistentResolver } : bucket,
+  );
+  return `${JSON.stringify({ manifest: { ...manifest, buckets } })}\n`;
+}
+
 export interface Manifest {
   readonly clusterId: string;
   /** The replication factor of the source cluster. */

@@ -10,6 +10,7 @@ import { CommandError, exitCodes } from "../cli/exit.ts";
 import { withBulkClient } from "../cluster/connection.ts";
 import { confirm, isPromptVisible } from "../cluster/membership.ts";
 import { ClusterWriter } from "../data/cluster-writer.ts";
+import { usableHome } from "../data/consistent-buckets.ts";
 import type { BackupReader } from "./file-reader.ts";
 import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
@@ -35,10 +36,7 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
         ...(selected && { buckets: JSON.stringify([...selected]) }),
       },
       run: async () => {
-        for (const { name, ...settings } of buckets) {
-          job.signal.throwIfAborted();
-          await client.createBucket(name, settings);
-        }
+        for (const bucket of buckets) await createBucket(job, client, bucket);
         return writeEntries(job, reader, client, status.n, manifest.keys);
       },
       summarize: ({ restored }) => ({ restored }),
@@ -46,6 +44,17 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
     return { ...manifest, ...counts };
   };
   return withBulkClient(job.invocation, restore, "aware", attemptMs);
+}
+
+async function createBucket(job: BackupJob, client: Client, bucket: BucketRecord): Promise<void> {
+  job.signal.throwIfAborted();
+  const { name, ...settings } = bucket;
+  const home = await usableHome(client, bucket.home);
+  if (bucket.home !== undefined && home === undefined) {
+    const problem = `bucket ${quote(name)}: the cluster has no data centre ${quote(bucket.home)}`;
+    job.warn("HOME_CHANGED", `${problem}; using that of the queried node as the home`);
+  }
+  await client.createBucket(name, { ...settings, home });
 }
 
 /** Returns the buckets to create. Existing buckets keep their settings, as their keys need them. */
@@ -60,14 +69,16 @@ function planBuckets(
     const subject = `bucket ${quote(bucket.name)}`;
     const wanted = { ...bucket, r: Math.min(bucket.r, n), w: Math.min(bucket.w, n) };
     const current = existing.find(({ name }) => name === bucket.name);
-    if (current === undefined) {
+    // An ordinary bucket becomes consistent if it has no data. Otherwise its creation fails.
+    if (current === undefined || (bucket.consistent && !current.consistent)) {
       missing.push(wanted);
       if (bucket.r <= n && bucket.w <= n) continue;
       const change = `from r=${bucket.r} w=${bucket.w} to r=${wanted.r} w=${wanted.w}`;
       job.warn("QUORUM_LOWERED", `${subject}: lowering quorums ${change}, because n=${n}`);
     } else if (current.resolver !== bucket.resolver) {
       const message = `${subject} has resolver ${current.resolver}, but ${bucket.resolver} in the backup`;
-      const hint = `run "kvctl bucket set NAME --resolver ${bucket.resolver}", then restore again`;
+      const remedy = current.consistent ? "drop NAME" : `set NAME --resolver ${bucket.resolver}`;
+      const hint = `run "kvctl bucket ${remedy}", then restore again`;
       throw new CommandError("BUCKET_EXISTS", message, { exit: exitCodes.conflict, hint });
     } else if (formatSettings(current) !== formatSettings(wanted)) {
       const difference = `${formatSettings(current)}; the backup has ${formatSettings(bucket)}`;
@@ -77,8 +88,8 @@ function planBuckets(
   return missing;
 }
 
-function formatSettings({ r, w, ttlMs }: BucketRecord): string {
-  return `r=${r} w=${w} ttlMs=${ttlMs}`;
+function formatSettings({ r, w, ttlMs, consistent, home }: BucketRecord): string {
+  return `${consistent ? `consistent home=${home}` : `r=${r} w=${w}`} ttlMs=${ttlMs}`;
 }
 
 /** Warns if the buckets to restore have data, and asks for confirmation on a terminal. */

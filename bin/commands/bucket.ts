@@ -28,11 +28,14 @@ export const bucketCommand: CommandSpec = {
     ["--w <n>", "write quorum (0: cluster default)"],
     ["--resolver <name>", "how to merge siblings: siblings (keep all), lww, union, counter"],
     ["--ttl <time>", "default TTL of values, such as 30s, 7d or never"],
+    ["--consistent", "create a bucket whose keys are linearizable and have compare-and-set"],
+    ["--home <dc>", "data centre that leads a consistent bucket (default: the queried node's)"],
     ["--yes", "drop without confirmation (required if stdin is not a terminal)"],
     flags.timeout,
   ],
   examples: [
     "kvctl -e localhost:7400 bucket create sessions --ttl 7d --resolver lww",
+    "kvctl -e localhost:7400 bucket create locks --consistent",
     "kvctl -e localhost:7400 bucket set sessions --w 1",
     "kvctl -e localhost:7400 bucket list",
     "kvctl -e localhost:7400 bucket drop drafts --yes",
@@ -45,6 +48,11 @@ const resolvers: readonly BucketRecord["resolver"][] = ["siblings", "lww", "unio
 
 async function bucket(invocation: Invocation): Promise<number> {
   const [verb = "", name] = invocation.args;
+  const consistent = invocation.options["consistent"] === true;
+  const home = invocation.options["home"]?.toString();
+  if ((consistent || home !== undefined) && verb !== "create")
+    throw usageError('only "bucket create" takes --consistent and --home');
+  if (home !== undefined && !consistent) throw usageError("--home requires --consistent");
   if (verb === "list") return listBuckets(invocation);
   if (verb !== "create" && verb !== "set" && verb !== "drop") {
     throw usageError(`unknown bucket action "${verb}"; use create, set, list or drop`);
@@ -61,11 +69,11 @@ async function bucket(invocation: Invocation): Promise<number> {
   }
   const options = { timeoutMs: timeoutOption(invocation) };
   const records = await withClient(invocation, async (client) => {
-    if (verb === "create") await client.createBucket(name, properties, options);
-    else await client.setBucket(name, properties, options);
+    if (verb === "set") await client.setBucket(name, properties, options);
+    else await client.createBucket(name, { ...properties, consistent, home }, options);
     return (await client.buckets(options)).filter((one) => one.name === name);
   });
-  await invocation.output.result(records[0], formatTable(records, settingColumns));
+  await invocation.output.result(records[0], formatTable(records, columnsFor(records)));
   return exitCodes.ok;
 }
 
@@ -133,13 +141,27 @@ function parseBucketQuorum(text: unknown, name: string): number | undefined {
   throw new CommandError("QUORUM_INVALID", message);
 }
 
+type Columns = Record<string, (bucket: BucketRecord) => string | number>;
+
 const settingColumns = {
   bucket: ({ name }) => name || "(default)",
   r: ({ r }) => r || "default",
   w: ({ w }) => w || "default",
   resolver: ({ resolver }) => resolver,
   ttl: ({ ttlMs }) => (ttlMs === 0 ? "never" : formatTtl(ttlMs)),
-} satisfies Record<string, (bucket: BucketRecord) => string | number>;
+} satisfies Columns;
+
+function columnsFor(buckets: readonly BucketRecord[]): Columns {
+  if (!buckets.some(({ consistent }) => consistent)) return settingColumns;
+  return {
+    ...settingColumns,
+    r: (bucket: BucketRecord) => (bucket.consistent ? "majority" : settingColumns.r(bucket)),
+    w: (bucket: BucketRecord) => (bucket.consistent ? "majority" : settingColumns.w(bucket)),
+    resolver: ({ consistent, resolver }: BucketRecord) => (consistent ? "-" : resolver),
+    consistent: ({ consistent }: BucketRecord) => (consistent ? "yes" : "no"),
+    home: ({ home }: BucketRecord) => home ?? "-",
+  };
+}
 
 function listingText(
   named: readonly (BucketRecord & Partial<KeyCount>)[],
@@ -147,7 +169,7 @@ function listingText(
 ): string {
   const defaults = { name: "", r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
   const table = formatTable([{ ...defaults, ...defaultBucket }, ...named], {
-    ...settingColumns,
+    ...columnsFor(named),
     keys: ({ keys }) => formatKnown(keys, count),
     data: ({ bytes }) => formatKnown(bytes, size),
   });

@@ -10,6 +10,7 @@ import { siblingBytesMax, siblingsMax } from "../../src/core/base/limits.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { describeKey, quote, toMapKey } from "../cli/bytes.ts";
+import { repeatIfUnknown, usableHome } from "./consistent-buckets.ts";
 import type { BucketSettingsLine, EntryLine, InvalidLine } from "./entry-lines.ts";
 
 const putsInFlightMax = 256;
@@ -76,15 +77,20 @@ export class ClusterWriter {
    * Creates a bucket with the settings from an import line. Never changes an existing bucket,
    * because the keys already stored there depend on the current resolver and quorums.
    */
-  async createBucket({ bucket, settings }: BucketSettingsLine): Promise<InvalidLine | undefined> {
+  async createBucket(line: BucketSettingsLine): Promise<InvalidLine | undefined> {
     await this.finish();
+    const { bucket } = line;
+    const { home, ...settings }: { home?: unknown } = line.settings;
     // Skip creation if the bucket exists with the same settings. Creation needs the admin role, and
     // importing into existing buckets should need only the write role.
     const known: Record<string, unknown> = { ...(await this.#bucketSettings(bucket)) };
     const isSame = Object.entries(settings).every(([name, value]) => known[name] === value);
     if (known["name"] === bucket && isSame) return undefined;
     try {
-      await this.#client.createBucket(bucket, settings);
+      await this.#client.createBucket(bucket, {
+        ...settings,
+        home: known["consistent"] ? undefined : await usableHome(this.#client, home),
+      });
     } catch (error) {
       const subject = `cannot create bucket ${quote(bucket)}`;
       if (!isClusterError(error) || !invalidSettingsCodes.includes(error.code))
@@ -152,6 +158,8 @@ export class ClusterWriter {
     const { key, value, expiries } = entry;
     const { isBlind, r, w, strict, signal } = this.#options;
     const bucket = name === "" ? this.#client : this.#client.bucket(name);
+    const settings = await this.#bucketSettings(name);
+    if (settings?.consistent) return this.#writeConsistent(bucket, entry, settings);
     if (entry.siblings === undefined && typeof expiries?.[0] !== "number") {
       const ttlMs = expiries === undefined ? this.#options.ttlMs : Number.POSITIVE_INFINITY;
       if (isBlind) await bucket.put(key, value, { w, strict, ttlMs, signal });
@@ -160,7 +168,6 @@ export class ClusterWriter {
     }
     const found = isBlind ? undefined : await bucket.get(key, { r, strict, signal });
     const options = { context: found?.context, w, strict, signal };
-    const settings = await this.#bucketSettings(name);
     const siblings = liveSiblings(entry, settings, this.#options.ttlMs, Date.now());
     if (siblings.length === 0) {
       // Every imported value has expired. Delete the key's current values, as if the entry had
@@ -179,6 +186,16 @@ export class ClusterWriter {
       const kept = settings?.resolver === "lww" ? siblings.slice(-1) : siblings;
       await putSeparately(bucket, key, kept, options);
     }
+  }
+
+  /** Passes no context, which would make the write conditional. */
+  async #writeConsistent(bucket: Bucket, entry: EntryLine, settings: BucketRecord): Promise<void> {
+    const { isBlind, ttlMs, signal } = this.#options;
+    const siblings = liveSiblings(entry, settings, ttlMs, Date.now());
+    if (siblings.length > 0)
+      return repeatIfUnknown(() => bucket.putSiblings(entry.key, siblings, { signal }));
+    if (!isBlind) await repeatIfUnknown(() => bucket.delete(entry.key, { signal }));
+    this.#counts.expired += 1;
   }
 }
 

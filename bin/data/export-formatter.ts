@@ -81,8 +81,10 @@ export function jsonLine(entry: Entry, encoding: Encoding): string {
   return extra === "" ? line : `${line.slice(0, -"}\n".length)}${extra}}\n`;
 }
 
-export function bucketSettingsLine({ name, r, w, resolver, ttlMs }: BucketRecord): string {
-  return `${JSON.stringify({ bucket: name, settings: { r, w, resolver, ttlMs } })}\n`;
+export function bucketSettingsLine(bucket: BucketRecord): string {
+  const { name, r, w, resolver, ttlMs, consistent, home } = bucket;
+  const settings = consistent ? { consistent, home, ttlMs } : { r, w, resolver, ttlMs };
+  return `${JSON.stringify({ bucket: name, settings })}\n`;
 }
 
 export function parseFormat(options: Options): LineFormat {

@@ -20,7 +20,7 @@ import {
 } from "../requests/key-queues.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
-import { highestBallotIn } from "../versions/ballots.ts";
+import { highestBallotIn, stampOf } from "../versions/ballots.ts";
 import { digestOf } from "../versions/digest.ts";
 import { merge, type Versions } from "../versions/versions.ts";
 import type { Elections, Term } from "./elections.ts";
@@ -180,6 +180,14 @@ export class Leader {
   #apply(now: Millis, batch: Batch, { versions, round }: Stored): BatchOutcome | undefined {
     const { self, wallTime } = this.#deps;
     const ring = this.#deps.ring();
+    // A merge would discard this term's writes. A record can outlast every promise of its ballot
+    // while the cluster has no consistent bucket, because rebuilds are then not fenced.
+    const stamp = stampOf(versions);
+    if (stamp !== undefined && stamp.actor > batch.term.ballot) {
+      this.#deps.promises.raise(batch.partition, stamp.actor);
+      this.#retry(batch);
+      return undefined;
+    }
     batch.tasks = batch.tasks.filter(({ isAnswered }) => !isAnswered);
     const outcome = applyBatch(
       versions,

@@ -3,10 +3,12 @@ import type { Millis, Partition } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
 import { tryDecode } from "../protocol/reader.ts";
 import { encodeVersioned } from "../protocol/writer.ts";
-import { type Ballot, noBallot } from "../versions/ballots.ts";
+import type { RingState } from "../ring/ring-state.ts";
+import { type Ballot, ballotAfterEpochs, highestBallot, noBallot } from "../versions/ballots.ts";
 
 export const promisesRecordName = "ballots";
 const recordVersion = 1;
+const epochsSkippedByRestore = 1 << 12;
 
 export class Promises {
   readonly #deps: NodeContext;
@@ -55,10 +57,7 @@ export class Promises {
   #startSave(): void {
     const waiters = this.#waiters.splice(0);
     const promised = [...(this.#promised ?? [])];
-    const bytes = encodeVersioned(recordVersion, (writer) => {
-      writer.count(promised.length);
-      for (const ballot of promised) writer.hex(ballot, 8);
-    });
+    const bytes = encodePromises(promised);
     this.#isSaving = true;
     this.#deps.effects.store(
       { kind: "save-meta", name: promisesRecordName, bytes },
@@ -71,6 +70,23 @@ export class Promises {
       },
     );
   }
+}
+
+/**
+ * Returns the record for a node that is restored from a checkpoint. The nodes' checkpoints are not
+ * simultaneous, so one may hold writes of a ballot that a majority has not seen and would use again.
+ */
+export function promisesAfterRestore(saved: Uint8Array | undefined, ring: RingState): Uint8Array {
+  const highest = highestBallot((saved && decodePromises(saved)) ?? []);
+  const ballot = ballotAfterEpochs(highest, ring.epoch, epochsSkippedByRestore);
+  return encodePromises(ring.owners.map(() => ballot));
+}
+
+function encodePromises(promised: readonly Ballot[]): Uint8Array {
+  return encodeVersioned(recordVersion, (writer) => {
+    writer.count(promised.length);
+    for (const ballot of promised) writer.hex(ballot, 8);
+  });
 }
 
 function decodePromises(bytes: Uint8Array): Ballot[] | undefined {

@@ -46,6 +46,11 @@ export function fenceAbove(promised: Ballot): Ballot {
   return ballotOf(termOf(promised), nodeIdMax);
 }
 
+/** Returns a ballot above every term that can begin in the next `epochs` epochs. */
+export function ballotAfterEpochs(promised: Ballot, epoch: number, epochs: number): Ballot {
+  return ballotOf(termOf(ballotAbove(promised, epoch, 0)) + epochs * termsPerEpoch, nodeIdMax);
+}
+
 function higherBallot(a: Ballot, b: Ballot): Ballot {
   return a > b ? a : b;
 }

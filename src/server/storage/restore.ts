@@ -16,13 +16,14 @@ import { join, resolve } from "node:path";
 import { type Engine, openEngine, verifyEngine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { decodeVote, encodeVote } from "../../core/consensus/vote.ts";
+import { promisesAfterRestore, promisesRecordName } from "../../core/consistent/promises.ts";
 import {
   ownIncarnationsRecordName,
   peerIncarnationsRecordName,
 } from "../../core/failure-detector/incarnations.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
-import type { RingState } from "../../core/ring/ring-state.ts";
+import { clusterProtocolOf, type RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { markIncomplete } from "../../store/mark-incomplete.ts";
@@ -125,6 +126,10 @@ async function updateMetadata(path: string, options: RestoreOptions): Promise<Me
   });
   try {
     const saved = await readMembership(engine, options.checkpoint);
+    if (clusterProtocolOf(saved.ring) >= 3) {
+      const key = metaKey(promisesRecordName);
+      await engine.put(key, promisesAfterRestore(await engine.get(key), saved.ring));
+    }
     if (options.whole === undefined) await markIncomplete(engine);
     else return await assignNewCluster(engine, saved, { ...options, label: options.whole });
     return saved;

@@ -1,0 +1,104 @@
+/** Tests that kvctl's bucket, backup, export and checkpoint commands keep a bucket consistent. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { ClusterBucket } from "../../src/client/bucket.ts";
+import { ClusterError } from "../../src/errors.ts";
+import { connect, restoreNode } from "../../src/index.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
+import { kvctlInProcess, scratch } from "./run-kvctl.ts";
+
+const world = new NodeFixture();
+afterAll(() => world.close());
+
+async function startNode(name: string, settings: object = {}) {
+  const node = await world.start(name, { n: 1, r: 1, w: 1, partitions: 4, ...settings });
+  const client = await connect(node.address, { timeoutMs: 30_000, valueEncoding: "utf8" });
+  const kvctl = (...args: string[]) => kvctlInProcess(["-e", node.address, ...args]);
+  return { node, client, kvctl, locks: client.bucket("locks") };
+}
+
+async function startTarget(name: string, settings?: object) {
+  const target = await startNode(name, settings);
+  onTestFinished(() => target.client.close());
+  return target;
+}
+
+let source: Awaited<ReturnType<typeof startNode>>;
+let backup: string;
+const expiresAt = Date.now() + 86_400_000;
+const locks = { name: "locks", consistent: true, ttlMs: 3_600_000 };
+
+beforeAll(async () => {
+  source = await startNode("source", { dc: "east" });
+  const created = await source.kvctl("bucket", "create", "locks", "--consistent", "--ttl", "1h");
+  expect(created).toMatchObject({ code: 0, stdout: expect.stringMatching(/yes +east/) });
+  await source.locks.set("lease", "ada", { expiresAt });
+  await source.locks.set("name", "bob", { ttlMs: Number.POSITIVE_INFINITY });
+  backup = world.path("backup");
+  expect(await source.kvctl("backup", "create", backup)).toMatchObject({ code: 0 });
+  return () => source.client.close();
+});
+
+async function expectCopy(target: typeof source, home: string): Promise<void> {
+  expect(await target.client.buckets()).toMatchObject([{ ...locks, home }]);
+  expect(await target.locks.get("lease")).toMatchObject({ value: "ada", expiries: [expiresAt] });
+  const name = await target.locks.get("name");
+  expect(name).toMatchObject({
+    value: "bob",
+    expiries: [Number.POSITIVE_INFINITY],
+    version: expect.any(String),
+  });
+}
+
+test("a restore creates the bucket in another data centre, and can be repeated", async () => {
+  const target = await startTarget("restored", { dc: "west" });
+  const first = await target.kvctl("backup", "restore", backup);
+  expect(first).toMatchObject({ code: 0, stderr: expect.stringContaining("no data centre") });
+  await target.locks.set("name", "eve");
+  expect(await target.kvctl("backup", "restore", backup, "--bucket", "locks")).toMatchObject({
+    code: 0,
+  });
+  await expectCopy(target, "west");
+});
+
+test("a restore refuses an ordinary bucket with data, until it is dropped", async () => {
+  const target = await startTarget("ordinary", { dc: "east" });
+  await target.locks.set("other", "kept");
+  expect(await target.kvctl("backup", "restore", backup)).toMatchObject({ code: 4 });
+  expect((await target.locks.get("name")).value).toBeUndefined();
+  await target.client.dropBucket("locks");
+  expect(await target.kvctl("backup", "restore", backup)).toMatchObject({ code: 0 });
+  await expectCopy(target, "east");
+  expect(await target.client.dropBucket("locks")).toMatchObject({ deleted: 2 });
+  await target.locks.set("name", "ordinary");
+  expect(await target.locks.get("name")).toMatchObject({ values: ["ordinary"] });
+  expect((await target.locks.get("lease")).value).toBeUndefined();
+});
+
+test("an import creates the bucket, and repeats a write whose outcome is unknown", async () => {
+  const file = join(scratch(), "export.ndjson");
+  writeFileSync(file, (await source.kvctl("export", "--all-buckets")).stdout);
+  const target = await startTarget("imported", { dc: "west" });
+  const failover = new ClusterError("WRITE_TIMEOUT", "failover", { applied: "maybe" });
+  const put = vi.spyOn(ClusterBucket.prototype, "putSiblings").mockRejectedValueOnce(failover);
+  onTestFinished(() => put.mockRestore());
+  for (const _ of [1, 2]) expect(await target.kvctl("import", file)).toMatchObject({ code: 0 });
+  expect(put).toHaveBeenCalledTimes(5);
+  await expectCopy(target, "west");
+});
+
+test("a cluster restored from a checkpoint issues no version of the lost writes", async () => {
+  const made = await source.kvctl("checkpoint", "monday", "--json");
+  const [, checkpoint = ""] = /"path": ?"([^"]+)"/.exec(made.stdout) ?? [];
+  // Each ring change starts a new term.
+  for (const name of ["a", "b"]) await source.client.createBucket(name);
+  const lost = await source.locks.set("name", "lost");
+  await source.node.close();
+  await restoreNode({ checkpoint, data: world.path("checkpoint"), whole: "test" });
+  const target = await startTarget("checkpoint", { dc: "east", listen: source.node.address });
+  await expectCopy(target, "east");
+  const { version = "" } = await target.locks.set("name", "new");
+  expect([version, lost.version].sort()).toEqual([lost.version, version]);
+  expect(version).not.toBe(lost.version);
+});
