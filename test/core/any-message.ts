@@ -103,12 +103,22 @@ const member = fc.record(
   { requiredKeys: ["id", "address", "dc", "rack", "weight", "state"] },
 );
 
-const bucketRecord = fc.record({
+const ordinaryBucket = {
   name: text,
   r: small,
   w: small,
   resolver: fc.constantFrom("siblings", "lww", "union", "counter"),
   ttlMs: safeInteger,
+};
+const bucketRecord = fc.record(ordinaryBucket);
+const pending = fc.record({
+  epoch: fc.integer({ min: 1 }),
+  ttlMs: safeInteger,
+  hadRecord: fc.boolean(),
+});
+const consistentBucket = fc.record({
+  ...ordinaryBucket,
+  consistency: fc.record({ home: text, pending }, { requiredKeys: ["home"] }),
 });
 
 const someNode = fc.integer({ min: 1, max: 1000 });
@@ -143,6 +153,10 @@ export const anyRing: fc.Arbitrary<RingState> = fc.integer({ min: 1, max: 4 }).c
   }),
 );
 
+export const anyConsistentRing: fc.Arbitrary<RingState> = fc
+  .tuple(anyRing, fc.array(consistentBucket, { minLength: 1, maxLength: 2 }))
+  .map(([ring, more]) => ({ ...ring, protocol: 3, buckets: [...ring.buckets, ...more] }));
+
 const quorum = fc.option(small, { nil: undefined });
 const requestOptions = { strict: fc.boolean(), trace: fc.boolean(), deadlineMs: safeInteger };
 const bound = fc.uint8Array({ maxLength: 8 });
@@ -154,7 +168,37 @@ const rangeQuery = {
   limit: small,
 };
 
+const optionalTime = fc.option(time, { nil: undefined });
+const expiry = { ttlMs: optionalTime, expiresAt: optionalTime };
+const condition = fc.oneof(
+  fc.constant(undefined),
+  fc.record({ kind: fc.constantFrom("absent" as const, "present" as const) }),
+  fc.record({ kind: fc.constant("version" as const), versions: fc.array(text, { maxLength: 3 }) }),
+);
+const update = fc.oneof(
+  fc.record({ kind: fc.constant("set" as const), value, condition, ...expiry }),
+  fc.record({ kind: fc.constant("delete" as const), condition }),
+  fc.record({ kind: fc.constant("expire" as const), ttlMs: time }),
+  fc.record({
+    kind: fc.constant("increment" as const),
+    by: fc.maxSafeInteger(),
+    initialTtlMs: optionalTime,
+    ...expiry,
+  }),
+);
+
+export const anyUpdateCommand: fc.Arbitrary<Command> = fc.record({
+  kind: fc.constant("update" as const),
+  key: anyKey,
+  update,
+  operation,
+  r: quorum,
+  w: quorum,
+  ...requestOptions,
+});
+
 const command: fc.Arbitrary<Command> = fc.oneof(
+  anyUpdateCommand,
   fc.record({ kind: fc.constant("range" as const), ...rangeQuery, deadlineMs: safeInteger }),
   fc.record({ kind: fc.constant("get" as const), key: anyKey, r: quorum, ...requestOptions }),
   fc.record({
@@ -258,6 +302,30 @@ const readReplyFields: Fields<"read-reply"> = {
   versions: fc.option(versions, { nil: undefined }),
   failure,
 };
+
+const probeFields = { started: safeInteger, isDraining: fc.boolean() };
+const ballotFields = { id: safeInteger, partition: small, ballot: actor };
+const ballotRequest = fc.oneof(
+  fc.record({ kind: fc.constant("claim" as const), ...ballotFields }),
+  fc.record({ kind: fc.constant("promise" as const), ...ballotFields }),
+  fc.record({ kind: fc.constant("read" as const), ...ballotFields, key: anyKey, digest: hash }),
+  fc.record({
+    kind: fc.constant("write" as const),
+    ...ballotFields,
+    key: anyKey,
+    versions,
+    round: safeInteger,
+  }),
+);
+const ballotReply = fc.record({
+  id: safeInteger,
+  status: fc.constantFrom("ok", "fenced", "not-ready", "failed"),
+  isComplete: fc.boolean(),
+  promised: fc.oneof(actor, fc.constant("ff00000000000000")),
+  round: safeInteger,
+  versions: fc.option(versions, { nil: undefined }),
+  failure,
+});
 
 const fields: { readonly [K in MessageKind]: Fields<K> } = {
   read: readFields,
@@ -422,6 +490,10 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
   "watch-ring": {},
   "ring-news": { state: anyRing, down: nodes },
   "go-away": {},
+  probe: probeFields,
+  "probe-reply": probeFields,
+  "ballot-requests": { requests: fc.array(ballotRequest, { maxLength: 3 }) },
+  "ballot-replies": { epoch: safeInteger, replies: fc.array(ballotReply, { maxLength: 3 }) },
   "request-batch": {
     requests: fc.array(
       fc.record({

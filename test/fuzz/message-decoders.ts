@@ -22,6 +22,7 @@ const surveys = [
   '{"ask":"checkpoint","name":"monday","node":0}',
   '{"ask":"transfers"}',
   '{"ask":"cleanup"}',
+  '{"ask":"bucket-value","bucket":"locks","epoch":5,"place":"data"}',
 ];
 const answers = [
   '{"epoch":5,"hasForgottenVotes":true,"hints":[{"target":2,"keys":3}],"rebuilding":0,' +
@@ -60,6 +61,7 @@ const commandArguments = [
   '{"kind":"leave","node":"127.0.0.1:7403"}',
   '{"address":"127.0.0.1:7405","dc":"dc1","rack":"r1","weight":1,"clock":1,"attempt":"a"}',
   '{"name":"carts","r":2,"w":2,"resolver":"union","ttlMs":0}',
+  '{"name":"locks","consistent":true,"home":"dc1"}',
   '{"lost":[3],"plan":"0123","name":"monday","node":2}',
 ];
 
@@ -97,6 +99,10 @@ function eventSequenceCases(): CaseGenerator {
 function makePlausible(random: () => number, message: Message): Message {
   const changed = { ...message } as Record<string, unknown>;
   if ("partition" in changed && random() < 0.9) changed["partition"] = pick(random, partitions);
+  if (message.kind === "ballot-requests" && random() < 0.9) {
+    const partition = pick(random, partitions);
+    changed["requests"] = message.requests.map((request) => ({ ...request, partition }));
+  }
   if ("epoch" in changed && random() < 0.7) changed["epoch"] = 4 + pick(random, 3);
   if ("question" in changed) changed["question"] = mutateText(random, surveys);
   if ("answer" in changed) changed["answer"] = mutateText(random, answers);

@@ -15,7 +15,13 @@ import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { listLengthMax } from "../../../src/core/protocol/writer.ts";
 import { hex } from "../../support/format-page.ts";
 import { sized } from "../../support/test-size.ts";
-import { anyMessageOf, anyRing, everyKind } from "../any-message.ts";
+import {
+  anyConsistentRing,
+  anyMessageOf,
+  anyRing,
+  anyUpdateCommand,
+  everyKind,
+} from "../any-message.ts";
 
 const seed = 20251121;
 
@@ -49,6 +55,29 @@ describe("round trips", () => {
       }),
       { seed, numRuns: sized({ short: 15, long: 60 }) },
     );
+  });
+
+  test("a ring with consistent buckets, saved and in a message", () => {
+    const property = fc.property(anyConsistentRing, (state) => {
+      expect(decodeRing(encodeRing(state))).toEqual(state);
+      expect(messagesIn(frameOf({ kind: "ring", state }))).toEqual([{ kind: "ring", state }]);
+    });
+    fc.assert(property, { seed, numRuns: 20 });
+  });
+
+  test("an update, and a result with a version and a count", () => {
+    const context = { vector: [], dots: [], operations: [] };
+    const common = { request: 1, signedContext: undefined };
+    const property = fc.property(anyUpdateCommand, fc.maxSafeInteger(), (command, count) => {
+      const stored = { context, fastest: 1, acks: 2, trace: undefined, version: "0a", count };
+      const messages: Message[] = [
+        { kind: "request", ...common, command },
+        { kind: "result", ...common, result: { kind: "stored", ...stored } },
+        { kind: "forward-reply", request: 1, result: { kind: "stored", ...stored } },
+      ];
+      expect(messagesIn(frameOf(...messages))).toEqual(messages);
+    });
+    fc.assert(property, { seed, numRuns: 50 });
   });
 
   test("a ring state by itself", () => {

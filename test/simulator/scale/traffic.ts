@@ -14,6 +14,7 @@ export const requestKinds: readonly Kind[] = [
   ...(["read", "read-reply", "write", "write-reply", "forward", "forward-reply"] as const),
   ...(["list", "list-reply", "hints", "hints-reply", "write-batch", "write-batch-reply"] as const),
   ...(["read-batch", "read-batch-reply"] as const),
+  ...(["probe", "probe-reply", "ballot-requests", "ballot-replies"] as const),
 ];
 
 /** Messages of failure detection and rollback detection. */
