@@ -9,6 +9,7 @@ import { appendFileSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Build, waitForConvergence } from "../compat/build.mjs";
+import { incrementWith } from "../compat/increment.mjs";
 import { freePorts } from "../compat/ports.mjs";
 import { buildReleased, releasedVersions, releases } from "../compat/released.mjs";
 import { waitFor } from "../support/wait-for.mjs";
@@ -79,6 +80,8 @@ async function run() {
     await checkVersions();
     await checkBlobFiles();
     await checkUpdateKeepsTtl();
+    await checkSharedCounter();
+    await checkConsistentBucket();
   }
 
   await checkLateRollback();
@@ -185,6 +188,42 @@ async function checkUpdateKeepsTtl() {
       assert(Math.abs(after - before) <= toleranceMs, `update moved expiry ${before} to ${after}`);
     }
   }
+}
+
+/** Checks that old and new clients count exactly on one key. */
+async function checkSharedCounter() {
+  await clients.old.createBucket("shared", { resolver: "counter" });
+  const library = await builds.old.import();
+  const key = randomUUID();
+  await Promise.all(
+    Object.values(clients).map(async (client) => {
+      for (let count = 0; count < 10; count++)
+        await incrementWith(library, client.bucket("shared"), key);
+    }),
+  );
+  assert.equal(await clients.new.bucket("shared").getNumber(key, { r: 3 }), 20);
+}
+
+/** Checks that consistent buckets are refused until the last upgrade, and then serve both clients. */
+async function checkConsistentBucket() {
+  const create = () => clients.new.createBucket("locks", { consistent: true });
+  if (!isUpgraded()) {
+    await assert.rejects(create(), { code: "PROTOCOL_UNSUPPORTED" });
+    assert(!(await clients.new.buckets()).some(({ name }) => name === "locks"));
+    return;
+  }
+  await waitFor("the client to see protocol 3", () =>
+    create().then(
+      () => true,
+      (error) => assert.equal(error.code, "PROTOCOL_UNSUPPORTED"),
+    ),
+  );
+  const key = randomUUID();
+  const [old, current] = [clients.old.bucket("locks"), clients.new.bucket("locks")];
+  await current.set(key, "new", { ifAbsent: true });
+  await old.put(key, "old", { context: (await old.get(key)).context });
+  await assert.rejects(current.set(key, "x", { ifAbsent: true }), { code: "PRECONDITION_FAILED" });
+  assert.equal(Buffer.from((await current.get(key)).value).toString(), "old");
 }
 
 /**

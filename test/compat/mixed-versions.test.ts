@@ -6,6 +6,7 @@ import { protocolVersionMax, releaseVersion } from "../../src/core/base/protocol
 import { Context, connect } from "../../src/index.ts";
 import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
+import { incrementWith } from "./increment.mjs";
 import { freePorts } from "./ports.mjs";
 import { buildReleased, releasedVersions, releases } from "./released.mjs";
 
@@ -35,6 +36,9 @@ test("a cluster switches protocol when its last 0.1.0 node is upgraded", async (
   expect((await client.get("name", { valueEncoding: "utf8" })).values).toEqual(["new"]);
   const unsupported = { code: "PROTOCOL_UNSUPPORTED" };
   await expect(client.putSiblings("k", [{ value: "v" }])).rejects.toMatchObject(unsupported);
+  const createConsistent = () => client.createBucket("locks", { consistent: true });
+  await expect(createConsistent()).rejects.toMatchObject(unsupported);
+  expect(await client.buckets()).toEqual([]);
 
   const second = await world.start("n2", { join: [old.address] });
   const statusIs = (expected) =>
@@ -54,6 +58,7 @@ test("a cluster switches protocol when its last 0.1.0 node is upgraded", async (
   const upgraded = await world.start("n1", { listen: old.address, partitions: 4 });
   await statusIs({ clusterProtocol: protocolVersionMax, transfers: 0 });
   expect((await client.get("session")).expiries[0]).toBeLessThan(Date.now() + 630_000);
+  await vi.waitFor(createConsistent, 30_000);
   const oldClient = await owned(released.connect(old.address));
   expect(Buffer.from((await oldClient.get("session")).value).toString()).toBe("2");
 
@@ -61,6 +66,33 @@ test("a cluster switches protocol when its last 0.1.0 node is upgraded", async (
   await upgraded.close();
   await expect(startReleased("n1")).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
 });
+
+test.each(releasedVersions)(
+  "a client of %s counts beside a current one, and uses a consistent bucket",
+  async (version) => {
+    const node = await world.start(`updates-${version}`, { partitions: 4, n: 1, r: 1, w: 1 });
+    const old = await owned(libraries[version].connect(node.address, { timeoutMs: 30_000 }));
+    const current = await owned(connect(node.address, { timeoutMs: 30_000 }));
+    await current.createBucket("hits", { resolver: "counter" });
+    await Promise.all(
+      [old, current].map(async (client) => {
+        for (let count = 0; count < 10; count++)
+          await incrementWith(libraries[version], client.bucket("hits"), "home");
+      }),
+    );
+    expect(await current.bucket("hits").getNumber("home")).toBe(20);
+
+    await current.createBucket("locks", { consistent: true });
+    const locks = old.bucket("locks");
+    await locks.put("key", "first");
+    const { context } = await locks.get("key");
+    await locks.put("key", "second", { context });
+    await expect(locks.put("key", "stale", { context })).rejects.toThrow();
+    expect((await locks.get("key")).values.map((one) => Buffer.from(one).toString())).toEqual([
+      "second",
+    ]);
+  },
+);
 
 test("data of 0.1.0 moves to new addresses once no 0.1.0 node runs", async () => {
   const [a, b] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
