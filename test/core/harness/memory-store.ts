@@ -272,6 +272,9 @@ function fixedOutcomeOf(work: StoreWork): StoreOutcome {
       return { kind: "measured", bytes: 5, diskFull: false };
     case "count-keys":
       return { kind: "key-counts", partitions: [], buckets: [] };
+    case "range":
+    case "find-value":
+      return { kind: "failed", code: "NOT_READY", message: "no key index", applied: "no" };
     case "checkpoint":
       return { kind: "checkpointed", path: work.name, bytes: 1, keys: 1 };
     case "read-gc-states":
