@@ -38,6 +38,7 @@ import { exportCommand } from "./commands/export.ts";
 import { getCommand } from "./commands/get.ts";
 import { hintsCommand } from "./commands/hints.ts";
 import { importCommand } from "./commands/import.ts";
+import { incrementCommand } from "./commands/increment.ts";
 import { leaveCommand } from "./commands/leave.ts";
 import { locateCommand } from "./commands/locate.ts";
 import { planCommand } from "./commands/plan.ts";
@@ -64,6 +65,7 @@ export const commands: readonly CommandSpec[] = [
   getCommand,
   putCommand,
   delCommand,
+  incrementCommand,
   scanCommand,
   importCommand,
   exportCommand,

@@ -56,6 +56,7 @@ export const advice: Readonly<Record<string, string>> = {
   OVERLOADED: "retry later with fewer concurrent requests",
   PEER_AUTH_FAILED: "give all nodes the same peer secret, or certificates from the same CA",
   PLAN_CHANGED: 'review the current plan with "kvctl plan"',
+  PRECONDITION_FAILED: 'nothing was written; "kvctl get KEY --json" shows the current value',
   QUORUM_INVALID: 'set --r and --w between 1 and n; "kvctl status" shows n',
   QUORUM_UNAVAILABLE:
     'start the nodes that "kvctl status" shows as down; if most are permanently lost, ' +
@@ -70,6 +71,7 @@ export const advice: Readonly<Record<string, string>> = {
     'inspect the values with "get KEY --siblings", then replace them using "put" without --blind',
   TTL_INVALID: "use a positive duration of at most ten years, such as 500ms, 1h or 7d",
   WRITE_TIMEOUT: "read the key before retrying the write",
+  WRONG_TYPE: 'inspect the value with "kvctl get", and delete it or use another key',
   PACKAGE_MISSING: 'run "npm install classic-level" in the working directory',
   BACKUP_INVALID: "copy the file again, or use another backup",
   CLUSTER_DEGRADED:

@@ -1,9 +1,10 @@
 /** Parsers for arguments and options that several commands share. */
 
 import { decodeArgument, parseEncoding, quote } from "./bytes.ts";
-import type { Invocation, Options } from "./command.ts";
+import { flagOf, type Invocation, type Options } from "./command.ts";
 import { CommandError, usageError } from "./exit.ts";
 import { readAll, stdinFileBytes } from "./files.ts";
+import { parseDuration } from "./units.ts";
 
 export function parseKeyArgument({ args, options }: Invocation): Uint8Array {
   return decodeArgument(args[0] ?? "", parseEncoding(options), "key");
@@ -56,12 +57,30 @@ export function rejectInvalidUtf8({ db, endpoints, args, options }: Invocation):
   check("--endpoints or KVCTL_ENDPOINTS", endpoints);
   for (const [index, text] of args.entries()) check(`argument ${index + 1}`, text);
   for (const [name, value] of Object.entries(options)) {
-    check(`--${name.replace(/[A-Z]/g, "-$&").toLowerCase()}`, value);
+    check(flagOf(name), value);
   }
   if (!endpoints) return;
   for (const name of ["DC", "TOKEN", "TLS_CA", "TLS_CERT", "TLS_KEY"]) {
     check(`KVCTL_${name}`, process.env[`KVCTL_${name}`]);
   }
+}
+
+/** On a cluster, "never" means no expiry even if the bucket has a default TTL. */
+export function parseTtl(text: unknown, isCluster: boolean): number | undefined {
+  if (typeof text !== "string") return undefined;
+  return isCluster && text === "never" ? Number.POSITIVE_INFINITY : parseDuration(text);
+}
+
+/** Returns only the conditions that were given, because an undefined `ifVersion` means "absent". */
+export function parseCondition(options: Options): { ifVersion?: string; ifAbsent?: true } {
+  const names = ["ifVersion", "ifAbsent", "context", "blind", "prefix"];
+  const { ifVersion, ifAbsent } = options;
+  if ((ifVersion ?? ifAbsent) === undefined) return {};
+  const [first, second] = names.filter((name) => options[name] !== undefined).map(flagOf);
+  if (second !== undefined) throw usageError(`${first} and ${second} are mutually exclusive`);
+  if (ifVersion === "")
+    throw usageError("--if-version is empty", 'use the version from "get --json"');
+  return typeof ifVersion === "string" ? { ifVersion } : { ifAbsent: true };
 }
 
 export function parseLimit(text: unknown): number | undefined {

@@ -51,6 +51,10 @@ export const flags = {
   readQuorum: ["--r <n>", "cluster only: number of replicas that must answer a read"],
   writeQuorum: ["--w <n>", "cluster only: number of replicas that must acknowledge a write"],
   context: ["--context <token>", "cluster only: causal context from an earlier read of the key"],
+  ifVersion: [
+    "--if-version <v>",
+    "consistent buckets only: exit 4 unless the key has this version",
+  ],
   blind: ["--blind", "cluster only: write without reading first; may create a sibling"],
   range: [
     ["--prefix <p>", "only keys with this prefix"],
@@ -113,11 +117,17 @@ const clusterOnlyOptions = [
   "timeout",
   "context",
   "blind",
+  "ifVersion",
   "siblings",
   "resolve",
   "node",
 ];
 const directoryOnlyOptions = ["sync"];
+
+/** Converts an option's name, such as `ifVersion`, to its flag. */
+export function flagOf(name: string): string {
+  return `--${name.replace(/[A-Z]/g, "-$&").toLowerCase()}`;
+}
 
 /** True if the target is a cluster. Throws USAGE if the options conflict with the target. */
 export function targetsCluster({ db, endpoints, options }: Invocation): boolean {
@@ -133,7 +143,7 @@ export function targetsCluster({ db, endpoints, options }: Invocation): boolean 
     const reason = endpoints
       ? "requires --db; a cluster has no key order, and sets durability per node"
       : "requires a cluster (-e HOST:PORT)";
-    throw usageError(`--${misplaced} ${reason}`);
+    throw usageError(`${flagOf(misplaced)} ${reason}`);
   }
   return Boolean(endpoints);
 }

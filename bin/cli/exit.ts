@@ -12,7 +12,7 @@ export const exitCodes = {
   usage: 2,
   /** The requested item, such as a key, was not found. */
   missing: 3,
-  /** The key has unresolved siblings. */
+  /** The key has unresolved siblings, a value of the wrong type, or fails a condition. */
   conflict: 4,
   /** Partial success: lines were skipped, data was lost, or the cluster is degraded. */
   partial: 9,
@@ -76,6 +76,11 @@ export class CommandError extends Error {
 
 export function usageError(message: string, hint?: string): CommandError {
   return new CommandError("USAGE", message, { hint });
+}
+
+export function wrongTypeError(): CommandError {
+  const message = "the key's value is not a counter";
+  return new CommandError("WRONG_TYPE", message, { exit: exitCodes.conflict });
 }
 
 export interface CommandFailure {

@@ -104,7 +104,7 @@ export async function adminKeyArguments(invocation: Invocation): Promise<object>
  * set or stdout is a terminal.
  */
 export async function printWriteResult(output: Output, fields: object, stored: Stored) {
-  const { acks, context, degraded } = stored;
+  const { acks, context, degraded, version } = stored;
   if (degraded) {
     const problem =
       "degraded write: too few of the key's owners replied, so an older value may return";
@@ -113,8 +113,9 @@ export async function printWriteResult(output: Output, fields: object, stored: S
       message: `${problem}; repeat the command when they are up`,
     });
   }
-  await output.result({ ...fields, acks, context, degraded }, "");
-  if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  context=${context}`);
+  await output.result({ ...fields, acks, context, degraded, version }, "");
+  const position = version === undefined ? `context=${context}` : `version=${version}`;
+  if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  ${position}`);
 }
 
 export function parseClusterScanOptions(invocation: Invocation) {

@@ -1,7 +1,7 @@
 /** del: deletes one key, or every key with a prefix. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
-import { parseKeyArgument, parseKeyOption } from "../cli/arguments.ts";
+import { parseCondition, parseKeyArgument, parseKeyOption } from "../cli/arguments.ts";
 import {
   type CommandSpec,
   flags,
@@ -30,6 +30,7 @@ export const delCommand: CommandSpec = {
     ["--prefix <p>", "delete every key with this non-empty prefix; not atomic"],
     flags.sync,
     flags.context,
+    flags.ifVersion,
     ...writeFlags,
   ],
   examples: [
@@ -42,6 +43,7 @@ export const delCommand: CommandSpec = {
 
 async function del(invocation: Invocation): Promise<void> {
   const prefix = parseKeyOption(invocation.options, "prefix");
+  const condition = parseCondition(invocation.options);
   if (prefix !== undefined) return delPrefix(invocation, prefix);
   if (invocation.args[0] === undefined) {
     throw usageError(
@@ -49,7 +51,7 @@ async function del(invocation: Invocation): Promise<void> {
       `give KEY or --prefix P; ${doubleDashHint}`,
     );
   }
-  if (targetsCluster(invocation)) return delOnCluster(invocation);
+  if (targetsCluster(invocation)) return delOnCluster(invocation, condition);
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
   const sync = options["sync"] === true ? true : undefined;
@@ -58,12 +60,15 @@ async function del(invocation: Invocation): Promise<void> {
   await output.result({ deleted: true, keyBytes: key.length }, "");
 }
 
-async function delOnCluster(invocation: Invocation): Promise<void> {
+async function delOnCluster(
+  invocation: Invocation,
+  condition: { ifVersion?: string },
+): Promise<void> {
   const key = parseKeyArgument(invocation);
   const { r, w, strict } = parseQuorumOptions(invocation);
   const context = await parseContextOption(invocation);
   const stored = await withClient(invocation, (client) =>
-    selectBucket(client, invocation).delete(key, { context, r, w, strict }),
+    selectBucket(client, invocation).delete(key, { context, r, w, strict, ...condition }),
   );
   await printWriteResult(invocation.output, { deleted: true, keyBytes: key.length }, stored);
 }

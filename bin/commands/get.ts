@@ -3,11 +3,12 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Found } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
+import { numberOf } from "../../src/core/updates/counter.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseKeyArgument } from "../cli/arguments.ts";
 import { escapeBytes, parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
-import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
+import { CommandError, exitCodes, usageError, wrongTypeError } from "../cli/exit.ts";
 import type { Output } from "../cli/output.ts";
 import { formatTable } from "../cli/table.ts";
 import { plural } from "../cli/units.ts";
@@ -23,6 +24,7 @@ export const getCommand: CommandSpec = {
   options: [
     ["--siblings", "cluster only: print all siblings (concurrently written values)"],
     ["--resolve <how>", "cluster only: merge siblings with a resolver: lww, union or counter"],
+    ["--number", "print the total of a counter; exit 4 if the value is not a counter"],
     flags.bucket,
     flags.readQuorum,
     flags.strict,
@@ -38,6 +40,9 @@ export const getCommand: CommandSpec = {
 };
 
 async function get(invocation: Invocation): Promise<number> {
+  const { number, siblings, resolve } = invocation.options;
+  if (number && (siblings ?? resolve) !== undefined)
+    throw usageError("--number cannot be combined with --siblings or --resolve");
   if (targetsCluster(invocation)) return getFromCluster(invocation);
   const key = parseKeyArgument(invocation);
   const readEngine = (engine: Engine) => getFromEngine(invocation, engine, key);
@@ -49,6 +54,7 @@ async function get(invocation: Invocation): Promise<number> {
 async function getFromEngine({ options, output }: Invocation, engine: Engine, key: Uint8Array) {
   const value = await engine.get(key);
   if (value === undefined) throw notFoundError(key);
+  if (options["number"]) return printNumber(output, [value]);
   if (!output.json) return printValue(output, value);
   // Unlike ttl(), a scan returns the exact expiry time.
   const scan = engine.scan({ gte: key, lte: key, values: false, expiries: true });
@@ -69,6 +75,7 @@ async function getFromNodeDirectory(
   const values = collapseIfEqual(entry?.values ?? []);
   const [only] = values;
   if (entry === undefined || only === undefined) throw notFoundError(key);
+  if (options["number"]) return printNumber(output, values);
   if (output.json) {
     await output.result(JSON.parse(nodeEntryLine(entry, options)), "");
     return values.length > 1 ? exitCodes.conflict : exitCodes.ok;
@@ -120,17 +127,18 @@ async function printResult(
   }
   const [only] = values;
   if (only === undefined) throw notFoundError(key);
+  if (options["number"]) return printNumber(output, values, found.version);
   if (output.json) {
     const entry = entryObject(key, values.length > 1 ? undefined : only, encoding);
     const siblings = found.values.map((value, i) => {
       const { key: _, keyBase64: __, ...fields } = entryObject(key, value, encoding);
       return { ...fields, ...found.written[i], ...expiryField(found.expiries?.[i]) };
     });
-    const { context, degraded } = found;
+    const { context, degraded, version } = found;
     const isLww = options["resolve"] === "lww";
     const expiry = values.length > 1 ? {} : expiryField(expiryOfValue(found, only, isLww));
     await output.result(
-      { ...entry, ...expiry, siblings, context, degraded: degraded === true },
+      { ...entry, ...expiry, siblings, context, version, degraded: degraded === true },
       "",
     );
     return values.length > 1 && !showSiblings ? exitCodes.conflict : exitCodes.ok;
@@ -166,6 +174,13 @@ function notFoundError(key: Uint8Array): CommandError {
 async function printValue(output: Output, value: Uint8Array): Promise<number> {
   await output.write(value);
   if (output.isTerminal) await output.write("\n");
+  return exitCodes.ok;
+}
+
+async function printNumber(output: Output, values: readonly Uint8Array[], version?: string) {
+  const value = numberOf(values);
+  if (value === undefined) throw wrongTypeError();
+  await output.result({ value, version }, `${value}\n`);
   return exitCodes.ok;
 }
 

@@ -2,7 +2,7 @@
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
-import { parseKeyArgument, readValue } from "../cli/arguments.ts";
+import { parseCondition, parseKeyArgument, parseTtl, readValue } from "../cli/arguments.ts";
 import {
   type CommandSpec,
   flags,
@@ -11,7 +11,6 @@ import {
   writeFlags,
 } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
-import { parseDuration } from "../cli/units.ts";
 import {
   parseContextOption,
   parseQuorumOptions,
@@ -38,6 +37,8 @@ export const putCommand: CommandSpec = {
     flags.sync,
     flags.context,
     flags.blind,
+    ["--if-absent", "exit 4 if the key has a value; a cluster needs a consistent bucket"],
+    flags.ifVersion,
     ...writeFlags,
   ],
   examples: [
@@ -45,6 +46,7 @@ export const putCommand: CommandSpec = {
     "kvctl -e localhost:7400 put user:42 Ada",
     "kvctl --db data put photo --file photo.jpg",
     "kvctl --db data put session:9 open --ttl 1h",
+    "kvctl --db data put --if-absent name:ada 42",
     "kvctl --db data put --hex 00ff c0ffee",
     "kvctl --db data put -- flag --verbose",
   ],
@@ -55,11 +57,12 @@ async function put(invocation: Invocation): Promise<void> {
   if (targetsCluster(invocation)) return putOnCluster(invocation);
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
-  const ttlMs = parseTtl(options["ttl"]);
+  const ttlMs = parseTtl(options["ttl"], false);
+  const { ifAbsent } = parseCondition(options);
   const limits = await import("../../native-free-engine/index.ts");
   const value = await readValue(invocation, limits.valueBytesMax);
   const sync = options["sync"] === true ? true : undefined;
-  const write = (engine: Engine) => engine.put(key, value, { ttlMs, sync });
+  const write = (engine: Engine) => engine.set(key, value, { ttlMs, sync, ifAbsent });
   await writeDirectory(invocation, "create", write, { workers: false });
   await output.result({ put: true, keyBytes: key.length, valueBytes: value.length }, "");
 }
@@ -67,8 +70,8 @@ async function put(invocation: Invocation): Promise<void> {
 async function putOnCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
-  // `--ttl never` stores the value without expiry, even if the bucket has a default TTL.
-  const ttlMs = options["ttl"] === "never" ? Number.POSITIVE_INFINITY : parseTtl(options["ttl"]);
+  const ttlMs = parseTtl(options["ttl"], true);
+  const condition = parseCondition(options);
   const value = await readValue(invocation, valueBytesMax);
   const { r, w, strict } = parseQuorumOptions(invocation);
   const explicitContext = await parseContextOption(invocation);
@@ -79,13 +82,9 @@ async function putOnCluster(invocation: Invocation): Promise<void> {
   const stored = await withClient(invocation, (client) => {
     const bucket = selectBucket(client, invocation);
     if (explicitContext === undefined && !isBlind)
-      return bucket.set(key, value, { r, w, strict, ttlMs });
+      return bucket.set(key, value, { r, w, strict, ttlMs, ...condition });
     return bucket.put(key, value, { context: explicitContext, w, strict, ttlMs });
   });
   const lengths = { keyBytes: key.length, valueBytes: value.length };
   await printWriteResult(output, { put: true, ...lengths }, stored);
-}
-
-function parseTtl(text: unknown): number | undefined {
-  return typeof text === "string" ? parseDuration(text) : undefined;
 }

@@ -1,0 +1,73 @@
+/** increment: adds to a counter and prints the new total. */
+
+import type { Engine } from "../../native-free-engine/index.ts";
+import { notACounter } from "../../src/core/updates/counter.ts";
+import { parseKeyArgument, parseTtl } from "../cli/arguments.ts";
+import { quote } from "../cli/bytes.ts";
+import {
+  type CommandSpec,
+  flags,
+  type Invocation,
+  targetsCluster,
+  writeFlags,
+} from "../cli/command.ts";
+import { usageError, wrongTypeError } from "../cli/exit.ts";
+import { parseQuorumOptions, selectBucket, withClient } from "../cluster/connection.ts";
+import { writeDirectory } from "../data/database.ts";
+
+export const incrementCommand: CommandSpec = {
+  name: "increment",
+  summary: "add to a counter and print the total; exit 4 if the value is not a counter",
+  arguments: [
+    ["<key>", "the key; an absent key counts as 0"],
+    ["[by]", "the integer to add, which may be negative (default: 1)"],
+  ],
+  options: [
+    ["--ttl <time>", "expire the key after this time (default: keep its expiry)"],
+    ["--initial-ttl <time>", "like --ttl, but only if this command creates the key"],
+    flags.sync,
+    ...writeFlags,
+  ],
+  examples: [
+    "kvctl --db data increment visits",
+    "kvctl -e localhost:7400 increment stock -2",
+    "kvctl -e localhost:7400 increment requests:ada --initial-ttl 1m",
+  ],
+  run: increment,
+};
+
+async function increment(invocation: Invocation): Promise<void> {
+  const value = await add(invocation).catch(rethrowAsWrongType);
+  await invocation.output.result({ value }, `${value}\n`);
+}
+
+async function add(invocation: Invocation): Promise<number> {
+  const { args, options } = invocation;
+  const isCluster = targetsCluster(invocation);
+  const key = parseKeyArgument(invocation);
+  const by = parseBy(args[1] ?? "1");
+  const ttlMs = parseTtl(options["ttl"], isCluster);
+  const initialTtlMs = parseTtl(options["initialTtl"], isCluster);
+  if (ttlMs !== undefined && initialTtlMs !== undefined)
+    throw usageError("--ttl and --initial-ttl are mutually exclusive");
+  if (isCluster) {
+    const settings = { ...parseQuorumOptions(invocation), ttlMs, initialTtlMs };
+    return withClient(invocation, (client) =>
+      selectBucket(client, invocation).increment(key, by, settings),
+    );
+  }
+  const sync = options["sync"] === true ? true : undefined;
+  const write = (engine: Engine) => engine.increment(key, by, { ttlMs, initialTtlMs, sync });
+  return writeDirectory(invocation, "create", write, { workers: false });
+}
+
+function parseBy(text: string): number {
+  if (/^[+-]?\d+$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text);
+  throw usageError(`BY must be an integer below 2^53 in magnitude, got ${quote(text)}`);
+}
+
+/** The engine's and the client's `increment` report a wrong type under older codes. */
+function rethrowAsWrongType(error: Error & { code?: string }): never {
+  const isWrongType = error.code === "VALUE_ENCODING" || error.message === notACounter().message;
+  throw isWrongType ? wrongTypeError() : error;
+}
