@@ -158,6 +158,41 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     expect(await page.locator("main img").count()).toBe(0);
   });
 
+  test("refuses to replace a newer version in a consistent bucket", async () => {
+    await client.createBucket("names", { consistent: true });
+    const names = client.bucket("names");
+    await open("buckets");
+    await page
+      .getByRole("row", { name: /^names .*Consistent/ })
+      .getByRole("link")
+      .click();
+    const { version } = await names.set("ada", "first");
+    await openKey("ada", "names");
+    await see(`Version ${version}`);
+    await names.set("ada", "second");
+    await edit("lost");
+    await see("Nothing was written, because the key changed");
+    await click("Cancel");
+    await see("second");
+    await edit("third");
+    await see("Saved.");
+    await see("third");
+    await names.set("ada", "fourth");
+    await click("Delete");
+    await see("Nothing was deleted");
+    await open("new?bucket=names&prefix=ada");
+    await click("Save");
+    await see("Open the existing key");
+    expect((await names.get("ada", { valueEncoding: "utf8" })).value).toBe("fourth");
+  });
+
+  test("shows the total of a counter", async () => {
+    await client.increment("visits", 1_500);
+    await client.increment("visits", -2);
+    await openKey("visits");
+    await see("Counter: 1,498");
+  });
+
   test.each([
     ["..", ".."],
     ["a/../b +?#é", "a/../b +?#é"],

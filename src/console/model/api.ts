@@ -50,6 +50,8 @@ export interface Entry {
   /** The write time of each sibling, in Unix milliseconds. Empty for a single value. */
   readonly writtenAt: readonly number[];
   readonly context: string;
+  /** The version of a value in a consistent bucket. */
+  readonly version: string | undefined;
   /** The expiry time by the browser's clock, or Infinity. Undefined if the node reported none. */
   readonly expiresAt: number | undefined;
   readonly isDegraded: boolean;
@@ -150,6 +152,8 @@ export async function readKey(name: KeyName): Promise<Entry> {
   const ttlMs = headers.get("Everwrite-Ttl-Ms");
   return {
     context: headers.get("Everwrite-Context") ?? "0",
+    // A compressing proxy may mark the tag as weak.
+    version: headers.get("ETag")?.replace(/^(W\/)?"|"$/g, ""),
     expiresAt: ttlMs === null ? undefined : Date.now() + Number(ttlMs),
     isDegraded: headers.has("Everwrite-Degraded"),
     ...(await readValues(response)),
@@ -175,19 +179,27 @@ export function remainingTtlMs({ expiresAt }: Entry): number {
   return ttlMs;
 }
 
-/** Supersedes the values that `context` covers. An undefined TTL uses the bucket's default. */
+/** What a write replaces: the values of a read, or nothing. `absent` needs a consistent bucket. */
+type Replaced = Entry | "absent";
+
+/** An undefined TTL uses the bucket's default. */
 export async function writeKey(
   name: KeyName,
   value: Bytes,
-  context: string,
+  replaced: Replaced,
   ttlMs: number | undefined,
 ): Promise<void> {
-  const headers = { "Everwrite-Context": context };
-  await requestKey(name, { method: "PUT", headers, body: value }, ttlMs);
+  await requestKey(name, { method: "PUT", headers: writeHeaders(replaced), body: value }, ttlMs);
 }
 
-export async function deleteKey(name: KeyName, context: string): Promise<void> {
-  await requestKey(name, { method: "DELETE", headers: { "Everwrite-Context": context } });
+export async function deleteKey(name: KeyName, replaced: Entry): Promise<void> {
+  await requestKey(name, { method: "DELETE", headers: writeHeaders(replaced) });
+}
+
+function writeHeaders(replaced: Replaced): Record<string, string> {
+  if (replaced === "absent") return { "If-None-Match": "*" };
+  const { version, context } = replaced;
+  return version === undefined ? { "Everwrite-Context": context } : { "If-Match": `"${version}"` };
 }
 
 function requestKey(name: KeyName, init: RequestInit = {}, ttlMs?: number): Promise<Response> {

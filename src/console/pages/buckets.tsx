@@ -54,8 +54,10 @@ export function Buckets({ list, status }: { list: BucketList; status: Status }) 
 }
 
 function columnsOf(status: Status): Column<ListedBucket>[] {
-  const quorum = (name: "r" | "w") => (bucket: ListedBucket) =>
-    bucket[name] || <span class="muted">{status[name]} (default)</span>;
+  const quorum = (name: "r" | "w") => (bucket: ListedBucket) => {
+    if (bucket.consistent) return "Majority";
+    return bucket[name] || <span class="muted">{status[name]} (default)</span>;
+  };
   return [
     {
       title: "Bucket",
@@ -70,7 +72,11 @@ function columnsOf(status: Status): Column<ListedBucket>[] {
     },
     { title: "Keys", isNumber: true, cell: ({ keys }) => formatKnown(keys, formatNumber) },
     { title: "Data", isNumber: true, cell: ({ bytes }) => formatKnown(bytes, formatSize) },
-    { title: "Resolver", cell: ({ resolver }) => resolver },
+    { title: "Resolver", cell: ({ resolver, consistent }) => (consistent ? "None" : resolver) },
+    {
+      title: "Type",
+      cell: ({ consistent, home }) => (consistent ? `Consistent, home ${home}` : "Ordinary"),
+    },
     { title: "Default TTL", cell: ({ ttlMs }) => (ttlMs === 0 ? "None" : formatDuration(ttlMs)) },
     { title: "Read quorum", cell: quorum("r") },
     { title: "Write quorum", cell: quorum("w") },

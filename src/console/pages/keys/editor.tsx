@@ -21,6 +21,15 @@ interface EditorProps {
 }
 
 const hints = { FORBIDDEN: "Nothing was written. Use a token that may write this key." };
+const editHints = {
+  ...hints,
+  PRECONDITION_FAILED:
+    "Nothing was written, because the key changed after you opened it. Copy your draft, then cancel to see the new value.",
+};
+const createHints = {
+  ...hints,
+  PRECONDITION_FAILED: "Nothing was written. Open the existing key to edit its value.",
+};
 
 export function Editor({ value, entry, children, save, onClose }: EditorProps) {
   const [draft, setDraft] = useState(() => createDraft(value));
@@ -103,7 +112,7 @@ export function Editor({ value, entry, children, save, onClose }: EditorProps) {
           <Field label="TTL in seconds" required value={seconds} onChange={setSeconds} />
         )}
       </div>
-      <ErrorNotice error={error} hints={hints} />
+      <ErrorNotice error={error} hints={entry ? editHints : createHints} />
       <div class="row">
         <button type="submit" class="primary" disabled={isBusy}>
           Save

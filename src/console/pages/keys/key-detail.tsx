@@ -1,6 +1,8 @@
-/** Shows a key's value or siblings. Every write sends the context of the displayed read. */
-import { useEffect, useState } from "preact/hooks";
+/** Shows a key's value or siblings. Every write sends the context or version of the displayed read. */
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { pnCounter } from "../../../core/crdt/pn-counter.ts";
 import type { BucketResolver } from "../../../core/ring/ring-state.ts";
+import { numberOf } from "../../../core/updates/counter.ts";
 import { Button, useInitialFocus } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Loading, Notice } from "../../components/feedback.tsx";
 import { useAction } from "../../model/action.ts";
@@ -13,24 +15,37 @@ import {
   writeKey,
 } from "../../model/api.ts";
 import type { Bytes } from "../../model/bytes.ts";
-import { formatTime } from "../../model/format.ts";
+import { formatNumber, formatTime } from "../../model/format.ts";
 import { Editor } from "./editor.tsx";
 import { ValueView } from "./value-view.tsx";
 
 interface KeyDetailProps {
   readonly name: KeyName;
   readonly resolver: BucketResolver;
+  readonly isConsistent: boolean;
   onRead(entry: Entry): void;
   onExistenceChange(): void;
 }
 
-export function KeyDetail({ name, resolver, onRead, onExistenceChange }: KeyDetailProps) {
+const hints = {
+  PRECONDITION_FAILED:
+    "Nothing was deleted, because the key changed after you opened it. Reload it.",
+};
+
+export function KeyDetail({
+  name,
+  resolver,
+  isConsistent,
+  onRead,
+  onExistenceChange,
+}: KeyDetailProps) {
   const [entry, setEntry] = useState<Entry>();
   const [editedValue, setEditedValue] = useState<Bytes>();
   const [confirmation, setConfirmation] = useState("");
   const { run, isBusy, error } = useAction();
   const heading = useInitialFocus<HTMLHeadingElement>(editedValue === undefined);
   const count = entry?.values.length ?? 0;
+  const total = useMemo(() => counterTotal(entry?.values ?? []), [entry]);
 
   /** Discards the displayed entry first, so that a failed read leaves no outdated context. */
   const reload = async (message = "") => {
@@ -43,13 +58,13 @@ export function KeyDetail({ name, resolver, onRead, onExistenceChange }: KeyDeta
   };
   const keepSibling = async (read: Entry, value: Bytes) => {
     setConfirmation("");
-    await writeKey(name, value, read.context, remainingTtlMs(read));
+    await writeKey(name, value, read, remainingTtlMs(read));
     await reload("Saved.");
   };
-  const remove = async ({ context }: Entry) => {
+  const remove = async (read: Entry) => {
     if (!confirm(`Delete "${name.key}"? This cannot be undone.`)) return;
     setConfirmation("");
-    await deleteKey(name, context);
+    await deleteKey(name, read);
     await reload("Deleted the values that were displayed.");
   };
   const closeEditor = (isSaved: boolean) => {
@@ -67,9 +82,20 @@ export function KeyDetail({ name, resolver, onRead, onExistenceChange }: KeyDeta
           </h2>
           <p class="muted">
             {name.bucket || "Default bucket"}
+            {isConsistent && " · consistent"}
             {resolver !== "siblings" && ` · ${resolver} resolver`}
             {entry && count > 0 && ` · ${describeExpiry(entry)}`}
           </p>
+          {entry?.version && (
+            <p class="muted">
+              Version <code>{entry.version}</code>
+            </p>
+          )}
+          {total !== undefined && (
+            <p>
+              Counter: <strong>{formatNumber(total)}</strong>
+            </p>
+          )}
         </div>
         {!editedValue && (
           <Button disabled={isBusy} onClick={() => run(reload)}>
@@ -83,7 +109,7 @@ export function KeyDetail({ name, resolver, onRead, onExistenceChange }: KeyDeta
         )}
       </header>
       {!editedValue && confirmation && <Notice tone="good">{confirmation}</Notice>}
-      {!editedValue && <ErrorNotice error={error} />}
+      {!editedValue && <ErrorNotice error={error} hints={hints} />}
       {!entry && !error && <Loading>Reading the key…</Loading>}
       {entry?.isDegraded && (
         <Notice tone="warning">This read was degraded and may miss recent writes.</Notice>
@@ -128,12 +154,17 @@ export function KeyDetail({ name, resolver, onRead, onExistenceChange }: KeyDeta
         <Editor
           entry={entry}
           value={editedValue}
-          save={(value, ttlMs) => writeKey(name, value, entry.context, ttlMs)}
+          save={(value, ttlMs) => writeKey(name, value, entry, ttlMs)}
           onClose={closeEditor}
         />
       )}
     </section>
   );
+}
+
+/** Decodes PN-Counters. A decimal integer is readable as it is. */
+function counterTotal(values: readonly Bytes[]): number | undefined {
+  return values.some((value) => pnCounter.decode(value)) ? numberOf(values) : undefined;
 }
 
 function describeWrite({ writtenAt }: Entry, sibling: number): string | undefined {

@@ -40,7 +40,8 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
   const listed = bucketList?.buckets ?? [];
   const bucketKeys = listed.find(({ name }) => name === bucket)?.keys ?? undefined;
   const buckets = cluster?.ring.buckets ?? [];
-  const resolver = buckets.find(({ name }) => name === bucket)?.resolver ?? "siblings";
+  const settings = buckets.find(({ name }) => name === bucket);
+  const isConsistent = settings?.consistency !== undefined;
   // Each `key` attribute remounts a component when its input changes, which discards late responses.
   return (
     <>
@@ -67,7 +68,9 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
           />
         </section>
         <div class="stack" key={JSON.stringify([bucket, key, detailVersion])}>
-          {page === "new" && <NewKey route={route} onCreated={reloadList} />}
+          {page === "new" && (
+            <NewKey route={route} isConsistent={isConsistent} onCreated={reloadList} />
+          )}
           {page === "keys" && key === "" && (
             <div class="card">
               <Empty title="No key selected">Select a key to see its value and its owners.</Empty>
@@ -76,7 +79,8 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
           {key !== "" && (
             <KeyDetail
               name={route}
-              resolver={resolver}
+              resolver={settings?.resolver ?? "siblings"}
+              isConsistent={isConsistent}
               onRead={onRead}
               onExistenceChange={reloadList}
             />

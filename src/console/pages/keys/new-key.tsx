@@ -6,13 +6,20 @@ import { type Bytes, formatKey, parseKey } from "../../model/bytes.ts";
 import { navigate, type Route } from "../../model/route.ts";
 import { Editor } from "./editor.tsx";
 
-export function NewKey({ route, onCreated }: { route: Route; onCreated(): void }) {
+interface NewKeyProps {
+  readonly route: Route;
+  readonly isConsistent: boolean;
+  onCreated(): void;
+}
+
+export function NewKey({ route, isConsistent, onCreated }: NewKeyProps) {
   const [key, setKey] = useState(route.prefix);
   const target = { ...route, page: "keys", key: formatKey(parseKey(key)) };
   const create = async (value: Bytes, ttlMs: number | undefined) => {
-    const { values, context } = await readKey(target);
-    if (values.length > 0) throw new Error("This key already exists. Open it to edit its value.");
-    await writeKey(target, value, context, ttlMs);
+    const replaced = isConsistent ? "absent" : await readKey(target);
+    if (replaced !== "absent" && replaced.values.length > 0)
+      throw new Error("This key already exists. Open it to edit its value.");
+    await writeKey(target, value, replaced, ttlMs);
     onCreated();
   };
   return (
