@@ -19,7 +19,12 @@ import type { ClientMessage, Message } from "../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
 import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
-import { type DialOptions, type DialTls, isGoingAway, type Socket } from "../transport/sockets.ts";
+import {
+  type DialOptions,
+  type DialTls,
+  isNodeShutdown,
+  type Socket,
+} from "../transport/sockets.ts";
 import { RequestBatcher } from "./request-batcher.ts";
 import { RequestWindow } from "./request-window.ts";
 import { routingCostOf } from "./routing.ts";
@@ -75,6 +80,7 @@ export class Connection {
   #hasRing = false;
   /** True if the remote node announced its shutdown or is no longer a cluster member. */
   #isLeaving = false;
+  #hasGoAway = false;
   #isDraining = false;
   #latencyMs = 1;
   #lastSampleAt = performance.now();
@@ -263,6 +269,7 @@ export class Connection {
         break;
       case "go-away":
         this.#isLeaving = true;
+        this.#hasGoAway = true;
         break;
       default:
         this.abort(`${this.address} sent an unexpected ${message.kind} message`);
@@ -277,7 +284,7 @@ export class Connection {
       .keys()
       .map((request) => this.#pendingRequests.take(request));
     this.#deps.onClose(reason, code);
-    if (!this.#isLeaving || !isGoingAway(reason)) {
+    if (!this.#hasGoAway || !isNodeShutdown(reason)) {
       for (const listener of listeners) listener?.onDisconnect(reason);
       return;
     }

@@ -322,7 +322,10 @@ class WebSocketConnection implements Socket {
   }
 }
 
-/** Whether the `reason` of `onClose` reports a close frame with the status 1001, "going away". */
-export function isGoingAway(reason: string): boolean {
-  return /: closed with 1001\b/.test(reason);
+/** The text of the close frame that a stopping node sends to its clients, with the status 1001. */
+export const shutdownCloseText = "the node is shutting down";
+
+/** Whether the `reason` of `onClose` reports that frame. A proxy may also close with 1001. */
+export function isNodeShutdown(reason: string): boolean {
+  return reason.endsWith(`closed with 1001 (${shutdownCloseText})`);
 }

@@ -140,6 +140,10 @@ export class FakeNode {
     for (const socket of this.#sockets) socket.terminate();
   }
 
+  closeConnections(code: number, reason: string): void {
+    for (const socket of this.#sockets) socket.close(code, reason);
+  }
+
   sendRaw(bytes: Uint8Array): void {
     for (const socket of this.#sockets) socket.send(bytes);
   }

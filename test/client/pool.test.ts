@@ -319,6 +319,29 @@ describe("a connection", () => {
     expect(a.connections).toBe(1);
   });
 
+  test.each([
+    ["is resent after go-away and the node's close frame", true, "the node is shutting down", 1],
+    ["is not resent after go-away and a proxy's close frame", true, "proxy restart", 0],
+    ["is not resent after a ring change without go-away", false, "the node is shutting down", 0],
+  ])("with an unanswered increment: it %s", async (_name, sendsGoAway, reason, resent) => {
+    const [a, b] = (await startNodes(2, { protocol: 3 })) as [FakeNode, FakeNode];
+    const client = await open([b]);
+    await roundTripTo(client, [a]);
+    a.requests.length = b.requests.length = 0;
+    a.answer = () => "silence";
+    b.answer = () => stored;
+    const applied = client.increment("key").then(
+      () => "yes",
+      (error) => error.applied,
+    );
+    await until(() => a.requests.length === 1);
+    if (sendsGoAway) a.broadcast({ kind: "go-away" });
+    else a.broadcastRing({ epoch: a.ring.epoch + 1, members: a.ring.members.slice(1) });
+    a.closeConnections(1001, reason);
+    expect(await applied).toBe(resent ? "yes" : "maybe");
+    expect(b.requests).toHaveLength(resent);
+  });
+
   test("that delivers a malformed frame or unexpected message does not fail calls", async () => {
     const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
     const client = await open([a, b]);

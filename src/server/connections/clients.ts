@@ -11,7 +11,7 @@ import type { Message, MessageOf } from "../../core/messages.ts";
 import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
-import type { Headers } from "../../transport/sockets.ts";
+import { type Headers, shutdownCloseText } from "../../transport/sockets.ts";
 import type { Authenticator, ClientGrant } from "../auth/authenticator.ts";
 import { type Caller, callerOf, type Principal } from "../auth/authorization.ts";
 import { bearerToken } from "../listener/http-connections.ts";
@@ -141,9 +141,9 @@ export class Clients {
     for (const connection of this.#connections.keys()) connection.send({ kind: "go-away" });
   }
 
+  /** Call after `requests.close()`: clients take an unanswered write as not applied. */
   close(): void {
-    for (const connection of this.#connections.keys())
-      connection.close(1001, "the node is shutting down");
+    for (const connection of this.#connections.keys()) connection.close(1001, shutdownCloseText);
   }
 
   #receive(
