@@ -198,7 +198,7 @@ export class Node implements EffectSink {
       probes,
       replicaState,
       isRollbackChecked,
-      isWatermarkCurrent: (partition) => watermarks.isCurrent(partition),
+      isWatermarkInstalled: (partition) => watermarks.isInstalled(partition),
       onGcRoundMismatch: (now, peer, partition, round) =>
         watermarks.reconcile(now, peer, { partition, round }),
       scheduleFlush: () => this.#effects.push({ kind: "schedule-flush" }),

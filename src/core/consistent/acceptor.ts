@@ -16,7 +16,8 @@ export interface AcceptorDeps extends NodeContext {
   readonly promises: Promises;
   /** True if this node has every write and promise that it acknowledged for the partition. */
   isComplete(partition: Partition): boolean;
-  isWatermarkCurrent(partition: Partition): boolean;
+  /** The watermark may be outdated, because the leader compares the GC rounds of the replies. */
+  isWatermarkInstalled(partition: Partition): boolean;
   /** Calls `done` once this node no longer leads the partition and its writes have finished. */
   stepDown(now: Millis, partition: Partition, claimant: NodeId, done: (now: Millis) => void): void;
 }
@@ -92,7 +93,8 @@ export class Acceptor {
 
   #readReply(request: RequestOf<"read">, result: StoreOutcome, wasComplete: boolean): BallotReply {
     if (result.kind !== "versions") return this.#failure(request, errorCodeOf(result));
-    if (!this.#deps.isWatermarkCurrent(request.partition)) return this.#reply(request, "not-ready");
+    if (!this.#deps.isWatermarkInstalled(request.partition))
+      return this.#reply(request, "not-ready");
     const reply = this.#checkedReply(request);
     reply.isComplete &&= wasComplete;
     reply.round = result.round;

@@ -19,7 +19,7 @@ export interface ConsistentDeps
   readonly replicaState: ReplicaStateView & { unfencedRebuilds(): Iterable<UnfencedRebuild> };
   /** True once enough peers have reported whether this node's data directory was rolled back. */
   isRollbackChecked(): boolean;
-  isWatermarkCurrent(partition: Partition): boolean;
+  isWatermarkInstalled(partition: Partition): boolean;
 }
 
 export class ConsistentKeys {

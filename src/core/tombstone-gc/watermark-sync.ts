@@ -79,12 +79,17 @@ export class WatermarkSync {
     }
   }
 
+  /** False while the partition's watermark is being loaded or replaced. */
+  isInstalled(partition: Partition): boolean {
+    return this.#isLoaded && !this.#installingRounds.has(partition);
+  }
+
   /**
    * True once this node has checked with the other owners that its GC watermark is up to date. A
    * node with an old watermark, for example after a restore, could serve deleted values.
    */
   isCurrent(partition: Partition): boolean {
-    if (!this.#isLoaded || this.#installingRounds.has(partition)) return false;
+    if (!this.isInstalled(partition)) return false;
     return this.#heldPartitions?.has(partition) === true && !this.#pendingChecks.has(partition);
   }
 

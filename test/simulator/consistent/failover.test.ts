@@ -92,6 +92,16 @@ test("a forwarded write succeeds once its owners are ready", async () => {
   expect(await scenario.call(forwarder, set(10))).toMatchObject({ outcome: "ok" });
 });
 
+test("restarted owners serve reads although their reports of GC rounds are lost", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  scenario.drop((_from, _to, { kind }) => kind === "rounds");
+  for (const id of cluster.ids) cluster.crash(id, 1);
+  for (const id of cluster.ids) await cluster.restart(id);
+  await cluster.run(2_000);
+  expect(await scenario.call(1, get, 1_000)).toMatchObject({ outcome: "ok" });
+});
+
 test("without a majority, reads fail and writes are not applied", async () => {
   const scenario = await Scenario.start();
   const [leader, ...others] = scenario.owners;
