@@ -10,6 +10,7 @@ import type { Command, Result } from "../../src/core/commands.ts";
 import type { Notice, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { storedReply } from "../../src/core/requests/write-replies.ts";
+import { consistentBucketsOf } from "../../src/core/ring/consistent-buckets.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
 import { DurabilityChecker } from "./durability-checker.ts";
@@ -72,6 +73,10 @@ export class InvariantMonitor {
     command: Command,
     onReply: (result: Result) => void,
   ): (result: Result) => void {
+    // A put in a consistent bucket has no causal history. consistent/recorder.ts checks it.
+    const ring = this.#rings.get(node);
+    if (command.kind === "put" && ring && consistentBucketsOf(ring).has(command.key.bucket))
+      return onReply;
     if (command.kind === "put") this.sets.onRequest(command);
     const checkReply = this.replies.onRequest(node, command);
     return (result) => {

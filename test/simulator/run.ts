@@ -114,7 +114,7 @@ async function simulate(
   try {
     await cluster.start();
     if (!options.basicWorkload) await consistent.prepare();
-    await realClients?.prepare();
+    await realClients?.prepare(consistent);
     cluster.network.recordsFrames = true;
     cluster.network.conditions = selectNetworkConditions({ seed, without });
     if (isLean && seed % 2 === 0)
@@ -126,7 +126,7 @@ async function simulate(
     };
     if (!isLean) clients.push(...startClients(cluster, options, history));
     if (!options.basicWorkload) {
-      consistent.start(isLean ? (options.clients ?? 5) : 3, seconds * 1_000);
+      consistent.start(isLean ? (options.clients ?? 5) : 2, seconds * 1_000);
       // With durability "os", ordinary writes do not survive every power cut.
       if (!isLean || leanClusterOptions(seed, options.nodes).durability === "sync")
         counters.start(2, seconds * 1_000);

@@ -9,6 +9,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
+import { leanSeconds } from "./consistent/lean-run.ts";
 import { parseCorpusEntry, reproCommand } from "./reproduce.ts";
 import { runSeed } from "./run.ts";
 
@@ -17,6 +18,16 @@ const count = Number(process.env["SEEDS"] ?? sized({ short: 3, long: 60 }));
 
 describe("invariants hold under random network, process, disk and membership faults", () => {
   for (let seed = first; seed < first + count; seed++) test(`seed ${seed}`, () => checkSeed(seed));
+});
+
+describe("consistent keys are linearizable under frequent faults", () => {
+  for (let seed = first; seed < first + count; seed++)
+    test(`seed ${seed}`, async () => {
+      const run = { seed, seconds: leanSeconds, consistent: true };
+      const { violations, report, consistentHistories } = await runSeed(run);
+      expect(violations, `${reproCommand(run)}\n${report}`).toEqual([]);
+      expect(consistentHistories.flat().length).toBeGreaterThan(50);
+    });
 });
 
 describe("a saved run passes", () => {

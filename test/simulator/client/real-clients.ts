@@ -1,9 +1,11 @@
 /** The real clients of a randomized run. */
 
 import type { Random } from "../../../src/core/base/random.ts";
+import type { ConsistentWorkload } from "../consistent/workload.ts";
 import { randomStream } from "../faults/schedule.ts";
 import type { ClientNetwork } from "./client-network.ts";
 import { Listings, listedBucket } from "./listings.ts";
+import { ConsistentCalls, Increments } from "./updates.ts";
 import {
   CallOrder,
   LastWriteWins,
@@ -37,7 +39,7 @@ export class RealClients {
   }
 
   /** Connects the clients, and runs the steps that need a cluster without other faults. */
-  async prepare(): Promise<void> {
+  async prepare(consistent: ConsistentWorkload): Promise<void> {
     const network = this.#network;
     network.globals.clock.setOffset(clockOffsetsMs[this.#random.below(clockOffsetsMs.length)]!);
     const [lww, order, rival, session] = [
@@ -57,6 +59,9 @@ export class RealClients {
       new SessionReads(session),
       new MultiKeyCalls(rival),
       new Listings(session),
+      new ConsistentCalls(lww, consistent),
+      new ConsistentCalls(order, consistent),
+      new Increments(rival),
     ];
     await lastWriteWins.overtakeTimedOutWrite();
     if (this.#seed % 4 === 3) await lastWriteWins.overtakeHedgedWrite();

@@ -14,7 +14,8 @@ const coldKeys = 10;
 const pauseMsMax = 120;
 /** The gap between the values of sets, so that increments cannot turn one into another. */
 const valueGap = 10_000;
-const collectionMsMax = 90_000;
+/** GC waits for a restarted node to catch up, which times out after ten minutes. */
+const collectionMsMax = 700_000;
 
 export class ConsistentWorkload {
   readonly recorder: Recorder;
@@ -102,6 +103,9 @@ export class ConsistentWorkload {
     const cluster = this.#cluster;
     const { histories, failures } = this.recorder;
     const random = randomStream(this.#seed, "final calls");
+    const seesAllMembers = (id: NodeId): boolean =>
+      cluster.coreOf(id).localStatus().unreachableMembers === 0;
+    await cluster.pollUntil(() => cluster.serving.every(seesAllMembers), 10_000);
     const before = failures.length;
     let left = histories.size;
     const finish = async (name: string, node: NodeId): Promise<void> => {
