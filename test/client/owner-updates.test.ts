@@ -137,6 +137,21 @@ test("a session and a batch work in a consistent bucket", async () => {
   expect(results).toMatchObject([{ ok: true }, { error: { code: "PRECONDITION_FAILED" } }]);
 });
 
+test("a trace of a consistent key shows its leader, also through another node", async () => {
+  const forwards = [];
+  for (const { address } of nodes) {
+    const other = await connect(address, { ...clientOptions, routing: "any" });
+    clients.push(other);
+    const bucket = other.bucket("names");
+    const stored = await bucket.put("traced", 1, { trace: true });
+    expect(stored.trace).toContain("confirmed by a majority");
+    const { trace } = await bucket.get("traced", { trace: true });
+    expect(trace).toContain("confirmed by a majority");
+    forwards.push(trace.includes("forwarded to the leader"));
+  }
+  expect(forwards).toContain(true);
+});
+
 test("a graceful stop of a node fails no increment", async () => {
   let isStopped = false;
   const count = async (bucket, key) => {

@@ -12,6 +12,7 @@ import { isDeduplicated } from "../updates/update.ts";
 import type { KeyTask } from "./key-queues.ts";
 import type { OwnerProbes } from "./owner-probes.ts";
 import { PendingRequest, type RequestDeps, timeoutCheckIntervalMs } from "./pending-request.ts";
+import { Trace } from "./trace.ts";
 
 export interface OwnerRoute {
   readonly probes: OwnerProbes;
@@ -39,6 +40,9 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   /** An earlier attempt of a deduplicated update may have been applied. */
   #isRetry = false;
   #lastFailure: Failed | undefined;
+  /** Only for a consistent key. In an ordinary bucket, the result has the trace of its put. */
+  #trace: Trace | undefined;
+  #attemptedAt: Millis = 0;
 
   constructor(
     deps: RequestDeps,
@@ -55,8 +59,9 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   start(now: Millis): Millis {
     this.deadlineAt = now + this.command.deadlineMs;
+    if (this.command.trace && this.#route.home !== undefined) this.#trace = new Trace(now);
     if (this.#route.mayForward) this.#tryNextOwner(now);
-    else this.#runLocally();
+    else this.#runLocally(now);
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
   }
 
@@ -70,9 +75,10 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   finish(now: Millis, result: Result): void {
     if (this.isAnswered) return;
     if (result.kind !== "failed" || !this.#route.mayForward || !this.#mayTryAgain(result)) {
-      this.#reply(result);
+      this.#reply(this.#withTrace(now, result));
       return;
     }
+    this.#trace?.add(now, this.#target, `failed with ${result.code}`);
     this.#lastFailure = result;
     this.#retry(now, result.applied !== "no");
   }
@@ -129,7 +135,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     if (target !== undefined) {
       this.#triedNodes = [...this.#triedNodes, target];
       this.#target = target;
-      if (target === self) this.#runLocally();
+      if (target === self) this.#runLocally(now);
       else this.#forward(now);
     } else if (
       this.#route.home === undefined &&
@@ -138,7 +144,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     ) {
       // An ordinary bucket stays writeable without its owners.
       this.#triedNodes = [...this.#triedNodes, self];
-      this.#runLocally();
+      this.#runLocally(now);
     } else if (failure?.code === "NOT_READY" && this.deadlineAt - now > 2 * retryMs) {
       // The owners are starting, or have not seen the latest ring. The timer tries them again.
       this.#triedNodes = [];
@@ -167,7 +173,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     return rebuilding;
   }
 
-  #runLocally(): void {
+  #runLocally(now: Millis): void {
+    this.#recordAttempt(now, "queued at the leader");
     this.#state = "local";
     this.#route.queues.submit(this);
   }
@@ -185,6 +192,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       });
       return;
     }
+    this.#recordAttempt(now, "forwarded to the leader");
     this.#state = "forwarded";
     this.mayBeApplied = true;
     // The owner's timeout error arrives before this request times out.
@@ -196,6 +204,20 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const command = { ...this.command, deadlineMs };
     const { effects, started } = this.deps;
     effects.send(target, { kind: "forward", request: this.id, started, receiver, command });
+  }
+
+  #recordAttempt(now: Millis, what: string): void {
+    this.#attemptedAt = now;
+    this.#trace?.add(now, this.deps.self, what);
+  }
+
+  #withTrace(now: Millis, result: Result): Result {
+    const trace = this.#trace;
+    if (trace === undefined || (result.kind !== "found" && result.kind !== "stored")) return result;
+    trace.append(result.trace, this.#attemptedAt);
+    const what = this.#state === "local" ? "confirmed by a majority" : "the leader replied";
+    trace.add(now, this.deps.self, what);
+    return { ...result, trace: trace.text() };
   }
 
   #failWithTimeout(when: string): void {

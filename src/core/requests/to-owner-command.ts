@@ -31,7 +31,7 @@ export function toConsistentCommand(command: KeyCommand): OwnerCommand | Failed 
   if (command.kind === "update") return command;
   if (command.olderSiblings?.length)
     return failed("INVALID_ARGUMENT", "a consistent bucket has no siblings; write one value");
-  const { key, operation, sent, deadlineMs } = command;
+  const { key, operation, sent, deadlineMs, trace } = command;
   const quorums = { r: undefined, w: undefined, strict: false };
   return {
     kind: "update",
@@ -40,7 +40,7 @@ export function toConsistentCommand(command: KeyCommand): OwnerCommand | Failed 
     operation,
     sent,
     deadlineMs,
-    trace: false,
+    trace,
     ...quorums,
   };
 }
