@@ -80,6 +80,8 @@ export class Network {
   readonly #framesBeforeCrash = new Map<NodeId, SentFrame[]>();
   /** Whether to keep recently sent frames, so that `replay` can redeliver them. */
   recordsFrames = false;
+  /** Disables all cuts, including those that a flapping link has yet to make. */
+  ignoresCuts = false;
 
   constructor(timeline: Timeline, seed: number, conditions: NetworkConditions) {
     this.#timeline = timeline;
@@ -105,7 +107,7 @@ export class Network {
   }
 
   isCut(from: NodeId, to: NodeId): boolean {
-    if (this.#cuts.size === 0) return false;
+    if (this.#cuts.size === 0 || this.ignoresCuts) return false;
     const link = linkOf(from, to);
     for (const links of this.#cuts.values()) if (links.has(link)) return true;
     return false;

@@ -103,6 +103,8 @@ export class ConsistentWorkload {
     const cluster = this.#cluster;
     const { histories, failures } = this.recorder;
     const random = randomStream(this.#seed, "final calls");
+    cluster.network.ignoresCuts = true;
+    await cluster.run(500);
     const seesAllMembers = (id: NodeId): boolean =>
       cluster.coreOf(id).localStatus().unreachableMembers === 0;
     await cluster.pollUntil(() => cluster.serving.every(seesAllMembers), 10_000);
