@@ -68,7 +68,7 @@ const kvctlImports = new RegExp(
   [
     "^bin/|^src/client/|^src/(index|server/(serve|clock)|errors|node-settings|settings-text|terminal-text|volumes|core/base/limits|core/admin/command-table|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
-    "^native-free-engine/(index|inspect|base/make-directory)\\.ts",
+    "^native-free-engine/(index|inspect|base/make-directory|base/memory)\\.ts",
   ].join("|"),
 );
 

@@ -28,8 +28,8 @@ async function serve(invocation: Invocation): Promise<number> {
   // Restrict new files to the current user, because they contain data and secrets.
   process.umask(0o077);
   const { logSink, serveNode } = await import("../../src/server/serve.ts");
-  const { disablePretenuring } = await import("../cli/pretenuring.ts");
-  disablePretenuring();
+  const { tuneServerHeap } = await import("../cli/server-heap.ts");
+  tuneServerHeap();
   // Print through the logger's writer, so that a blocked stdout or stderr cannot stall the node.
   output.redirect(logSink);
   const { config, json: _, ...flags } = options;
