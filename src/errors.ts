@@ -38,7 +38,7 @@ export const clusterCodes = {
   PRECONDITION_FAILED: info(4, "no", "the condition of a write is false"),
   WRONG_TYPE: info(4, "no", "the key's value is not of the type that the operation needs"),
   BUCKET_EXISTS: info(4, "no", "the bucket exists with different settings"),
-  BUCKET_UNKNOWN: info(3, "no", "the bucket has not been created"),
+  BUCKET_UNKNOWN: info(3, "no", "the bucket has not been created, or is not in the backup"),
   NOT_FOUND: info(3, "no", "the key of an HTTP request has no value"),
   ROUTE_UNKNOWN: info(2, "no", "the HTTP API has no such path"),
   CHECKPOINT_EXISTS: info(4, "no", "the checkpoint name is already in use"),
