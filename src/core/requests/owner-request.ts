@@ -154,10 +154,13 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       );
   }
 
-  /** Picks the first usable owner that was not tried. Rebuilding owners come last. */
+  /**
+   * Picks the first usable owner that was not tried. Rebuilding nodes come last. This node ranks
+   * itself as its peers do, not by the state of the partition, so that all pick the same owner.
+   */
   #chooseOwner(): NodeId | undefined {
     const { home, probes } = this.#route;
-    const { liveness, replicaState, self } = this.deps;
+    const { liveness } = this.deps;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(this.command.key);
     const owners =
@@ -165,9 +168,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     let rebuilding: NodeId | undefined;
     for (const node of owners) {
       if (this.#triedNodes.includes(node) || !probes.isUsable(node)) continue;
-      const isRebuilding =
-        node === self ? replicaState.of(partition) === "rebuilding" : liveness.isRebuilding?.(node);
-      if (!isRebuilding) return node;
+      if (!liveness.isRebuilding?.(node)) return node;
       rebuilding ??= node;
     }
     return rebuilding;

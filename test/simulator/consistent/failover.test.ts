@@ -1,6 +1,8 @@
 /** The availability of consistent keys while owners fail, return and join. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import { keyNamed } from "./recorder.ts";
 import { get, increment, Scenario, set } from "./scenario.ts";
 
 /** Increments the keys through each of `nodes`, in closed loops, until `work` has finished. */
@@ -128,4 +130,32 @@ test("in an ordinary bucket, concurrent increments undo neither expire nor delet
     expect(result).toBeLessThanOrEqual(request.kind === "delete" ? 6 : 1);
   }
   expect(recorder.failures).toEqual([]);
+});
+
+test("a rebuilding node sends updates to the same owner as its peers do", async () => {
+  const scenario = await Scenario.start({ partitions: 32 });
+  const { cluster, recorder } = scenario;
+  // The rebuild stalls after 12 partitions.
+  const allowed = new Set();
+  scenario.drop((_from, _to, message) => {
+    if (!("partition" in message) || !/^(transfer|tree)/.test(message.kind)) return false;
+    if (allowed.size < 12 && message.kind === "transfer-ask") allowed.add(message.partition);
+    return !allowed.has(message.partition);
+  });
+  cluster.destroy(3);
+  await cluster.run(6_000);
+  const replacement = await cluster.join(2, { address: "n3:7400" });
+  await cluster.run(10_000);
+  const ring = new Ring(cluster.ring, 0);
+  const rebuilding = cluster.monitor.rebuildingAt(replacement);
+  expect(rebuilding.length).toBeGreaterThan(16);
+  const partition = [...Array(32).keys()].find(
+    (p) => !rebuilding.includes(p) && ring.owners(p)[0] === replacement,
+  );
+  const name = Array.from({ length: 1_000 }, (_, i) => `/${i}`).find(
+    (name) => ring.partitionOf(keyNamed(name)) === partition,
+  )!;
+  const sent = [1, 2, replacement].map((id) => recorder.send(id, name, increment));
+  const totals = (await scenario.settle(Promise.all(sent))).map(({ result }) => result);
+  expect(totals.sort()).toEqual([1, 2, 3]);
 });
