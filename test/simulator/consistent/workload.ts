@@ -51,11 +51,11 @@ export class ConsistentWorkload {
         const node = pickNode(cluster.serving, random);
         const name = this.nextKey(random);
         const deadlineMs = 300 + random.below(1_200);
-        const call =
-          node && this.recorder.send(node, name, this.nextRequest(name, random), deadlineMs);
-        // A client that waited for a stuck node would leave the other nodes idle.
-        if (call)
+        if (node !== undefined) {
+          const call = this.recorder.send(node, name, this.nextRequest(name, random), deadlineMs);
+          // A client that waited for a stuck node would leave the other nodes idle.
           await Promise.race([call.then((one) => this.onEnded(name, one)), cluster.pause(250)]);
+        }
         await cluster.pause(1 + random.below(pauseMsMax));
       }
     };
