@@ -3,7 +3,6 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Found } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
-import { numberOf } from "../../src/core/updates/counter.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseKeyArgument } from "../cli/arguments.ts";
 import { escapeBytes, parseEncoding } from "../cli/bytes.ts";
@@ -178,6 +177,7 @@ async function printValue(output: Output, value: Uint8Array): Promise<number> {
 }
 
 async function printNumber(output: Output, values: readonly Uint8Array[], version?: string) {
+  const { numberOf } = await import("../../src/core/updates/counter.ts");
   const value = numberOf(values);
   if (value === undefined) throw wrongTypeError();
   await output.result({ value, version }, `${value}\n`);

@@ -1,7 +1,6 @@
 /** increment: adds to a counter and prints the new total. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
-import { notACounter } from "../../src/core/updates/counter.ts";
 import { parseKeyArgument, parseTtl } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
 import {
@@ -67,7 +66,8 @@ function parseBy(text: string): number {
 }
 
 /** The engine's and the client's `increment` report a wrong type under older codes. */
-function rethrowAsWrongType(error: Error & { code?: string }): never {
+async function rethrowAsWrongType(error: Error & { code?: string }): Promise<never> {
+  const { notACounter } = await import("../../src/core/updates/counter.ts");
   const isWrongType = error.code === "VALUE_ENCODING" || error.message === notACounter().message;
   throw isWrongType ? wrongTypeError() : error;
 }

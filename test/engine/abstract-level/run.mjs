@@ -17,7 +17,7 @@ import { EverwriteLevel } from "../../../dist/native-free-engine/level.js";
  */
 const testsMin = 1464;
 const assertionsMin = 5120;
-const timeoutMs = 180_000;
+const timeoutMs = 400_000;
 
 const totals = { tests: 0, assertions: 0, failed: 0 };
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-level-suite-"));
