@@ -1,6 +1,6 @@
 /** Describes the difference between two rings for the log. */
 
-import type { Member, RingState, StagedChange } from "../../core/ring/ring-state.ts";
+import type { Member, RingBucket, RingState, StagedChange } from "../../core/ring/ring-state.ts";
 import { clusterProtocolOf } from "../../core/ring/ring-state.ts";
 
 /**
@@ -67,7 +67,7 @@ function describeStagedChanges(before: RingState, after: RingState): string[] {
 
 function describeBucketChanges(before: RingState, after: RingState): string[] {
   const settingsByName = ({ buckets }: RingState) =>
-    new Map(buckets.map(({ name, ...settings }) => [name, formatSettings(settings)]));
+    new Map(buckets.map((bucket) => [bucket.name, formatSettings(bucket)]));
   const [earlier, current] = [settingsByName(before), settingsByName(after)];
   const changes: string[] = [];
   for (const [name, settings] of current) {
@@ -80,8 +80,9 @@ function describeBucketChanges(before: RingState, after: RingState): string[] {
   return changes;
 }
 
-function formatSettings(settings: object): string {
-  return Object.entries(settings)
+function formatSettings({ name: _, consistency, ...settings }: RingBucket): string {
+  const consistent = consistency?.pending === undefined ? true : "pending";
+  return Object.entries({ ...settings, ...(consistency && { consistent, home: consistency.home }) })
     .map(([name, value]) => `${name}=${value}`)
     .join(" ");
 }

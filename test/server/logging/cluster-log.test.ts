@@ -124,6 +124,13 @@ test.each<[string, (ring: RingState) => RingState | Failed]>([
     'bucket "carts" was changed: r=0 w=1 resolver=siblings ttlMs=0',
     (ring) => setBucket(ring, { ...carts, w: 1 }),
   ],
+  [
+    'bucket "carts" was changed: r=0 w=0 resolver=siblings ttlMs=0 consistent=true home=dc1',
+    (ring) => ({
+      ...ring,
+      buckets: ring.buckets.map((bucket) => ({ ...bucket, consistency: { home: "dc1" } })),
+    }),
+  ],
   ['bucket "carts" was dropped', (ring) => removeBucket(ring, carts)],
 ])("a ring change is described as: %s", (expected, change) => {
   const before = accepted(createBucket(threeNodes, carts));
