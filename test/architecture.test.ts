@@ -66,7 +66,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/client/|^src/(index|server/(serve|clock)|errors|node-settings|settings-text|terminal-text|volumes|core/base/limits|core/admin/command-table|server/auth/tokens)\\.ts",
+    "^bin/|^src/client/|^src/(index|server/(serve|clock)|errors|node-settings|settings-text|terminal-text|volumes|core/base/limits|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
     "^native-free-engine/(index|inspect|base/make-directory|base/memory)\\.ts",
   ].join("|"),

@@ -201,6 +201,7 @@ describe("admin commands", () => {
         "missingLinks",
         "addressChangePending",
         "clusterProtocol",
+        "usage",
       ].sort(),
     );
     expect(status).toMatchObject({ n: 3, r: 2, w: 2, transfers: 0, underReplicated: 0 });
@@ -224,6 +225,7 @@ describe("admin commands", () => {
         live: true,
         hasForgottenVotes: false,
         diskFull: false,
+        usage: expect.objectContaining({ uptimeMs: expect.any(Number), downForMs: null }),
       });
     }
     const text = (await run("status")).stdout;

@@ -50,7 +50,10 @@ test("a starting node is live but not ready, and already exports every series", 
     series = Object.keys(await scrape(deps.membership.identity));
     return start(deps);
   });
-  expect(Object.keys(await scrape(await fixture.start("a")))).toEqual(series);
+  // Key counts have no series until they are known.
+  const isCount = (name: string) => /^(keys|data_bytes|bucket_(keys|bytes))\b/.test(name);
+  const started = Object.keys(await scrape(await fixture.start("a")));
+  expect(started.filter((name) => !isCount(name))).toEqual(series);
 });
 
 test("a node with a staged join is live but not ready", async () => {
