@@ -19,7 +19,7 @@ const isolated = [
   "test/**/{bootstrap-option,commit,data-directory,disk-faults,hash,mixed-versions}.test.ts",
   "test/server/storage/checkpoint-files.test.ts",
   // These replace the clock. A timer that outlives its client or engine would call the replacement.
-  "test/simulator/{determinism-guard,sim}.test.ts",
+  "test/simulator/**/{determinism-guard,real-client,shrink,sim}.test.ts",
   "test/client/{calls,hedging}.test.ts",
   // Changes the date and redirects every outgoing connection.
   "test/compat/fixtures.test.ts",

@@ -327,19 +327,21 @@ describe("a connection", () => {
     const [a, b] = (await startNodes(2, { protocol: 3 })) as [FakeNode, FakeNode];
     const client = await open([b]);
     await roundTripTo(client, [a]);
-    a.requests.length = b.requests.length = 0;
+    // Hedged reads may still arrive, so count only the updates.
+    const updatesAt = ({ requests }: FakeNode) =>
+      requests.filter(({ command }) => command.kind === "update").length;
     a.answer = () => "silence";
     b.answer = () => stored;
     const applied = client.increment("key").then(
       () => "yes",
       (error) => error.applied,
     );
-    await until(() => a.requests.length === 1);
+    await until(() => updatesAt(a) === 1);
     if (sendsGoAway) a.broadcast({ kind: "go-away" });
     else a.broadcastRing({ epoch: a.ring.epoch + 1, members: a.ring.members.slice(1) });
     a.closeConnections(1001, reason);
     expect(await applied).toBe(resent ? "yes" : "maybe");
-    expect(b.requests).toHaveLength(resent);
+    expect(updatesAt(b)).toBe(resent);
   });
 
   test("that delivers a malformed frame or unexpected message does not fail calls", async () => {
