@@ -387,7 +387,7 @@ export class JobScheduler {
       if (picked === undefined) {
         if (!this.#idleDetector.isIdle) return;
         // Release the spare memtable buffers to the garbage collector.
-        this.#deps.spareBuffers.take();
+        this.#deps.spareBuffers.clear();
         this.#deps.onIdle();
         return;
       }
@@ -574,7 +574,7 @@ export class JobScheduler {
   #scheduleIdleCheck(): void {
     if (this.#isIdleCheckScheduled || this.#draining || this.#failure !== undefined) return;
     const { tree, spareBuffers } = this.#deps;
-    if (spareBuffers.isEmpty && this.#policy.pickWhenIdle(tree.tableSet.version) === undefined)
+    if (spareBuffers.count === 0 && this.#policy.pickWhenIdle(tree.tableSet.version) === undefined)
       return;
     this.#isIdleCheckScheduled = true;
     void this.#deps.clock.sleep(this.#deps.settings.tuning.idleMs).then(() => {

@@ -12,22 +12,24 @@ export interface MemtableBuffers {
   readonly keys: Int32Array;
 }
 
-/** Holds the buffers of one flushed memtable, so that the next memtable can reuse them. */
+/** Holds the buffers of flushed memtables, so that later memtables can reuse them. */
 export class SpareBuffers {
-  #buffers: MemtableBuffers | undefined;
+  #buffers: MemtableBuffers[] = [];
 
-  get isEmpty(): boolean {
-    return this.#buffers === undefined;
+  get count(): number {
+    return this.#buffers.length;
   }
 
   keep(buffers: MemtableBuffers): void {
-    this.#buffers ??= buffers;
+    this.#buffers.push(buffers);
   }
 
   take(): MemtableBuffers | undefined {
-    const buffers = this.#buffers;
-    this.#buffers = undefined;
-    return buffers;
+    return this.#buffers.pop();
+  }
+
+  clear(): void {
+    this.#buffers = [];
   }
 }
 

@@ -86,6 +86,7 @@ export class Memtable {
   #keyOrder: MemtableOrder | undefined;
   /** Number of scans and other readers using this memtable, possibly after it is flushed. */
   #readerCount = 0;
+  #onUnused: (() => void) | undefined;
 
   constructor(options: MemtableOptions) {
     this.logNumber = options.logNumber;
@@ -162,11 +163,17 @@ export class Memtable {
 
   release(): void {
     this.#readerCount -= 1;
+    if (this.#readerCount === 0) this.#onUnused?.();
   }
 
-  /** Hands over the buffers for reuse. Returns undefined if readers still use the memtable. */
-  takeBuffers(): MemtableBuffers | undefined {
-    if (this.#readerCount > 0) return undefined;
+  /** Calls `action` once no reader uses the memtable. Call when no new reader can find it. */
+  whenUnused(action: () => void): void {
+    if (this.#readerCount === 0) action();
+    else this.#onUnused = action;
+  }
+
+  /** Hands over the buffers for reuse. No reader may be using the memtable. */
+  takeBuffers(): MemtableBuffers {
     return {
       arena: this.#arena.buffer as SharedArrayBuffer,
       index: this.#hashIndex.fill(0),

@@ -129,16 +129,15 @@ export class SegmentManager implements GroupCommitHost {
     const newer = tree.sealedSegments.at(-1) ?? tree.activeSegment;
     this.markDurable(newer.memtable.firstSequence);
     segment.log.close();
-    this.#recycleBuffers(segment.memtable);
+    segment.memtable.whenUnused(() => this.#recycleBuffers(segment.memtable));
     tableCache.removeInBackground(segment.log.name);
   }
 
   #recycleBuffers(memtable: Memtable): void {
     const { settings, spareBuffers } = this.#deps;
     const isStandardSize = memtable.arena.length === arenaBytesFor(settings.memtableBytes);
-    if (!isStandardSize || !spareBuffers.isEmpty) return;
-    const buffers = memtable.takeBuffers();
-    if (buffers !== undefined) spareBuffers.keep(buffers);
+    if (isStandardSize && spareBuffers.count < settings.tuning.sealedMax)
+      spareBuffers.keep(memtable.takeBuffers());
   }
 
   #createSegment(previous: Segment, bytes: number): Segment {
