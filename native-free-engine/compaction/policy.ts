@@ -1,5 +1,5 @@
 /**
- * Decides which automatic compaction runs next. A level that exceeds its target is always compacted.
+ * Decides which automatic compaction runs next. A level that exceeds its target is compacted.
  * Other compactions only reduce the number of sorted runs, so each needs a budget:
  * - Reads add the cost of the extra runs that they search. A compaction starts once reads have cost
  *   as much as it will, even while writes continue.
@@ -10,7 +10,7 @@
 import type { TableSet } from "../manifest/table-set.ts";
 import { totalTableBytes, type Version } from "../manifest/version.ts";
 import type { EngineTuning, LevelLimits } from "../options.ts";
-import { baseLevel, level0Backlog } from "./level-sizes.ts";
+import { baseLevel, level0Backlog, writePressure } from "./level-sizes.ts";
 import {
   type CompactionPlan,
   type PickState,
@@ -51,6 +51,8 @@ export class CompactionPolicy {
   readonly #pickState: PickState = { cursors: [] };
   #flushSplitKeys: readonly Uint8Array[] = [];
   #idleBudgetBytes: number;
+  /** True from a lazy open until the first flush. */
+  #defersSizeCompactions: boolean;
   /** The part of the total read cost that compactions have used, or that no compaction can lower. */
   #usedReadCostBytes = 0;
 
@@ -59,6 +61,7 @@ export class CompactionPolicy {
     this.#limits = limits;
     this.#idleTableBytesMax = tuning.idleTableBytesMax;
     this.#readCounts = readCounts;
+    this.#defersSizeCompactions = opensLazily;
     this.#idleBudgetBytes = opensLazily ? 0 : level0Backlog(version) * inputBytesMax(limits);
   }
 
@@ -70,7 +73,10 @@ export class CompactionPolicy {
 
   /** Returns the next compaction, if any. Call `onCompacted` if it runs. */
   pick(version: Version, isIdle: boolean): PickedCompaction | undefined {
-    const plan = this.pickBySize(version);
+    // The flush at a clean stop can make a compaction due. It can wait for the next writes, unless
+    // those would be stalled.
+    const isDeferred = this.#defersSizeCompactions && writePressure(version, this.#limits, 1) === 0;
+    const plan = isDeferred ? undefined : this.pickBySize(version);
     if (plan !== undefined) return { plan, reason: "size" };
     return (isIdle ? this.pickWhenIdle(version) : undefined) ?? this.pickForReads(version);
   }
@@ -104,6 +110,7 @@ export class CompactionPolicy {
   }
 
   onFlushed(): void {
+    this.#defersSizeCompactions = false;
     this.#idleBudgetBytes += inputBytesMax(this.#limits);
   }
 

@@ -119,3 +119,24 @@ test("a lazy open starts no compaction, and each check samples one more table", 
   expect(engine.stats().levels[0]?.tables).toBe(2);
   await engine.close();
 });
+
+test("after a lazy open, a compaction that is due waits for the first flush", async () => {
+  const disk = new MemoryDisk();
+  const clock = new ModelClock();
+  const writer = await open(disk, clock, { idleTableBytesMax: 0 });
+  await writeTwoTables(writer);
+  await writer.close();
+  const limits = { l0Trigger: 2, l0SlowAt: 16, l0StopAt: 32 };
+  const engine = await open(disk, clock, {
+    opensLazily: true,
+    idleTableBytesMax: 0,
+    limits: { ...limits, baseBytes: 1 << 20, growth: 10, tableBytes: 1 << 20 },
+  });
+  await clock.runFor(15);
+  expect(engine.stats().levels[0]?.tables).toBe(2);
+  await engine.put("key", value);
+  await engine.flush();
+  while (engine.stats().backgroundJobs > 0) await clock.sleep(idleMs);
+  expect(engine.stats().levels[0]?.tables).toBeLessThan(2);
+  await engine.close();
+});
