@@ -282,6 +282,8 @@ export interface EngineStats {
   readonly cacheBytes: number;
   /** Capacity of the block cache in bytes. */
   readonly cacheBytesMax: number;
+  /** Memory that the block cache has allocated. A compaction evicts blocks, but frees none. */
+  readonly cacheAllocatedBytes: number;
   readonly cacheHits: number;
   readonly cacheMisses: number;
   /** Table lookups avoided by Bloom filters. */

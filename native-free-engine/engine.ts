@@ -585,6 +585,7 @@ function collectEngineStats(components: EngineComponents): EngineStats {
     backgroundJobs: scheduler.pendingJobCount,
     cacheBytes: cache.usedBytes,
     cacheBytesMax: settings.cacheBytes,
+    cacheAllocatedBytes: cache.allocatedBytes,
     cacheHits: cache.hits,
     cacheMisses: cache.misses,
     filterSkips: cache.filterSkips,

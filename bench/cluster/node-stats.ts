@@ -7,7 +7,11 @@ export interface NodeStatsReply {
   readonly uptimeMs: number;
   readonly cpuMs: number;
   readonly residentBytes: number;
-  readonly engine: { readonly cacheBytes: number; readonly cacheBytesMax: number };
+  readonly engine: {
+    readonly cacheBytes: number;
+    readonly cacheBytesMax: number;
+    readonly cacheAllocatedBytes?: number;
+  };
   /** Client requests received, by type. */
   readonly requests: Readonly<Record<string, number>>;
   /** Messages sent to other nodes, by type. */

@@ -95,6 +95,10 @@ export class BlockCache {
     return this.#usedBytes;
   }
 
+  get allocatedBytes(): number {
+    return this.#chunks.reduce((sum, { bytes }) => sum + bytes.length, 0);
+  }
+
   /** Whether blocks can still be inserted without eviction. */
   get hasRoom(): boolean {
     return !this.#hasFilledOnce && this.#chunkSizes.length > 0;

@@ -36,7 +36,10 @@ export async function measureMemory(cluster: ScaleCluster): Promise<Figure[]> {
   const stats = await fetchNodeStats(cluster.endpoints);
   const highest = (bytes: readonly number[]): number => Math.max(...bytes) / mebibyte;
   const peaks = cluster.nodes.map(({ server }) => readProcessUsage(server.pid).peakBytes);
-  const others = stats.map(({ residentBytes, engine }) => residentBytes - engine.cacheBytes);
+  const others = stats.map(
+    ({ residentBytes, engine }) =>
+      residentBytes - (engine.cacheAllocatedBytes ?? engine.cacheBytes),
+  );
   const disk = Math.max(...cluster.nodes.map(({ data }) => diskBytes(data)));
   const figure = figureGroup("node after the load");
   return [
