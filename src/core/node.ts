@@ -81,6 +81,13 @@ type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
 const noEffects: readonly Effect[] = [];
 const loggedClockStepMsMin = 1_000;
+const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
+  "write",
+  "write-batch",
+  "replicate",
+  "merge",
+  "renew-actor",
+]);
 
 export class Node implements EffectSink {
   readonly #self: NodeId;
@@ -256,9 +263,13 @@ export class Node implements EffectSink {
     return this.#consistentKeys.leaderCount;
   }
 
+  get pendingHintCount(): number {
+    return this.#handoff.pendingHintCount();
+  }
+
   localStatus(): LocalStatus {
     const isLive = (node: NodeId): boolean => this.#liveness.isLive(node);
-    return buildLocalStatus(this.#ring.state, isLive, this.#handoff.pendingHintCount());
+    return buildLocalStatus(this.#ring.state, isLive, this.pendingHintCount);
   }
 
   /** The largest difference between this node's wall clock and that of a live peer. */
@@ -329,6 +340,7 @@ export class Node implements EffectSink {
         break;
       case "link":
         this.#probes.onLinkChanged(event.peer);
+        this.#antiEntropy.markActive();
         this.#liveness.linkChanged(event.peer, event.up, now);
         if (event.up) this.#tombstoneGc.watermarks.onPeerConnected(event.peer);
         break;
@@ -359,6 +371,7 @@ export class Node implements EffectSink {
   #startStoreWork(work: StoreWork, callback: StoreCallback): void {
     if (work.kind === "read-batch" || work.kind === "replicate")
       this.#backgroundBudget.onClientRequest();
+    if (writingWorkKinds.has(work.kind)) this.#antiEntropy.markActive();
     const ticket = ++this.#lastTicket;
     this.#storeCallbacks.add(ticket, callback);
     this.#effects.push({ kind: "store", ticket, work: withMergeRules(work, this.#ring.state) });
@@ -517,6 +530,7 @@ export class Node implements EffectSink {
 
   /** Tells peers and clients at once that a node's status changed, so they can reroute requests. */
   #onLivenessChange(): void {
+    this.#antiEntropy.markActive();
     this.#gossip.gossipNow();
     this.#publishDownNodes();
   }

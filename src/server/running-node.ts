@@ -239,10 +239,7 @@ export class NodeServer implements RunningNode {
       clock,
       events: deps.events,
       requestTotals: () => deps.monitor.requestTotals(),
-      backlog: () => {
-        const { hintsPending, transfers } = this.#core.localStatus();
-        return { hints: hintsPending, transfers };
-      },
+      backlog: () => ({ hints: this.#core.pendingHintCount, transfers: this.#ring.moves.length }),
       readDiskFreeBytes: () => readFreeBytes(settings.data),
     });
     const core = new Node({

@@ -20,6 +20,9 @@ import { TreeComparison, type TreeComparisonDeps } from "./tree-comparison.ts";
 const tuning = {
   /** How often two replicas in the same data centre are compared. */
   localIntervalMs: 10_000,
+  /** The same after `idleAfterMs` without a write or a change of a peer's state. */
+  idleLocalIntervalMs: 30_000,
+  idleAfterMs: 15_000,
   /** How often a partition is compared between two data centres. */
   remoteIntervalMs: 60_000,
   /** Delay before comparing differing Merkle leaves again, to let in-flight writes arrive. */
@@ -97,6 +100,8 @@ export class Exchanges {
   /** Counter from which request IDs are derived. */
   #requestCounter: number;
   #nextStartAt: Millis = 0;
+  #wasActive = true;
+  #activeAt: Millis = 0;
 
   constructor(deps: ExchangeDeps) {
     this.#deps = deps;
@@ -153,6 +158,11 @@ export class Exchanges {
     this.#queuedExchanges.push({ pair, options });
   }
 
+  /** Call after any event that can make replicas differ. */
+  markActive(): void {
+    this.#wasActive = true;
+  }
+
   tick(now: Millis): void {
     for (const { comparison } of this.#runningByPair.values()) {
       if (this.#shouldContinue(comparison.deps)) comparison.channel.tick(now);
@@ -202,7 +212,12 @@ export class Exchanges {
   #startPeriodic(now: Millis, ring: RingView): void {
     const { replicaState, liveness } = this.#deps;
     const isLive = (node: NodeId): boolean => liveness.isLive(node);
-    for (const pair of this.#schedule.takeDue(now, ring, { isLive, ...tuning })) {
+    if (this.#wasActive) this.#activeAt = now;
+    this.#wasActive = false;
+    const isIdle = now - this.#activeAt >= tuning.idleAfterMs;
+    const localIntervalMs = isIdle ? tuning.idleLocalIntervalMs : tuning.localIntervalMs;
+    const options = { isLive, localIntervalMs, remoteIntervalMs: tuning.remoteIntervalMs };
+    for (const pair of this.#schedule.takeDue(now, ring, options)) {
       if (replicaState.of(pair.partition) === "rebuilding") continue;
       this.#tryStart(now, pair, { isExhaustive: false });
     }

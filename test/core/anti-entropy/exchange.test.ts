@@ -131,6 +131,7 @@ describe("replicas that differ", () => {
     cluster.sent.length = 0;
     for (let i = 0; i < 400; i++) {
       const entry = cluster.put(1, numberedKey(i % 50), `value ${i}`);
+      cluster.services(1).exchanges.markActive();
       cluster.run(100);
       cluster.store(2).mergeEntry(entry);
     }
@@ -253,7 +254,20 @@ describe("anti-entropy cost", () => {
     cluster.run(5_000);
     cluster.share = 0.1;
     cluster.sent.length = 0;
+    for (let i = 0; i < 2; i++) {
+      cluster.services(1).exchanges.markActive();
+      cluster.run(10_000);
+    }
+    expect(countOf(cluster, "tree-open")).toBeGreaterThan(490);
+    expect(countOf(cluster, "tree-open")).toBeLessThan(530);
+  });
+
+  test("an idle node compares each partition every 30 s", () => {
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 256 });
+    cluster.start();
     cluster.run(20_000);
+    cluster.sent.length = 0;
+    cluster.run(60_000);
     expect(countOf(cluster, "tree-open")).toBeGreaterThan(490);
     expect(countOf(cluster, "tree-open")).toBeLessThan(530);
   });
