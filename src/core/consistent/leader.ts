@@ -152,6 +152,7 @@ export class Leader {
         digest,
       },
       deadlineAt: latestDeadlineOf(batch.tasks),
+      asksMajorityFirst: true,
       isDone: (at, round) => {
         for (const vote of round.votes) {
           const { node, reply } = vote;
@@ -255,6 +256,7 @@ export class Leader {
     rounds.start(now, {
       request: { kind: "promise", id: rounds.nextId(), partition, ballot: term.ballot },
       deadlineAt: Math.max(...group.map(([{ tasks }]) => latestDeadlineOf(tasks))),
+      asksMajorityFirst: true,
       onEnd: (at, round, isMet) => {
         if (round.isFenced) term.isEnded = true;
         for (const [batch, outcome] of group) {

@@ -15,6 +15,8 @@ export interface Vote {
 export interface RoundSpec {
   readonly request: BallotRequest;
   readonly deadlineAt: Millis;
+  /** Asks only the fastest majority, unless it is slow. With three owners, that halves the messages. */
+  readonly asksMajorityFirst?: true;
   /** Decides whether the round is over. Default: `hasMajority`. */
   isDone?(now: Millis, round: Round): boolean | undefined;
   /** `isMet` is false after the deadline, or once too few owners are left to reply. */

@@ -1,11 +1,14 @@
 /** Runs rounds: sends their requests in one batch per owner, resends them, and counts the replies. */
+
 import type { Millis, NodeId } from "../base/ids.ts";
 import { ballotRequestsMax, frameBytesTarget } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
+import { liveByLatency } from "../requests/placement.ts";
 import { unionOf } from "../ring/check-ring.ts";
+import { majorityOf } from "../ring/consistent-buckets.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
 import type { Acceptor } from "./acceptor.ts";
 import { hasJointMajority, Round, type RoundSpec, type Vote } from "./round.ts";
@@ -18,6 +21,8 @@ export interface RoundsDeps extends NodeContext {
 /** Resend delays for an owner that is not ready, and for one that has not replied. */
 const notReadyRetryMs = 100;
 const resendMs = 500;
+/** After this time, a round that has asked only a majority asks the other owners too. */
+const askAllAfterMs = 10;
 
 export class Rounds {
   readonly #deps: RoundsDeps;
@@ -99,12 +104,22 @@ export class Rounds {
 
   #sendToNewOwners(now: Millis, round: Round): void {
     const ring = this.#deps.ring();
-    const { partition } = round.spec.request;
-    const [owners, pending] = [ring.localOwners(partition), ring.localPendingOwners(partition)];
-    for (const node of pending === undefined ? owners : unionOf(owners, pending)) {
-      if (round.voteOf(node) !== undefined || !this.#deps.liveness.isLive(node)) continue;
+    const { self, liveness } = this.#deps;
+    const { request, asksMajorityFirst } = round.spec;
+    const owners = ring.localOwners(request.partition);
+    const pending = ring.localPendingOwners(request.partition);
+    let asked = pending === undefined ? owners : unionOf(owners, pending);
+    if (asksMajorityFirst && pending === undefined) {
+      if (now - round.startedAt < askAllAfterMs)
+        asked = liveByLatency(owners, self, liveness).slice(0, majorityOf(owners));
+      else
+        for (const { node, reply, sentAt } of round.votes)
+          if (reply === undefined) liveness.recordSlowRequest(node, sentAt);
+    }
+    for (const node of asked) {
+      if (round.voteOf(node) !== undefined || !liveness.isLive(node)) continue;
       round.votes.push({ node, sentAt: now, reply: undefined, epoch: 0 });
-      this.#send(node, round.spec.request);
+      this.#send(node, request);
     }
   }
 
