@@ -121,19 +121,20 @@ export function pickTombstoneCompaction(
 
 /**
  * Plans the next step in compacting `table` into the next level. Returns undefined once the table,
- * and any tables that it was split into, have left `level`.
+ * and any tables that it was split into, have left `level`. Parts that overlap none of `ranges` stay.
  */
 export function planPushDown(
   version: Version,
   limits: LevelLimits,
   level: number,
   table: TableInfo,
+  ranges: readonly KeyRange[] = [table],
 ): CompactionPlan | undefined {
   const tables = version.levels[level]!;
   if (level === 0) return tables.includes(table) ? planLevel0(version, limits, table) : undefined;
   if (level >= deepestLevel(version)) return undefined;
   const part = overlappingTables(tables, table).find(
-    ({ maxSequence }) => maxSequence === table.maxSequence,
+    (each) => each.maxSequence === table.maxSequence && ranges.some((r) => overlaps(each, r)),
   );
   return part && planIntoNextLevel(version, limits, level, [part]);
 }

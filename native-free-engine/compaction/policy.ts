@@ -2,7 +2,8 @@
  * Decides which automatic compaction runs next. A level that exceeds its target is compacted.
  * Other compactions only reduce the number of sorted runs, so each needs a budget:
  * - Reads add the cost of the extra runs that they search. A compaction starts once reads have cost
- *   as much as it will, even while writes continue.
+ *   as much as it will, even while writes continue. A compaction by size resets this budget, because
+ *   it merges those runs too. Otherwise a long load would end with a rewrite of every level.
  * - Flushes add to the budget for emptying level 0 when the database is idle. Without this limit,
  *   each short burst of writes would cause a rewrite of the whole base level.
  */
@@ -104,6 +105,7 @@ export class CompactionPolicy {
 
   /** Updates the budgets. `version` includes the result of the compaction. */
   onCompacted({ plan, reason }: PickedCompaction, version: Version): void {
+    if (reason === "size") this.#usedReadCostBytes += this.#readBudgetBytes;
     if (reason === "reads") this.#usedReadCostBytes += costOf(plan);
     if (reason === "idle") this.#idleBudgetBytes -= costOf(plan);
     if (version.levels[0]!.length === 0) this.#idleBudgetBytes = 0;

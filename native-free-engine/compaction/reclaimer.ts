@@ -280,12 +280,12 @@ export class SpaceReclaimer {
   async #reclaim(targets: readonly GarbageEstimate[]): Promise<void> {
     const { limits } = this.#deps.settings.tuning;
     if (this.#isActive && targets.some(({ needsFlush }) => needsFlush)) await this.#deps.flush();
+    const batch = new Set(targets.flatMap(({ table }) => table ?? []));
     for (let level = 0; level < levelCount - 1; level++) {
       for (const table of await this.#findShadowingTables(targets, level)) {
-        await this.#compact((version) => planPushDown(version, limits, level, table));
+        await this.#compact((version) => planPushDown(version, limits, level, table, [...batch]));
       }
     }
-    const batch = new Set(targets.flatMap(({ table }) => table ?? []));
     for (const table of this.#deps.tree.tableSet.version.levels.flat()) {
       if (batch.has(table))
         await this.#compact((version) => planRewrite(version, limits, table, batch));

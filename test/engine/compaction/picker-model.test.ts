@@ -271,8 +271,12 @@ test("pushing down a table that overlaps many tables takes several limited steps
   tree.flush(new Map(names.filter((_, i) => i % 20 === 0).map((name) => [name, 2])), false);
   const wide = tree.version.levels[0]![0]!;
   compactUntilDone(tree, (version) => planPushDown(version, limits, 0, wide));
+  const start = [{ smallest: key("1000"), largest: key("1001") }];
+  const steps = compactUntilDone(tree, (version) => planPushDown(version, limits, 1, wide, start));
+  // The parts outside the range stay in level 1.
+  expect(tree.version.levels[1]!.length).toBeGreaterThan(0);
   expect(
-    compactUntilDone(tree, (version) => planPushDown(version, limits, 1, wide)),
+    steps + compactUntilDone(tree, (version) => planPushDown(version, limits, 1, wide)),
   ).toBeGreaterThan(2);
   expect(tree.version.levels.slice(0, 2)).toEqual([[], []]);
   expect(tree.read()).toEqual(tree.expected);
