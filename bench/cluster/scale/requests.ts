@@ -6,6 +6,7 @@ import { requestTimeoutMs, type ScaleCluster, totalUsage, type Usage } from "./c
 import { type Figure, figureGroup } from "./table.ts";
 
 const smallBucket = "small";
+const handoffTimeoutMs = 1_800_000;
 const listedKeyCount = 10;
 /** Ten consecutive keys differ only in their last two digits. */
 const prefixBytes = keyBytes - 2;
@@ -38,10 +39,18 @@ export async function measureLoad(
   const startedAt = performance.now();
   await Promise.all(Array.from({ length: batchCallers }, runCaller));
   const seconds = (performance.now() - startedAt) / 1000;
+  const { cpuMs } = totalUsage(usage());
+  // A replica that falls behind gets its writes as hints. Until then, no node is idle.
+  await cluster.waitForStatus(
+    "the hints are delivered",
+    ({ hintsPending }) => hintsPending === 0,
+    handoffTimeoutMs,
+  );
   const figure = figureGroup("load with putMany");
   return [
     figure("rate", n / seconds, "keys/s", "≥ 20,100 keys/s"),
-    figure("server CPU a key", (1000 * totalUsage(usage()).cpuMs) / n, "µs"),
+    figure("server CPU a key", (1000 * cpuMs) / n, "µs"),
+    figure("hinted handoff afterwards", (performance.now() - startedAt) / 1000 - seconds, "s"),
   ];
 }
 
