@@ -4,6 +4,7 @@ import type { Failed } from "./base/failure.ts";
 import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
+import type { RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
 import type { Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, Entry } from "./versions/versions.ts";
@@ -55,7 +56,7 @@ export type Command =
   | {
       readonly kind: "update";
       readonly key: Key;
-      readonly update: Update;
+      readonly update: Update | RedisUpdate;
       /** `retried` means that an earlier attempt may be applied. Few updates allow that. */
       readonly operation: Operation;
       /** As in a put. */
@@ -145,6 +146,8 @@ export type Result =
       readonly version?: string | undefined;
       /** The total after an increment. For a delete or an expire, 1 if the key had a value, else 0. */
       readonly count?: number | undefined;
+      /** For the transactions of a Redis update. If it has none, `version` is the key's revision. */
+      readonly replies?: readonly TransactionReplies[] | undefined;
       readonly trace: string | undefined;
     }
   | {
@@ -214,6 +217,12 @@ export function isWrite(command: Command): command is WriteCommand {
   return commandTraits[command.kind].access === "write";
 }
 
+/** True for a get, and for a Redis update that only reads. Either can be repeated. */
+export function isReadOnly(command: Command): boolean {
+  if (command.kind !== "update") return isRead(command);
+  return command.update.kind === "redis" && command.update.isReadOnly;
+}
+
 /** The commands that a batch can carry. */
 export type KeyCommand = Extract<Command, { readonly key: Key }>;
 
@@ -222,7 +231,10 @@ export function isKeyCommand(command: Command): command is KeyCommand {
 }
 
 export function opOf(command: Command): (typeof commandTraits)[Command["kind"]]["ops"][number] {
-  if (command.kind === "update") return command.update.kind === "set" ? "put" : command.update.kind;
+  if (command.kind === "update") {
+    const { kind } = command.update;
+    return isReadOnly(command) ? "get" : kind === "set" || kind === "redis" ? "put" : kind;
+  }
   if (command.kind === "range") return "scan";
   return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
 }

@@ -11,6 +11,7 @@ import type { KeyCounts } from "./base/key-counts.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
+import type { RedisJob, RedisOutcome } from "./redis/run.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
@@ -38,6 +39,7 @@ type EventBody =
   /** Single-key requests that arrived together. Each gets its own `reply`. */
   | { readonly kind: "request-batch"; readonly requests: readonly BatchedRequest[] }
   | { readonly kind: "stored"; readonly ticket: Ticket; readonly outcome: StoreOutcome }
+  | { readonly kind: "evaluated"; readonly ticket: Ticket; readonly outcome: RedisOutcome }
   /** The event-loop turn is ending. Follows a `schedule-flush` effect. */
   | { readonly kind: "flush" }
   /** The store found unreadable data in the partition. */
@@ -61,6 +63,8 @@ export type DrainRole = "coordinator" | "replica";
 export type Effect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: Message }
   | { readonly kind: "store"; readonly ticket: Ticket; readonly work: StoreWork }
+  /** Runs Redis scripts outside the event loop. An `evaluated` event must follow. */
+  | { readonly kind: "evaluate"; readonly ticket: Ticket; readonly job: RedisJob }
   | { readonly kind: "reply"; readonly id: RequestId; readonly result: Result }
   /** Requests a `flush` event at the end of this event-loop turn, to send batched requests. */
   | { readonly kind: "schedule-flush" }

@@ -45,6 +45,7 @@ import type { NodeContext, Propose } from "./node-context.ts";
 import { isInGroup } from "./protocol/kinds.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
+import type { RedisOutcome } from "./redis/run.ts";
 import { Coordinator } from "./requests/coordinator.ts";
 import { LocalWriteBatcher } from "./requests/local-write-batcher.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
@@ -94,6 +95,7 @@ export class Node implements EffectSink {
   #ring: Ring;
   #effects: Effect[] = [];
   readonly #storeCallbacks = new NumberTable<StoreCallback>();
+  readonly #evaluations = new NumberTable<(outcome: RedisOutcome, now: Millis) => void>();
   #lastTicket = 0;
   #wallOffsetMs: Millis = 0;
   readonly #liveness: Liveness;
@@ -209,6 +211,10 @@ export class Node implements EffectSink {
       onGcRoundMismatch: (now, peer, partition, round) =>
         watermarks.reconcile(now, peer, { partition, round }),
       scheduleFlush: () => this.#effects.push({ kind: "schedule-flush" }),
+      evaluate: (job, done) => {
+        this.#evaluations.add(++this.#lastTicket, done);
+        this.#effects.push({ kind: "evaluate", ticket: this.#lastTicket, job });
+      },
       ...context,
     });
     this.#coordinator = new Coordinator({
@@ -304,6 +310,9 @@ export class Node implements EffectSink {
         break;
       case "stored":
         this.#onStoreOutcome(now, event.ticket, event.outcome);
+        break;
+      case "evaluated":
+        this.#evaluations.take(event.ticket)?.(event.outcome, now);
         break;
       case "request":
         this.#onRequest(now, event.id, event.command, event.by);

@@ -3,7 +3,7 @@
  * requests in progress:
  *
  * 1. Read the local record. Unless this leader wrote it in this term, also read a majority.
- * 2. Apply the batch (register.ts).
+ * 2. Apply the batch (register.ts). Redis scripts run in a thread, while the key's queue waits.
  * 3. Write the new record to a majority. If nothing must be written, a majority must still confirm
  *    the ballot, because another leader may have written the key.
  */
@@ -12,6 +12,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
+import { needsThread, type RedisJob, type RedisOutcome, runJob } from "../redis/run.ts";
 import {
   type KeyQueue,
   KeyQueues,
@@ -25,7 +26,14 @@ import { digestOf } from "../versions/digest.ts";
 import { merge, type Versions } from "../versions/versions.ts";
 import type { Elections, Term } from "./elections.ts";
 import type { Promises } from "./promises.ts";
-import { applyBatch, type BatchOutcome, isSettled } from "./register.ts";
+import {
+  applyBatch,
+  type BatchOptions,
+  type BatchOutcome,
+  isSettled,
+  redisJobOf,
+  redisUpdateOf,
+} from "./register.ts";
 import { hasJointMajority, type Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
 
@@ -38,6 +46,8 @@ export interface LeaderDeps extends NodeContext {
   onGcRoundMismatch(now: Millis, peer: NodeId, partition: Partition, round: number): void;
   /** Requests a call of `startBatches` at the end of this event-loop turn. */
   scheduleFlush(): void;
+  /** Runs the job outside the event loop. Never calls `done` synchronously. */
+  evaluate(job: RedisJob, done: (outcome: RedisOutcome, now: Millis) => void): void;
 }
 
 interface Batch {
@@ -107,7 +117,7 @@ export class Leader {
     const refusal = this.#refusalFor(partition);
     const term = elections.termOf(partition);
     if (refusal !== undefined) this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, refusal);
-    else if (term !== undefined) return { queue, partition, term, tasks: queue.tasks.splice(0) };
+    else if (term !== undefined) return { queue, partition, term, tasks: takeTasks(queue) };
     else {
       elections.campaign(now, partition);
       this.#parked.push(queue);
@@ -177,9 +187,10 @@ export class Leader {
     });
   }
 
-  /** Applies the batch. Returns its outcome if it needs no write, and otherwise starts the write. */
-  #apply(now: Millis, batch: Batch, { versions, round }: Stored): BatchOutcome | undefined {
-    const { self, wallTime } = this.#deps;
+  /** Applies the batch. Returns its outcome if it is ready and needs no write. */
+  #apply(now: Millis, batch: Batch, stored: Stored): BatchOutcome | undefined {
+    const { self, wallTime, random, evaluate } = this.#deps;
+    const { versions } = stored;
     const ring = this.#deps.ring();
     // A merge would discard this term's writes. A record can outlast every promise of its ballot
     // while the cluster has no consistent bucket, because rebuilds are then not fenced.
@@ -190,17 +201,40 @@ export class Leader {
       return undefined;
     }
     batch.tasks = batch.tasks.filter(({ isAnswered }) => !isAnswered);
-    const outcome = applyBatch(
-      versions,
-      batch.tasks.map(({ command }) => command),
-      {
-        leader: self,
-        term: batch.term,
-        wallTime: wallTime(now),
-        bucketTtlMs: findBucket(ring.state, batch.queue.key.bucket)?.ttlMs ?? 0,
-        acks: majorityOf(ring.localOwners(batch.partition)),
-      },
-    );
+    const commands = batch.tasks.map(({ command }) => command);
+    const options: BatchOptions = {
+      leader: self,
+      term: batch.term,
+      wallTime: wallTime(now),
+      bucketTtlMs: findBucket(ring.state, batch.queue.key.bucket)?.ttlMs ?? 0,
+      acks: majorityOf(ring.localOwners(batch.partition)),
+    };
+    if (commands[0] === undefined || redisUpdateOf(commands[0]) === undefined)
+      return this.#commit(now, batch, stored, options);
+    const job = redisJobOf(versions, commands, options, random.below(2 ** 32));
+    if (!needsThread(job)) return this.#commit(now, batch, stored, options, runJob(job));
+    evaluate(job, (redis, later) => {
+      // A task that has timed out was reported as not applied, so the outcome must not be stored.
+      if (!this.#isLeading(batch) || batch.tasks.some(({ isAnswered }) => isAnswered))
+        return this.#retry(batch);
+      const outcome = this.#commit(later, batch, stored, options, redis);
+      if (outcome !== undefined) this.#confirm(later, [[batch, outcome]]);
+    });
+    return undefined;
+  }
+
+  /** Returns the batch's outcome if it needs no write, and otherwise starts the write. */
+  #commit(
+    now: Millis,
+    batch: Batch,
+    { versions, round }: Stored,
+    options: BatchOptions,
+    redis?: RedisOutcome,
+  ): BatchOutcome | undefined {
+    if (redis !== undefined && redis.results.length < batch.tasks.length)
+      batch.queue.tasks = [...batch.tasks.splice(redis.results.length), ...batch.queue.tasks];
+    const commands = batch.tasks.map(({ command }) => command);
+    const outcome = applyBatch(versions, commands, options, redis);
     if (outcome.record === undefined) return outcome;
     this.#write(now, batch, outcome, outcome.record, round);
     return undefined;
@@ -315,6 +349,13 @@ export class Leader {
   #schedule(queue: KeyQueue): void {
     if (this.#ready.push(queue) === 1) this.#deps.scheduleFlush();
   }
+}
+
+/** A batch holds either Redis updates or other requests. */
+function takeTasks({ tasks }: KeyQueue): KeyTask[] {
+  const isRedis = ({ command }: KeyTask): boolean => redisUpdateOf(command) !== undefined;
+  const end = tasks.findIndex((task) => isRedis(task) !== isRedis(tasks[0]!));
+  return tasks.splice(0, end === -1 ? tasks.length : end);
 }
 
 function describeFailures({ votes }: Round): string {

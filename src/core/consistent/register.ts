@@ -1,9 +1,13 @@
 /** Applies a batch of requests to the record of a consistent key. Has no effects. */
+import { assert } from "../../../native-free-engine/base/assert.ts";
+import { toBinary } from "../base/binary.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
+import type { RedisJob, RedisOutcome } from "../redis/run.ts";
 import { lateWriteRefusal } from "../requests/late-put.ts";
 import { addToDecimal } from "../updates/counter.ts";
+import type { RedisUpdate } from "../updates/redis-update.ts";
 import { absentKey, applyUpdate, type KeyState, type UpdateContext } from "../updates/update.ts";
 import { type Ballot, formatVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
 import { oldestFirst } from "../versions/last-write-wins.ts";
@@ -46,10 +50,44 @@ export function isSettled(stored: Versions, ballot: Ballot): boolean {
   );
 }
 
+export function redisUpdateOf(command: OwnerCommand): RedisUpdate | undefined {
+  return command.kind === "update" && command.update.kind === "redis" ? command.update : undefined;
+}
+
+/** Returns the job for a batch of Redis updates. Pass its outcome to `applyBatch`, with the same time. */
+export function redisJobOf(
+  stored: Versions,
+  commands: readonly OwnerCommand[],
+  { term, wallTime, bucketTtlMs }: BatchOptions,
+  seed: number,
+): RedisJob {
+  const now = Math.floor(wallTime);
+  const found = storedValueOf(stored, term);
+  const hasExpired = found !== undefined && isExpired(found, now);
+  const current = hasExpired ? undefined : found;
+  const updates = commands.map((command) => {
+    assert(command.kind === "update" && command.update.kind === "redis", "not a Redis update");
+    const isLate = refuseIfLate(command.sent, stored, now) !== undefined;
+    return isLate ? { ...command.update, transactions: [] } : command.update;
+  });
+  return {
+    key: toBinary(commands[0]!.key.bytes),
+    value: current?.value,
+    expiresAt: current?.expiresAt ?? 0,
+    revision: hasExpired ? undefined : revisionOf(current?.dot ?? stampOf(stored)),
+    now,
+    bucketTtlMs,
+    seed,
+    updates,
+  };
+}
+
+/** With `redis`, the commands are the Redis updates that have a result in it. */
 export function applyBatch(
   stored: Versions,
   commands: readonly OwnerCommand[],
   options: BatchOptions,
+  redis?: RedisOutcome,
 ): BatchOutcome {
   const { term, leader, acks } = options;
   const time = Math.floor(options.wallTime);
@@ -63,27 +101,41 @@ export function applyBatch(
     version: () => current && formatVersion(current.dot),
     add: addToDecimal,
   };
+  // An earlier leader's write may be on a minority, and a later leader's clock may be slower. So a
+  // value or an expiry is revealed only after this leader has written it.
+  const mustRestamp = hasExpired || (!isEmpty(stored) && !isSettled(stored, term.ballot));
   const hasChanged = commands.map(() => false);
+  const write = (index: number, value: Uint8Array | undefined, expiresAt: Millis): Dot => {
+    const dot = term.nextDot();
+    current = value && { dot, operation: undefined, time, expiresAt, value };
+    lastWrite = dot;
+    hasChanged[index] = true;
+    return dot;
+  };
+  const redisResult = (index: number, { transactions }: RedisUpdate): Result => {
+    const { replies, isChanged } = redis!.results[index]!;
+    // Only the last write of the batch is stored, so each can have the final value.
+    if (isChanged) write(index, redis!.written!.value, redis!.written!.expiresAt);
+    const isWatch = transactions.length === 0;
+    // A revision must be that of the record after this batch.
+    if (isWatch && mustRestamp) lastWrite ??= term.nextDot();
+    const version = isWatch ? revisionOf(current?.dot ?? lastWrite ?? stampOf(stored)) : undefined;
+    const context = emptyContext;
+    return { kind: "stored", context, fastest: leader, acks, version, replies, trace: undefined };
+  };
   const results = commands.map((command, index): Result => {
     if (command.kind === "get") return foundResult(current, leader);
     const refusal = refuseIfLate(command.sent, stored, time);
     if (refusal !== undefined) return refusal;
+    if (command.update.kind === "redis") return redisResult(index, command.update);
     const state: KeyState = current
       ? { values: [current.value], expiresAt: current.expiresAt }
       : absentKey;
     const outcome = applyUpdate(state, command.update, context);
     if (outcome.kind === "failed") return outcome;
-    const dot = outcome.state === state ? undefined : term.nextDot();
-    if (dot !== undefined) {
-      const {
-        values: [value],
-        expiresAt,
-      } = outcome.state;
-      current = value && { dot, operation: undefined, time, expiresAt, value };
-      lastWrite = dot;
-      hasChanged[index] = true;
-    }
-    const version = dot && formatVersion(dot);
+    const { values, expiresAt } = outcome.state;
+    const version =
+      outcome.state === state ? undefined : formatVersion(write(index, values[0], expiresAt));
     return {
       kind: "stored",
       context: contextFor(current),
@@ -94,11 +146,13 @@ export function applyBatch(
       trace: undefined,
     };
   });
-  // An earlier leader's write may be on a minority, and a later leader's clock may be slower. So a
-  // value or an expiry is revealed only after this leader has written it.
-  const mustRestamp = hasExpired || (!isEmpty(stored) && !isSettled(stored, term.ballot));
   const stamp = lastWrite ?? (mustRestamp ? term.nextDot() : undefined);
   return { results, hasChanged, record: stamp && recordOf(stored, current, stamp, time) };
+}
+
+/** Unlike a version, a revision also changes when a key is created and deleted again. */
+function revisionOf(dot: Dot | undefined): string {
+  return dot === undefined ? "" : formatVersion(dot);
 }
 
 /**

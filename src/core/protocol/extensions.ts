@@ -19,6 +19,7 @@ import { toSortedDots } from "../versions/gc-watermark.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";
 import { isInGroup } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
+import { readRedisReplies, writeRedisReplies } from "./redis.ts";
 import { readConsistency, writeConsistency } from "./ring.ts";
 import { readDots, writeDots } from "./tombstone-gc.ts";
 import { readTransferLeaves, writeTransferLeaves } from "./transfer.ts";
@@ -43,6 +44,7 @@ const tags = {
   consistency: 27,
   version: 29,
   count: 31,
+  redisReplies: 33,
 } as const;
 
 /**
@@ -110,6 +112,12 @@ function writeResultFields(writer: WireWriter, result: Result): void {
     writeInteger(scratch, result.count);
     writeField(writer, tags.count, scratch);
   }
+  if (result.kind === "stored" && result.replies !== undefined) {
+    // The shared buffer would keep the size of the largest reply.
+    const field = new WireWriter(64);
+    writeRedisReplies(field, result.replies);
+    writeField(writer, tags.redisReplies, field);
+  }
 }
 
 function readResultField(reader: WireReader, tag: number, result: Result): boolean {
@@ -120,6 +128,8 @@ function readResultField(reader: WireReader, tag: number, result: Result): boole
   else if (tag === tags.degraded && result.kind === "stored") mutable(result).degraded = true;
   else if (tag === tags.count && result.kind === "stored")
     mutable(result).count = readInteger(reader);
+  else if (tag === tags.redisReplies && result.kind === "stored")
+    mutable(result).replies = readRedisReplies(reader);
   else return false;
   return true;
 }

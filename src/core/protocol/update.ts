@@ -1,16 +1,20 @@
 /** Encodes and decodes the operation of an `update` command. */
+
 import { conditionVersionsMax } from "../base/limits.ts";
+import type { RedisUpdate } from "../updates/redis-update.ts";
 import type { Condition, Update } from "../updates/update.ts";
 import { kindsByCode } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
+import { readRedisUpdate, writeRedisUpdate } from "./redis.ts";
 import type { WireWriter } from "./writer.ts";
 
-const updateCodes = { set: 1, delete: 2, increment: 3, expire: 4 } as const;
+const updateCodes = { set: 1, delete: 2, increment: 3, expire: 4, redis: 5 } as const;
 const updateKinds = kindsByCode(updateCodes);
 const conditionKinds = [undefined, "absent", "present", "version"] as const;
 
-export function writeUpdate(writer: WireWriter, update: Update): void {
+export function writeUpdate(writer: WireWriter, update: Update | RedisUpdate): void {
   writer.u8(updateCodes[update.kind]);
+  if (update.kind === "redis") writeRedisUpdate(writer, update);
   if (update.kind === "set" || update.kind === "delete") writeCondition(writer, update.condition);
   if (update.kind === "set") writer.block(update.value);
   if (update.kind === "expire") writer.varint(update.ttlMs);
@@ -24,7 +28,7 @@ export function writeUpdate(writer: WireWriter, update: Update): void {
   }
 }
 
-export function readUpdate(reader: WireReader): Update {
+export function readUpdate(reader: WireReader): Update | RedisUpdate {
   const code = reader.u8();
   const kind = updateKinds.get(code);
   switch (kind) {
@@ -50,6 +54,8 @@ export function readUpdate(reader: WireReader): Update {
       };
     case "expire":
       return { kind, ttlMs: reader.varint() };
+    case "redis":
+      return readRedisUpdate(reader);
     case undefined:
       throw new UnsupportedError(reader.offset, `unknown update ${code}`);
   }

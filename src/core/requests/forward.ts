@@ -10,6 +10,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import {
   type Command,
+  isReadOnly,
   isWrite,
   type PutCommand,
   type Result,
@@ -189,7 +190,7 @@ export class ForwardReceiver {
   }
 
   #isDuplicateUpdate(cacheKey: string, command: Command): boolean {
-    if (!isWrite(command)) return false;
+    if (!isWrite(command) || isReadOnly(command)) return false;
     const isConsistent = consistentBucketsOf(this.#context.ring().state).has(command.key.bucket);
     if (command.kind === "put" && !isConsistent) return false;
     if (this.#acceptedUpdates.has(cacheKey)) return true;

@@ -122,6 +122,7 @@ export class OrdinaryUpdates {
     const operations: Operation[] = [];
     const outcomes = tasks.map(updateOf).map((command): Applied | Failed => {
       const { update, operation, sent } = command;
+      assert(update.kind !== "redis", "only a consistent bucket queues Redis updates");
       if (isDeduplicated(update)) {
         const known = [found.context.operations, operations];
         if (known.some((ids) => containsOperation(ids, operation))) {

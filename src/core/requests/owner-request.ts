@@ -5,7 +5,7 @@
 import { type Failed, failed, retryableCodes } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import type { OwnerCommand, Result, ResultCallback } from "../commands.ts";
+import { isReadOnly, type OwnerCommand, type Result, type ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { homeOwnersOf } from "../ring/consistent-buckets.ts";
 import { isDeduplicated } from "../updates/update.ts";
@@ -96,9 +96,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   get #isRepeatable(): boolean {
     const { command } = this;
-    return (
-      command.kind === "get" || (this.#route.home === undefined && isDeduplicated(command.update))
-    );
+    if (command.kind === "get" || isReadOnly(command)) return true;
+    return this.#route.home === undefined && isDeduplicated(command.update);
   }
 
   /** A refusal with a retry delay comes from an owner that works, so no other should take over. */
@@ -113,12 +112,13 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const silentMs = isLive ? probes.watch(now, this.#target) : silentMsMax;
     if (probes.isResponsive(this.#target)) return;
     if (this.#state === "probing") this.#retry(now, false);
-    else if (this.#isRepeatable) this.#retry(now, this.command.kind === "update");
+    else if (this.#isRepeatable) this.#retry(now, true);
     else if (silentMs >= silentMsMax) this.#failWithTimeout(`from node ${this.#target}`);
   }
 
-  #retry(now: Millis, mayBeApplied: boolean): void {
+  #retry(now: Millis, mayHaveRun: boolean): void {
     const { command } = this;
+    const mayBeApplied = mayHaveRun && !isReadOnly(command);
     this.mayBeApplied = false;
     this.#isRetry ||= mayBeApplied;
     if (mayBeApplied && command.kind === "update")
@@ -223,7 +223,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   #failWithTimeout(when: string): void {
     const problem = `no answer ${when}`;
-    if (this.command.kind === "get") this.#reply(failed("READ_TIMEOUT", problem));
+    if (isReadOnly(this.command)) this.#reply(failed("READ_TIMEOUT", problem));
     else if (this.mayBeApplied)
       this.#reply(
         failed("WRITE_TIMEOUT", `${problem}; the write may still be applied`, { applied: "maybe" }),

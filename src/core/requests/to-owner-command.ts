@@ -11,6 +11,7 @@ export function checkOrdinaryUpdate(
   resolver: BucketResolver,
 ): UpdateCommand | Failed {
   const { update } = command;
+  if (update.kind === "redis") return ordinaryBucketRefusal(command.key.bucket);
   if (command.operation.retried && !isDeduplicated(update)) return repeatRefusal();
   if (conditionOf(update) !== undefined) {
     const problem = "only a consistent bucket has compare-and-set";
@@ -43,6 +44,11 @@ export function toConsistentCommand(command: KeyCommand): OwnerCommand | Failed 
     trace,
     ...quorums,
   };
+}
+
+export function ordinaryBucketRefusal(bucket: string): Failed {
+  const problem = `bucket ${bucket} is an ordinary bucket, and Redis commands need a consistent one`;
+  return failed("INVALID_ARGUMENT", `${problem}; drop it, or select another database`);
 }
 
 function repeatRefusal(): Failed {

@@ -13,8 +13,7 @@ import {
   ttlMsMax,
   valueBytesMax,
 } from "../base/limits.ts";
-import type { Command, CommandOf, ExpiringValue } from "../commands.ts";
-import type { Update } from "../updates/update.ts";
+import type { Command, CommandOf, ExpiringValue, UpdateCommand } from "../commands.ts";
 
 export type DataCommand = Exclude<Command, { readonly kind: "admin" }>;
 /** The commands that any node coordinates with a quorum. */
@@ -100,8 +99,8 @@ function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Faile
     .find((error) => error !== undefined);
 }
 
-function validateUpdate(update: Update): Failed | undefined {
-  if (update.kind === "delete") return undefined;
+function validateUpdate(update: UpdateCommand["update"]): Failed | undefined {
+  if (update.kind === "delete" || update.kind === "redis") return undefined;
   if (update.kind === "expire") return validateTtl(update.ttlMs);
   const error =
     update.kind === "set" ? validateValue(update.value) : validateTtl(update.initialTtlMs);

@@ -2,10 +2,12 @@
  * The operations that a key's owner applies. Each is a pure function of the key's state, its
  * arguments and the time. Ordinary and consistent buckets share them.
  */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import type { RedisUpdate } from "./redis-update.ts";
 
 export type Update =
   | ({
@@ -102,7 +104,7 @@ export function applyUpdate(
   }
 }
 
-export function conditionOf(update: Update): Condition | undefined {
+export function conditionOf(update: Update | RedisUpdate): Condition | undefined {
   return update.kind === "set" || update.kind === "delete" ? update.condition : undefined;
 }
 
@@ -110,7 +112,7 @@ export function conditionOf(update: Update): Condition | undefined {
  * Whether an ordinary bucket applies the update once, however often it is sent. The key remembers
  * such operation IDs. It could not also remember the results of increments.
  */
-export function isDeduplicated(update: Update): boolean {
+export function isDeduplicated(update: Update | RedisUpdate): boolean {
   return update.kind === "expire" || (update.kind === "delete" && update.condition === undefined);
 }
 

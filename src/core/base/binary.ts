@@ -1,0 +1,16 @@
+/** Converts between bytes and binary strings, which have one character per byte. */
+
+export function toBinary(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
+}
+
+export function toBytes(binary: string): Uint8Array {
+  const { buffer, byteOffset, length } = Buffer.from(binary, "latin1");
+  // A plain view, because a second class of array would slow the code that handles values.
+  return new Uint8Array(buffer, byteOffset, length);
+}
+
+/** Returns the UTF-8 encoding of `text`. */
+export function utf8(text: string): string {
+  return Buffer.from(text).toString("latin1");
+}

@@ -1,0 +1,69 @@
+/** The description of a command that runs at a key's leader, and the positions of its keys. */
+
+import type { Argv } from "../../updates/redis-update.ts";
+import { arityError, commandError, syntaxError } from "../errors.ts";
+import { parseInteger } from "../numbers.ts";
+import type { RedisKey } from "../redis-key.ts";
+import type { Reply } from "../reply.ts";
+
+export type KeyPositions =
+  /** `last` is -1 for the end of the arguments. */
+  | { readonly first: number; readonly last: number; readonly step: number }
+  /** The argument at `countAt` gives the number of keys that follow it. */
+  | { readonly countAt: number };
+
+export interface KeyCommand {
+  /** The number of arguments, with the name. A negative number is a minimum. */
+  readonly arity: number;
+  /** A script may write, but needs write access only if it does. */
+  readonly access: "read" | "write" | "script";
+  readonly keys: KeyPositions;
+  /** How the replies for different keys combine. Without it, all keys must be the same. */
+  readonly combine?: "sum" | "array" | "ok";
+  /** The `op` label in the request metrics. Default: `get` for a read, and otherwise `put`. */
+  readonly op?: "delete" | "increment" | "expire";
+  /** `args` starts at the third argument, which for most commands is the first after the key. */
+  run(key: RedisKey, args: Argv, argv: Argv): Reply;
+}
+
+export type KeyCommands = Readonly<Record<string, KeyCommand>>;
+type Options = Partial<Pick<KeyCommand, "keys" | "combine" | "op">>;
+
+const oneKey: KeyPositions = { first: 1, last: 1, step: 1 };
+export const allKeys: KeyPositions = { first: 1, last: -1, step: 1 };
+
+export function read(arity: number, run: KeyCommand["run"], options?: Options): KeyCommand {
+  return { arity, access: "read", keys: oneKey, run, ...options };
+}
+
+export function write(arity: number, run: KeyCommand["run"], options?: Options): KeyCommand {
+  return { arity, access: "write", keys: oneKey, run, ...options };
+}
+
+export function checkArity(name: string, arity: number, { length }: Argv): void {
+  if (arity < 0 ? length < -arity : length !== arity) throw arityError(name);
+}
+
+/** Returns the keys that `argv` names. Call after `checkArity`. */
+export function keysOf({ keys, access }: KeyCommand, argv: Argv): Argv {
+  if ("first" in keys) {
+    const { first, last, step } = keys;
+    const range = argv.slice(first, last === -1 ? argv.length : last + 1);
+    if (range.length % step !== 0) throw arityError(argv[0]!);
+    return step === 1 ? range : range.filter((_, i) => i % step === 0);
+  }
+  const count = parseInteger(argv[keys.countAt]!);
+  const first = keys.countAt + 1;
+  if (access !== "script") {
+    if (count <= 0) throw commandError("numkeys should be greater than 0");
+    if (first + count >= argv.length) throw syntaxError();
+  } else if (count < 0) throw commandError("Number of keys can't be negative");
+  else if (first + count > argv.length)
+    throw commandError("Number of keys can't be greater than number of args");
+  return argv.slice(first, first + count);
+}
+
+/** Returns an option's name in lower case. A long argument is no option, and is not converted. */
+export function optionName(argument: string | undefined): string {
+  return argument === undefined || argument.length > 32 ? "" : argument.toLowerCase();
+}

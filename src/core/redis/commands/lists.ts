@@ -1,0 +1,144 @@
+/** The commands of lists. */
+
+import type { Argv } from "../../updates/redis-update.ts";
+import { arityError, commandError, syntaxError } from "../errors.ts";
+import { parseAtLeast, parseCount, parseInteger } from "../numbers.ts";
+import type { RedisKey } from "../redis-key.ts";
+import { nullArray, ok, type Reply } from "../reply.ts";
+import { type KeyCommand, type KeyCommands, optionName, read, write } from "./command.ts";
+import { parseMultiPop, sliceOf, withoutPositions } from "./members.ts";
+
+type End = "left" | "right";
+
+const twoKeys = { keys: { first: 1, last: 2, step: 1 } };
+
+export const listCommands: KeyCommands = {
+  llen: read(2, (key) => key.items("list").length),
+  lindex: read(3, (key, [index]) => {
+    const items = key.items("list");
+    return key.exists ? (items.at(parseInteger(index!)) ?? null) : null;
+  }),
+  lrange: read(4, range),
+  lpos: read(-3, findPositions),
+  lpush: write(-3, (key, elements) => push(key, "left", elements)),
+  rpush: write(-3, (key, elements) => push(key, "right", elements)),
+  lpushx: write(-3, (key, elements) => (key.exists ? push(key, "left", elements) : 0)),
+  rpushx: write(-3, (key, elements) => (key.exists ? push(key, "right", elements) : 0)),
+  lpop: popCommand("left"),
+  rpop: popCommand("right"),
+  lmpop: write(-4, multiPop, { keys: { countAt: 1 } }),
+  lset: write(4, setElement),
+  linsert: write(5, insert),
+  lrem: write(4, remove),
+  ltrim: write(4, (key, args) => {
+    key.setItems("list", range(key, args));
+    return ok;
+  }),
+  lmove: write(5, (key, [, from, to]) => rotate(key, parseEnd(from), parseEnd(to)), twoKeys),
+  rpoplpush: write(3, (key) => rotate(key, "right", "left"), twoKeys),
+};
+
+function range(key: RedisKey, args: Argv): readonly string[] {
+  const [start, stop] = [parseInteger(args[0]!), parseInteger(args[1]!)];
+  const items = key.items("list");
+  return items.slice(...sliceOf(items.length, start, stop));
+}
+
+function withElements(items: readonly string[], end: End, elements: Argv): readonly string[] {
+  return end === "left" ? elements.toReversed().concat(items) : items.concat(elements);
+}
+
+function push(key: RedisKey, end: End, elements: Argv): number {
+  const items = withElements(key.items("list"), end, elements);
+  key.setItems("list", items);
+  return items.length;
+}
+
+function pop(key: RedisKey, end: End, count: number): readonly string[] {
+  const items = key.items("list");
+  if (count === 0) return [];
+  key.setItems("list", end === "left" ? items.slice(count) : items.slice(0, -count));
+  return end === "left" ? items.slice(0, count) : items.slice(-count).reverse();
+}
+
+function popCommand(end: End): KeyCommand {
+  return write(-2, (key, args, [name]) => {
+    if (args.length > 1) throw arityError(name!);
+    if (args.length === 0) return pop(key, end, 1)[0] ?? null;
+    const count = parseCount(args[0]!);
+    return key.exists ? pop(key, end, count) : nullArray;
+  });
+}
+
+function multiPop(key: RedisKey, [name]: Argv, argv: Argv): Reply {
+  const { isFromEnd, count } = parseMultiPop(argv, ["left", "right"]);
+  return key.exists ? [name!, pop(key, isFromEnd ? "right" : "left", count)] : nullArray;
+}
+
+/** Moves an element within the list, because the source and the destination are the same key. */
+function rotate(key: RedisKey, from: End, to: End): Reply {
+  const items = key.items("list");
+  const element = items.at(from === "left" ? 0 : -1);
+  if (element === undefined) return null;
+  const rest = from === "left" ? items.slice(1) : items.slice(0, -1);
+  key.setItems("list", withElements(rest, to, [element]));
+  return element;
+}
+
+function parseEnd(text: string | undefined): End {
+  const name = optionName(text);
+  if (name !== "left" && name !== "right") throw syntaxError();
+  return name;
+}
+
+function setElement(key: RedisKey, [indexText, element]: Argv): Reply {
+  const items = key.items("list");
+  if (!key.exists) throw commandError("no such key");
+  const index = parseInteger(indexText!);
+  if (items.at(index) === undefined) throw commandError("index out of range");
+  key.setItems("list", items.with(index, element!));
+  return ok;
+}
+
+function insert(key: RedisKey, [where, pivot, element]: Argv): number {
+  const offset = ["before", "after"].indexOf(optionName(where));
+  if (offset === -1) throw syntaxError();
+  const items = key.items("list");
+  const at = items.indexOf(pivot!);
+  if (at === -1) return key.exists ? -1 : 0;
+  key.setItems("list", items.toSpliced(at + offset, 0, element!));
+  return items.length + 1;
+}
+
+function remove(key: RedisKey, [countText, element]: Argv): number {
+  const count = parseInteger(countText!);
+  const items = key.items("list");
+  const positions = positionsOf(items, element!, count < 0).slice(0, Math.abs(count) || Infinity);
+  if (positions.length > 0) key.setItems("list", withoutPositions(items, 1, new Set(positions)));
+  return positions.length;
+}
+
+function findPositions(key: RedisKey, args: Argv): Reply {
+  let [rank, lengthMax] = [1, 0];
+  let count: number | undefined;
+  for (let i = 1; i < args.length; i += 2) {
+    const [name, value] = [optionName(args[i]), args[i + 1]];
+    if (value === undefined) throw syntaxError();
+    if (name === "rank") rank = parseInteger(value);
+    else if (name === "count") count = parseAtLeast(0, value, "COUNT can't be negative");
+    else if (name === "maxlen") lengthMax = parseAtLeast(0, value, "MAXLEN can't be negative");
+    else throw syntaxError();
+    if (rank === 0) throw commandError("RANK can't be zero; use 1 for the first match");
+  }
+  const items = key.items("list");
+  const found = positionsOf(items, args[0]!, rank < 0)
+    .filter((at) => lengthMax === 0 || (rank < 0 ? items.length - 1 - at : at) < lengthMax)
+    .slice(Math.abs(rank) - 1);
+  return count === undefined ? (found[0] ?? null) : found.slice(0, count || Infinity);
+}
+
+function positionsOf(items: readonly string[], element: string, isFromEnd: boolean): number[] {
+  const positions: number[] = [];
+  for (let at = 0; at < items.length; at++) if (items[at] === element) positions.push(at);
+  return isFromEnd ? positions.reverse() : positions;
+}

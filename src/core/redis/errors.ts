@@ -1,0 +1,38 @@
+/** The errors of Redis commands. Clients act on the first word, so it is the one that Redis uses. */
+
+/** Thrown by a command to reply with an error. The message is a binary string. */
+export class ReplyError extends Error {
+  override readonly name = "ReplyError";
+}
+
+/** A command's reply may be this large. It must fit in one message between nodes. */
+export const replyBytesMax = 32 << 20;
+
+export function commandError(problem: string): ReplyError {
+  return new ReplyError(`ERR ${problem}`);
+}
+
+export function syntaxError(): ReplyError {
+  return commandError("syntax error");
+}
+
+export function arityError(name: string): ReplyError {
+  return commandError(`wrong number of arguments for '${name}' command`);
+}
+
+export function valueTooLarge(what: string, bytes: number, bytesMax: number): ReplyError {
+  const problem = `${what} is ${bytes} bytes, over the limit of ${bytesMax}`;
+  return commandError(`VALUE_TOO_LARGE applied=no ${problem}; split it across several keys`);
+}
+
+export function replyTooLarge(): ReplyError {
+  const problem = `the reply is over the limit of ${replyBytesMax} bytes`;
+  return commandError(`VALUE_TOO_LARGE applied=no ${problem}; ask for less at a time`);
+}
+
+/** Quotes a client's text for an error message, without the characters that a terminal acts on. */
+export function quote(text: string): string {
+  const toHex = (character: string): string =>
+    `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`;
+  return `'${text.slice(0, 128).replace(/[^ -~]/g, toHex)}'`;
+}

@@ -1,0 +1,93 @@
+/** A key as a Redis command sees it. */
+import { type Collection, type CollectionType, encodedBytesOf } from "../base/collections.ts";
+import type { Millis } from "../base/ids.ts";
+import { valueBytesMax } from "../base/limits.ts";
+import type { Random } from "../base/random.ts";
+import { ReplyError, valueTooLarge } from "./errors.ts";
+
+/** Immutable, so that a failed command or script is undone by restoring the earlier object. */
+export interface RedisState {
+  readonly value: string | Collection | undefined;
+  /** The encoded size of the value. */
+  readonly bytes: number;
+  /** 0 means never. */
+  readonly expiresAt: Millis;
+}
+
+export interface KeyEnvironment {
+  /** Whole milliseconds, by the leader's clock. */
+  readonly now: Millis;
+  readonly bucketTtlMs: Millis;
+  readonly random: Random;
+}
+
+const noItems: readonly string[] = [];
+
+export class RedisKey {
+  readonly environment: KeyEnvironment;
+  /** Each write replaces the object, even if the value stays equal. */
+  state: RedisState;
+
+  constructor(state: RedisState, environment: KeyEnvironment) {
+    this.state = state;
+    this.environment = environment;
+  }
+
+  get exists(): boolean {
+    return this.state.value !== undefined;
+  }
+
+  /** The expiry of a new value without a TTL of its own. */
+  get defaultExpiry(): Millis {
+    const { now, bucketTtlMs } = this.environment;
+    return bucketTtlMs === 0 ? 0 : now + bucketTtlMs;
+  }
+
+  /** Throws WRONGTYPE if the key holds a collection. */
+  string(): string | undefined {
+    const { value } = this.state;
+    if (typeof value === "object") throw wrongTypeError();
+    return value;
+  }
+
+  /** Returns no items if the key is absent. Throws WRONGTYPE if it holds another type. */
+  items(type: CollectionType): readonly string[] {
+    const { value } = this.state;
+    if (value === undefined) return noItems;
+    if (typeof value === "string" || value.type !== type) throw wrongTypeError();
+    return value.items;
+  }
+
+  /** By default, the key keeps its expiry. A time that has passed deletes the key. */
+  set(
+    value: string | Collection,
+    expiresAt = this.exists ? this.state.expiresAt : this.defaultExpiry,
+  ): void {
+    const bytes = encodedBytesOf(value);
+    checkValueSize(bytes);
+    if (expiresAt !== 0 && expiresAt <= this.environment.now) this.delete();
+    else this.state = { value, bytes, expiresAt };
+  }
+
+  /** Deletes the key if no item is left. */
+  setItems(type: CollectionType, items: readonly string[]): void {
+    if (items.length === 0) this.delete();
+    else this.set({ type, items });
+  }
+
+  setExpiry(expiresAt: Millis): void {
+    if (this.state.value !== undefined) this.set(this.state.value, expiresAt);
+  }
+
+  delete(): void {
+    if (this.exists) this.state = { value: undefined, bytes: 0, expiresAt: 0 };
+  }
+}
+
+export function checkValueSize(bytes: number): void {
+  if (bytes > valueBytesMax) throw valueTooLarge("the value", bytes, valueBytesMax);
+}
+
+function wrongTypeError(): ReplyError {
+  return new ReplyError("WRONGTYPE Operation against a key holding the wrong kind of value");
+}

@@ -1,0 +1,83 @@
+/** Redis replies, and their encoding in RESP2 and RESP3. */
+
+import type { Resp } from "../updates/redis-update.ts";
+import { formatDouble } from "./numbers.ts";
+
+/** A string is a bulk string, a number is an integer, and null is a missing value. */
+export type Reply =
+  | string
+  | number
+  | bigint
+  | boolean
+  | null
+  | readonly Reply[]
+  | { readonly type: "status" | "error" | "verbatim"; readonly text: string }
+  | { readonly type: "double"; readonly value: number }
+  /** RESP2 has a flat array for each. In RESP3, `pairs` is an array of arrays of two items. */
+  | { readonly type: "map" | "set" | "pairs"; readonly items: readonly Reply[] }
+  | { readonly type: "null-array" };
+
+export const ok: Reply = status("OK");
+export const nullArray: Reply = { type: "null-array" };
+
+export function status(text: string): Reply {
+  return { type: "status", text };
+}
+
+export function double(value: number): Reply {
+  return { type: "double", value };
+}
+
+export function isArray(reply: Reply): reply is readonly Reply[] {
+  return Array.isArray(reply);
+}
+
+export function encodeReply(reply: Reply, resp: Resp): string {
+  if (typeof reply === "string") return `$${reply.length}\r\n${reply}\r\n`;
+  if (typeof reply === "number" || typeof reply === "bigint") return `:${reply}\r\n`;
+  if (typeof reply === "boolean")
+    return resp === 2 ? encodeReply(reply ? 1 : 0, resp) : `#${reply ? "t" : "f"}\r\n`;
+  if (reply === null) return resp === 2 ? "$-1\r\n" : "_\r\n";
+  if (isArray(reply)) return `*${reply.length}\r\n${encodeAll(reply, resp)}`;
+  switch (reply.type) {
+    case "status":
+      return `+${oneLine(reply.text)}\r\n`;
+    case "error":
+      return encodeError(reply.text);
+    case "verbatim":
+      if (resp === 2) return encodeReply(reply.text, resp);
+      return `=${reply.text.length + 4}\r\ntxt:${reply.text}\r\n`;
+    case "double": {
+      const text = formatDouble(reply.value);
+      return resp === 2 ? encodeReply(text, resp) : `,${text}\r\n`;
+    }
+    case "null-array":
+      return resp === 2 ? "*-1\r\n" : "_\r\n";
+    default:
+      return resp === 2 ? encodeReply(reply.items, resp) : encodeAggregate(reply.type, reply.items);
+  }
+}
+
+export function encodeError(text: string): string {
+  return `-${oneLine(text)}\r\n`;
+}
+
+export function isEncodedError(encoded: string): boolean {
+  return encoded.startsWith("-");
+}
+
+function encodeAggregate(type: "map" | "set" | "pairs", items: readonly Reply[]): string {
+  if (type === "set") return `~${items.length}\r\n${encodeAll(items, 3)}`;
+  if (type === "map") return `%${items.length / 2}\r\n${encodeAll(items, 3)}`;
+  const encoded = items.map((item, i) => (i % 2 === 0 ? "*2\r\n" : "") + encodeReply(item, 3));
+  return `*${items.length / 2}\r\n${encoded.join("")}`;
+}
+
+function encodeAll(replies: readonly Reply[], resp: Resp): string {
+  return replies.map((reply) => encodeReply(reply, resp)).join("");
+}
+
+/** A line break would end the reply early, and the rest would pass for the next reply. */
+function oneLine(text: string): string {
+  return text.replace(/[\r\n]/g, " ");
+}

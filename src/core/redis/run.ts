@@ -1,0 +1,216 @@
+/**
+ * Runs a batch of Redis updates on one key. A run is a pure function of its job, so the leader can
+ * do it at once, or have a thread do it if it may take long.
+ */
+
+import { toBinary, toBytes } from "../base/binary.ts";
+import { decodeValue, encodeValue } from "../base/collections.ts";
+import type { Millis } from "../base/ids.ts";
+import { seededRandom } from "../base/random.ts";
+import type {
+  Argv,
+  RedisUpdate,
+  Transaction,
+  TransactionReplies,
+} from "../updates/redis-update.ts";
+import { checkArity, keysOf, optionName } from "./commands/command.ts";
+import { keyCommands, keylessCommands } from "./commands/table.ts";
+import { commandError, quote, ReplyError, replyBytesMax, replyTooLarge } from "./errors.ts";
+import { type KeyEnvironment, RedisKey, type RedisState } from "./redis-key.ts";
+import { encodeError, encodeReply, type Reply } from "./reply.ts";
+import { parseScript, type ScriptEngine } from "./script.ts";
+
+export interface RedisJob {
+  /** Undefined for a script that declares no key. */
+  readonly key: string | undefined;
+  readonly value: Uint8Array | undefined;
+  readonly expiresAt: Millis;
+  /** Undefined if no `WATCH` can have seen the key's state. */
+  readonly revision: string | undefined;
+  readonly now: Millis;
+  readonly bucketTtlMs: Millis;
+  readonly seed: number;
+  readonly updates: readonly RedisUpdate[];
+}
+
+export interface RedisOutcome {
+  /** One result for each leading update that was started. The last may lack some replies. */
+  readonly results: readonly { readonly replies: TransactionReplies[]; isChanged: boolean }[];
+  /** The key's new state. Undefined if no update changed it. */
+  readonly written: Pick<RedisJob, "value" | "expiresAt"> | undefined;
+}
+
+interface Step {
+  /** The index of the update in the job. */
+  readonly index: number;
+  /** Undefined for an update without transactions. */
+  readonly transaction: Transaction | undefined;
+}
+
+interface FinishedStep {
+  readonly replies: TransactionReplies;
+  readonly state: RedisState;
+  /** The bytes that the run has handled so far. */
+  readonly workBytes: number;
+}
+
+/** A run stops after this much work, because each command takes time in proportion to the value. */
+const workBytesMax = 8 << 20;
+const inlineCommandsMax = 64;
+
+/** Whether the job has a script or a transaction that could block the event loop. */
+export function needsThread({ updates, value }: RedisJob): boolean {
+  const isLong = ({ commands }: Transaction): boolean =>
+    commands.length > inlineCommandsMax ||
+    commands.length * (value?.length ?? 0) > workBytesMax ||
+    commands.some(isScript);
+  return updates.some(({ transactions }) => transactions.some(isLong));
+}
+
+export function isScript([name]: Argv): boolean {
+  return name === "eval" || name === "eval_ro";
+}
+
+export function runJob(job: RedisJob, engine?: ScriptEngine): RedisOutcome {
+  const run = new RedisRun(job, engine);
+  while (!run.isDone) run.step();
+  return run.outcome();
+}
+
+export class RedisRun {
+  readonly #job: RedisJob;
+  readonly #engine: ScriptEngine | undefined;
+  readonly #environment: KeyEnvironment;
+  readonly #initial: RedisState;
+  readonly #steps: Step[] = [];
+  /** One push finishes a step, so a thread can interrupt `step` at any point. */
+  readonly #finished: FinishedStep[] = [];
+
+  constructor(job: RedisJob, engine?: ScriptEngine) {
+    const { value, expiresAt, now, bucketTtlMs, seed, updates } = job;
+    this.#job = job;
+    this.#engine = engine;
+    this.#environment = { now, bucketTtlMs, random: seededRandom(seed) };
+    const bytes = value?.length ?? 0;
+    this.#initial = { value: value && decodeValue(toBinary(value)), bytes, expiresAt };
+    updates.forEach(({ transactions }, index) => {
+      if (transactions.length === 0) this.#steps.push({ index, transaction: undefined });
+      for (const transaction of transactions) this.#steps.push({ index, transaction });
+    });
+  }
+
+  get isDone(): boolean {
+    return this.#finished.length === this.#steps.length || this.#workBytes >= workBytesMax;
+  }
+
+  /** The transaction that `step` runs next. */
+  get next(): Transaction | undefined {
+    return this.#steps[this.#finished.length]?.transaction;
+  }
+
+  step(): void {
+    const { index, transaction } = this.#steps[this.#finished.length]!;
+    const key = new RedisKey(this.#state, this.#environment);
+    const revision = key.state === this.#initial ? this.#job.revision : undefined;
+    if (transaction === undefined || (transaction.revision ?? revision) !== revision) {
+      this.#finished.push({ replies: undefined, state: key.state, workBytes: this.#workBytes });
+      return;
+    }
+    const update = this.#job.updates[index]!;
+    const replies: string[] = [];
+    let [replyBytes, workBytes] = [0, this.#workBytes];
+    for (const argv of transaction.commands) {
+      const reply = encodeReply(this.#reply(key, update, argv, "client"), update.resp);
+      replies.push(reply);
+      replyBytes += reply.length;
+      workBytes += reply.length + key.state.bytes;
+      if (replyBytes <= replyBytesMax) continue;
+      this.fail(replyTooLarge().message);
+      return;
+    }
+    this.#finished.push({ replies, state: key.state, workBytes });
+  }
+
+  /** Ends the run. Every command of the next transaction gets the error, and none is applied. */
+  fail(error: string): void {
+    const replies = this.next?.commands.map(() => encodeError(error));
+    this.#finished.push({ replies, state: this.#state, workBytes: workBytesMax });
+  }
+
+  outcome(): RedisOutcome {
+    const results: RedisOutcome["results"][number][] = [];
+    let before = this.#initial;
+    this.#finished.forEach(({ replies, state }, at) => {
+      const { index, transaction } = this.#steps[at]!;
+      results[index] ??= { replies: [], isChanged: false };
+      if (transaction !== undefined) results[index].replies.push(replies);
+      results[index].isChanged ||= state !== before;
+      before = state;
+    });
+    if (before === this.#initial) return { results, written: undefined };
+    const value = before.value === undefined ? undefined : toBytes(encodeValue(before.value));
+    return { results, written: { value, expiresAt: before.expiresAt } };
+  }
+
+  get #state(): RedisState {
+    return this.#finished.at(-1)?.state ?? this.#initial;
+  }
+
+  get #workBytes(): number {
+    return this.#finished.at(-1)?.workBytes ?? 0;
+  }
+
+  /** A command that fails changes nothing. */
+  #reply(key: RedisKey, update: RedisUpdate, argv: Argv, caller: Caller): Reply {
+    const { state } = key;
+    try {
+      return this.#execute(key, update, argv, caller);
+    } catch (error) {
+      if (!(error instanceof ReplyError)) throw error;
+      key.state = state;
+      return { type: "error", text: error.message };
+    }
+  }
+
+  #execute(key: RedisKey, update: RedisUpdate, argv: Argv, caller: Caller): Reply {
+    const [name = ""] = argv;
+    const command = keyCommands.get(name);
+    if (command === undefined) return this.#executeKeyless(argv);
+    checkArity(name, command.arity, argv);
+    const keys = keysOf(command, argv);
+    if (command.access === "write" && caller === "read-only script")
+      throw commandError("Write commands are not allowed from read-only scripts");
+    if (command.access === "write" && update.isReadOnly)
+      throw new ReplyError(`NOPERM this user has no permissions to run the '${name}' command`);
+    const others = keys.filter((one) => one !== this.#job.key);
+    if (others.length > 0) throw undeclaredKeyError(others, update);
+    if (!isScript(argv) || caller !== "client") return command.run(key, argv.slice(2), argv);
+    if (this.#engine === undefined) throw commandError("scripts run only in a thread");
+    const { body, isReadOnly } = parseScript(argv[1]!);
+    const kind = isReadOnly || name === "eval_ro" ? "read-only script" : "script";
+    return this.#engine.run({
+      body,
+      keys,
+      args: argv.slice(3 + keys.length),
+      seed: this.#environment.random.below(2 ** 31),
+      call: (called) => this.#reply(key, update, called.with(0, optionName(called[0])), kind),
+    });
+  }
+
+  #executeKeyless(argv: Argv): Reply {
+    const [name = ""] = argv;
+    const command = keylessCommands.get(name);
+    if (command === undefined)
+      throw commandError(`unsupported ${quote(name)}: scripts can call the commands of one key`);
+    checkArity(name, command.arity, argv);
+    return command.run(argv.slice(1), this.#environment.now);
+  }
+}
+
+type Caller = "client" | "script" | "read-only script";
+
+function undeclaredKeyError(keys: Argv, { prefixes }: RedisUpdate): ReplyError {
+  if (keys.some((key) => !prefixes.some((prefix) => key.startsWith(prefix))))
+    return new ReplyError("NOPERM this user has no permissions to access one of the keys");
+  return commandError(`unsupported key ${quote(keys[0]!)}: a script can use only KEYS[1]`);
+}

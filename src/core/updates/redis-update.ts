@@ -1,0 +1,31 @@
+/** The update that carries Redis commands to a key's leader. Its strings are binary strings. */
+
+/** A command's name in lower case, and its arguments. */
+export type Argv = readonly string[];
+
+export interface RedisUpdate {
+  readonly kind: "redis";
+  /**
+   * The leader runs at least the first, and the caller sends those without a reply again. An update
+   * without transactions asks for the key's revision, as `WATCH` does.
+   */
+  readonly transactions: readonly Transaction[];
+  /** The version of RESP in which the leader encodes the replies. */
+  readonly resp: Resp;
+  /** The leader refuses commands that write. The update needs only read access, and can be repeated. */
+  readonly isReadOnly: boolean;
+  /** The caller's key prefixes in this bucket. A script that names another key gets NOPERM. */
+  readonly prefixes: readonly string[];
+}
+
+export type Resp = 2 | 3;
+
+/** Commands that apply atomically. */
+export interface Transaction {
+  readonly commands: readonly Argv[];
+  /** The transaction runs only if the key still has this revision. */
+  readonly revision: string | undefined;
+}
+
+/** The encoded reply to each command. Undefined if the key's revision had changed. */
+export type TransactionReplies = readonly string[] | undefined;
