@@ -22,7 +22,7 @@ const libraryEntries = {
 const entries = [
   ...["bin/kvctl", "bin/demo/writer"],
   ...["src/index", "native-free-engine/index", "native-free-engine/level"],
-  "native-free-engine/compaction/thread-entry",
+  ...["native-free-engine/compaction/thread-entry", "src/server/redis/script-thread"],
   ...["bench/main", "bench/engine/child", "bench/engine/scene-child"],
   "bench/engine/micro/micro-child",
   ...["bench/cluster/client-child", "bench/cluster/echo-server"],
@@ -34,12 +34,14 @@ const entries = [
  */
 const chunkPatterns = {
   // The only library code that kvctl loads at startup.
-  shared: /^src\/(errors|node-settings|(settings|terminal)-text|volumes|core\/base\/limits)\.ts$/,
+  shared:
+    /^src\/(errors|node-settings|(settings|terminal)-text|volumes|core\/base\/(binary|collections|limits))\.ts$/,
   base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
   client: /^src\/client\/client\.ts$/,
-  node: /^src\//,
+  scripts: /^src\/server\/redis\/(lua|script-jobs)\.ts$/,
+  node: /^src\/(?!server\/redis\/script-thread\.ts)/,
   bench: /^bench\/run\.ts$/,
   // Keep this chunk last. Otherwise it would also contain the library modules that kvctl imports.
   kvctl: /^bin\/program\.ts$/,

@@ -168,6 +168,11 @@ export const nodeSettings = {
     argument: "<ms>",
     help: "close HTTP connections that are idle this long (default 65000)",
   },
+  redis: { ...address(0), help: "HOST:PORT on which to serve Redis clients (default: none)" },
+  redisSplitMulti: {
+    ...boolean,
+    help: "run a Redis MSET or MULTI over several keys key by key, instead of refusing it",
+  },
   memtableBytes: {
     ...size(65_536, memtableBytesMax),
     defaultText: "16 MiB; less with under 1 GiB of memory",

@@ -49,6 +49,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/server/files.ts",
     "src/server/logging/log-sink.ts",
     "src/server/metrics/process-metrics.ts",
+    "src/server/redis/lua-instance.ts",
     "src/server/storage/checkpoint-files.ts",
     "src/server/storage/private-directory.ts",
     "src/server/storage/restore-staging.ts",
@@ -66,7 +67,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/client/|^src/(index|server/(serve|clock)|errors|node-settings|settings-text|terminal-text|volumes|core/base/limits|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
+    "^bin/|^src/client/|^src/(index|server/(serve|clock)|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
     "^native-free-engine/(index|inspect|base/make-directory|base/memory)\\.ts",
   ].join("|"),
@@ -99,7 +100,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   },
   // Listeners reach the core through the request service, which alone reuses the client's code.
   {
-    files: /^src\/server\/(connections|http|listener)\//,
+    files: /^src\/server\/(connections|http|listener|redis)\//,
     mayImport: /^(src\/(?!client\/)|native-free-engine\/base\/)/,
   },
   {
@@ -175,6 +176,8 @@ describe("imports", () => {
     expect(loaded.filter((path) => !path.startsWith("bin/")).sort()).toEqual([
       "native-free-engine/base/assert.ts",
       "native-free-engine/base/limits.ts",
+      "src/core/base/binary.ts",
+      "src/core/base/collections.ts",
       "src/core/base/limits.ts",
       "src/errors.ts",
       "src/node-settings.ts",
@@ -197,7 +200,7 @@ describe("imports", () => {
   test("the client loads neither the engine nor the server", () => {
     const loaded = transitiveImports("src/client/client.ts");
     const heavy =
-      /^(native-free-engine\/(?!base\/)|src\/(store|core\/(requests|anti-entropy|consensus))\/)/;
+      /^(native-free-engine\/(?!base\/)|src\/(store|core\/(requests|anti-entropy|consensus|redis))\/)/;
     const servers = /^src\/server\//;
     expect(loaded.filter((path) => heavy.test(path) || servers.test(path))).toEqual([
       // errors.ts is the one allowed exception: it is small, and the engine's base/ folder imports

@@ -8,6 +8,11 @@ export const devCommand: CommandSpec = {
   options: [
     ["--data <dir>", "keep the data in this directory (default: delete the data on exit)"],
     ["--port <port>", "first of three consecutive ports (default 7400); 0 picks free ports"],
+    [
+      "--redis-port <port>",
+      "first of three Redis ports (default: 6380 with port 7400, else free ports)",
+    ],
+    ["--redis-split-multi", "run a Redis MSET or MULTI over several keys key by key"],
     ["--log-level <level>", "silent (default), error, warn, info or debug"],
   ],
   examples: ["kvctl dev", "kvctl dev --data dev-cluster --port 7500"],

@@ -39,7 +39,7 @@ async function serve(invocation: Invocation): Promise<number> {
   const exitDuringStartup = (): void => process.exit(exitCodes.ok);
   process.on("SIGTERM", exitDuringStartup).on("SIGHUP", () => undefined);
   const node = await serveNode(file, process.env, flags);
-  const { address, id, consoleUrl } = node;
+  const { address, id, consoleUrl, redisUrl } = node;
   // The node checks its certificate, secret and token files periodically. SIGHUP reloads them now.
   process.on("SIGHUP", () => node.reload());
   const shutdown = abortOnSignals(invocation, ["SIGTERM"]).signal;
@@ -54,8 +54,8 @@ async function serve(invocation: Invocation): Promise<number> {
   }
   void node.joined.then(() =>
     output.result(
-      { ready: true, address, id },
-      `node ${id} is ready at ${address}\nconsole: ${consoleUrl}\n`,
+      { ready: true, address, id, redisUrl },
+      `node ${id} is ready at ${address}\nconsole: ${consoleUrl}\n${redisUrl ? `redis: ${redisUrl}\n` : ""}`,
     ),
   );
   const signal = await Promise.race([stopped, node.died, node.left.then(() => "left" as const)]);

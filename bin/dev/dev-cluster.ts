@@ -10,6 +10,9 @@ import { host, savePorts } from "./ports.ts";
 interface DevClusterOptions {
   readonly directory: string;
   readonly ports: readonly number[];
+  /** 0 picks a free port, which the node keeps when it restarts. */
+  readonly redisPorts: readonly number[];
+  readonly redisSplitMulti: boolean;
   readonly logLevel: string;
   /** Called after a node has shut itself down, for example because its disk failed. */
   onFatal(error: Error): void;
@@ -23,6 +26,8 @@ const pollIntervalMs = 100;
 /** Nodes are numbered from 1. Await each method before calling the next. */
 export class DevCluster {
   readonly endpoints: readonly string[];
+  /** The URL of each node that has started. */
+  readonly redisUrls: string[] = [];
   readonly #options: DevClusterOptions;
   readonly #running = new Map<number, RunningNode>();
 
@@ -55,11 +60,14 @@ export class DevCluster {
   /** Starts a node unless it is running. Only a node's first start needs `seeds`. */
   async startNode(number: number, seeds: readonly string[] = []): Promise<void> {
     if (this.#running.has(number)) return;
-    const { directory, logLevel, onFatal } = this.#options;
+    const { directory, logLevel, redisPorts, redisSplitMulti, onFatal } = this.#options;
     const data = join(directory, `n${number}`);
     const flags = { data, listen: this.endpoints[number - 1], join: seeds, logLevel, cacheBytes };
+    const url = this.redisUrls[number - 1];
+    const redis = url === undefined ? `${host}:${redisPorts[number - 1]}` : new URL(url).host;
     // Ignore EVERWRITE_* variables, which may hold the addresses of another cluster.
-    const node = await serveNode(undefined, {}, flags);
+    const node = await serveNode(undefined, {}, { ...flags, redis, redisSplitMulti });
+    this.redisUrls[number - 1] = node.redisUrl!;
     this.#running.set(number, node);
     void node.died.then(onFatal);
   }

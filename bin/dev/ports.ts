@@ -13,6 +13,7 @@ import { exists, readText, writeNewFile } from "../cli/files.ts";
 export const host = "127.0.0.1";
 export const nodeCount = 3;
 const firstPortDefault = 7400;
+const firstRedisPortDefault = 6380;
 const portsFileName = "ports";
 
 /** Returns one free port per node. `firstPort` is the value of --port. */
@@ -28,6 +29,22 @@ export async function choosePorts(directory: string, firstPort?: number): Promis
     throw usageError(constraint, "omit --port, or use a new --data directory");
   }
   return probePorts(saved, `${constraint}; check whether it is already running`);
+}
+
+/**
+ * Returns one Redis port per node. `firstPort` is the value of --redis-port. Without it, the nodes
+ * pick free ports if the default ones are in use, so that several clusters can run at once.
+ */
+export async function chooseRedisPorts(
+  firstPort: number | undefined,
+  mainPorts: readonly number[],
+): Promise<number[]> {
+  const from = (first: number): number[] => mainPorts.map((_, i) => (first === 0 ? 0 : first + i));
+  const hint = "choose another first port with --redis-port, or --redis-port 0 for free ports";
+  if (firstPort === 0) return from(0);
+  if (firstPort !== undefined) return probePorts(from(firstPort), hint);
+  if (mainPorts[0] !== firstPortDefault) return from(0);
+  return probePorts(from(firstRedisPortDefault), hint).catch(() => from(0));
 }
 
 /** Saves the ports, unless an earlier run saved them. */

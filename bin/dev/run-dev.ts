@@ -10,7 +10,7 @@ import { makeTempDirectory } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { DevCluster } from "./dev-cluster.ts";
 import { runNodeCommands } from "./node-commands.ts";
-import { choosePorts, nodeCount } from "./ports.ts";
+import { choosePorts, chooseRedisPorts, nodeCount } from "./ports.ts";
 
 const firstPortMax = 0x10000 - nodeCount;
 
@@ -19,6 +19,7 @@ export async function runDev(invocation: Invocation): Promise<number> {
   rejectUnsupportedOptions(invocation);
   const { data, logLevel = "silent" } = options;
   const firstPort = parseIntegerOption(options, "port", 0, firstPortMax);
+  const firstRedisPort = parseIntegerOption(options, "redisPort", 0, firstPortMax);
   // Restrict new files to the current user, because they contain data and secrets.
   process.umask(0o077);
   // Closing the terminal sends SIGHUP.
@@ -26,9 +27,12 @@ export async function runDev(invocation: Invocation): Promise<number> {
   const { signal } = shutdown;
   const temporary = typeof data !== "string";
   const directory = temporary ? makeDirectoryRemovedOnExit() : resolve(data);
+  const ports = await choosePorts(directory, firstPort);
   await using cluster = new DevCluster({
     directory,
-    ports: await choosePorts(directory, firstPort),
+    ports,
+    redisPorts: await chooseRedisPorts(firstRedisPort, ports),
+    redisSplitMulti: options["redisSplitMulti"] === true,
     logLevel: String(logLevel),
     onFatal: (error) => shutdown.abort(error),
   });
@@ -38,7 +42,7 @@ export async function runDev(invocation: Invocation): Promise<number> {
   if (!signal.aborted) {
     const message = 'some replicas are down or incomplete; see "kvctl status"';
     if (!isHealthy) warn(output, { code: "NOT_READY", message });
-    await printReady(output, cluster.endpoints, { data: directory, temporary });
+    await printReady(output, cluster, { data: directory, temporary });
     await runNodeCommands(cluster, output, signal);
   }
   await waitForAbort(signal);
@@ -76,16 +80,18 @@ function makeDirectoryRemovedOnExit(): string {
 
 function printReady(
   output: Output,
-  endpoints: readonly string[],
+  { endpoints, redisUrls }: DevCluster,
   { data, temporary }: { data: string; temporary: boolean },
 ): Promise<void> {
   const origin = `http://${endpoints[0]}`;
   const consoleUrl = `${origin}/console/`;
+  const otherPorts = redisUrls.slice(1).map((url) => new URL(url).port);
   const text = `\
 The ${nodeCount}-node development cluster is ready.
 
   Endpoints  ${endpoints.join(",")}
   Console    ${consoleUrl}
+  Redis      ${redisUrls[0]} (other nodes: ports ${otherPorts.join(" and ")})
   Data       ${data}${temporary ? " (deleted on exit; use --data DIR to keep data)" : ""}
 
 In another terminal:
@@ -96,5 +102,6 @@ In another terminal:
 To watch hinted handoff, type "stop 3" here, write some keys, then type "start 3".
 Press Ctrl-C to exit.
 `;
-  return output.result({ ready: true, endpoints, consoleUrl, data, temporary }, text);
+  const redis = { redisUrl: redisUrls[0], redisUrls };
+  return output.result({ ready: true, endpoints, consoleUrl, ...redis, data, temporary }, text);
 }

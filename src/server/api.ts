@@ -17,6 +17,8 @@ export interface RunningNode extends AsyncDisposable {
   readonly address: string;
   /** The URL of the node's web console. */
   readonly consoleUrl: string;
+  /** The URL for Redis clients. Undefined unless the node was started with `redis`. */
+  readonly redisUrl: string | undefined;
   /** The node's ID within its cluster. */
   readonly id: NodeId;
   /** The cluster's ID: 32 hex digits. */

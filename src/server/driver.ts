@@ -18,6 +18,7 @@ import type {
   StoreWork,
 } from "../core/events.ts";
 import type { Message } from "../core/messages.ts";
+import type { RedisJob, RedisOutcome } from "../core/redis/run.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { isError } from "../errors.ts";
 import type { NodeClock } from "./clock.ts";
@@ -38,6 +39,8 @@ export interface DriverDeps {
   readonly log: Log;
   readonly counters: NodeCounters;
   readonly store: { run(work: StoreWork, done: (outcome: StoreOutcome) => void): void };
+  /** Never rejects. */
+  evaluate(job: RedisJob): Promise<RedisOutcome>;
   send(to: NodeId, message: Message): void;
   /** Runs `action` at the end of this event-loop turn, before queued messages are written. */
   beforeFlush(action: () => void): void;
@@ -192,6 +195,9 @@ export class Driver {
         case "store":
           this.#runStoreWork(effect.ticket, effect.work);
           break;
+        case "evaluate":
+          void this.#evaluate(effect.ticket, effect.job);
+          break;
         case "reply":
           this.#deps.reply(effect.id, effect.result);
           break;
@@ -224,6 +230,11 @@ export class Driver {
     this.#deps.store.run(work, (outcome) =>
       this.#dispatchInBatch({ kind: "stored", now: this.#now(), ticket, outcome }),
     );
+  }
+
+  async #evaluate(ticket: number, job: RedisJob): Promise<void> {
+    const outcome = await this.#deps.evaluate(job);
+    this.#dispatchInBatch({ kind: "evaluated", now: this.#now(), ticket, outcome });
   }
 
   #onCoreError(event: Event, error: unknown): void {

@@ -53,6 +53,7 @@ import { NodeCounters } from "./metrics/counters.ts";
 import { readLocalCounts } from "./metrics/data-metrics.ts";
 import type { NodePhase } from "./metrics/health.ts";
 import type { NodeMonitor } from "./metrics/node-monitor.ts";
+import type { ScriptThreads } from "./redis/script-threads.ts";
 import { runLocalCommand } from "./requests/local-commands.ts";
 import type { RequestService } from "./requests/request-service.ts";
 import { createCheckpointer } from "./storage/checkpoint.ts";
@@ -66,6 +67,8 @@ export interface NodeServerDeps {
   readonly listener: MainListener;
   /** All listeners, including `listener`. */
   readonly listeners: Listeners;
+  readonly redisUrl: string | undefined;
+  readonly scripts: ScriptThreads;
   readonly requests: RequestService;
   readonly monitor: NodeMonitor;
   readonly auth: Authenticator;
@@ -262,6 +265,7 @@ export class NodeServer implements RunningNode {
       clock,
       log,
       store: deps.healer,
+      evaluate: (job) => deps.scripts.evaluate(job),
       send: (to, message) => this.#peers.send(to, message),
       beforeFlush: (action) => shared.flusher.beforeFlush(action),
       reply: (id, result) => requests.reply(id, result),
@@ -287,6 +291,10 @@ export class NodeServer implements RunningNode {
 
   get consoleUrl(): string {
     return `${this.#deps.auth.nodeTls === undefined ? "http" : "https"}://${this.address}/console/`;
+  }
+
+  get redisUrl(): string | undefined {
+    return this.#deps.redisUrl;
   }
 
   get state(): Member["state"] {
@@ -427,6 +435,7 @@ export class NodeServer implements RunningNode {
     this.#keepAlive.stop();
     this.#diskMonitor.stop();
     this.#activity.stop();
+    await this.#deps.scripts.close();
     try {
       await this.#deps.healer.close();
     } finally {

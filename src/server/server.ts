@@ -4,7 +4,7 @@ import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.t
 import type { ClusterError } from "../errors.ts";
 import { pathSettings } from "../node-settings.ts";
 import { Healer } from "../store/healing/healer.ts";
-import { type Address, formatAddress, parseAddress } from "../transport/address.ts";
+import { type Address, formatAddress, isWildcard, parseAddress } from "../transport/address.ts";
 import type { RunningNode } from "./api.ts";
 import { Authenticator } from "./auth/authenticator.ts";
 import { NodeClock } from "./clock.ts";
@@ -25,6 +25,8 @@ import { readInitialMembers } from "./membership/initial-members.ts";
 import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
 import { createCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
+import { listenForRedis } from "./redis/listener.ts";
+import { ScriptThreads } from "./redis/script-threads.ts";
 import { RequestService } from "./requests/request-service.ts";
 import { NodeServer } from "./running-node.ts";
 import { openNodeEngine, readIdentity } from "./storage/data-directory.ts";
@@ -73,6 +75,20 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
           void router.serve(request, response, connection),
       }),
     );
+    const scripts = new ScriptThreads(log);
+    openResources.push(scripts);
+    const redisDeps = {
+      auth,
+      requests,
+      scripts,
+      monitor,
+      log,
+      splitsMulti: settings.redisSplitMulti,
+    };
+    const redisAddress = parseAddress(settings.redis ?? "");
+    const redis =
+      redisAddress &&
+      (await listeners.start(redisAddress, (options) => listenForRedis(options, redisDeps)));
     const { port } = listener.address;
     const address = settings.advertise ?? formatAddress({ host: bindAddress.host, port });
     const deps = { engine, settings, address, log, auth, listener, now: clock.wall };
@@ -87,6 +103,8 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       healer,
       listener,
       listeners,
+      redisUrl: redis?.urlAt(isWildcard(redisAddress?.host ?? "") ? advertisedName : undefined),
+      scripts,
       requests,
       monitor,
       auth,

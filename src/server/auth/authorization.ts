@@ -7,7 +7,7 @@ import { adminCommandEntry } from "../../core/admin/command-table.ts";
 import { isObject, tryParseJson } from "../../core/admin/handler.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import { hasPrefix, isWithinPrefix } from "../../core/base/key-range.ts";
-import { type Command, isWrite, opOf } from "../../core/commands.ts";
+import { type Command, isReadOnly, opOf } from "../../core/commands.ts";
 import type { DataCommand } from "../../core/requests/validate.ts";
 
 export type Role = "read" | "write" | "admin";
@@ -46,7 +46,7 @@ export function callerOf(principal: Principal, remote: string): Caller {
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
 export function authorizeCommand(principal: Principal, command: Command): Failed | undefined {
   if (command.kind === "admin") return authorizeAdminCommand(principal, command.name);
-  if (principal.role === "read" && isWrite(command))
+  if (principal.role === "read" && !isReadOnly(command))
     return forbidden(`${principal.name} is read-only and may not ${opOf(command)}`);
   if (principal.role === "newcomer") return forbidden("a joining node may not read or write data");
   if (principal.scopes?.some((scope) => isWithinScope(command, scope)) !== false) return undefined;

@@ -110,6 +110,16 @@ export interface NodeConfig {
    */
   readonly httpIdleTimeoutMs?: number | undefined;
   /**
+   * `HOST:PORT` on which to serve Redis clients, with the TLS and authentication of the main port.
+   * Port 0 picks a free port. Default: none.
+   */
+  readonly redis?: string | undefined;
+  /**
+   * Runs a Redis `MSET` or `MULTI` over several keys key by key, which is not atomic, instead of
+   * refusing it. Default: false.
+   */
+  readonly redisSplitMulti?: boolean | undefined;
+  /**
    * Memtable size in bytes that triggers a flush, from 64 KiB to 128 MiB. Default: 16 MiB, or less
    * with under 1 GiB of memory.
    */
@@ -170,6 +180,7 @@ export interface Settings extends NodeConfig {
   readonly weight: number;
   readonly durability: "sync" | "interval" | "os";
   readonly insecure: boolean;
+  readonly redisSplitMulti: boolean;
   readonly stage: boolean;
   readonly scrubIntervalMs: number;
   readonly joinMsMax: number;
@@ -226,6 +237,7 @@ export async function checkConfig(input: unknown): Promise<Settings> {
   const problems = findConflictingSettings(settings);
   if (problems.length > 0) throw invalidConfig(problems);
   enforceBindPolicy(settings.listen ?? listenDefault, settings);
+  if (settings.redis !== undefined) enforceBindPolicy(settings.redis, settings);
   return settings;
 }
 

@@ -19,6 +19,7 @@ import type {
   Command,
   CommandOf,
   PutCommand,
+  ResultCallback,
   ResultOf,
   SendTime,
   UpdateCommand,
@@ -26,6 +27,7 @@ import type {
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { clusterProtocolOf } from "../../core/ring/ring-state.ts";
+import type { RedisUpdate } from "../../core/updates/redis-update.ts";
 import type { Condition, Update } from "../../core/updates/update.ts";
 import { formatVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
@@ -33,7 +35,8 @@ import type { Entry } from "../../core/versions/versions.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../../errors.ts";
 import type { Caller } from "../auth/authorization.ts";
 import { type Listing, type ListingPage, listPage } from "./key-listing.ts";
-import type { RequestService, SignedResult } from "./request-service.ts";
+import type { ClientRequest, RequestService, SignedResult } from "./request-service.ts";
+import { readTokenPage, type TokenListing, type TokenPage } from "./token-listing.ts";
 
 export interface CallOptions {
   readonly r?: number | undefined;
@@ -201,6 +204,23 @@ export class Operations {
     return listPage(this.#requests.node, read, { ...listing, timeoutMs: timeoutMsOf(listing) });
   }
 
+  async listByToken(listing: TokenListing): Promise<TokenPage> {
+    if (listing.position === 0) {
+      // The key index lists a few keys without visiting every partition.
+      const { entries, next } = await this.listPage(listing);
+      if (next === undefined) return { entries, next: 0 };
+    }
+    const read = async (command: CommandOf<"scan">) => (await this.#execute(command)).result;
+    return readTokenPage(this.#requests.node.ring().owners.length, read, listing);
+  }
+
+  /** Sends Redis commands to the key's leader, once. Passes a failure to `answer` too. */
+  runRedis(key: Key, update: RedisUpdate, timeoutMs: number, answer: ResultCallback): void {
+    const deadlineMs = Math.floor(timeoutMs);
+    const sent = update.isReadOnly ? undefined : this.#requests.sendTimeOf(deadlineMs, false);
+    this.#run(updateCommand(key, update, {}, deadlineMs, sent), undefined, answer);
+  }
+
   /** Resolves the siblings of a listed key as `get` would. */
   resolveEntry({ key, versions: { siblings } }: Entry) {
     const values = siblings.map(({ value }) => value);
@@ -297,19 +317,23 @@ export class Operations {
     context?: Uint8Array,
   ): Promise<SignedResult<SuccessKinds[C["kind"]]>> {
     return new Promise((resolve, reject) =>
-      this.#requests.run({
-        caller: this.#caller,
-        command,
-        context,
-        receivedAt: performance.now(),
-        writeAges: undefined,
-        concealsNextKey: true,
-        answer: (result, context) => {
-          if (result.kind === "failed") reject(toError(result));
-          else resolve({ result, context } as SignedResult<SuccessKinds[C["kind"]]>);
-        },
+      this.#run(command, context, (result, context) => {
+        if (result.kind === "failed") reject(toError(result));
+        else resolve({ result, context } as SignedResult<SuccessKinds[C["kind"]]>);
       }),
     );
+  }
+
+  #run(command: Command, context: Uint8Array | undefined, answer: ClientRequest["answer"]): void {
+    this.#requests.run({
+      caller: this.#caller,
+      command,
+      context,
+      receivedAt: performance.now(),
+      writeAges: undefined,
+      concealsNextKey: true,
+      answer,
+    });
   }
 }
 
@@ -366,10 +390,10 @@ function updateOf({ value, ttlMs }: Write, condition: Condition | undefined): Up
 
 function updateCommand(
   key: Key,
-  update: Update,
+  update: UpdateCommand["update"],
   { r, w, strict = false }: CallOptions,
   deadlineMs: number,
-  sent: SendTime,
+  sent: SendTime | undefined,
 ): UpdateCommand {
   const operation = newOperation();
   return { kind: "update", key, update, operation, sent, r, w, strict, deadlineMs, trace: false };

@@ -102,6 +102,10 @@ export class RequestService {
     return this.#node;
   }
 
+  get isReady(): boolean {
+    return this.#node?.isReady() === true;
+  }
+
   get isDraining(): boolean {
     return this.#state !== "serving";
   }
@@ -135,9 +139,12 @@ export class RequestService {
   authorize(caller: Caller, command: Command): Failed | undefined {
     const refusal = authorizeCommand(caller.principal, command);
     if (refusal === undefined) return undefined;
-    const act = command.kind === "admin" ? command.name : command.kind;
-    this.#logRefusal({ by: caller.by, act, outcome: refusal.code, why: refusal.message });
+    this.logRefusal(caller, command.kind === "admin" ? command.name : command.kind, refusal);
     return refusal;
+  }
+
+  logRefusal({ by }: Caller, act: string, refusal: Pick<Failed, "code" | "message">): void {
+    this.#logRefusal({ by, act, outcome: refusal.code, why: refusal.message });
   }
 
   run(request: ClientRequest): void {

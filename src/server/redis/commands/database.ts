@@ -1,0 +1,113 @@
+/** The commands that list, count or delete the keys of a database. */
+import { toBinary, toBytes } from "../../../core/base/binary.ts";
+import { decodeValue, hasTypeHeader } from "../../../core/base/collections.ts";
+import { keyBytesMax, pageKeysMax } from "../../../core/base/limits.ts";
+import { parseCursor, parseScanOptions } from "../../../core/redis/commands/members.ts";
+import { replyBytesMax, replyTooLarge } from "../../../core/redis/errors.ts";
+import { globMatcher, literalPrefixOf } from "../../../core/redis/glob.ts";
+import { ok, type Reply } from "../../../core/redis/reply.ts";
+import type { Argv } from "../../../core/updates/redis-update.ts";
+import type { Entry } from "../../../core/versions/versions.ts";
+import { Operations } from "../../requests/operations.ts";
+import { databaseBuckets } from "../databases.ts";
+import type { Session } from "../session.ts";
+import { checkFlushMode } from "./scripting.ts";
+import type { SessionCommands } from "./session-command.ts";
+
+export const databaseCommands: SessionCommands = {
+  scan: { arity: -2, kind: "database", access: "read", run: scan },
+  keys: { arity: 2, kind: "database", access: "read", run: listKeys },
+  dbsize: { arity: 1, kind: "database", access: "read", run: countKeys },
+  flushdb: {
+    arity: -1,
+    kind: "database",
+    access: "write",
+    run: (session, args) => flush(session, args, [session.bucket]),
+  },
+  flushall: {
+    arity: -1,
+    kind: "database",
+    access: "write",
+    run: (session, args) => {
+      const { databases } = session.server;
+      return flush(
+        session,
+        args,
+        databaseBuckets.filter((name) => databases.isReady(name)),
+      );
+    },
+  },
+};
+
+function operationsOf({ server, caller }: Session): Operations {
+  return new Operations(server.requests, caller);
+}
+
+function prefixOf(pattern: string): Uint8Array {
+  return toBytes(literalPrefixOf(pattern).slice(0, keyBytesMax));
+}
+
+/** Yields the bucket's keys in key order, one page at a time. */
+async function* pagesOf(session: Session, bucket: string, pattern = "*") {
+  const listing = { bucket, prefix: prefixOf(pattern), keysOnly: true, limit: pageKeysMax };
+  let cursor: string | undefined;
+  do {
+    const page = await operationsOf(session).listPage({ ...listing, cursor });
+    yield page.entries;
+    cursor = page.next;
+  } while (cursor !== undefined);
+}
+
+function matchingKeys(entries: readonly Entry[], pattern: string): string[] {
+  return entries.map(({ key }) => toBinary(key.bytes)).filter(globMatcher(pattern));
+}
+
+async function listKeys(session: Session, [pattern = ""]: Argv): Promise<Reply> {
+  const keys: string[] = [];
+  let bytes = 0;
+  for await (const entries of pagesOf(session, session.bucket, pattern)) {
+    for (const key of matchingKeys(entries, pattern)) {
+      bytes += key.length + 16;
+      keys.push(key);
+    }
+    if (bytes > replyBytesMax) throw replyTooLarge();
+  }
+  return keys;
+}
+
+async function countKeys(session: Session): Promise<Reply> {
+  let count = 0;
+  for await (const entries of pagesOf(session, session.bucket)) count += entries.length;
+  return count;
+}
+
+async function flush(session: Session, args: Argv, buckets: readonly string[]): Promise<Reply> {
+  for (const bucket of buckets) session.checkKeyAccess("flushall", bucket, "");
+  checkFlushMode(args);
+  async function* allKeys() {
+    for (const bucket of buckets)
+      for await (const entries of pagesOf(session, bucket)) yield* entries.map(({ key }) => key);
+  }
+  await operationsOf(session).deleteAll(allKeys(), {});
+  return ok;
+}
+
+async function scan(session: Session, args: Argv): Promise<Reply> {
+  const position = parseCursor(args[0]!);
+  const { count, pattern, type } = parseScanOptions(args.slice(1), true);
+  const { entries, next } = await operationsOf(session).listByToken({
+    bucket: session.bucket,
+    prefix: prefixOf(pattern),
+    keysOnly: type === undefined,
+    limit: Math.min(count, pageKeysMax - 1),
+    position,
+  });
+  const wanted = type === undefined ? entries : entries.filter((entry) => typeOf(entry) === type);
+  return [`${next}`, matchingKeys(wanted, pattern)];
+}
+
+function typeOf({ versions: { siblings } }: Entry): string {
+  const bytes = siblings.at(-1)?.value;
+  const value = bytes && hasTypeHeader(bytes) ? decodeValue(toBinary(bytes)) : "";
+  return typeof value === "string" ? "string" : value.type;
+}

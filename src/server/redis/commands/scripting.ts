@@ -1,0 +1,45 @@
+/** The commands that manage this node's script cache. */
+import { optionName } from "../../../core/redis/commands/command.ts";
+import { ReplyError, syntaxError } from "../../../core/redis/errors.ts";
+import { isEncodedError, ok, type Reply } from "../../../core/redis/reply.ts";
+import { parseScript } from "../../../core/redis/script.ts";
+import type { Argv } from "../../../core/updates/redis-update.ts";
+import { compileErrorText } from "../lua.ts";
+import type { Session } from "../session.ts";
+import { connectionCommand, type SessionCommands } from "./session-command.ts";
+
+/** Compiles its argument, and replies with the syntax error if there is one. */
+const syntaxCheck = `
+local _, problem = loadstring(ARGV[1], "@user_script")
+return problem and { err = "ERR ${compileErrorText}: " .. problem }`;
+
+export const scriptCommands: SessionCommands = {
+  "script|load": connectionCommand(3, load),
+  "script|exists": connectionCommand(-3, ({ server }, hashes) =>
+    hashes.map((sha1) => Number(server.scriptCache.get(sha1) !== undefined)),
+  ),
+  "script|flush": {
+    ...connectionCommand(-2, ({ server }, args) => {
+      checkFlushMode(args);
+      server.scriptCache.clear();
+      return ok;
+    }),
+    access: "write",
+  },
+  "function|flush": connectionCommand(-2, (_, args) => {
+    checkFlushMode(args);
+    return ok;
+  }),
+};
+
+/** Accepts `SYNC` or `ASYNC`. Either ends before the reply. */
+export function checkFlushMode(args: Argv): void {
+  if (args.length > 1 || !/^a?sync$/.test(optionName(args[0] ?? "sync"))) throw syntaxError();
+}
+
+async function load(session: Session, [source = ""]: Argv): Promise<Reply> {
+  const commands = [["eval_ro", syntaxCheck, "0", parseScript(source).body]];
+  const [reply = ""] = (await session.evaluate({ commands, revision: undefined })) ?? [];
+  if (isEncodedError(reply)) throw new ReplyError(reply.slice(1, -2));
+  return session.server.scriptCache.add(source);
+}

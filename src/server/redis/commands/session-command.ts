@@ -1,0 +1,24 @@
+/** The description of a command that the connected node runs itself. */
+import type { Reply } from "../../../core/redis/reply.ts";
+import type { Argv } from "../../../core/updates/redis-update.ts";
+import type { Session } from "../session.ts";
+
+export interface SessionCommand {
+  /** The number of arguments, with the name and subcommand. A negative number is a minimum. */
+  readonly arity: number;
+  /**
+   * A `database` command needs access to the whole bucket. A `login` command is allowed while `AUTH`
+   * is due. The dispatcher implements the `transaction` commands.
+   */
+  readonly kind: "connection" | "database" | "login" | "transaction";
+  readonly access?: "read" | "write";
+  /** `args` follow the name and subcommand. */
+  run(session: Session, args: Argv): Reply | Promise<Reply>;
+}
+
+/** A subcommand's name is that of its command, a `|` and its own. */
+export type SessionCommands = Readonly<Record<string, SessionCommand>>;
+
+export function connectionCommand(arity: number, run: SessionCommand["run"]): SessionCommand {
+  return { arity, kind: "connection", run };
+}

@@ -1,0 +1,252 @@
+/**
+ * One Redis connection. It runs several commands at once, and sends their replies in order. It stops
+ * reading while too many commands are unanswered, or while the client does not read its replies.
+ */
+import type { Socket } from "node:net";
+import {
+  performance,
+  setImmediate,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
+import { encodeError } from "../../core/redis/reply.ts";
+import { isError } from "../../errors.ts";
+import type { Log } from "../logging/log.ts";
+import type { ProtocolStats } from "../metrics/request-metrics.ts";
+import { scaleToMemory } from "../resource-limits.ts";
+import { Dispatcher, type Task } from "./dispatcher.ts";
+import { errorReply, metricCodeOf } from "./failures.ts";
+import { ProtocolError, RespParser } from "./parser.ts";
+import type { Session } from "./session.ts";
+
+export interface RedisConnectionDeps {
+  readonly session: Session;
+  readonly stats: ProtocolStats;
+  readonly log: Log;
+  /** Reports a change of `bufferedBytes`. */
+  onBuffered(change: number): void;
+}
+
+interface PendingReply {
+  text: string | undefined;
+}
+
+const commandBytesMax = 16 << 20;
+const unauthenticatedCommandBytesMax = 16 << 10;
+const unansweredMax = 256;
+/** The window is never smaller, and starts at this size because the replies may be large. */
+const unansweredMin = 8;
+/** No further command starts while the commands in flight, or the unsent replies, are this large. */
+const pauseBytes = scaleToMemory(8 << 20);
+/** The memory of a reply apart from its text. */
+const pendingReplyBytes = 64;
+/** Input that may wait for a free slot before the socket is paused. */
+const waitingInputBytesMax = 64 << 10;
+/** The commands that one connection may start before other connections get a turn. */
+const commandsPerTurn = 1_024;
+/** After the last reply, the client has this long to read it and close its side. */
+const lingerMs = 2_000;
+
+export class RedisConnection {
+  readonly #socket: Socket;
+  readonly #deps: RedisConnectionDeps;
+  readonly #parser = new RespParser();
+  readonly #dispatcher: Dispatcher;
+  readonly #replies: PendingReply[] = [];
+  /** An exclusive task that waits for the earlier ones, or "running". */
+  #exclusive: Task | "running" | undefined;
+  #runningCount = 0;
+  /** The size of the running commands, and of the replies that wait for an earlier one. */
+  #heldBytes = 0;
+  #reportedBytes = 0;
+  /** A decaying maximum of the replies' sizes, which sets the number of commands in flight. */
+  #recentReplyBytes = pauseBytes / unansweredMin;
+  #state: "open" | "input-ended" | "finishing" | "closed" = "open";
+  #isScheduled = false;
+  #isHoldingDrain = false;
+
+  constructor(socket: Socket, deps: RedisConnectionDeps) {
+    this.#socket = socket;
+    this.#deps = deps;
+    this.#dispatcher = new Dispatcher(deps.session);
+    socket.on("data", (chunk: Buffer) => {
+      if (this.#state !== "open") return;
+      this.#parser.push(chunk.toString("latin1"));
+      this.#advance();
+    });
+    socket.on("end", () => {
+      if (this.#state === "open") this.#state = "input-ended";
+      this.#advance();
+    });
+    socket.on("drain", () => this.#advance());
+    socket.on("error", () => socket.destroy());
+    socket.on("close", () => {
+      this.#state = "closed";
+      this.#account();
+    });
+  }
+
+  get session(): Session {
+    return this.#deps.session;
+  }
+
+  get bufferedBytes(): number {
+    return this.#reportedBytes;
+  }
+
+  /** Starts no further command, and closes the connection after the last reply. */
+  finish(error?: string): void {
+    if (this.#state === "finishing" || this.#state === "closed") return;
+    this.#state = "finishing";
+    if (this.#exclusive !== "running") this.#exclusive = undefined;
+    if (error !== undefined) this.#replies.push({ text: encodeError(error) });
+    this.#schedule();
+  }
+
+  destroy(): void {
+    this.#state = "closed";
+    this.#socket.destroy();
+    this.#account();
+  }
+
+  /** Replies that arise in one turn of the event loop share a write. */
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => {
+      this.#isScheduled = false;
+      this.#advance();
+    });
+  }
+
+  #advance(): void {
+    const socket = this.#socket;
+    this.#sendReplies();
+    const needsInput = this.#startCommands();
+    this.#sendReplies();
+    if (needsInput && this.#state === "input-ended") this.#state = "finishing";
+    if (this.#state === "finishing" && this.#replies.length === 0) {
+      this.#state = "closed";
+      // Closing with unread input would reset the connection, and could discard the last replies.
+      socket.end();
+      setTimeout(() => socket.destroy(), lingerMs).unref();
+    }
+    const mustPause = !needsInput && this.#parser.bufferedBytes > waitingInputBytesMax;
+    if (this.#state === "open" && mustPause) socket.pause();
+    else if (socket.isPaused()) socket.resume();
+    this.#account();
+  }
+
+  /** Returns true if the connection has used all of its input. */
+  #startCommands(): boolean {
+    const { session } = this.#deps;
+    for (let left = commandsPerTurn; left > 0; left--) {
+      if (session.isEnding) this.finish();
+      if (this.#state === "finishing" || this.#state === "closed") return false;
+      if (this.#exclusive === "running" || this.#isFull) return false;
+      if (this.#exclusive !== undefined) {
+        if (this.#runningCount > 0) return false;
+        this.#start(this.#exclusive, 0);
+        continue;
+      }
+      const before = this.#parser.bufferedBytes;
+      const argv = this.#parse();
+      if (argv === undefined) return this.#state === "open" || this.#state === "input-ended";
+      const task = this.#dispatcher.prepare(argv);
+      if (task.isExclusive) this.#exclusive = task;
+      else this.#start(task, before - this.#parser.bufferedBytes);
+    }
+    this.#schedule();
+    return false;
+  }
+
+  get #isFull(): boolean {
+    if (this.#heldBytes + this.#socket.writableLength > pauseBytes) return true;
+    const window = Math.max(unansweredMin, pauseBytes / this.#recentReplyBytes);
+    return this.#runningCount >= Math.min(unansweredMax, window);
+  }
+
+  #parse(): string[] | undefined {
+    const { session, log } = this.#deps;
+    try {
+      const argv = this.#parser.next(
+        session.grant ? commandBytesMax : unauthenticatedCommandBytesMax,
+      );
+      if (argv === undefined || !/^(post|host:)$/i.test(argv[0]!)) return argv;
+      // A web page can send an HTTP request to this port, with commands in its body.
+      log.debug("client.closed", { why: "an HTTP request reached the Redis port" });
+      this.destroy();
+    } catch (error) {
+      if (!(error instanceof ProtocolError)) throw error;
+      log.debug("client.closed", { why: error.message });
+      this.finish(`ERR Protocol error: ${error.message}`);
+    }
+    return undefined;
+  }
+
+  #start(task: Task, commandBytes: number): void {
+    const pending: PendingReply = { text: undefined };
+    const startedAt = performance.now();
+    if (task.isExclusive) this.#exclusive = "running";
+    this.#replies.push(pending);
+    this.#runningCount += 1;
+    this.#heldBytes += commandBytes + pendingReplyBytes;
+    const end = (text: string): void => {
+      pending.text = text;
+      if (task.isExclusive) this.#exclusive = undefined;
+      this.#runningCount -= 1;
+      this.#heldBytes += text.length - commandBytes;
+      this.#recentReplyBytes = Math.max(text.length, 0.8 * this.#recentReplyBytes);
+      this.#deps.stats[task.op].record(metricCodeOf(text), performance.now() - startedAt);
+    };
+    const endLater = (text: string): void => {
+      end(text);
+      this.#schedule();
+    };
+    try {
+      const reply = task.run();
+      if (typeof reply === "string") end(reply);
+      else reply.then(endLater, (error: unknown) => endLater(this.#errorReply(error)));
+    } catch (error) {
+      end(this.#errorReply(error));
+    }
+  }
+
+  #errorReply(error: unknown): string {
+    try {
+      return errorReply(error);
+    } catch {
+      const what = isError(error) ? (error.stack ?? error.message) : String(error);
+      this.#deps.log.error("core.failed", { during: "redis", what });
+      return encodeError(
+        "ERR INTERNAL applied=maybe internal error; see the node's log for details",
+      );
+    }
+  }
+
+  #sendReplies(): void {
+    const replies = this.#replies;
+    let [count, text] = [0, ""];
+    for (; replies[count]?.text !== undefined; count++) text += replies[count]!.text;
+    if (count === 0) return;
+    replies.splice(0, count);
+    this.#heldBytes -= text.length + count * pendingReplyBytes;
+    if (this.#state !== "closed") this.#socket.write(text, "latin1");
+  }
+
+  /** Reports the connection's memory, and makes a shutdown wait for its replies. */
+  #account(): void {
+    const { session, onBuffered } = this.#deps;
+    const isOpen = this.#state !== "closed";
+    const isHolding = isOpen && this.#replies.length > 0;
+    if (isHolding !== this.#isHoldingDrain) {
+      this.#isHoldingDrain = isHolding;
+      if (isHolding) session.server.requests.hold();
+      else session.server.requests.release();
+    }
+    const input = this.#parser.bufferedBytes + this.#dispatcher.queuedBytes;
+    const bytes = isOpen ? input + this.#heldBytes + this.#socket.writableLength : 0;
+    const change = bytes - this.#reportedBytes;
+    this.#reportedBytes = bytes;
+    if (change !== 0) onBuffered(change);
+  }
+}

@@ -1,0 +1,251 @@
+/** Turns each command of a connection into a task, and implements `MULTI` and `WATCH`. */
+import { keyCommands } from "../../core/redis/commands/table.ts";
+import { commandError, ReplyError, valueTooLarge } from "../../core/redis/errors.ts";
+import { encodeReply, nullArray, ok, status } from "../../core/redis/reply.ts";
+import type { Argv } from "../../core/updates/redis-update.ts";
+import type { RequestOp } from "../metrics/request-metrics.ts";
+import { parseDatabase } from "./commands/connection.ts";
+import type { SessionCommand } from "./commands/session-command.ts";
+import { findCommand } from "./commands/table.ts";
+import { errorReply } from "./failures.ts";
+import {
+  checkKeyCall,
+  hasManyKeys,
+  type KeyCall,
+  runKeyCall,
+  runKeyCalls,
+  severalKeysError,
+  type Watch,
+} from "./key-calls.ts";
+import { bytesOf } from "./key-pipeline.ts";
+import type { Session } from "./session.ts";
+
+export interface Task {
+  /** The label in the request metrics. */
+  readonly op: RequestOp;
+  /** An exclusive task starts after the connection's earlier tasks, and ends before later ones. */
+  readonly isExclusive: boolean;
+  /** Returns the encoded reply. May throw, or reject with, an error for `errorReply`. */
+  run(): string | Promise<string>;
+}
+
+interface SessionCall {
+  readonly command: SessionCommand;
+  readonly argv: Argv;
+  readonly args: Argv;
+  readonly bucket: string;
+}
+
+type Call = KeyCall | SessionCall;
+type KeyName = Pick<Watch, "bucket" | "key">;
+
+/** The state between `MULTI` and `EXEC`. */
+interface Multi {
+  readonly calls: Call[];
+  bytes: number;
+  /** The database after the queued `SELECT`s. */
+  bucket: string;
+  /** The first key that was watched or queued. */
+  key: KeyName | undefined;
+  isAborted: boolean;
+}
+
+const queuedCommandsMax = 50_000;
+const queuedBytesMax = 16 << 20;
+
+export class Dispatcher {
+  readonly #session: Session;
+  #multi: Multi | undefined;
+  #watch: Watch | undefined;
+  /** Set if a `WATCH` failed. A client may send `EXEC` before it sees that error. */
+  #hasWatchFailed = false;
+
+  constructor(session: Session) {
+    this.#session = session;
+  }
+
+  get queuedBytes(): number {
+    return this.#multi?.bytes ?? 0;
+  }
+
+  /** Call in the order of the commands, and not while an exclusive task is unfinished. */
+  prepare(given: Argv): Task {
+    let op: RequestOp = "admin";
+    try {
+      const { command, argv, args } = findCommand(given, this.#session.grant !== undefined);
+      const name = argv[0]!;
+      if ("keys" in command) op = command.op ?? (command.access === "read" ? "get" : "put");
+      else if (command.kind === "transaction") return this.#control(name, args);
+      else if (command.kind === "database") op = command.access === "read" ? "scan" : "delete";
+      const bucket = this.#multi?.bucket ?? this.#session.bucket;
+      const call =
+        "keys" in command
+          ? checkKeyCall(this.#session, command, argv, bucket)
+          : this.#checkSessionCall({ command, argv, args, bucket });
+      if (name === "reset") this.#discard();
+      if (this.#multi !== undefined && name !== "quit") return this.#queue(this.#multi, call);
+      const isExclusive = !("keys" in call) || hasManyKeys(call) || !this.#isOpen(call);
+      return { op, isExclusive, run: () => this.#run(call) };
+    } catch (error) {
+      if (this.#multi !== undefined) this.#multi.isAborted = true;
+      return { op, isExclusive: false, run: () => errorReply(error) };
+    }
+  }
+
+  #checkSessionCall(call: SessionCall): SessionCall {
+    const { command, argv, bucket } = call;
+    if (command.access === "write") this.#session.checkWriteAccess(argv[0]!);
+    if (command.kind === "database") this.#session.checkKeyAccess(argv[0]!, bucket, "");
+    return call;
+  }
+
+  /** Whether the call can run without creating its bucket. */
+  #isOpen(call: Call): boolean {
+    const needsBucket = "keys" in call ? call.keys.length > 0 : call.command.kind === "database";
+    return !needsBucket || this.#session.server.databases.isReady(call.bucket);
+  }
+
+  #open(bucket: string): Promise<void> {
+    return this.#session.server.databases.open(bucket, this.#session.caller.by);
+  }
+
+  #run(call: Call): Promise<string> {
+    if (!this.#isOpen(call)) return this.#open(call.bucket).then(() => this.#run(call));
+    return "keys" in call ? runKeyCall(this.#session, call) : this.#runSessionCall(call);
+  }
+
+  async #runSessionCall({ command, args }: SessionCall): Promise<string> {
+    const reply = await command.run(this.#session, args);
+    // HELLO replies in the protocol that it selects.
+    return encodeReply(reply, this.#session.resp);
+  }
+
+  #control(name: string, args: Argv): Task {
+    const multi = this.#multi;
+    const refuse = (problem: string): Task => immediate(errorReply(commandError(problem)));
+    if (name === "watch")
+      return multi ? refuse("WATCH inside MULTI is not allowed") : this.#prepareWatch(args);
+    if (name === "multi") {
+      if (multi !== undefined) return refuse("MULTI calls can not be nested");
+      const { bucket } = this.#session;
+      this.#multi = { calls: [], bytes: 0, bucket, key: this.#watch, isAborted: false };
+    } else if (name === "unwatch") {
+      if (multi !== undefined) return this.#queue(multi, { ...noOperation, bucket: multi.bucket });
+      this.#discard();
+    } else if (multi === undefined) return refuse(`${name.toUpperCase()} without MULTI`);
+    else if (name === "exec") return this.#prepareExec(multi);
+    else this.#discard();
+    return immediate(encodeReply(ok, 2));
+  }
+
+  #discard(): void {
+    this.#multi = undefined;
+    this.#watch = undefined;
+    this.#hasWatchFailed = false;
+  }
+
+  #prepareWatch(keys: Argv): Task {
+    const session = this.#session;
+    const run = async (): Promise<string> => {
+      const { bucket } = session;
+      const [key = ""] = keys;
+      // WATCH names its keys as EXISTS does, and needs the same access.
+      checkKeyCall(session, keyCommands.get("exists")!, ["watch"].concat(keys), bucket);
+      const watched = this.#watch ?? { bucket, key };
+      if (keys.some((one) => !isSameKey(watched, { bucket, key: one })))
+        throw commandError(
+          "unsupported 'watch' over several keys: only one key can change atomically",
+        );
+      await this.#open(bucket);
+      this.#watch ??= { bucket, key, revision: await session.pipeline.readRevision(bucket, key) };
+      return encodeReply(ok, 2);
+    };
+    const onFailed = (error: unknown): string => {
+      this.#hasWatchFailed = true;
+      return errorReply(error);
+    };
+    return { op: "get", isExclusive: true, run: () => run().catch(onFailed) };
+  }
+
+  #queue(multi: Multi, call: Call): Task {
+    const { bucket, argv } = call;
+    const keys = "keys" in call ? call.keys : [];
+    multi.key ??= keys[0] === undefined ? undefined : { bucket, key: keys[0] };
+    const isAtomic =
+      "keys" in call
+        ? keys.every((key) => isSameKey(multi.key!, { bucket, key }))
+        : call.command.kind !== "database";
+    if (!isAtomic && !this.#session.server.splitsMulti) throw severalKeysError("MULTI");
+    const bytes = multi.bytes + bytesOf([argv]);
+    if (bytes > queuedBytesMax) throw valueTooLarge("the transaction", bytes, queuedBytesMax);
+    if (multi.calls.length === queuedCommandsMax)
+      throw commandError(`a transaction can have at most ${queuedCommandsMax} commands`);
+    if (argv[0] === "select") multi.bucket = parseDatabase(argv[1]!);
+    multi.bytes = bytes;
+    multi.calls.push(call);
+    return immediate(encodeReply(status("QUEUED"), 2));
+  }
+
+  #prepareExec({ calls, key, isAborted }: Multi): Task {
+    const watch = this.#watch;
+    const isRefused = isAborted || this.#hasWatchFailed;
+    this.#discard();
+    if (isRefused)
+      throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
+    const isOnKey = (call: Call): boolean =>
+      hasKey(call) && call.keys.every((one) => isSameKey(key!, { bucket: call.bucket, key: one }));
+    const isExclusive = !calls.every((call) => isOnKey(call) && this.#isOpen(call));
+    return { op: "put", isExclusive, run: () => this.#exec(calls, watch) };
+  }
+
+  /**
+   * Runs the commands with keys first, and then the others. A database command, which needs
+   * `--redis-split-multi`, must see the earlier writes, so it ends such a segment.
+   */
+  async #exec(calls: readonly Call[], watch: Watch | undefined): Promise<string> {
+    for (const call of calls) if (!this.#isOpen(call)) await this.#open(call.bucket);
+    const replies: string[] = [];
+    do {
+      const from = replies.length;
+      const last = calls.findIndex((call, i) => i >= from && isDatabaseCall(call));
+      const segment = calls.slice(from, last === -1 ? calls.length : last + 1);
+      const keyCalls = segment.filter(hasKey);
+      const keyReplies = await runKeyCalls(
+        this.#session,
+        keyCalls,
+        from === 0 ? watch : undefined,
+      ).catch((error: unknown) => {
+        if (from === 0) throw error;
+        return keyCalls.map(() => errorReply(error));
+      });
+      if (keyReplies === undefined) return encodeReply(nullArray, this.#session.resp);
+      let next = 0;
+      for (const call of segment)
+        replies.push(hasKey(call) ? keyReplies[next++]! : await this.#run(call).catch(errorReply));
+    } while (replies.length < calls.length);
+    return `*${replies.length}\r\n${replies.join("")}`;
+  }
+}
+
+/** `UNWATCH` in a transaction. `EXEC` removes the watch anyway. */
+const noOperation: Omit<SessionCall, "bucket"> = {
+  command: { arity: 1, kind: "connection", run: () => ok },
+  argv: ["unwatch"],
+  args: [],
+};
+
+function immediate(reply: string): Task {
+  return { op: "admin", isExclusive: false, run: () => reply };
+}
+
+function hasKey(call: Call): call is KeyCall {
+  return "keys" in call && call.keys.length > 0;
+}
+
+function isDatabaseCall(call: Call): boolean {
+  return !("keys" in call) && call.command.kind === "database";
+}
+
+function isSameKey(a: KeyName, b: KeyName): boolean {
+  return a.key === b.key && a.bucket === b.bucket;
+}

@@ -1,0 +1,197 @@
+/** Runs commands that name keys: groups them into one transaction per key, and combines the replies. */
+import { keyBytesMax } from "../../core/base/limits.ts";
+import { type KeyCommand, keysOf } from "../../core/redis/commands/command.ts";
+import {
+  commandError,
+  ReplyError,
+  replyBytesMax,
+  replyTooLarge,
+  valueTooLarge,
+} from "../../core/redis/errors.ts";
+import { checkValueSize } from "../../core/redis/redis-key.ts";
+import { isEncodedError } from "../../core/redis/reply.ts";
+import { isScript } from "../../core/redis/run.ts";
+import type { Argv, TransactionReplies } from "../../core/updates/redis-update.ts";
+import { errorReply } from "./failures.ts";
+import { bytesOf } from "./key-pipeline.ts";
+import { compileErrorText, sha1Of } from "./lua.ts";
+import type { Session } from "./session.ts";
+
+export interface KeyCall {
+  readonly command: KeyCommand;
+  readonly argv: Argv;
+  readonly bucket: string;
+  /** Empty for a script without a key. */
+  readonly keys: Argv;
+}
+
+export interface Watch {
+  readonly bucket: string;
+  readonly key: string;
+  readonly revision: string;
+}
+
+/** The commands for one key. */
+interface Group {
+  readonly bucket: string;
+  readonly key: string;
+  readonly commands: Argv[];
+  isReadOnly: boolean;
+  replies: TransactionReplies;
+}
+
+/** Keys whose updates one command has in flight. */
+const concurrentKeysMax = 64;
+
+export function hasSeveralKeys({ keys }: KeyCall): boolean {
+  return keys.some((key) => key !== keys[0]);
+}
+
+/** Whether later commands must wait, because not all keys of the call are queued at once. */
+export function hasManyKeys({ keys }: KeyCall): boolean {
+  return keys.length > concurrentKeysMax;
+}
+
+export function severalKeysError(what: string): ReplyError {
+  const remedy = "start the node with --redis-split-multi to run it key by key";
+  return commandError(`unsupported ${what} over several keys: it cannot be atomic; ${remedy}`);
+}
+
+/** Checks what does not depend on the key's value. Throws NOPERM before any other error. */
+export function checkKeyCall(session: Session, command: KeyCommand, argv: Argv, bucket: string) {
+  const name = argv[0]!;
+  if (command.access === "write") session.checkWriteAccess(name);
+  const keys = keysOf(command, argv);
+  for (const key of keys) session.checkKeyAccess(name, bucket, key);
+  const call: KeyCall = { command, argv, bucket, keys };
+  for (const { length } of keys) {
+    const limits = `applied=no the key is ${length} bytes; it must have 1 to ${keyBytesMax}`;
+    if (length === 0) throw commandError(`KEY_EMPTY ${limits}`);
+    if (length > keyBytesMax) throw commandError(`KEY_TOO_LARGE ${limits}`);
+  }
+  if (!hasSeveralKeys(call)) return call;
+  if (command.combine === undefined)
+    throw commandError(
+      `unsupported '${name}' over several keys: only one key can change atomically`,
+    );
+  if (command.combine !== "ok") return call;
+  if (!session.server.splitsMulti) throw severalKeysError(`'${name}'`);
+  for (const { length } of argv) checkValueSize(length);
+  return call;
+}
+
+/** Runs a command outside `MULTI`. */
+export async function runKeyCall(session: Session, call: KeyCall): Promise<string> {
+  const { bucket, keys } = call;
+  if (hasSeveralKeys(call)) return (await runKeyCalls(session, [call]))![0]!;
+  const argv = withScriptSource(session, call.argv);
+  const transaction = { commands: [argv], revision: undefined };
+  const replies = await (keys[0] === undefined
+    ? session.evaluate(transaction)
+    : session.pipeline.run(bucket, keys[0], transaction, isReadOnly(session, call)));
+  const reply = replies![0]!;
+  if (isScript(argv) && reply.startsWith(`-ERR ${compileErrorText}`))
+    session.server.scriptCache.delete(sha1Of(argv[1]!));
+  return reply;
+}
+
+/**
+ * Returns the reply to each call, or undefined if the watched key has changed. Each call must have
+ * a key. If they all have the same one, a failure of the cluster rejects.
+ */
+export async function runKeyCalls(
+  session: Session,
+  calls: readonly KeyCall[],
+  watch?: Watch,
+): Promise<string[] | undefined> {
+  const groups = new Map<string, Group>();
+  const groupOf = (bucket: string, key: string): Group => {
+    const name = `${bucket} ${key}`;
+    if (!groups.has(name))
+      groups.set(name, { bucket, key, commands: [], isReadOnly: true, replies: undefined });
+    return groups.get(name)!;
+  };
+  const watched = watch && groupOf(watch.bucket, watch.key);
+  const readers = calls.map((call): (() => string) => {
+    try {
+      const parts = partsOf(session, call).map(([key, argv]) => {
+        const group = groupOf(call.bucket, key);
+        group.isReadOnly &&= isReadOnly(session, call);
+        return { group, index: group.commands.push(argv) - 1 };
+      });
+      return () =>
+        combine(
+          call,
+          parts.map(({ group, index }) => group.replies![index]!),
+        );
+    } catch (error) {
+      return () => errorReply(error);
+    }
+  });
+  const [first = undefined, ...rest] = groups.values();
+  const runsAlone = first !== undefined && (watched !== undefined || rest.length === 0);
+  if (runsAlone) {
+    first.replies = await runGroup(session, first, watch?.revision);
+    if (first.replies === undefined) return undefined;
+  }
+  const others = runsAlone ? rest : [...groups.values()];
+  let replyBytes = 0;
+  for (let at = 0; at < others.length; at += concurrentKeysMax) {
+    const runs = others.slice(at, at + concurrentKeysMax).map(async (group) => {
+      // Limit the memory of the replies. A write runs in any case.
+      const isSkipped = replyBytes > replyBytesMax && group.isReadOnly;
+      group.replies = await (isSkipped
+        ? Promise.reject(replyTooLarge())
+        : runGroup(session, group)
+      ).catch((error: unknown) => group.commands.map(() => errorReply(error)));
+      replyBytes += bytesOf([group.replies!]);
+    });
+    await Promise.all(runs);
+  }
+  return readers.map((read) => read());
+}
+
+async function runGroup(session: Session, group: Group, revision?: string) {
+  const { bucket, key, commands, isReadOnly } = group;
+  // The queue of `MULTI` has a lower limit, but EVALSHA has since been replaced by its script.
+  const bytes = bytesOf(commands);
+  if (bytes > replyBytesMax) throw valueTooLarge("the transaction", bytes, replyBytesMax);
+  if (commands.length > 0xffff) throw commandError("the command names one key too often");
+  return session.pipeline.run(bucket, key, { commands, revision }, isReadOnly);
+}
+
+/** A script of a read-only caller runs, and gets NOPERM if it tries to write. */
+function isReadOnly(session: Session, { command: { access }, argv }: KeyCall): boolean {
+  return (
+    access === "read" || (access === "script" && (!session.mayWrite || argv[0]!.endsWith("_ro")))
+  );
+}
+
+/** Splits a call into one command for each of its keys. */
+function partsOf(session: Session, call: KeyCall): [key: string, argv: Argv][] {
+  const { argv, keys } = call;
+  if (!hasSeveralKeys(call)) return [[keys[0]!, withScriptSource(session, argv)]];
+  const step = (argv.length - 1) / keys.length;
+  return keys.map((key, i) => [key, [argv[0]!, ...argv.slice(1 + i * step, 1 + (i + 1) * step)]]);
+}
+
+function combine({ command }: KeyCall, replies: readonly string[]): string {
+  const error = replies.find(isEncodedError);
+  if (replies.length === 1 || (error === undefined && command.combine === "ok")) return replies[0]!;
+  // The other keys may have been written.
+  if (error !== undefined)
+    return command.access === "write" ? error.replace(" applied=no ", " applied=maybe ") : error;
+  if (command.combine === "sum")
+    return `:${replies.reduce((sum, reply) => sum + Number(reply.slice(1)), 0)}\r\n`;
+  return `*${replies.length}\r\n${replies.map((reply) => reply.slice("*1\r\n".length)).join("")}`;
+}
+
+/** Sends a script's text with each call, so that the key's leader needs no cache. */
+function withScriptSource({ server: { scriptCache } }: Session, argv: Argv): Argv {
+  const [name = "", script = ""] = argv;
+  if (isScript(argv)) scriptCache.add(script);
+  if (!name.startsWith("evalsha")) return argv;
+  const source = scriptCache.get(script);
+  if (source === undefined) throw new ReplyError("NOSCRIPT No matching script. Please use EVAL.");
+  return [name.replace("sha", ""), source].concat(argv.slice(2));
+}

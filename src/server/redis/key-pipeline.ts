@@ -1,0 +1,168 @@
+/**
+ * Sends the transactions of one connection to their keys' leaders. Each key has one update in
+ * flight, which keeps its commands in order through retries. The commands that wait meanwhile go
+ * into the next update together.
+ */
+import {
+  performance,
+  queueMicrotask,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
+import { toBytes } from "../../core/base/binary.ts";
+import { type Failed, failed, retryableCodes } from "../../core/base/failure.ts";
+import { type Key, keyOf } from "../../core/base/key.ts";
+import { deadlineMsDefault, deadlineMsMin } from "../../core/base/limits.ts";
+import type { Result, ResultOf } from "../../core/commands.ts";
+import type {
+  RedisUpdate,
+  Transaction,
+  TransactionReplies,
+} from "../../core/updates/redis-update.ts";
+import type { Caller } from "../auth/authorization.ts";
+import { Operations } from "../requests/operations.ts";
+import type { RequestService } from "../requests/request-service.ts";
+import { failureError } from "./failures.ts";
+
+/** What an update needs to know about the connection. */
+export interface PipelineSession extends Pick<RedisUpdate, "resp"> {
+  readonly caller: Caller;
+  prefixesIn(bucket: string): readonly string[];
+}
+
+interface Entry {
+  /** Undefined to read the key's revision. */
+  readonly transaction: Transaction | undefined;
+  readonly isReadOnly: boolean;
+  readonly bytes: number;
+  readonly deadlineAt: number;
+  resolve(replies: TransactionReplies): void;
+  reject(error: Error): void;
+}
+
+interface KeyQueue {
+  readonly name: string;
+  readonly key: Key;
+  readonly entries: Entry[];
+  lastFailure: Failed | undefined;
+}
+
+const transactionsPerUpdateMax = 128;
+const updateBytesTarget = 256 << 10;
+const retryMs = 25;
+
+export class KeyPipeline {
+  readonly #requests: RequestService;
+  readonly #session: PipelineSession;
+  readonly #queues = new Map<string, KeyQueue>();
+  #unsent: KeyQueue[] = [];
+
+  constructor(requests: RequestService, session: PipelineSession) {
+    this.#requests = requests;
+    this.#session = session;
+  }
+
+  /** Rejects with a `ReplyError` if the cluster fails. */
+  run(bucket: string, key: string, transaction: Transaction | undefined, isReadOnly: boolean) {
+    const name = `${bucket} ${key}`;
+    let queue = this.#queues.get(name);
+    if (queue === undefined) {
+      queue = { name, key: keyOf(bucket, toBytes(key)), entries: [], lastFailure: undefined };
+      this.#queues.set(name, queue);
+      this.#schedule(queue);
+    }
+    const { entries } = queue;
+    const bytes = transaction === undefined ? 0 : bytesOf(transaction.commands);
+    const deadlineAt = performance.now() + deadlineMsDefault;
+    return new Promise<TransactionReplies>((resolve, reject) => {
+      entries.push({ transaction, isReadOnly, bytes, deadlineAt, resolve, reject });
+    });
+  }
+
+  /** Returns the token with which a later transaction can require that the key is unchanged. */
+  async readRevision(bucket: string, key: string): Promise<string> {
+    return (await this.run(bucket, key, undefined, true))![0]!;
+  }
+
+  /** Waits for the rest of the input that has arrived, which may have more commands for the key. */
+  #schedule(queue: KeyQueue): void {
+    if (this.#unsent.push(queue) > 1) return;
+    queueMicrotask(() => {
+      const queues = this.#unsent;
+      this.#unsent = [];
+      for (const one of queues) this.#send(one);
+    });
+  }
+
+  #send(queue: KeyQueue): void {
+    const { key, entries } = queue;
+    const now = performance.now();
+    while (entries.length > 0 && entries[0]!.deadlineAt - now < 2 * deadlineMsMin)
+      entries.shift()!.reject(failureError(queue.lastFailure ?? queueTimeout));
+    if (entries.length === 0) {
+      this.#queues.delete(queue.name);
+      return;
+    }
+    const sent = entries.slice(0, countForUpdate(entries));
+    const { caller, resp } = this.#session;
+    const update: RedisUpdate = {
+      kind: "redis",
+      transactions: sent[0]!.transaction ? sent.map(({ transaction }) => transaction!) : [],
+      resp,
+      isReadOnly: sent.every(({ isReadOnly }) => isReadOnly),
+      prefixes: this.#session.prefixesIn(key.bucket),
+    };
+    new Operations(this.#requests, caller).runRedis(
+      key,
+      update,
+      sent[0]!.deadlineAt - now,
+      (result) => this.#onResult(queue, sent, update, result),
+    );
+  }
+
+  #onResult(queue: KeyQueue, sent: readonly Entry[], update: RedisUpdate, result: Result): void {
+    if (result.kind === "failed" && this.#mayRetry(update, result)) {
+      queue.lastFailure = { ...result, applied: "no" };
+      setTimeout(() => this.#send(queue), Math.max(retryMs, result.retryAfterMs));
+      return;
+    }
+    queue.lastFailure = undefined;
+    if (result.kind === "failed")
+      for (const entry of queue.entries.splice(0, sent.length)) entry.reject(failureError(result));
+    else {
+      const { replies = [], version = "" } = result as ResultOf<"stored">;
+      const all = update.transactions.length === 0 ? [[version]] : replies;
+      for (const [i, entry] of queue.entries.splice(0, all.length).entries()) entry.resolve(all[i]);
+    }
+    if (queue.entries.length === 0) this.#queues.delete(queue.name);
+    else this.#schedule(queue);
+  }
+
+  /** A command waits for a new leader until its deadline, but a write is never sent twice. */
+  #mayRetry({ isReadOnly }: RedisUpdate, { code, applied }: Failed): boolean {
+    const isTransient = retryableCodes.get(code) === "later" || code === "QUORUM_UNAVAILABLE";
+    return isTransient && (isReadOnly || applied === "no") && !this.#requests.isDraining;
+  }
+}
+
+const queueTimeout = failed(
+  "OVERLOADED",
+  `the command waited ${deadlineMsDefault} ms for earlier commands on its key`,
+);
+
+export function bytesOf(commands: Transaction["commands"]): number {
+  let bytes = 0;
+  for (const argv of commands) for (const { length } of argv) bytes += length + 16;
+  return bytes;
+}
+
+/** A request for the revision has an update of its own. */
+function countForUpdate(entries: readonly Entry[]): number {
+  let [count, bytes] = [0, 0];
+  for (const entry of entries) {
+    bytes += entry.bytes;
+    if (!entry.transaction || bytes > updateBytesTarget || count === transactionsPerUpdateMax)
+      break;
+    count += 1;
+  }
+  return Math.max(1, count);
+}

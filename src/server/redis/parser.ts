@@ -1,0 +1,147 @@
+/** Parses the commands of a Redis client: arrays of bulk strings, and inline commands. */
+import { quote } from "../../core/redis/errors.ts";
+
+/** The input cannot be resynchronized, so the connection must close. */
+export class ProtocolError extends Error {
+  override readonly name = "ProtocolError";
+}
+
+const argumentsMax = 1 << 20;
+const inlineBytesMax = 64 << 10;
+/** A type byte, a number and CRLF. */
+const headerBytesMax = 32;
+/** The size of an empty argument. */
+const argumentBytesMin = 6;
+const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", b: "\b", a: "\x07" };
+
+export class RespParser {
+  /** A binary string. V8 joins appended strings only when a character is read. */
+  #input = "";
+  #at = 0;
+  /** The command in progress: its arguments so far, their expected number, and its parsed bytes. */
+  #argv: string[] = [];
+  #count = 0;
+  #commandBytes = 0;
+  /** The length of the argument after the last header, or -1. */
+  #bulkBytes = -1;
+
+  /** The size of the input that `next` has not returned yet. */
+  get bufferedBytes(): number {
+    return this.#input.length - this.#at + this.#commandBytes;
+  }
+
+  push(chunk: string): void {
+    this.#input = (this.#at === 0 ? this.#input : this.#input.slice(this.#at)) + chunk;
+    this.#at = 0;
+  }
+
+  /** Returns the next command, or undefined if it is incomplete. Throws `ProtocolError`. */
+  next(bytesMax: number): string[] | undefined {
+    while (this.#count === 0) {
+      if (this.#at === this.#input.length) return this.#release();
+      if (this.#input[this.#at] === "*") {
+        const count = this.#readHeader("multibulk");
+        if (count === undefined) return undefined;
+        if (count > argumentsMax) throw new ProtocolError("invalid multibulk length");
+        if (count * argumentBytesMin > bytesMax) throw tooLargeError(bytesMax);
+        this.#count = Math.max(0, count);
+        if (this.#count === 0) this.#commandBytes = 0;
+      } else {
+        const argv = this.#readInline(Math.min(bytesMax, inlineBytesMax));
+        if (argv === undefined || argv.length > 0) return argv;
+      }
+    }
+    while (this.#argv.length < this.#count) if (!this.#readArgument(bytesMax)) return undefined;
+    const argv = this.#argv;
+    this.#argv = [];
+    this.#count = 0;
+    this.#commandBytes = 0;
+    return argv;
+  }
+
+  /** Frees the parsed input, which can be megabytes on a connection that then stays idle. */
+  #release(): undefined {
+    this.#input = "";
+    this.#at = 0;
+    return undefined;
+  }
+
+  #readArgument(bytesMax: number): boolean {
+    if (this.#bulkBytes === -1) {
+      const first = this.#input[this.#at];
+      if (first === undefined) return false;
+      if (first !== "$") throw new ProtocolError(`expected '$', got ${quote(first)}`);
+      const length = this.#readHeader("bulk");
+      if (length === undefined) return false;
+      if (length < 0) throw new ProtocolError("invalid bulk length");
+      if (this.#commandBytes + length + 2 > bytesMax) throw tooLargeError(bytesMax);
+      this.#bulkBytes = length;
+    }
+    const end = this.#at + this.#bulkBytes;
+    if (this.#input.length < end + 2) return false;
+    if (!this.#input.startsWith("\r\n", end))
+      throw new ProtocolError("expected CRLF after a string");
+    this.#argv.push(this.#input.slice(this.#at, end));
+    this.#commandBytes += this.#bulkBytes + 2;
+    this.#at = end + 2;
+    this.#bulkBytes = -1;
+    return true;
+  }
+
+  /** Reads a line with a type byte and an integer. */
+  #readHeader(name: "multibulk" | "bulk"): number | undefined {
+    const input = this.#input;
+    const start = this.#at;
+    const isNegative = input[start + 1] === "-";
+    const digitsAt = start + (isNegative ? 2 : 1);
+    let [at, number] = [digitsAt, 0];
+    for (; at < input.length && at - start < headerBytesMax; at++) {
+      const digit = input.charCodeAt(at) - 48;
+      if (digit < 0 || digit > 9) break;
+      number = 10 * number + digit;
+    }
+    if (at === input.length || (at + 1 === input.length && input[at] === "\r")) return undefined;
+    const isPadded = input[digitsAt] === "0" && (isNegative || at > digitsAt + 1);
+    if (at === digitsAt || isPadded || !input.startsWith("\r\n", at))
+      throw new ProtocolError(`invalid ${name} length`);
+    this.#at = at + 2;
+    this.#commandBytes += at + 2 - start;
+    return isNegative ? -number : number;
+  }
+
+  #readInline(bytesMax: number): string[] | undefined {
+    const end = this.#input.indexOf("\n", this.#at);
+    if ((end === -1 ? this.#input.length : end) - this.#at > bytesMax)
+      throw new ProtocolError("too big inline request");
+    if (end === -1) return undefined;
+    const line = this.#input.slice(this.#at, end);
+    this.#at = end + 1;
+    return splitInline(line);
+  }
+}
+
+function tooLargeError(bytesMax: number): ProtocolError {
+  return new ProtocolError(`the command is over the limit of ${bytesMax} bytes`);
+}
+
+/** Splits at spaces. A word may end in quoted text, with backslash escapes in double quotes. */
+function splitInline(line: string): string[] {
+  const word =
+    /[ \t-\r]*(?![ \t-\r])(?:$|([^ \t\r"']*)(?:"((?:[^"\\]|\\.)*)"|'((?:\\'|\\(?!')|[^'\\])*)')?(?=[ \t-\r]|$))/sy;
+  const argv: string[] = [];
+  for (;;) {
+    const match = word.exec(line);
+    if (match === null) throw new ProtocolError("unbalanced quotes in request");
+    const [, plain, doubleQuoted = "", singleQuoted = ""] = match;
+    if (plain === undefined) return argv;
+    argv.push(plain + unescapeQuoted(doubleQuoted) + singleQuoted.replaceAll("\\'", "'"));
+  }
+}
+
+function unescapeQuoted(text: string): string {
+  return text.replace(
+    /\\(?:x([\da-fA-F]{2})|(.))/gs,
+    (_, hex: string | undefined, other: string) =>
+      hex === undefined ? (escapes[other] ?? other) : String.fromCharCode(Number.parseInt(hex, 16)),
+  );
+}

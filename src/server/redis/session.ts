@@ -1,0 +1,116 @@
+/** The state of one Redis connection: its caller, protocol, database and transaction. */
+import { dateNow } from "../../../native-free-engine/base/real-timers.ts";
+import { toBinary, utf8 } from "../../core/base/binary.ts";
+import { ReplyError } from "../../core/redis/errors.ts";
+import type { Resp, Transaction, TransactionReplies } from "../../core/updates/redis-update.ts";
+import type { Authenticator, ClientGrant, ConnectionSource } from "../auth/authenticator.ts";
+import { type Caller, callerOf, type Principal } from "../auth/authorization.ts";
+import type { RequestService } from "../requests/request-service.ts";
+import { type Databases, databaseBuckets } from "./databases.ts";
+import { KeyPipeline } from "./key-pipeline.ts";
+import type { ScriptCache } from "./script-cache.ts";
+import type { ScriptThreads } from "./script-threads.ts";
+
+/** What the connections of a listener share. */
+export interface RedisServer {
+  readonly auth: Pick<
+    Authenticator,
+    "requiresClientAuth" | "authenticateClient" | "revalidateClient"
+  >;
+  readonly requests: RequestService;
+  readonly databases: Databases;
+  readonly scripts: ScriptThreads;
+  readonly scriptCache: ScriptCache;
+  /** The `redisSplitMulti` setting. */
+  readonly splitsMulti: boolean;
+  connectionCount(): number;
+}
+
+/** Stands for a caller that has not authenticated. It has access to nothing. */
+const nobody: Principal = { name: "nobody", role: "read", scopes: [] };
+const allKeys: readonly string[] = [""];
+
+export class Session {
+  readonly server: RedisServer;
+  readonly source: ConnectionSource & { markAuthenticated(): void };
+  readonly id: number;
+  readonly pipeline: KeyPipeline;
+  /** Undefined while `AUTH` is due. */
+  grant: ClientGrant | undefined;
+  caller: Caller;
+  resp: Resp = 2;
+  bucket = databaseBuckets[0]!;
+  name: string | undefined;
+  /** Set by `QUIT`. */
+  isEnding = false;
+
+  constructor(server: RedisServer, source: Session["source"], id: number) {
+    this.server = server;
+    this.source = source;
+    this.id = id;
+    this.caller = callerOf(nobody, source.remote);
+    this.pipeline = new KeyPipeline(server.requests, this);
+    this.reset();
+  }
+
+  get mayWrite(): boolean {
+    return this.caller.principal.role !== "read";
+  }
+
+  /** Returns to the state of a new connection. A client certificate authenticates it at once. */
+  reset(): void {
+    const { auth } = this.server;
+    this.resp = 2;
+    this.bucket = databaseBuckets[0]!;
+    this.name = undefined;
+    const needsToken = auth.requiresClientAuth && this.source.presented === undefined;
+    const result = needsToken ? undefined : auth.authenticateClient(this.source, undefined);
+    this.setGrant(result?.kind === "pass" ? result : undefined);
+  }
+
+  setGrant(grant: ClientGrant | undefined): void {
+    this.grant = grant;
+    this.caller = callerOf(grant?.principal ?? nobody, this.source.remote);
+    if (grant !== undefined) this.source.markAuthenticated();
+  }
+
+  /** Returns the prefixes of the keys in `bucket` that the caller may access. */
+  prefixesIn(bucket: string): readonly string[] {
+    const scopes = this.caller.principal.scopes?.filter((scope) => scope.bucket === bucket);
+    return scopes?.map(({ prefix }) => toBinary(prefix)) ?? allKeys;
+  }
+
+  checkWriteAccess(command: string): void {
+    if (!this.mayWrite) this.#refuse(command, `is read-only and may not run '${command}'`);
+  }
+
+  /** The empty key stands for the whole bucket. */
+  checkKeyAccess(command: string, bucket: string, key: string): void {
+    if (this.prefixesIn(bucket).some((prefix) => key.startsWith(prefix))) return;
+    const what = key === "" ? `all keys of ${bucket}` : "this key";
+    this.#refuse(command, `is limited to key prefixes that do not allow access to ${what}`);
+  }
+
+  /** Runs scripts without a key on this node. */
+  async evaluate(transaction: Transaction): Promise<TransactionReplies> {
+    const { resp, mayWrite, bucket } = this;
+    const update = { resp, isReadOnly: !mayWrite, prefixes: this.prefixesIn(bucket) };
+    const { results } = await this.server.scripts.evaluate({
+      key: undefined,
+      value: undefined,
+      expiresAt: 0,
+      revision: undefined,
+      now: dateNow(),
+      bucketTtlMs: 0,
+      seed: Math.random() * 2 ** 32,
+      updates: [{ kind: "redis", transactions: [transaction], ...update }],
+    });
+    return results[0]!.replies[0];
+  }
+
+  #refuse(command: string, problem: string): never {
+    const message = `${this.caller.principal.name} ${problem}`;
+    this.server.requests.logRefusal(this.caller, command, { code: "FORBIDDEN", message });
+    throw new ReplyError(`NOPERM ${utf8(message)}`);
+  }
+}
