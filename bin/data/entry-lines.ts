@@ -3,7 +3,8 @@
  *
  * NDJSON has one object per line: {"key":"…","value":"…"}. Data that is not UTF-8 uses "keyBase64"
  * or "valueBase64". Siblings are a list in "values" or "valuesBase64". "expiresAt" and "bucket" are
- * optional. A line with "settings" and no key creates a bucket. TSV is key TAB value, unescaped.
+ * optional. A Redis collection has a field of its own (collection-fields.ts). A line with
+ * "settings" and no key creates a bucket. TSV is key TAB value, unescaped.
  */
 
 import type { BatchOperation } from "../../native-free-engine/index.ts";
@@ -18,6 +19,7 @@ import {
   tryDecodeUtf8,
 } from "../cli/bytes.ts";
 import { CommandError } from "../cli/exit.ts";
+import { isCollectionField, parseCollection } from "./collection-fields.ts";
 import {
   findSyntaxError,
   hasMoreValuesThan,
@@ -288,18 +290,23 @@ function parseJsonFields(
   if (settings !== undefined && key === undefined && keyBase64 === undefined) {
     return parseSettingsLine(bucket, settings);
   }
-  const unknown = Object.keys(parsed).filter((name) => !knownField.test(name));
-  if (unknown.length > 0) {
+  const names = Object.keys(parsed);
+  const hasValue = names.some((name) => /^values?(Base64)?$/.test(name));
+  const collection = hasValue ? undefined : names.find((name) => isCollection(parsed, name));
+  const unknown = names.filter((name) => !knownField.test(name) && name !== collection);
+  if (unknown.length > 0 || collection !== undefined) {
     const hasKey = key !== undefined || keyBase64 !== undefined;
-    const hasValue = Object.keys(parsed).some((name) => /^values?(Base64)?$/.test(name));
-    if (!hasKey || !hasValue) {
-      const found = unknown.slice(0, 20).map(quote).join(", ");
+    if (!hasKey || !(hasValue || collection)) {
+      const found = [...unknown, ...(collection ? [collection] : [])]
+        .slice(0, 20)
+        .map(quote)
+        .join(", ");
       return {
         problem: `missing "${hasKey ? "value" : "key"}"; found ${found}`,
         hint: `${columnsHint}; ${mapHint}`,
       };
     }
-    onUnknownFields?.(unknown);
+    if (unknown.length > 0) onUnknownFields?.(unknown);
   }
   for (const [name, field] of [
     ["key", key],
@@ -317,10 +324,23 @@ function parseJsonFields(
     }
   }
   const fields = { key, keyBase64, valueBase64, expiresAt, bucket, versions } as LineFields;
+  if (collection !== undefined) {
+    const bytes = parseCollection(
+      collection,
+      rawJsonMember(line, collection)!,
+      limits.valueBytesMax,
+    );
+    if (typeof bytes === "string") return { problem: bytes };
+    return { ...fields, valueBase64: encode(bytes, "base64") };
+  }
   if (value === undefined && valueBase64 === undefined)
     return { ...fields, ...parseValueList(parsed) };
   if (value === undefined || typeof value === "string") return { ...fields, value };
   return { ...fields, value: rawJsonMember(line, "value") };
+}
+
+function isCollection(parsed: object, name: string): boolean {
+  return isCollectionField(name) && typeof Reflect.get(parsed, name) === "object";
 }
 
 /** Splits "values" or "valuesBase64" into the first value and its siblings. */

@@ -6,6 +6,7 @@ import type { Invocation, Options } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { plural } from "../cli/units.ts";
+import { collectionMember } from "./collection-fields.ts";
 import { entryLine, formatEntry, type LineFormat, type LineOptions } from "./entry-lines.ts";
 
 interface Entry {
@@ -38,7 +39,7 @@ export class ExportFormatter {
   }
 
   formatLine(entry: Entry): string {
-    if (!this.isTsv) return jsonLine(entry, this.#lineOptions.encoding);
+    if (!this.isTsv) return jsonLine(entry, this.#lineOptions.encoding, collectionMember);
     const { key, siblings, bucket = "", hasBucketTtl } = entry;
     const [only] = siblings;
     if (only === undefined || siblings.length > 1) {
@@ -66,8 +67,12 @@ export class ExportFormatter {
   }
 }
 
-/** Formats an entry as one NDJSON line, including the line feed. */
-export function jsonLine(entry: Entry, encoding: Encoding): string {
+/** Formats an entry as one NDJSON line, including the line feed. `memberOf` may replace "value". */
+export function jsonLine(
+  entry: Entry,
+  encoding: Encoding,
+  memberOf?: (value: Uint8Array) => string | undefined,
+): string {
   const { key, siblings, bucket = "", hasBucketTtl, versions } = entry;
   let extra = bucket === "" ? "" : `,"bucket":${JSON.stringify(bucket)}`;
   // Write null for a value that never expires. Otherwise import would apply the bucket's TTL.
@@ -77,7 +82,9 @@ export function jsonLine(entry: Entry, encoding: Encoding): string {
   }
   if (versions !== undefined) extra += `,"versions":${JSON.stringify(versions)}`;
   const values = siblings.map(({ value }) => value);
-  const line = entryLine(key, values, encoding);
+  const member = encoding === "text" && values.length === 1 ? memberOf?.(values[0]!) : undefined;
+  if (member !== undefined) extra = `,${member}${extra}`;
+  const line = entryLine(key, member === undefined ? values : undefined, encoding);
   return extra === "" ? line : `${line.slice(0, -"}\n".length)}${extra}}\n`;
 }
 

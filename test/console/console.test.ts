@@ -1,10 +1,12 @@
 /** Drives the web console in Chromium against three `kvctl serve` processes that require tokens. */
+
 import { createHash } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { encodeValue } from "../../src/core/base/collections.ts";
 import { type Client, connect } from "../../src/index.ts";
 import { spawnKvctl } from "../support/kvctl-process.mjs";
 import { launchBrowser, shouldSkipBrowserTests } from "./browser.ts";
@@ -156,6 +158,16 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await see("Deleted 2 keys.");
     expect((await bucket.get("other")).values).toHaveLength(1);
     expect(await page.locator("main img").count()).toBe(0);
+  });
+
+  test("shows a Redis hash by its type", async () => {
+    const hash = encodeValue({ type: "hash", items: ["name", "<b>Ada</b>", "id", "\xff"] });
+    await client.put("hash", Buffer.from(hash, "latin1"));
+    await openKey("hash");
+    await see("2 elements");
+    await see('"name": "<b>Ada</b>"');
+    await see('"id": "%FF"');
+    await client.delete("hash");
   });
 
   test("refuses to replace a newer version in a consistent bucket", async () => {

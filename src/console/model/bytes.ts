@@ -1,4 +1,10 @@
 /** Lossless conversions between bytes and the text that the console displays and edits. */
+import {
+  collectionJson,
+  decodeValue,
+  hasPairs,
+  hasTypeHeader,
+} from "../../core/base/collections.ts";
 
 export type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -50,6 +56,20 @@ export function parseKey(text: string): Bytes {
 export function formatKey(key: Bytes): string {
   const ambiguous = /%(?=[0-9a-f]{2})|\p{C}|[^\S ]|^ | $/giu;
   return decodeText(key)?.replace(ambiguous, encodeURIComponent) ?? percentEncode(key);
+}
+
+const typeNames = { hash: "Hash", list: "List", set: "Set", zset: "Sorted set" } as const;
+
+/** Describes a Redis collection. Its items are shown as keys are. */
+export function decodeCollection(bytes: Bytes) {
+  if (!hasTypeHeader(bytes)) return undefined;
+  const value = decodeValue(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+  if (typeof value === "string") return undefined;
+  const { type, items } = value;
+  const toText = (item: string): string =>
+    formatKey(Uint8Array.from(item, (character) => character.charCodeAt(0)));
+  const count = items.length / (hasPairs(type) ? 2 : 1);
+  return { name: typeNames[type], count, json: collectionJson(value, toText) };
 }
 
 /** Formats 16 bytes per line. */
