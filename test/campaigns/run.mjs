@@ -18,6 +18,7 @@ const usingBuild = {
   "node-sizing": "./node-sizing.mjs",
   "power-cut": "./power-cut.mjs",
   prometheus: "./prometheus.mjs",
+  "redis-clients": "./redis-clients/main.mjs",
   runtimes: "../runtimes/run.mjs",
   upgrade: "./upgrade.mjs",
 };

@@ -1,12 +1,15 @@
 /** Fuzz targets for a node's configuration and for input that arrives before authentication. */
 
 import { Readable } from "node:stream";
+import { isDeepStrictEqual } from "node:util";
+import { utf8 } from "../../src/core/base/binary.ts";
 import { Trace } from "../../src/core/requests/trace.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseSecrets } from "../../src/server/auth/peer-proof.ts";
 import { parseScope, parseTokens } from "../../src/server/auth/tokens.ts";
 import { checkConfig, mergeConfigSources } from "../../src/server/config/config.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
+import { ProtocolError, RespParser } from "../../src/server/redis/parser.ts";
 import { parseAddress } from "../../src/transport/address.ts";
 import { decodeHello, encodeHello, type Hello } from "../../src/transport/handshake.ts";
 import { rateLimitKey } from "../../src/transport/rate-limit-key.ts";
@@ -23,6 +26,7 @@ export const nodeDecoders: readonly FuzzTarget[] = [
   { name: "refusals", weight: 5_000, prepare: rejectionCases },
   { name: "traces", weight: 10_000, prepare: traceCases },
   { name: "addresses", weight: 20_000, prepare: addressCases },
+  { name: "resp", weight: 20_000, prepare: respCases },
 ];
 
 const environmentValues = ["127.0.0.1:7400", "true", "3", "0.5", "sync", "a:1,b:2"];
@@ -178,6 +182,42 @@ function addressCases(): CaseGenerator {
       if (address === undefined) return false;
       rateLimitKey(address.host);
       return URL.canParse(`ws://${text}/`);
+    });
+  };
+}
+
+/** The commands and the error must not depend on how the input is split into chunks. */
+function respCases(): CaseGenerator {
+  const texts = [
+    "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\na\r\nb\r\n*1\r\n$4\r\nPING\r\n",
+    "*0\r\n*-1\r\n*2\r\n$4\r\nECHO\r\n$0\r\n\r\n",
+    `set k "a\\x41\\n" 'it\\'s'\r\n\nget k\n`,
+  ];
+  const parse = (input: string, chunkBytes: number) => {
+    const parser = new RespParser();
+    const commands: string[][] = [];
+    try {
+      for (let at = 0; at < input.length; at += chunkBytes) {
+        parser.push(input.slice(at, at + chunkBytes));
+        for (let argv = parser.next(1 << 14); argv; argv = parser.next(1 << 14))
+          commands.push(argv);
+      }
+      return { commands, error: undefined };
+    } catch (error) {
+      if (!(error instanceof ProtocolError)) throw error;
+      return { commands, error: error.message };
+    }
+  };
+  return (random) => {
+    const text = mutateText(random, texts);
+    const input = utf8(text);
+    const chunkBytes = 1 + Math.floor(random() * 8 + input.length / 64);
+    return textCase(text, () => {
+      const whole = parse(input, input.length);
+      if (!isDeepStrictEqual(whole, parse(input, chunkBytes)))
+        throw new Error(`the result differs in chunks of ${chunkBytes} bytes`);
+      if (whole.commands.some((argv) => argv.length === 0)) throw new Error("a command is empty");
+      return whole.error === undefined;
     });
   };
 }

@@ -6,6 +6,8 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Effect, Event } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
+import { runJob } from "../../src/core/redis/run.ts";
+import { Lua } from "../../src/server/redis/lua.ts";
 import type { Host, SimIncarnation, UntimedEvent } from "./host.ts";
 import type { InvariantMonitor } from "./invariant-monitor.ts";
 import type { Timeline } from "./timeline.ts";
@@ -28,6 +30,8 @@ export interface SimDriverDeps {
 
 /** Length of a simulated event-loop turn. Replica requests within one turn are batched. */
 const turnMs = 0.2;
+
+let lua: Lua | undefined;
 
 export class SimDriver {
   readonly #deps: SimDriverDeps;
@@ -90,6 +94,17 @@ export class SimDriver {
           );
         });
         break;
+      case "evaluate": {
+        lua ??= new Lua();
+        const { ticket, job } = effect;
+        const outcome = runJob(job, lua);
+        // Some scripts outlast a leader's term, or the deadline of their request.
+        const delayMs = job.seed % 16 === 0 ? job.seed % 997 : job.seed % 3;
+        timeline.afterSync(delayMs, () =>
+          this.step(host, incarnation, { kind: "evaluated", ticket, outcome }),
+        );
+        break;
+      }
       case "reply": {
         const onReply = incarnation.pendingReplies.get(effect.id);
         incarnation.pendingReplies.delete(effect.id);

@@ -9,6 +9,8 @@ export interface Call {
   /** For an increment, the initial TTL. 0 or undefined means no expiry. */
   readonly ttlMs?: number | undefined;
   readonly condition?: "absent" | "present" | { readonly version: string } | undefined;
+  /** Sent as a Redis command or script, whose reply has no version. */
+  readonly isRedis?: boolean | undefined;
   readonly start: number;
   readonly end: number;
   /** `refused` is a false condition, and `failed` any other error with `applied: "no"`. */
@@ -55,7 +57,7 @@ export function step(state: State, call: Call, skewMs: number): State | undefine
   switch (call.kind) {
     case "get":
       if (call.result !== state.value) return undefined;
-      if (!exists || call.version === state.version) return state;
+      if (!exists || call.isRedis || call.version === state.version) return state;
       return state.version === undefined ? withVersion(state, call) : undefined;
     case "set":
       return withVersion({ ...state, value: call.value, ...expiryOf(call, skewMs) }, call);

@@ -1,4 +1,5 @@
 /** Sends calls for consistent keys to simulated nodes, and records each key's history. */
+
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import type { KeyCommand, Result } from "../../../src/core/commands.ts";
@@ -7,8 +8,9 @@ import type { SimCluster } from "../cluster.ts";
 import { textOf } from "../workload.ts";
 import { checkLinearizable } from "./linearizability.ts";
 import type { Call } from "./model.ts";
+import { observeRedis, redisUpdateFor } from "./redis.ts";
 
-export type Request = Pick<Call, "kind" | "value" | "ttlMs" | "condition">;
+export type Request = Pick<Call, "kind" | "value" | "ttlMs" | "condition" | "isRedis">;
 export type Observed = Pick<Call, "outcome" | "result" | "existed" | "version">;
 
 export class Recorder {
@@ -78,9 +80,12 @@ export function commandFor(
   deadlineMs: number,
 ): KeyCommand {
   const common = { key: keyNamed(name), r: undefined, strict: false, deadlineMs, trace: false };
-  if (request.kind === "get") return { kind: "get", ...common };
+  if (request.kind === "get" && !request.isRedis) return { kind: "get", ...common };
   const operation = { at: Math.floor(timeline.now), nonce, retried: false };
-  return { kind: "update", update: updateFor(request), operation, w: undefined, ...common };
+  const update = request.isRedis
+    ? redisUpdateFor(textOf(common.key.bytes), request)
+    : updateFor(request);
+  return { kind: "update", update, operation, w: undefined, ...common };
 }
 
 function updateFor({ kind, value, ttlMs = 0, condition: given }: Request): Update {
@@ -96,7 +101,8 @@ function updateFor({ kind, value, ttlMs = 0, condition: given }: Request): Updat
   return { kind: "expire", ttlMs };
 }
 
-function observe({ kind }: Request, result: Result | undefined): Observed {
+function observe({ kind, isRedis }: Request, result: Result | undefined): Observed {
+  if (isRedis && result?.kind === "stored") return observeRedis(kind, result.replies![0]![0]!);
   if (result?.kind === "found") {
     // Siblings give NaN, which no history explains.
     const text = result.values.map(textOf).join();

@@ -1,4 +1,5 @@
 /** Clients that send random calls for consistent keys to random nodes. */
+
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
@@ -8,6 +9,7 @@ import { pickNode, randomStream } from "../faults/schedule.ts";
 import { versionsAt } from "../inspect.ts";
 import type { Call } from "./model.ts";
 import { keyNamed, Recorder, type Request } from "./recorder.ts";
+import { hasRedisForm } from "./redis.ts";
 
 const hotKeys = 2;
 const coldKeys = 10;
@@ -52,7 +54,9 @@ export class ConsistentWorkload {
         const name = this.nextKey(random);
         const deadlineMs = 300 + random.below(1_200);
         if (node !== undefined) {
-          const call = this.recorder.send(node, name, this.nextRequest(name, random), deadlineMs);
+          const request = this.nextRequest(name, random);
+          const isRedis = deadlineMs % 3 === 0 && hasRedisForm(request);
+          const call = this.recorder.send(node, name, { ...request, isRedis }, deadlineMs);
           // A client that waited for a stuck node would leave the other nodes idle.
           await Promise.race([call.then((one) => this.onEnded(name, one)), cluster.pause(250)]);
         }

@@ -1,0 +1,240 @@
+/** Tests what Redis commands do in a cluster, and where they differ from Redis. */
+import { writeFileSync } from "node:fs";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { kvctlInProcess } from "../../cli/run-kvctl.ts";
+import { scrape } from "../metrics/scrape.ts";
+import { error, ok, queued, RedisFixture } from "./redis-fixture.ts";
+import type { RespClient } from "./resp-client.mjs";
+
+const fixture = new RedisFixture();
+/** Only the second node has `redisSplitMulti`. */
+let [a, split, c] = [] as RespClient[] as [RespClient, RespClient, RespClient];
+const range = (count: number) => Array.from({ length: count }, (_, i) => i);
+const calls = (client: RespClient, lines: string) =>
+  Promise.all(lines.split("; ").map((line) => client.call(...line.split(" "))));
+
+beforeAll(async () => {
+  await fixture.startCluster([{}, { redisSplitMulti: true }, {}]);
+  [a, split, c] = [await fixture.redis(0), await fixture.redis(1), await fixture.redis(2)];
+});
+afterAll(() => fixture.close());
+
+describe("a database", () => {
+  test("is created once when several nodes first use it at the same time", async () => {
+    const replies = await Promise.all([a, split, c].map((client) => client.call("INCR", "first")));
+    expect(replies.sort()).toEqual([1, 2, 3]);
+  });
+
+  test("shares its strings with the Node client", async () => {
+    const bucket = (await fixture.connect(fixture.nodes[0]!)).bucket("redis0");
+    await a.call("SET", "bytes", "\xff\x00\r\n", "EX", 100);
+    expect((await bucket.get("bytes")).value).toEqual(Uint8Array.of(0xff, 0, 13, 10));
+    expect(await bucket.ttl("bytes")).toBeGreaterThan(50_000);
+    await Promise.all([
+      bucket.increment("shared", 5),
+      c.call("INCR", "shared"),
+      bucket.increment("shared"),
+    ]);
+    expect(await a.call("GET", "shared")).toBe("7");
+  });
+
+  test.each([
+    ["settings", 14],
+    ["data", 15],
+  ])("is refused if an ordinary bucket has its name and %s", async (kind, number) => {
+    const client = await fixture.connect(fixture.nodes[0]!);
+    if (kind === "settings") await client.createBucket(`redis${number}`);
+    else await client.bucket(`redis${number}`).set("k", "v", { w: 3 });
+    const replies = await calls(await fixture.redis(), `SELECT ${number}; SET k other`);
+    expect(replies).toEqual([
+      ok,
+      error(/^ERR INVALID_ARGUMENT applied=no .* is an ordinary bucket/),
+    ]);
+  });
+
+  test("gives new keys its bucket's TTL", async () => {
+    const client = await fixture.connect(fixture.nodes[0]!);
+    await client.createBucket("redis13", { consistent: true, ttlMs: 3_600_000 });
+    const replies = await calls(
+      await fixture.redis(),
+      "SELECT 13; RPUSH k a; TTL k; PERSIST k; RPUSH k b; TTL k",
+    );
+    expect(replies).toEqual([ok, 1, expect.closeTo(3_600, -2), 1, 2, -1]);
+  });
+
+  test("is exported by type, and imported again", async () => {
+    const client = await fixture.redis();
+    const writes = "HSET h 2 two 1 one; RPUSH l a a; SADD s \xff; ZADD z 2.5 b -inf a; SET str v";
+    const reads = "HGETALL h; LRANGE l 0 -1; SMEMBERS s; ZRANGE z 0 -1 WITHSCORES; GET str";
+    await calls(client, `SELECT 5; ${writes}`);
+    const before = await calls(client, reads);
+    const target = ["-e", fixture.nodes[0]!.address, "--bucket", "redis5"];
+    const file = fixture.path("redis5.ndjson");
+    const exported = await kvctlInProcess(["export", ...target]);
+    expect(exported.stdout.trim().split("\n").sort()).toEqual([
+      '{"key":"h","hash":{"2":"two","1":"one"}}',
+      '{"key":"l","list":["a","a"]}',
+      '{"key":"s","setBase64":["/w=="]}',
+      '{"key":"str","value":"v"}',
+      '{"key":"z","zset":{"a":"-Infinity","b":"2.5"}}',
+    ]);
+    writeFileSync(file, exported.bytes);
+    await client.call("FLUSHDB");
+    expect((await kvctlInProcess(["import", file, ...target])).code).toBe(0);
+    expect(await calls(client, reads)).toEqual(before);
+  });
+});
+
+describe("order and atomicity", () => {
+  test("pipelined commands on one key apply in order, through every node", async () => {
+    const push = (client: RespClient, i: number) =>
+      Promise.all(range(600).map((n) => client.call("RPUSH", "log", `${i} ${n}`)));
+    await Promise.all([a, split, c].map(push));
+    const log = (await a.call("LRANGE", "log", 0, -1)) as string[];
+    for (const i of range(3))
+      expect(log.filter((line) => line[0] === `${i}`)).toEqual(range(600).map((n) => `${i} ${n}`));
+  });
+
+  test("WATCH makes competing read-modify-writes exact", async () => {
+    const addTen = async (index: number) => {
+      const client = await fixture.redis(index);
+      for (let added = 0; added < 10; ) {
+        const [, value] = await calls(client, "WATCH total; GET total");
+        const replies = await calls(client, `MULTI; SET total ${Number(value) + 1}; EXEC`);
+        if (Array.isArray(replies[2])) added += 1;
+      }
+    };
+    await Promise.all(range(6).map(addTen));
+    expect(await a.call("GET", "total")).toBe("60");
+  });
+
+  test("a transaction of 5,000 commands applies", async () => {
+    const pushes = range(5_000).map((n) => `RPUSH long ${n}`);
+    expect((await calls(a, `MULTI; ${pushes.join("; ")}; EXEC`)).at(-1)).toHaveLength(5_000);
+    expect(await c.call("LLEN", "long")).toBe(5_000);
+  });
+});
+
+describe("several keys", () => {
+  const needsFlag = error(/^ERR unsupported .*--redis-split-multi/);
+
+  test("MSET and MULTI are refused without the flag, and write nothing", async () => {
+    const replies = await calls(
+      a,
+      "MSET m1 1 m2 2; MULTI; SET m1 1; SET m2 2; DBSIZE; EXEC; EXISTS m1 m2",
+    );
+    expect(replies).toEqual([needsFlag, ok, queued, needsFlag, needsFlag, error(/^EXECABORT/), 0]);
+    expect(await calls(a, "WATCH m1; MULTI; SET m2 2; EXEC")).toEqual([
+      ok,
+      ok,
+      needsFlag,
+      error(/^EXECABORT/),
+    ]);
+  });
+
+  test("MSET and MULTI run key by key with the flag", async () => {
+    const replies = await calls(
+      split,
+      "MULTI; MSET m1 1 m2 2; INCR m2; KEYS m?; DEL m1; MGET m1 m2; EXEC",
+    );
+    expect(replies.at(-1)).toEqual([ok, 3, ["m1", "m2"], 1, [null, "3"]]);
+    const aborted = await calls(split, "WATCH m1; SET m1 0; MULTI; SET m2 0; EXEC; GET m2");
+    expect(aborted.slice(-2)).toEqual([{ type: "*", text: "-1" }, "3"]);
+  });
+
+  test("a failed WATCH aborts the next transaction", async () => {
+    const replies = await calls(split, "WATCH w1 w2; MULTI; SET w1 1; EXEC; EXISTS w1");
+    expect(replies).toEqual([
+      error(/^ERR unsupported 'watch'/),
+      ok,
+      queued,
+      error(/^EXECABORT/),
+      0,
+    ]);
+  });
+
+  test.each([
+    "RENAME a b",
+    "RPOPLPUSH a b",
+    "MSETNX a 1 b 2",
+    "EVAL return 2 a b",
+    "BLPOP a 0",
+    "SUBSCRIBE a",
+    "CONFIG SET a b",
+  ])("%s is unsupported even with the flag", async (line) =>
+    expect(await calls(split, line)).toEqual([error(/^ERR unsupported .*: \w/)]),
+  );
+
+  test("MGET and DEL take thousands of keys", async () => {
+    const keys = range(2_000).map((n) => `many${n}`);
+    const [, values, deleted] = await Promise.all([
+      split.call("MSET", ...keys.flatMap((key) => [key, key])),
+      split.call("MGET", ...keys),
+      split.call("DEL", "absent", ...keys),
+    ]);
+    expect([values, deleted]).toEqual([keys, 2_000]);
+  });
+});
+
+test("a SCAN cursor continues on any node while the returned keys are deleted", async () => {
+  const clients = await Promise.all(range(3).map((index) => fixture.redis(index)));
+  for (const client of clients) await client.call("SELECT", 2);
+  const keys = range(500).map((n) => `key${n}`);
+  await Promise.all([...keys, "other"].map((key) => clients[0]!.call("SET", key, "v")));
+  const seen: string[] = [];
+  let [cursor, pages] = ["0", 0];
+  do {
+    const client = clients[pages++ % 3]!;
+    const [next, found] = (await client.call("SCAN", cursor, "MATCH", "key*", "COUNT", 20)) as [
+      string,
+      string[],
+    ];
+    expect(Number.isSafeInteger(Number(next))).toBe(true);
+    seen.push(...found);
+    if (pages % 2 === 0 && found.length > 0) await client.call("DEL", ...found);
+    cursor = next;
+  } while (cursor !== "0");
+  expect(seen.sort()).toEqual(keys.sort());
+  expect(pages).toBeGreaterThan(10);
+});
+
+describe("limits", () => {
+  const tooLarge = error(/^ERR VALUE_TOO_LARGE applied=no/);
+  const half = "x".repeat(600_000);
+
+  test("an oversized key or value is refused, and the connection stays open", async () => {
+    expect(await a.call("SET", "k".repeat(1_025), "v")).toEqual(error(/^ERR KEY_TOO_LARGE/));
+    expect(await a.call("GET", "")).toEqual(error(/^ERR KEY_EMPTY/));
+    expect(await a.call("SET", "big", "x".repeat(2 ** 20 + 1))).toEqual(tooLarge);
+    expect(await a.call("SETRANGE", "big", 2 ** 29 - 2, "x")).toEqual(tooLarge);
+    expect(await split.call("MSET", "big", "v", "big2", half + half)).toEqual(tooLarge);
+    expect(await a.call("EXISTS", "big")).toBe(0);
+    expect(await a.call("SET", "big", "x".repeat(2 ** 20))).toEqual(ok);
+  });
+
+  test("a write that would grow a collection past 1 MiB changes nothing", async () => {
+    const replies = await calls(a, `HSET grown a ${half}; HSET grown b 1 c ${half}; HKEYS grown`);
+    expect(replies).toEqual([1, tooLarge, ["a"]]);
+  });
+
+  test("a reply that repeats a large value is refused", async () => {
+    await calls(a, `SADD repeated ${half}; HSET fields f ${half}`);
+    expect(await a.call("SRANDMEMBER", "repeated", -1_000)).toEqual(tooLarge);
+    expect(await a.call("SRANDMEMBER", "repeated", -(2 ** 40))).toEqual(tooLarge);
+    expect(await a.call("HMGET", "fields", ...Array(1_000).fill("f"))).toEqual(tooLarge);
+  });
+
+  test("a pattern that takes too long fails", async () => {
+    await a.call("SADD", "pattern", half);
+    const reply = await a.call("SSCAN", "pattern", 0, "MATCH", `*${"x".repeat(5_000)}y`);
+    expect(reply).toEqual(error(/too slow/));
+  });
+});
+
+test("metrics count Redis requests and connections", async () => {
+  await calls(c, "SET counted v; LPUSH counted v; INCR counted:n");
+  const metrics = await scrape(fixture.nodes[2]!);
+  expect(metrics['requests_total{protocol="redis",op="put",code="WRONG_TYPE"}']).toBe(1);
+  expect(metrics['requests_total{protocol="redis",op="increment",code="OK"}']).toBeGreaterThan(0);
+  expect(metrics['connections{protocol="redis"}']).toBeGreaterThan(0);
+});

@@ -1,0 +1,152 @@
+/** Tests a Redis connection with bad and slow clients, and with nodes that stop. */
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { startSmallNode } from "../node-fixture.ts";
+import { error, ok, RedisFixture } from "./redis-fixture.ts";
+import { encodeCommand, type RespClient } from "./resp-client.mjs";
+
+describe("one node", () => {
+  const fixture = new RedisFixture();
+  let other: RespClient;
+
+  beforeAll(async () => {
+    await fixture.startCluster([{}]);
+    other = await fixture.redis();
+  });
+  afterAll(() => fixture.close());
+
+  test("runs inline commands", async () => {
+    const client = await fixture.redis();
+    client.write(`\r\nset inline "a\\x00\\n b"\r\n  APPEND inline 'it\\'s'\nget inline\r\n`);
+    expect([await client.read(), await client.read(), await client.read()]).toEqual([
+      ok,
+      9,
+      "a\0\n bit's",
+    ]);
+  });
+
+  test.each([
+    ["a wrong type byte", "*3\r\n$3\r\nSET\r\n:1\r\n"],
+    ["a count that is no number", "*x\r\n"],
+    ["a negative length", "*1\r\n$-1\r\n"],
+    ["a string longer than its length", "*3\r\n$3\r\nSET\r\n$3\r\nbad\r\n$1\r\nvv\r\n"],
+    ["a command over 16 MiB", `*3\r\n$3\r\nSET\r\n$3\r\nbad\r\n$${16 << 20}\r\n`],
+    ["too many arguments", "*2000000\r\n"],
+    ["an endless header", `*${"1".repeat(100)}`],
+    ["an endless inline command", "x".repeat(70_000)],
+    ["an unclosed quote", 'SET bad "v\r\n'],
+  ])("answers earlier commands, then closes after %s", async (_, input) => {
+    const client = await fixture.redis();
+    client.write(`SET earlier 1\r\n${input}SET bad 1\r\n`);
+    expect([await client.read(), await client.read()]).toEqual([ok, error(/^ERR Protocol error/)]);
+    await client.closed;
+    expect(await other.call("EXISTS", "bad")).toBe(0);
+  });
+
+  test.each(["POST / HTTP/1.1\r\n", "GET / HTTP/1.1\r\nHost: localhost\r\n"])(
+    "closes the connection of a web page that sends %j",
+    async (head) => {
+      const client = await fixture.redis();
+      client.write(`${head}\r\nSET bad 1\r\n`);
+      await client.closed;
+      expect(await other.call("EXISTS", "bad")).toBe(0);
+    },
+  );
+
+  test("keeps a client's line breaks and escape codes out of errors", async () => {
+    expect(await other.call("a\r\n+OK\x1b[2J")).toEqual(error(/^ERR unknown command '[ -~]*'$/));
+  });
+
+  test("serves others while a command arrives byte by byte", async () => {
+    const client = await fixture.redis();
+    for (const byte of encodeCommand(["SET", "slow", "v"]).slice(0, -1)) {
+      client.write(byte);
+      expect(await other.call("GET", "slow")).toBeNull();
+    }
+    client.write("\n");
+    expect(await client.read()).toEqual(ok);
+  });
+
+  test("answers a client that has closed its sending side", async () => {
+    const client = await fixture.redis();
+    client.socket.end("INCR half\r\nINCR half\r\nINCR ha");
+    expect([await client.read(), await client.read(), await client.read()]).toEqual([
+      1,
+      2,
+      undefined,
+    ]);
+  });
+
+  test("ignores commands after QUIT", async () => {
+    const client = await fixture.redis();
+    client.write("QUIT\r\nSET bad 1\r\n");
+    expect([await client.read(), await client.read()]).toEqual([ok, undefined]);
+    expect(await other.call("EXISTS", "bad")).toBe(0);
+  });
+
+  test("runs no further commands of a client that does not read, until it does", async () => {
+    await other.call("SET", "large", "x".repeat(100_000));
+    const client = await fixture.redis();
+    client.socket.pause();
+    client.write("GET large\r\nINCR progress\r\n".repeat(1_000));
+    const progress = async () => Number(await other.call("GET", "progress"));
+    let [last, unchanged] = [0, 0];
+    while (last === 0 || unchanged < 200) {
+      const now = await progress();
+      [last, unchanged] = [now, now === last ? unchanged + 1 : 0];
+    }
+    expect(last).toBeLessThan(500);
+    client.socket.resume();
+    const replies = await Promise.all(Array.from({ length: 2_000 }, () => client.read()));
+    expect(replies.at(-1)).toBe(1_000);
+  });
+
+  test("refuses to listen on another address without TLS and tokens", async () => {
+    const started = startSmallNode(fixture.path("exposed"), { redis: "0.0.0.0:0" });
+    await expect(started).rejects.toMatchObject({ code: "INSECURE_BIND" });
+  });
+});
+
+describe("three nodes", () => {
+  async function startCluster(): Promise<RedisFixture> {
+    const fixture = new RedisFixture();
+    onTestFinished(() => fixture.close());
+    return fixture.startCluster();
+  }
+
+  test("a stopping node answers every command that it ran, and another node's clients see no error", async () => {
+    const fixture = await startCluster();
+    const [stopping, staying] = [await fixture.redis(0), await fixture.redis(1)];
+    const keys = Array.from({ length: 20 }, (_, i) => `key${i}`);
+    let [answered, isStopped] = [0, false];
+    const count = async (client: RespClient, key: string) => {
+      while (!isStopped) {
+        const reply = await client.call("INCR", key);
+        if (reply === undefined && client === stopping) return;
+        expect(reply).toBeTypeOf("number");
+        answered += 1;
+      }
+    };
+    const loops = Promise.all(keys.flatMap((key) => [count(stopping, key), count(staying, key)]));
+    await expect.poll(() => answered, { timeout: 60_000 }).toBeGreaterThan(200);
+    await fixture.nodes[0]!.close();
+    isStopped = true;
+    await loops;
+    const totals = (await staying.call("MGET", ...keys)) as string[];
+    expect(totals.reduce((sum, total) => sum + Number(total), 0)).toBe(answered);
+  });
+
+  test("without a majority, commands fail instead of returning nil or OK", async () => {
+    const fixture = await startCluster();
+    const client = await fixture.redis();
+    await client.call("SET", "k", "v");
+    for (const node of fixture.nodes.slice(1)) await node.close();
+    const replies = await Promise.all([
+      client.call("GET", "absent"),
+      client.call("SET", "other", "v"),
+    ]);
+    expect(replies).toEqual([
+      error(/^ERR [A-Z_]+ applied=no /),
+      error(/^ERR [A-Z_]+ applied=(no|maybe) /),
+    ]);
+  });
+});

@@ -1,0 +1,188 @@
+/** Sends the same commands to Everwrite and to Redis 7.0, and compares the replies. */
+import { spawnSync } from "node:child_process";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { keyCommands } from "../../../src/core/redis/commands/table.ts";
+import { commandGroups } from "../../../src/server/redis/commands/table.ts";
+import { unsupportedCommands } from "../../../src/server/redis/commands/unsupported.ts";
+import { closedAddress } from "../../support/closed-address.ts";
+import { TestProcess } from "../../support/kvctl-process.mjs";
+import { randomFrom, seed } from "../../support/random.ts";
+import { sized } from "../../support/test-size.ts";
+import { RandomCommands, sampled, unordered } from "./random-commands.ts";
+import { RedisFixture } from "./redis-fixture.ts";
+import { RespClient } from "./resp-client.mjs";
+
+const version = spawnSync("redis-server", ["--version"], { encoding: "utf8" }).stdout ?? "";
+const skipRedis = process.env["CI"] !== "true" && !version.includes("v=7.0.");
+if (skipRedis)
+  process.stderr.write("Skipping the comparison with Redis: put redis-server 7.0 on the PATH.\n");
+
+const commandCount = Number(
+  process.env["REDIS_COMMANDS"] ?? sized({ short: 6_000, long: 200_000 }),
+);
+
+/** Keeps the first word of an error, and removes what is random or depends on the time. */
+function comparable(reply: unknown, name: string): unknown {
+  const each = (items: unknown[]) => {
+    const all = items.map((item) => comparable(item, name));
+    return unordered.test(name)
+      ? all.sort((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1))
+      : all;
+  };
+  if (Array.isArray(reply)) return each(reply);
+  // Redis writes a large score in either of two ways here, depending on the size of the set.
+  if (/^zscan$/i.test(name) && typeof reply === "string" && Number(reply) > 1e16)
+    return Number(reply);
+  if (typeof reply === "string") return sampled.test(name) ? "member" : reply;
+  if (typeof reply === "number" && reply > 0 && /^p?(ttl|expiretime)$/i.test(name))
+    return /^p/i.test(name) ? { nearMs: reply } : { nearMs: 1000 * reply };
+  if (typeof reply !== "object" || reply === null) return reply;
+  const { type, text = "", items } = reply as { type: string; text?: string; items?: unknown[] };
+  if (items !== undefined) return { type, items: each(items) };
+  return { type, text: type === "-" ? text.split(" ")[0] : sampled.test(name) ? "" : text };
+}
+
+describe.skipIf(skipRedis)("compared with Redis", () => {
+  const fixture = new RedisFixture();
+  let server: TestProcess;
+  let real: RespClient;
+  let ours: RespClient;
+
+  beforeAll(async () => {
+    const address = await closedAddress();
+    const args = ["--port", address.split(":")[1]!, "--bind", "127.0.0.1", "--save", ""];
+    // Redis keeps the fields of a hash in insertion order only while its values are this short.
+    args.push("--hash-max-listpack-value", "10000");
+    server = new TestProcess(["redis-server", ...args], { cwd: fixture.directory });
+    await Promise.all([server.prints("Ready to accept"), fixture.startCluster()]);
+    [real, ours] = [await RespClient.connect(`redis://${address}`), await fixture.redis()];
+  });
+
+  afterAll(async () => {
+    await real?.close();
+    await server?.end("SIGKILL");
+    await fixture.close();
+  });
+
+  /** Pipelines the commands to both servers. */
+  async function compare(commands: readonly string[][], context = ""): Promise<void> {
+    const send = (client: RespClient) => Promise.all(commands.map((argv) => client.call(...argv)));
+    const [expected, actual] = await Promise.all([send(real), send(ours)]);
+    commands.forEach((argv, i) => {
+      const [want, got] = [expected[i], actual[i]].map((reply) => comparable(reply, argv[0]!));
+      const [wantMs, gotMs] = [want, got].map((one) => (one as { nearMs?: number })?.nearMs);
+      if (Math.abs(wantMs! - gotMs!) < 60_000) return;
+      if (JSON.stringify(got) === JSON.stringify(want)) return;
+      const earlier = commands
+        .slice(0, i)
+        .filter((other) => other.includes(argv[1]!) || argv.length === 1);
+      const history = JSON.stringify([...earlier.slice(-6), argv]);
+      expect(got, `${context} ${history}: ${JSON.stringify([actual[i], expected[i]])}`).toEqual(
+        want,
+      );
+    });
+  }
+
+  async function start(resp: number): Promise<void> {
+    for (const client of [real, ours]) await client.call("HELLO", resp);
+    await compare([["SELECT", "0"], ["FLUSHALL"], ["SCRIPT", "FLUSH"]]);
+  }
+
+  describe.each([2, 3])("in RESP%i", (resp) => {
+    test(`${commandCount} random commands get the same replies`, async () => {
+      await start(resp);
+      const generator = new RandomCommands(randomFrom(seed + resp));
+      const used = new Set<string>();
+      for (let sent = 0; sent < commandCount; ) {
+        const commands = Array.from({ length: 100 }, () => generator.next()).flat();
+        await compare(commands, `SEED=${seed}, after ${sent} commands:`);
+        for (const [name] of commands) used.add(name!.toLowerCase());
+        sent += commands.length;
+      }
+      expect([...keyCommands.keys()].filter((name) => !used.has(name))).toEqual([
+        "evalsha",
+        "evalsha_ro",
+      ]);
+    });
+
+    test("scripts convert values and fail as in Redis", async () => {
+      await start(resp);
+      const results = `nil; true; false; 3.99; -3.99; 2^53; 1e300; "text"; {1,"a",{2,false},nil,3}; {};
+        {ok="fine"}; {err="MINE broken"}; {1,{err="E x"}}; {double=1.5}; {map={a=1}}; {set={a=true}};
+        redis.error_reply("MINE x"); redis.error_reply("word"); redis.status_reply("s"); redis.sha1hex("");
+        tostring(10/2); tostring(1e15); tostring(0.1); 7 % -3; tonumber("0x10"); #ARGV + #KEYS; _VERSION;
+        string.format("%d %5d %s %%d %.2f", 1700000000123.9, -2^40, "s", 1.005); string.rep("ab", 3);
+        {string.find("hello", "l+")}; (string.gsub("a.b", "%.", "-")); table.concat({1, 2}, ",");
+        math.floor(-1.5); redis.call("ping"); redis.call("set", KEYS[1], 0.1); redis.call("get", KEYS[1]);
+        redis.call("set", KEYS[1], 1e17); redis.call("get", KEYS[1]); redis.call("hget", KEYS[1], "f");
+        redis.pcall("nosuch"); redis.call("nosuch"); redis.call(); redis.call("get", {}); redis.call("get");
+        redis.call("multi"); redis.call("eval", "return 1", 0); select(2, pcall(error, {err="E x"}));
+        error("boom"); error({err="MINE boom"}); missing; os.time(); io; require("os"); dofile("x"); nil + 1;
+        (function() x = 1 end)(); loadstring("return 4")(); coroutine.wrap(function() return redis.call("ping") end)();
+        redis.log(redis.LOG_DEBUG, "x"); redis.replicate_commands(); ; )`;
+      const scripts = results.split(";").map((result) => `return ${result.trim()}`);
+      await compare(scripts.map((script) => ["EVAL", script, "1", "k", "arg"]));
+      await compare(
+        scripts.slice(0, 20).map((script) => ["EVAL", `redis.setresp(3) ${script}`, "0"]),
+      );
+    });
+
+    test("connection, script cache and transaction commands match", async () => {
+      await start(resp);
+      const sha = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+      const lines = `EVALSHA ${sha} 0; SCRIPT LOAD return_1; EVALSHA ${sha.toUpperCase()} 0; EVALSHA_RO ${sha} 1 k;
+        SCRIPT EXISTS ${sha} x; SCRIPT FLUSH x; SCRIPT FLUSH ASYNC; SCRIPT EXISTS ${sha}; SCRIPT LOAD return_(;
+        EVAL return_1 0; SCRIPT EXISTS ${sha}; EVAL return_1 -1; EVAL return_1 2 k; EVAL return_1 x; SCRIPT;
+        SCRIPT NOPE; FUNCTION FLUSH; NOPE; EVAL #!lua_flags=no-writes\\nreturn_redis.call('set',KEYS[1],1) 1 k;
+        EVAL #!lua\\nreturn_2 0; EVAL #!js\\nreturn_2 0; EXEC; DISCARD; MULTI; MULTI; WATCH k; SET k 1; UNWATCH; EXEC;
+        MULTI; SET k 2; NOPE; EXEC; MULTI; GET; EXEC; MULTI; LPUSH k a; INCR k; EVALSHA 00 1 k; EXEC; MULTI; EXEC;
+        DEL k; WATCH k; SET k 1; DEL k; MULTI; SET k 3; EXEC; WATCH k; UNWATCH; SET k 4; MULTI; GET k; EXEC;
+        WATCH k; SET k 4; MULTI; EXEC; MULTI; SELECT 3; SET k three; EXEC; GET k; SELECT 0; GET k; SELECT 16;
+        SELECT -1; SELECT x; SELECT 3; FLUSHDB x; FLUSHDB SYNC; DBSIZE; SELECT 0; DBSIZE; SCAN x; SCAN 0 COUNT 0;
+        SCAN 0 MATCH; CLIENT GETNAME; CLIENT SETNAME a_b; CLIENT SETNAME ab; CLIENT GETNAME; CLIENT NOPE; CLIENT;
+        CONFIG GET nope; CONFIG GET; AUTH x; AUTH default x; AUTH ada x; HELLO 4; HELLO x; HELLO ${resp} NOPE;
+        PING a b; ECHO; WAIT x 0; WAIT 0 -1; COMMAND INFO nope; COMMAND GETKEYS mset a 1 b 2; SADD one a; SPOP one;
+        SPOP one; SET k v EX 9223372036854775807; PEXPIRE k 9223372036854775807; EXPIRE k -9223372036854775808;
+        PEXPIRE k 9007199254740991; GET k; SET k v PXAT 9223372036854775807; MULTI; RESET; EXEC; CLIENT GETNAME`;
+      const words = (line: string) => line.trim().split(" ");
+      const unescaped = (word: string) => word.replace(/_(?!RO)/g, " ").replace("\\n", "\n");
+      await compare(lines.split(";").map((line) => words(line).map(unescaped)));
+    });
+  });
+
+  test("keys expire as in Redis", async () => {
+    await start(2);
+    await compare([
+      ["SET", "short", "v", "PX", "50"],
+      ["RPUSH", "list", "a"],
+      ["PEXPIRE", "list", "50"],
+    ]);
+    const remaining = () =>
+      Promise.all([real, ours].map((one) => one.call("EXISTS", "short", "list")));
+    await expect.poll(remaining, { timeout: 30_000 }).toEqual([0, 0]);
+    const lines =
+      "KEYS *; DBSIZE; WATCH short; MULTI; INCR short; TTL short; EXEC; SADD list a; TTL list";
+    await compare(lines.split("; ").map((line) => line.split(" ")));
+  });
+
+  test("every command of Redis is supported with its arity and keys, or refused with a reason", async () => {
+    await start(2);
+    type Info = [name: string, arity: number, flags: unknown, ...rest: unknown[]];
+    const listOf = async (client: RespClient) =>
+      ((await client.call("COMMAND")) as Info[]).flatMap((info) => [info, ...(info[9] as Info[])]);
+    const supported = new Map((await listOf(ours)).map((info) => [info[0], info]));
+    const positionsOf = ([name, arity, , first, last, step]: Info) =>
+      keyCommands.has(name) ? [name, arity, first, last, step] : [name];
+    for (const info of await listOf(real)) {
+      const [name] = info;
+      if (supported.has(name)) expect(positionsOf(supported.get(name)!)).toEqual(positionsOf(info));
+      else
+        expect(
+          unsupportedCommands.has(name) || unsupportedCommands.has(name.split("|")[0]!),
+          name,
+        ).toBe(true);
+    }
+    const names = Object.values(commandGroups).flatMap(Object.keys);
+    expect(names.filter((name) => !supported.has(name))).toEqual([]);
+  });
+});

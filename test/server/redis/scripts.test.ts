@@ -1,0 +1,101 @@
+/** Tests the isolation and the limits of Lua scripts. differential.test.ts tests their results. */
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { ScriptCache } from "../../../src/server/redis/script-cache.ts";
+import { error, RedisFixture } from "./redis-fixture.ts";
+import type { RespClient } from "./resp-client.mjs";
+
+const fixture = new RedisFixture();
+let client: RespClient;
+const writeFirst = "redis.call('set', KEYS[1], 'written')";
+
+beforeAll(async () => {
+  await fixture.startCluster();
+  client = await fixture.redis();
+});
+afterAll(() => fixture.close());
+
+test("a script loaded through one node runs for keys that other nodes lead", async () => {
+  const sha1 = await client.call("SCRIPT", "LOAD", "return redis.call('incrby', KEYS[1], ARGV[1])");
+  const replies = Array.from({ length: 300 }, (_, i) =>
+    client.call("EVALSHA", sha1, 1, `n${i % 30}`, 2),
+  );
+  expect((await Promise.all(replies)).slice(-30)).toEqual(Array(30).fill(20));
+  expect(await (await fixture.redis(1)).call("EVALSHA", sha1, 1, "n0", 2)).toEqual(
+    error(/^NOSCRIPT/),
+  );
+});
+
+test.concurrent.each([
+  ["raises an error", "error('boom')", /^ERR user_script:1: boom/],
+  ["calls a command that fails", "redis.call('lpush', KEYS[1], 'x')", /^WRONGTYPE/],
+  ["uses another key", "redis.call('get', 'other')", /^ERR unsupported key 'other'/],
+  [
+    "catches its timeout",
+    "while true do pcall(function() while true do end end) end",
+    /time limit/,
+  ],
+  ["backtracks in a pattern", "string.find(('a'):rep(300), ('a*'):rep(20) .. 'b')", /time limit/],
+  ["catches its memory limit", "for i = 1, 9 do pcall(string.rep, 'x', 1e9) end", /memory limit/],
+  ["fills a table", "local t = {} for i = 1, 1e9 do t[i] = i end", /memory limit/],
+  ["recurses", "local function f() return 1 + f() end f()", /stack overflow/],
+  ["overflows the native stack", "string.find(('a'):rep(1e6), ('a?'):rep(1e6))", /^ERR the script/],
+  ["returns a cycle", "local t = {} t[1] = t return t", /nested/],
+  [
+    "returns a repeated table",
+    "local t = {1} for i = 1, 60 do t = {t, t} end return t",
+    /^ERR (VALUE_TOO|.*time limit)/,
+  ],
+  ["loads bytecode", "assert(loadstring('\\27Lua'))", /bytecode/],
+  ["looks for the host", "return getfenv(0).os", /nonexistent global/],
+])("a script that %s fails and writes nothing", async (key, script, pattern) => {
+  const own = await fixture.redis();
+  expect(await own.call("EVAL", `${writeFirst} ${script}`, 1, key)).toEqual(error(pattern));
+  expect(await own.call("EVAL", "return redis.call('exists', KEYS[1])", 1, key)).toBe(0);
+});
+
+test("a script cannot change what later scripts see", async () => {
+  const change = "rawset(_G, 'kept', 1) redis.call = nil getmetatable('').__index.rep = nil";
+  expect(await client.call("EVAL", change, 0)).toBeNull();
+  const check = "return { rawget(_G, 'kept') or 0, ('a'):rep(2), redis.call('echo', 'b') }";
+  expect(await client.call("EVAL", check, 0)).toEqual([0, "aa", "b"]);
+});
+
+test("scripts on other keys finish while endless scripts run", async () => {
+  await client.call("EVAL", "return 1", 0);
+  let endedCount = 0;
+  const endless = Array.from({ length: 6 }, async (_, i) => {
+    const reply = await (await fixture.redis(i)).call(
+      "EVAL",
+      "while true do end",
+      1,
+      `endless${i}`,
+    );
+    endedCount += 1;
+    return reply;
+  });
+  for (let i = 0; i < 10; i++)
+    expect(await client.call("EVAL", "return redis.call('incr', KEYS[1])", 1, `quick${i}`)).toBe(1);
+  expect(endedCount).toBeLessThan(6);
+  expect(await Promise.all(endless)).toEqual(Array(6).fill(error(/^ERR /)));
+});
+
+test("a script that outlasts its first attempt applies once, in order", async () => {
+  const slow = "redis.call('rpush', KEYS[1], ARGV[1]) for i = 1, 1e7 do end";
+  const commands = [
+    ["RPUSH", "once", 1],
+    ["EVAL", slow, 1, "once", 2],
+    ["RPUSH", "once", 3],
+  ];
+  await Promise.all(commands.map((argv) => client.call(...argv)));
+  expect(await client.call("LRANGE", "once", 0, -1)).toEqual(["1", "2", "3"]);
+});
+
+test("the script cache evicts the least recently used script", () => {
+  const cache = new ScriptCache();
+  const [used, unused] = [cache.add("used"), cache.add("unused")];
+  for (let i = 0; i < 17; i++) {
+    cache.add(`${i}`.padEnd(1 << 20));
+    cache.get(used);
+  }
+  expect([cache.get(used), cache.get(unused)]).toEqual(["used", undefined]);
+});

@@ -1,0 +1,43 @@
+/** Expresses the calls of the model as Redis commands and scripts. */
+import type { RedisUpdate } from "../../../src/core/updates/redis-update.ts";
+import type { Call } from "./model.ts";
+
+type Request = Pick<Call, "kind" | "value" | "ttlMs" | "condition">;
+
+const increment = `
+local existed = redis.call("exists", KEYS[1])
+local count = redis.call("incr", KEYS[1])
+if existed == 0 and ARGV[1] ~= "0" then redis.call("pexpire", KEYS[1], ARGV[1]) end
+return count`;
+
+/** Redis has no versions, and no conditional delete. A PERSIST that changes nothing writes nothing. */
+export function hasRedisForm({ kind, condition, ttlMs }: Request): boolean {
+  if (kind === "expire") return ttlMs !== 0;
+  return condition === undefined || (kind === "set" && typeof condition === "string");
+}
+
+export function redisUpdateFor(key: string, request: Request): RedisUpdate {
+  const { kind, value, ttlMs = 0, condition } = request;
+  const flag = condition === undefined ? [] : [condition === "absent" ? "nx" : "xx"];
+  const argv = {
+    get: ["get", key],
+    set: ["set", key, `${value}`, ...flag, ...(ttlMs === 0 ? [] : ["px", `${ttlMs}`])],
+    delete: ["del", key],
+    expire: ["pexpire", key, `${ttlMs}`],
+    increment: ["eval", increment, "1", key, `${ttlMs}`],
+  }[kind];
+  const transactions = [{ commands: [argv], revision: undefined }];
+  return { kind: "redis", transactions, resp: 2, isReadOnly: kind === "get", prefixes: [""] };
+}
+
+export function observeRedis(
+  kind: Call["kind"],
+  reply: string,
+): Pick<Call, "outcome" | "result" | "existed"> {
+  if (reply.startsWith("-")) throw new Error(`a Redis ${kind} failed: ${reply}`);
+  const isNull = reply === "$-1\r\n";
+  const number = Number(/(\d+)\r\n$/.exec(reply)?.[1]);
+  if (kind === "set") return { outcome: isNull ? "refused" : "ok" };
+  if (kind === "delete" || kind === "expire") return { outcome: "ok", existed: number === 1 };
+  return { outcome: "ok", result: isNull ? undefined : number };
+}
