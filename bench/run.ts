@@ -1,9 +1,11 @@
 /** Dispatches the commands of `npm run bench` and `kvctl bench`. */
+
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type ConnectOptions, clusterCodes, isClusterError } from "../src/index.ts";
 import { runOnEndpoints } from "./cluster/endpoints.ts";
+import { runRedisSuite } from "./cluster/redis/suite.ts";
 import { runScaleSuite } from "./cluster/scale/suite.ts";
 import { runClusterSuite } from "./cluster/suite.ts";
 import { type BenchOptions, benchUsage, parseBenchOptions } from "./engine/options.ts";
@@ -28,6 +30,7 @@ export async function runBench(
     }
     if (argv[0] === "cluster") return await runClusterSuite(argv.slice(1), output);
     if (argv[0] === "scale") return await runScaleSuite(argv.slice(1), output);
+    if (argv[0] === "redis") return await runRedisSuite(argv.slice(1), output);
     const options = parseBenchOptions(argv);
     if (options === undefined) {
       output.print(benchUsage);

@@ -37,6 +37,8 @@ export interface BenchNodesOptions {
 export interface StartedNode {
   readonly server: ServerProcess;
   readonly address: string;
+  /** Set if the settings enable the Redis port. */
+  readonly redisUrl: string | undefined;
   /** Path of the node's data directory. */
   readonly data: string;
 }
@@ -151,8 +153,8 @@ export async function spawnBenchNode(
   ];
   const server = startServer({ command: process.execPath, args, directory });
   const line = await server.firstLine;
-  const { address } = JSON.parse(line) as { address: string };
-  return { server, address, data };
+  const { address, redisUrl } = JSON.parse(line) as { address: string; redisUrl?: string };
+  return { server, address, redisUrl, data };
 }
 
 interface StableCondition {

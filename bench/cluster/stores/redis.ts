@@ -30,14 +30,13 @@ interface Connection {
   destroy(): void;
 }
 
-const replicas = 2;
 const waitMsMax = 5_000;
 const sharedAdapterFields = {
   package: "redis",
   server: { command: "redis-server", debian: "redis-server" },
   durability: "os",
   supportsBatches: true,
-  start,
+  start: (directory: string) => startRedis(directory, 2, "everysec"),
 } as const;
 
 export const redisStores: readonly StoreAdapter[] = [
@@ -128,7 +127,12 @@ async function openConnection([primary = ""]: readonly string[]): Promise<Connec
   return connection;
 }
 
-async function start(directory: string): Promise<RunningStore> {
+/** Starts a primary and its replicas. Without `appendfsync`, they have no AOF. */
+export async function startRedis(
+  directory: string,
+  replicas: number,
+  appendfsync?: string,
+): Promise<RunningStore> {
   const ports = await freePorts(1 + replicas);
   const [primary = 0] = ports;
   const servers = ports.map((port, i) => {
@@ -136,7 +140,7 @@ async function start(directory: string): Promise<RunningStore> {
     mkdirSync(dataDirectory);
     const args = [
       ...["--port", String(port), "--bind", "127.0.0.1", "--dir", dataDirectory, "--save", ""],
-      ...["--appendonly", "yes", "--appendfsync", "everysec", "--daemonize", "no"],
+      ...(appendfsync === undefined ? [] : ["--appendonly", "yes", "--appendfsync", appendfsync]),
       ...(i === 0 ? ["--repl-diskless-sync-delay", "0"] : []),
       ...(i === 0 ? [] : ["--replicaof", "127.0.0.1", String(primary)]),
     ];

@@ -1,0 +1,50 @@
+/** A minimal Redis connection, so that the client takes little of the CPU time that it measures. */
+import { once } from "node:events";
+import { connect, type Socket } from "node:net";
+
+export type Argv = readonly (string | number)[];
+
+export class RedisConnection {
+  readonly #socket: Socket;
+  #input = "";
+  #pending:
+    | { lines: number; resolve(lines: string[]): void; reject(error: Error): void }
+    | undefined;
+
+  private constructor(socket: Socket) {
+    this.#socket = socket.setNoDelay().setEncoding("latin1");
+    socket.on("data", (text: string) => this.#receive(text));
+    socket.on("error", (error) => this.#pending?.reject(error));
+    socket.on("close", () => this.#pending?.reject(new Error("the server closed the connection")));
+  }
+
+  static async open(port: number): Promise<RedisConnection> {
+    const socket = connect(port, "127.0.0.1");
+    await once(socket, "connect");
+    return new RedisConnection(socket);
+  }
+
+  /** Pipelines commands whose replies have one line each. Rejects if one is an error. */
+  run(...commands: readonly Argv[]): Promise<string[]> {
+    const encode = (argv: Argv): string =>
+      `*${argv.length}\r\n${argv.map((one) => `$${`${one}`.length}\r\n${one}\r\n`).join("")}`;
+    this.#socket.write(commands.map(encode).join(""), "latin1");
+    return new Promise((resolve, reject) => {
+      this.#pending = { lines: commands.length, resolve, reject };
+    });
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+
+  #receive(text: string): void {
+    this.#input += text;
+    const lines = this.#input.split("\r\n").slice(0, -1);
+    if (this.#pending === undefined || lines.length < this.#pending.lines) return;
+    this.#input = "";
+    const error = lines.find((line) => line.startsWith("-"));
+    if (error === undefined) this.#pending.resolve(lines);
+    else this.#pending.reject(new Error(error.slice(1)));
+  }
+}
