@@ -1,8 +1,10 @@
 /** `npm run docs`: writes the reference pages. It needs a current build in dist/. */
+
 import { writeFileSync } from "node:fs";
 import { apiPages } from "./api.mjs";
 import { cliPage, errorsPage } from "./cli.mjs";
 import { configurationPage } from "./configuration.mjs";
+import { redisPage } from "./redis.mjs";
 
 /** Returns the text of each generated page, by its file name in docs/. */
 export async function generatePages() {
@@ -11,6 +13,7 @@ export async function generatePages() {
     ...apiPages(),
     "cli.md": cliPage(),
     "errors.md": errorsPage(everwrite),
+    "redis.md": await redisPage(),
     "configuration.md": await configurationPage(),
   };
 }

@@ -1,0 +1,47 @@
+/** Builds the table of Redis commands in docs/redis.md from the server's own table. */
+import { readFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { build } from "rolldown";
+import { code, table } from "./markdown.mjs";
+
+const marker = "<!-- npm run docs writes the rest of this page. -->\n";
+
+/** Compiles the tables, because dist/ does not export them and Node 20 cannot import TypeScript. */
+async function load(name) {
+  const input = fileURLToPath(
+    new URL(`../../src/server/redis/commands/${name}.ts`, import.meta.url),
+  );
+  const { output } = await build({ input, write: false, platform: "node" });
+  return import(`data:text/javascript,${encodeURIComponent(output[0].code)}`);
+}
+
+const list = (names) =>
+  names
+    .sort()
+    .map((name) => code(name.replace("|", " ").toUpperCase()))
+    .join(", ");
+
+export async function redisPage() {
+  const [{ commandGroups }, { unsupportedCommands }] = [
+    await load("table"),
+    await load("unsupported"),
+  ];
+  const supported = Object.entries(commandGroups).map(([group, commands]) => {
+    const names = Object.keys(commands);
+    const writes = (name) => commands[name].access === "write";
+    return [group, list(names.filter((name) => !writes(name))), list(names.filter(writes))];
+  });
+  const refused = [...new Set(unsupportedCommands.values())].map((reason) => [
+    reason[0].toUpperCase() + reason.slice(1),
+    list([...unsupportedCommands].flatMap(([name, why]) => (why === reason ? [name] : []))),
+  ]);
+  const [prose] = readFileSync(new URL("../../docs/redis.md", import.meta.url), "utf8").split(
+    marker,
+  );
+  const blocks = [
+    table(["Group", "Any role", "Role `write`"], supported),
+    "These commands get `ERR unsupported`:",
+    table(["Reason", "Commands"], refused),
+  ];
+  return `${prose}${marker}\n${blocks.join("\n\n")}\n`;
+}
