@@ -1,7 +1,7 @@
 /** The single-request operations on a bucket: builds requests from bytes and converts replies. */
 
 import type { Key } from "../core/base/key.ts";
-import type { ExpiringValue, PutCommand } from "../core/commands.ts";
+import type { ExpiringValue, KeyCommand, PutCommand } from "../core/commands.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
 import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
 import type { Update } from "../core/updates/update.ts";
@@ -17,6 +17,7 @@ import type {
   Stored,
 } from "./api.ts";
 import type { CallRequest } from "./call.ts";
+import type { Context } from "./context.ts";
 import {
   checkExpiry,
   checkedContext,
@@ -118,25 +119,18 @@ export class KeyRequests implements ReadWriter {
   }
 
   async update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult> {
-    const reply = await this.#deps.calls.run({
-      command: {
-        kind: "update",
-        key,
-        update,
-        operation: newOperation(),
-        r: checkedQuorum("r", options.r),
-        w: checkedQuorum("w", options.w),
-        strict: options.strict === true,
-        deadlineMs: 0,
-        trace: options.trace === true,
-      },
-      position: key,
-      bucket: this,
-      signedContext: undefined,
-      preferred: 0,
-      timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
-      signal: checkedSignal(options.signal),
-    });
+    const command: KeyCommand = {
+      kind: "update",
+      key,
+      update,
+      operation: newOperation(),
+      r: checkedQuorum("r", options.r),
+      w: checkedQuorum("w", options.w),
+      strict: options.strict === true,
+      deadlineMs: 0,
+      trace: options.trace === true,
+    };
+    const reply = await this.#deps.calls.run(this.#request(command, options));
     const { result } = reply;
     return {
       stored: storedFromReply(reply),
@@ -191,23 +185,16 @@ export class KeyRequests implements ReadWriter {
   }
 
   #readRequest(key: Key, options: ReadOptions): CallRequest {
-    return {
-      command: {
-        kind: "get",
-        key,
-        r: checkedQuorum("r", options.r),
-        strict: options.strict === true,
-        deadlineMs: 0,
-        trace: options.trace === true,
-        watermark: options.withWatermark ? "wanted" : "unwanted",
-      },
-      position: key,
-      bucket: this,
-      signedContext: undefined,
-      preferred: 0,
-      timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
-      signal: checkedSignal(options.signal),
+    const command: KeyCommand = {
+      kind: "get",
+      key,
+      r: checkedQuorum("r", options.r),
+      strict: options.strict === true,
+      deadlineMs: 0,
+      trace: options.trace === true,
+      watermark: options.withWatermark ? "wanted" : "unwanted",
     };
+    return this.#request(command, options);
   }
 
   #writeRequest(
@@ -217,24 +204,33 @@ export class KeyRequests implements ReadWriter {
     olderSiblings?: readonly ExpiringValue[],
   ): CallRequest {
     const context = checkedContext(options.context);
+    const command: KeyCommand = {
+      kind: "put",
+      key,
+      context: undefined,
+      value,
+      ttlMs: toWireTtl(options.ttlMs),
+      expiresAt: this.#checkedExpiresAt(options),
+      olderSiblings,
+      writtenAt: options.writtenAt,
+      readFirst: options.readFirst,
+      operation: newOperation(),
+      w: checkedQuorum("w", options.w),
+      strict: options.strict === true,
+      deadlineMs: 0,
+      trace: options.trace === true,
+    };
+    return this.#request(command, options, context);
+  }
+
+  #request(
+    command: KeyCommand,
+    options: ReadOptions | WriteOptions,
+    context?: Context,
+  ): CallRequest {
     return {
-      command: {
-        kind: "put",
-        key,
-        context: undefined,
-        value,
-        ttlMs: toWireTtl(options.ttlMs),
-        expiresAt: this.#checkedExpiresAt(options),
-        olderSiblings,
-        writtenAt: options.writtenAt,
-        readFirst: options.readFirst,
-        operation: newOperation(),
-        w: checkedQuorum("w", options.w),
-        strict: options.strict === true,
-        deadlineMs: 0,
-        trace: options.trace === true,
-      },
-      position: key,
+      command,
+      position: command.key,
       bucket: this,
       signedContext: context?.bytes,
       preferred: context?.fastest ?? 0,
