@@ -101,7 +101,8 @@ describe("the tarball", () => {
     // The console's dependencies are bundled.
     const unbundled = shipped.filter(({ path }) => !path.startsWith("src/console/"));
     const imported = unbundled.flatMap(({ packages }) => packages);
-    const external = imported.filter((name) => !name.startsWith("node:"));
+    // Only the WebAssembly file of this package is loaded.
+    const external = ["wasmoon-lua5.1", ...imported.filter((name) => !name.startsWith("node:"))];
     expect([...new Set(external)].sort()).toEqual(Object.keys(manifest.dependencies).sort());
   });
 });
@@ -124,7 +125,7 @@ describe("the build", () => {
     for (const name of ["gone.js", "gone.d.ts", "index.d.ts"])
       writeFileSync(join(output, name), "");
     run(process.execPath, [".build.mjs"], directory);
-    expect(readdirSync(output).sort()).toEqual(["index.d.ts", "index.js"]);
+    expect(readdirSync(output).sort()).toEqual(["index.d.ts", "index.js", "script-thread.js"]);
   });
 
   test("regenerates deleted declarations", () => {

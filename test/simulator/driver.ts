@@ -31,7 +31,8 @@ export interface SimDriverDeps {
 /** Length of a simulated event-loop turn. Replica requests within one turn are batched. */
 const turnMs = 0.2;
 
-let lua: Lua | undefined;
+/** Created before any run, because it reads a file. */
+const lua = new Lua();
 
 export class SimDriver {
   readonly #deps: SimDriverDeps;
@@ -95,7 +96,6 @@ export class SimDriver {
         });
         break;
       case "evaluate": {
-        lua ??= new Lua();
         const { ticket, job } = effect;
         const outcome = runJob(job, lua);
         // Some scripts outlast a leader's term, or the deadline of their request.

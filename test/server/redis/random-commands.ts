@@ -41,8 +41,8 @@ const words: Readonly<Record<string, readonly string[]>> = {
   bound: ["0", "1", "(1", "2.5", "(2.5", "-inf", "+inf", "(-3", "1e21", "", "("],
   lex: ["-", "+", "[a", "(a", "[c", "(d", "[", "(ab"],
   // No key expires during the test: each time is far ahead or in the past.
-  seconds: ["100000", "900000", "0", "-5"],
-  ms: ["300000000", "700000000", "0", "-5"],
+  seconds: ["$far", "$far", "0", "-5"],
+  ms: ["$far000", "$far000", "0", "-5"],
   at: ["4000000000", "5000000000", "1", "0", "-1"],
   atMs: ["4500000000500", "5500000000499", "1", "0"],
   condition: ["", "", "NX", "XX", "GT", "LT", "xx gt", "NX XX", "GT LT"],
@@ -117,6 +117,7 @@ export const sampled = /rand/i;
 
 export class RandomCommands {
   readonly #random: () => number;
+  #ttlCount = 0;
 
   constructor(random: () => number) {
     this.#random = random;
@@ -169,8 +170,15 @@ export class RandomCommands {
     if (word === "$key") return [key];
     if (word === "$other") return [`${this.#oneOf([..."shltz"])}${pick(this.#random, 3)}`];
     const chosen = this.#oneOf(words[word.slice(1)]!);
+    if (chosen.startsWith("$far")) return [chosen.replace("$far", this.#distinctTtl())];
     if (!/Option|condition|rev|take/.test(word)) return [chosen];
     return chosen === "" ? [] : chosen.split(" ").flatMap((one) => this.#expandWord(one, key));
+  }
+
+  /** With equal TTLs, the result of GT and LT would depend on whether a millisecond has passed. */
+  #distinctTtl(): string {
+    this.#ttlCount += 1;
+    return `${5e8 + (this.#oneIn(2) ? 1_000 : -1_000) * this.#ttlCount}`;
   }
 
   #oneIn(count: number): boolean {

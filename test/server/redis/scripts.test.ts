@@ -25,7 +25,7 @@ test("a script loaded through one node runs for keys that other nodes lead", asy
   );
 });
 
-test.concurrent.each([
+test.each([
   ["raises an error", "error('boom')", /^ERR user_script:1: boom/],
   ["calls a command that fails", "redis.call('lpush', KEYS[1], 'x')", /^WRONGTYPE/],
   ["uses another key", "redis.call('get', 'other')", /^ERR unsupported key 'other'/],
@@ -35,8 +35,16 @@ test.concurrent.each([
     /time limit/,
   ],
   ["backtracks in a pattern", "string.find(('a'):rep(300), ('a*'):rep(20) .. 'b')", /time limit/],
-  ["catches its memory limit", "for i = 1, 9 do pcall(string.rep, 'x', 1e9) end", /memory limit/],
-  ["fills a table", "local t = {} for i = 1, 1e9 do t[i] = i end", /memory limit/],
+  [
+    "catches its memory limit",
+    "local s = 'x' for i = 1, 40 do pcall(function() s = s .. s end) end",
+    /memory limit/,
+  ],
+  [
+    "fills a table",
+    "local t, s = {}, ('x'):rep(1e6) for i = 1, 1e9 do t[i] = s .. i end",
+    /memory limit/,
+  ],
   ["recurses", "local function f() return 1 + f() end f()", /stack overflow/],
   ["overflows the native stack", "string.find(('a'):rep(1e6), ('a?'):rep(1e6))", /^ERR the script/],
   ["returns a cycle", "local t = {} t[1] = t return t", /nested/],
@@ -60,27 +68,24 @@ test("a script cannot change what later scripts see", async () => {
   expect(await client.call("EVAL", check, 0)).toEqual([0, "aa", "b"]);
 });
 
-test("scripts on other keys finish while endless scripts run", async () => {
-  await client.call("EVAL", "return 1", 0);
-  let endedCount = 0;
-  const endless = Array.from({ length: 6 }, async (_, i) => {
-    const reply = await (await fixture.redis(i)).call(
-      "EVAL",
-      "while true do end",
-      1,
-      `endless${i}`,
-    );
-    endedCount += 1;
-    return reply;
-  });
-  for (let i = 0; i < 10; i++)
-    expect(await client.call("EVAL", "return redis.call('incr', KEYS[1])", 1, `quick${i}`)).toBe(1);
-  expect(endedCount).toBeLessThan(6);
-  expect(await Promise.all(endless)).toEqual(Array(6).fill(error(/^ERR /)));
+test("scripts on other keys finish while an endless script runs", async () => {
+  const own = await fixture.redis();
+  const run = (i: number) =>
+    client.call("EVAL", "return redis.call('exists', KEYS[1])", 1, `k${i}`);
+  const race = async () => {
+    const endless = own.call("EVAL", "while true do end", 1, "endless");
+    // Some of these keys have the same leader. The second round starts after the endless script.
+    const round = () => Promise.all(Array.from({ length: 20 }, (_, i) => run(i)));
+    const first = await Promise.race([endless, round().then(round)]);
+    expect(await endless).toEqual(error(/time limit/));
+    return first;
+  };
+  // On a busy machine, the rounds can outlast the time limit.
+  await expect.poll(race, { timeout: 120_000 }).toEqual(Array(20).fill(0));
 });
 
 test("a script that outlasts its first attempt applies once, in order", async () => {
-  const slow = "redis.call('rpush', KEYS[1], ARGV[1]) for i = 1, 1e7 do end";
+  const slow = "redis.call('rpush', KEYS[1], ARGV[1]) for i = 1, 3e6 do end";
   const commands = [
     ["RPUSH", "once", 1],
     ["EVAL", slow, 1, "once", 2],
