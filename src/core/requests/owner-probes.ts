@@ -66,8 +66,10 @@ export class OwnerProbes {
     owner.silentMs += Math.min(tuning.checkGapMsMax, now - (owner.checkedAt ?? now));
     owner.checkedAt = now;
     if (owner.silentMs >= tuning.unresponsiveMs) owner.waiters = [];
-    if (now - Math.max(owner.probedAt, owner.repliedAt) >= tuning.probeIntervalMs)
-      this.#sendProbe(now, node, owner);
+    // Waiters need the reply to a probe, which may have been lost although other replies arrive.
+    const sinceAt =
+      owner.waiters.length > 0 ? owner.probedAt : Math.max(owner.probedAt, owner.repliedAt);
+    if (now - sinceAt >= tuning.probeIntervalMs) this.#sendProbe(now, node, owner);
     return owner.silentMs;
   }
 

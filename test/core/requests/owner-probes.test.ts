@@ -1,0 +1,21 @@
+/** Tests the probes that precede a request to an owner. */
+import { expect, test, vi } from "vitest";
+import { OwnerProbes } from "../../../src/core/requests/owner-probes.ts";
+
+test.each([false, true])(
+  "a lost probe is repeated although other replies arrive (new connection: %s)",
+  (reconnects) => {
+    const [send, onReply] = [vi.fn(), vi.fn()];
+    const context = { self: 1, started: 5, startedOf: () => 7, effects: { send } };
+    const probes = new OwnerProbes(context as never);
+    probes.probe(1_000, 2, onReply);
+    if (reconnects) probes.onLinkChanged(2);
+    for (let now = 1_050; now <= 1_200; now += 50) {
+      probes.recordReply(now, 2);
+      probes.watch(now, 2);
+    }
+    expect(send).toHaveBeenCalledTimes(2);
+    probes.receive(1_210, 2, { kind: "probe-reply", started: 7, isDraining: false });
+    expect(onReply).toHaveBeenCalledWith(1_210);
+  },
+);
