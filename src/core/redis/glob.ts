@@ -2,7 +2,7 @@
 import { commandError } from "./errors.ts";
 
 /** Limit on the comparisons of one matcher, because a match can take quadratic time. */
-const stepsMax = 1 << 24;
+const stepsMax = 1 << 22;
 
 /** Returns a function that tests strings. Use it for one page of keys, or for one collection. */
 export function globMatcher(pattern: string): (text: string) => boolean {

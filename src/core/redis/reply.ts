@@ -11,7 +11,7 @@ export type Reply =
   | boolean
   | null
   | readonly Reply[]
-  | { readonly type: "status" | "error" | "verbatim"; readonly text: string }
+  | { readonly type: "status" | "error" | "verbatim" | "big-number"; readonly text: string }
   | { readonly type: "double"; readonly value: number }
   /** RESP2 has a flat array for each. In RESP3, `pairs` is an array of arrays of two items. */
   | { readonly type: "map" | "set" | "pairs"; readonly items: readonly Reply[] }
@@ -47,6 +47,8 @@ export function encodeReply(reply: Reply, resp: Resp): string {
     case "verbatim":
       if (resp === 2) return encodeReply(reply.text, resp);
       return `=${reply.text.length + 4}\r\ntxt:${reply.text}\r\n`;
+    case "big-number":
+      return resp === 2 ? encodeReply(oneLine(reply.text), resp) : `(${oneLine(reply.text)}\r\n`;
     case "double": {
       const text = formatDouble(reply.value);
       return resp === 2 ? encodeReply(text, resp) : `,${text}\r\n`;

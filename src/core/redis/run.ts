@@ -57,14 +57,20 @@ interface FinishedStep {
 /** A run stops after this much work, because each command takes time in proportion to the value. */
 const workBytesMax = 8 << 20;
 const inlineCommandsMax = 64;
+const inlineArgumentsMax = 4_096;
 
 /** Whether the job has a script or a transaction that could block the event loop. */
 export function needsThread({ updates, value }: RedisJob): boolean {
   const isLong = ({ commands }: Transaction): boolean =>
     commands.length > inlineCommandsMax ||
     commands.length * (value?.length ?? 0) > workBytesMax ||
-    commands.some(isScript);
+    commands.some(mayTakeLong);
   return updates.some(({ transactions }) => transactions.some(isLong));
+}
+
+function mayTakeLong(argv: Argv): boolean {
+  if (isScript(argv) || argv.length > inlineArgumentsMax) return true;
+  return argv.length > 2 && keyCommands.get(argv[0]!)?.mayBeSlow === true;
 }
 
 export function isScript([name]: Argv): boolean {
@@ -100,7 +106,7 @@ export class RedisRun {
   }
 
   get isDone(): boolean {
-    return this.#finished.length === this.#steps.length || this.#workBytes >= workBytesMax;
+    return this.#finished.length === this.#steps.length || this.workBytes >= workBytesMax;
   }
 
   /** The transaction that `step` runs next. */
@@ -113,12 +119,12 @@ export class RedisRun {
     const key = new RedisKey(this.#state, this.#environment);
     const revision = key.state === this.#initial ? this.#job.revision : undefined;
     if (transaction === undefined || (transaction.revision ?? revision) !== revision) {
-      this.#finished.push({ replies: undefined, state: key.state, workBytes: this.#workBytes });
+      this.#finished.push({ replies: undefined, state: key.state, workBytes: this.workBytes });
       return;
     }
     const update = this.#job.updates[index]!;
     const replies: string[] = [];
-    let [replyBytes, workBytes] = [0, this.#workBytes];
+    let [replyBytes, workBytes] = [0, this.workBytes];
     for (const argv of transaction.commands) {
       const reply = encodeReply(this.#reply(key, update, argv, "client"), update.resp);
       replies.push(reply);
@@ -156,7 +162,8 @@ export class RedisRun {
     return this.#finished.at(-1)?.state ?? this.#initial;
   }
 
-  get #workBytes(): number {
+  /** The size of the values and replies that the run has handled. */
+  get workBytes(): number {
     return this.#finished.at(-1)?.workBytes ?? 0;
   }
 

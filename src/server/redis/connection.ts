@@ -171,7 +171,7 @@ export class RedisConnection {
       const argv = this.#parser.next(
         session.grant ? commandBytesMax : unauthenticatedCommandBytesMax,
       );
-      if (argv === undefined || !/^(post|host:)$/i.test(argv[0]!)) return argv;
+      if (argv === undefined || !/^(post$|host:)/i.test(argv[0]!)) return argv;
       // A web page can send an HTTP request to this port, with commands in its body.
       log.debug("client.closed", { why: "an HTTP request reached the Redis port" });
       this.destroy();

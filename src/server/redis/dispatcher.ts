@@ -1,12 +1,13 @@
 /** Turns each command of a connection into a task, and implements `MULTI` and `WATCH`. */
+import { optionName } from "../../core/redis/commands/command.ts";
 import { keyCommands } from "../../core/redis/commands/table.ts";
 import { commandError, ReplyError, valueTooLarge } from "../../core/redis/errors.ts";
-import { encodeReply, nullArray, ok, status } from "../../core/redis/reply.ts";
+import { encodeError, encodeReply, nullArray, ok, status } from "../../core/redis/reply.ts";
 import type { Argv } from "../../core/updates/redis-update.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
-import { parseDatabase } from "./commands/connection.ts";
 import type { SessionCommand } from "./commands/session-command.ts";
 import { findCommand } from "./commands/table.ts";
+import { databaseBuckets } from "./databases.ts";
 import { errorReply } from "./failures.ts";
 import {
   checkKeyCall,
@@ -88,6 +89,10 @@ export class Dispatcher {
       return { op, isExclusive, run: () => this.#run(call) };
     } catch (error) {
       if (this.#multi !== undefined) this.#multi.isAborted = true;
+      if (given.length > 1 && optionName(given[0]) === "exec") {
+        this.#discard();
+        return immediate(encodeError("EXECABORT Transaction discarded: EXEC takes no arguments"));
+      }
       return { op, isExclusive: false, run: () => errorReply(error) };
     }
   }
@@ -180,7 +185,9 @@ export class Dispatcher {
     if (bytes > queuedBytesMax) throw valueTooLarge("the transaction", bytes, queuedBytesMax);
     if (multi.calls.length === queuedCommandsMax)
       throw commandError(`a transaction can have at most ${queuedCommandsMax} commands`);
-    if (argv[0] === "select") multi.bucket = parseDatabase(argv[1]!);
+    // An invalid SELECT fails when it runs.
+    if (argv[0] === "select" && /^(0|[1-9]\d?)$/.test(argv[1]!))
+      multi.bucket = databaseBuckets[Number(argv[1])] ?? multi.bucket;
     multi.bytes = bytes;
     multi.calls.push(call);
     return immediate(encodeReply(status("QUEUED"), 2));
@@ -204,6 +211,9 @@ export class Dispatcher {
    */
   async #exec(calls: readonly Call[], watch: Watch | undefined): Promise<string> {
     for (const call of calls) if (!this.#isOpen(call)) await this.#open(call.bucket);
+    // An EVALSHA with a key runs before a SCRIPT LOAD that precedes it, so load those scripts first.
+    for (const call of calls)
+      if (call.argv[0] === "script|load") await this.#run(call).catch(errorReply);
     const replies: string[] = [];
     do {
       const from = replies.length;

@@ -138,13 +138,18 @@ export async function runKeyCalls(
   let replyBytes = 0;
   for (let at = 0; at < others.length; at += concurrentKeysMax) {
     const runs = others.slice(at, at + concurrentKeysMax).map(async (group) => {
-      // Limit the memory of the replies. A write runs in any case.
-      const isSkipped = replyBytes > replyBytesMax && group.isReadOnly;
-      group.replies = await (isSkipped
-        ? Promise.reject(replyTooLarge())
-        : runGroup(session, group)
-      ).catch((error: unknown) => group.commands.map(() => errorReply(error)));
-      replyBytes += bytesOf([group.replies!]);
+      // Limit the memory of the replies. A write runs and keeps its reply in any case.
+      const checkSize = (): void => {
+        if (replyBytes > replyBytesMax && group.isReadOnly) throw replyTooLarge();
+      };
+      try {
+        checkSize();
+        group.replies = await runGroup(session, group);
+        replyBytes += bytesOf([group.replies!]);
+        checkSize();
+      } catch (error) {
+        group.replies = group.commands.map(() => errorReply(error));
+      }
     });
     await Promise.all(runs);
   }

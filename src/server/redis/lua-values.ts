@@ -118,6 +118,14 @@ export class LuaStack {
       this.#field("err", "string", (): Reply => ({ type: "error", text: readText() })) ??
       this.#field("ok", "string", () => status(readText())) ??
       this.#field("double", "number", () => double(api.lua_tonumber(state, -1))) ??
+      this.#field(
+        "big_number",
+        "string",
+        (): Reply => ({ type: "big-number", text: readText() }),
+      ) ??
+      this.#field("verbatim_string", "table", () =>
+        this.#field("string", "string", (): Reply => ({ type: "verbatim", text: readText() })),
+      ) ??
       this.#field("map", "table", () => this.#readAggregate("map", resp, depth)) ??
       this.#field("set", "table", () => this.#readAggregate("set", resp, depth));
     if (special !== undefined) return special;
@@ -132,7 +140,11 @@ export class LuaStack {
   }
 
   /** Calls `read` with the field of the top table on the stack, if the field has this type. */
-  #field(name: string, type: keyof typeof luaTypes, read: () => Reply): Reply | undefined {
+  #field(
+    name: string,
+    type: keyof typeof luaTypes,
+    read: () => Reply | undefined,
+  ): Reply | undefined {
     const { api } = this.#lua;
     this.pushString(name);
     api.lua_rawget(this.#state, -2);

@@ -1,4 +1,5 @@
 /** Parses the commands of a Redis client: arrays of bulk strings, and inline commands. */
+import { toBinary, toBytes } from "../../core/base/binary.ts";
 import { quote } from "../../core/redis/errors.ts";
 
 /** The input cannot be resynchronized, so the connection must close. */
@@ -12,6 +13,9 @@ const inlineBytesMax = 64 << 10;
 const headerBytesMax = 32;
 /** The size of an empty argument. */
 const argumentBytesMin = 6;
+const retainedBytesMax = 256;
+/** V8 copies shorter substrings. */
+const slicedLengthMin = 13;
 const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", b: "\b", a: "\x07" };
 
 export class RespParser {
@@ -81,7 +85,7 @@ export class RespParser {
     if (this.#input.length < end + 2) return false;
     if (!this.#input.startsWith("\r\n", end))
       throw new ProtocolError("expected CRLF after a string");
-    this.#argv.push(this.#input.slice(this.#at, end));
+    this.#argv.push(this.#detach(this.#input.slice(this.#at, end)));
     this.#commandBytes += this.#bulkBytes + 2;
     this.#at = end + 2;
     this.#bulkBytes = -1;
@@ -116,7 +120,15 @@ export class RespParser {
     if (end === -1) return undefined;
     const line = this.#input.slice(this.#at, end);
     this.#at = end + 1;
-    return splitInline(line);
+    return splitInline(line).map((argument) => this.#detach(argument));
+  }
+
+  /** Copies a small part of a large input. A substring would keep all of it in memory, uncounted. */
+  #detach(argument: string): string {
+    const isSmallPart = this.#input.length > 2 * argument.length + retainedBytesMax;
+    return isSmallPart && argument.length >= slicedLengthMin
+      ? toBinary(toBytes(argument))
+      : argument;
   }
 }
 

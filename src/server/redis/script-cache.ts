@@ -1,5 +1,4 @@
 /** The scripts that clients of this node have loaded, by SHA-1. The least recently used are evicted. */
-import { toBinary, toBytes } from "../../core/base/binary.ts";
 import { valueTooLarge } from "../../core/redis/errors.ts";
 import { sha1Of } from "./lua.ts";
 
@@ -25,8 +24,7 @@ export class ScriptCache {
       throw valueTooLarge("the script", source.length, scriptBytesMax);
     const sha1 = sha1Of(source);
     if (this.get(sha1) !== undefined) return sha1;
-    // Copy the text, because a substring keeps the whole input of its connection in memory.
-    this.#sources.set(sha1, toBinary(toBytes(source)));
+    this.#sources.set(sha1, source);
     this.#totalBytes += source.length;
     for (const oldest of this.#sources.keys()) {
       if (this.#totalBytes <= totalBytesMax && this.#sources.size <= scriptsMax) break;

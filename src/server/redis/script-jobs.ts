@@ -22,6 +22,9 @@ const firstAttemptMs = 10;
 /** Transactions share one timeout for this long, because starting a timeout takes 0.1 ms. */
 const sliceMs = 2;
 
+/** After this much work in one request, its other jobs are left for a last attempt. */
+const requestWorkBytesMax = 64 << 20;
+
 const context = createContext({ work: () => {} });
 const callWork = new Script("work()");
 let lua: Lua | undefined;
@@ -47,12 +50,14 @@ function runFirstAttempts(runs: readonly RedisRun[]): void {
   // Skipping further calls of a script that timed out keeps them from delaying the other jobs.
   const slowScripts = new Set<string | undefined>();
   const scriptOf = (run: RedisRun) => run.next?.commands.find(isScript)?.[1];
+  let workBytes = 0;
   for (let at = 0; at < runs.length; ) {
     const isInTime = runWithin(firstAttemptMs, () => {
       const endAt = performance.now() + sliceMs;
       while (at < runs.length && performance.now() < endAt) {
         const run = runs[at]!;
-        if (run.isDone || slowScripts.has(scriptOf(run))) at += 1;
+        const mustWait = workBytes > requestWorkBytesMax || slowScripts.has(scriptOf(run));
+        if (run.isDone || mustWait) workBytes += runs[at++]!.workBytes;
         else run.step();
       }
     });

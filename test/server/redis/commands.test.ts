@@ -1,6 +1,7 @@
 /** Tests what Redis commands do in a cluster, and where they differ from Redis. */
 import { writeFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { needsThread } from "../../../src/core/redis/run.ts";
 import { kvctlInProcess } from "../../cli/run-kvctl.ts";
 import { scrape } from "../metrics/scrape.ts";
 import { error, ok, queued, RedisFixture } from "./redis-fixture.ts";
@@ -223,6 +224,21 @@ describe("limits", () => {
     expect(await a.call("SRANDMEMBER", "repeated", -(2 ** 40))).toEqual(tooLarge);
     expect(await a.call("HMGET", "fields", ...Array(1_000).fill("f"))).toEqual(tooLarge);
   });
+
+  test("MGET of many large values is refused", async () => {
+    const keys = range(40).map((i) => `large${i}`);
+    for (const key of keys) await a.call("SETRANGE", key, 2 ** 20 - 1, "x");
+    expect(await a.call("MGET", ...keys)).toEqual(tooLarge);
+    expect(await a.call("MGET", ...keys.slice(0, 2))).toHaveLength(2);
+  });
+
+  test.each(["hscan k 0 MATCH *a", "zscan k 0", "srandmember k -1000000", "hrandfield k 5"])(
+    "%s runs in a thread, under a time limit",
+    (line) => {
+      const job = { updates: [{ transactions: [{ commands: [line.split(" ")] }] }] };
+      expect(needsThread(job as never)).toBe(true);
+    },
+  );
 
   test("a pattern that takes too long fails", async () => {
     await a.call("SADD", "pattern", half);

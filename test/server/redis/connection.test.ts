@@ -42,7 +42,7 @@ describe("one node", () => {
     expect(await other.call("EXISTS", "bad")).toBe(0);
   });
 
-  test.each(["POST / HTTP/1.1\r\n", "GET / HTTP/1.1\r\nHost: localhost\r\n"])(
+  test.each(["POST / HTTP/1.1\r\n", "GET / HTTP/1.1\r\nHost: localhost\r\n", "Host:a\r\n"])(
     "closes the connection of a web page that sends %j",
     async (head) => {
       const client = await fixture.redis();

@@ -119,6 +119,11 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
         redis.call("multi"); redis.call("eval", "return 1", 0); select(2, pcall(error, {err="E x"}));
         error("boom"); error({err="MINE boom"}); missing; os.time(); io; require("os"); dofile("x"); nil + 1;
         (function() x = 1 end)(); loadstring("return 4")(); coroutine.wrap(function() return redis.call("ping") end)();
+        string.format("%x %X %#x %x|%20x|%-14x|%014x", 1.7e12, 1.7e12, 2^40, -1, 2^33, 2^33, 2^33);
+        string.format("%.15d %+d %016d %u %5s %x", 1.7e12, 2^31, -2^40, 2^33, "s", 255); tonumber("zz", 36);
+        tonumber("18c2f1a2b3c", 16); tonumber("0xffffffff", 16); tonumber(4294967295); tonumber(); tonumber("x");
+        string.sub("hello", 2, 2^53); ("hello"):sub(-2^40); {("ab"):byte(1, 2^32)}; {("a.b"):find(".", -2^40, true)};
+        {big_number="123"}; {verbatim_string={format="txt",string="x"}}; redis.sha1hex(0.1); redis.sha1hex(1e15);
         redis.log(redis.LOG_DEBUG, "x"); redis.replicate_commands(); ; )`;
       const scripts = results.split(";").map((result) => `return ${result.trim()}`);
       await compare(scripts.map((script) => ["EVAL", script, "1", "k", "arg"]));
@@ -138,6 +143,8 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
         MULTI; SET k 2; NOPE; EXEC; MULTI; GET; EXEC; MULTI; LPUSH k a; INCR k; EVALSHA 00 1 k; EXEC; MULTI; EXEC;
         DEL k; WATCH k; SET k 1; DEL k; MULTI; SET k 3; EXEC; WATCH k; UNWATCH; SET k 4; MULTI; GET k; EXEC;
         WATCH k; SET k 4; MULTI; EXEC; MULTI; SELECT 3; SET k three; EXEC; GET k; SELECT 0; GET k; SELECT 16;
+        MULTI; SELECT 99; GET k; EXEC; MULTI; EXEC x; EXEC; COMMAND LIST FILTERBY PATTERN getd*;
+        SCRIPT FLUSH; MULTI; SCRIPT LOAD return_1; EVALSHA ${sha} 1 k; EXEC;
         SELECT -1; SELECT x; SELECT 3; FLUSHDB x; FLUSHDB SYNC; DBSIZE; SELECT 0; DBSIZE; SCAN x; SCAN 0 COUNT 0;
         SCAN 0 MATCH; CLIENT GETNAME; CLIENT SETNAME a_b; CLIENT SETNAME ab; CLIENT GETNAME; CLIENT NOPE; CLIENT;
         CONFIG GET nope; CONFIG GET; AUTH x; AUTH default x; AUTH ada x; HELLO 4; HELLO x; HELLO ${resp} NOPE;

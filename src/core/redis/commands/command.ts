@@ -22,15 +22,19 @@ export interface KeyCommand {
   readonly combine?: "sum" | "array" | "ok";
   /** The `op` label in the request metrics. Default: `get` for a read, and otherwise `put`. */
   readonly op?: "delete" | "increment" | "expire";
+  /** Its pattern or count can make it slow even on a small value, so it runs under a time limit. */
+  readonly mayBeSlow?: boolean;
   /** `args` starts at the third argument, which for most commands is the first after the key. */
   run(key: RedisKey, args: Argv, argv: Argv): Reply;
 }
 
 export type KeyCommands = Readonly<Record<string, KeyCommand>>;
-type Options = Partial<Pick<KeyCommand, "keys" | "combine" | "op">>;
+type Options = Partial<Pick<KeyCommand, "keys" | "combine" | "op" | "mayBeSlow">>;
 
 const oneKey: KeyPositions = { first: 1, last: 1, step: 1 };
 export const allKeys: KeyPositions = { first: 1, last: -1, step: 1 };
+
+export const mayBeSlow: Options = { mayBeSlow: true };
 
 export function read(arity: number, run: KeyCommand["run"], options?: Options): KeyCommand {
   return { arity, access: "read", keys: oneKey, run, ...options };

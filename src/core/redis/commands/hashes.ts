@@ -6,7 +6,7 @@ import { addLongDoubles, parseLongDouble } from "../long-double.ts";
 import { addInt64, parseInt64 } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import { ok, type Reply } from "../reply.ts";
-import { type KeyCommands, read, write } from "./command.ts";
+import { type KeyCommands, mayBeSlow, read, write } from "./command.ts";
 import { lookUp, memberFinder, randomMembers, removeMembers, scanMembers } from "./members.ts";
 
 const withValues = { option: "withvalues", toReply: (value: string): Reply => value };
@@ -20,8 +20,8 @@ export const hashCommands: KeyCommands = {
   hlen: read(2, (key) => key.items("hash").length / 2),
   hexists: read(3, (key, [field]) => Number(fieldValue(key, field!) !== undefined)),
   hstrlen: read(3, (key, [field]) => fieldValue(key, field!)?.length ?? 0),
-  hrandfield: read(-2, (key, args) => randomMembers(key, "hash", args, withValues)),
-  hscan: read(-3, (key, args) => scanMembers(key, "hash", args)),
+  hrandfield: read(-2, (key, args) => randomMembers(key, "hash", args, withValues), mayBeSlow),
+  hscan: read(-3, (key, args) => scanMembers(key, "hash", args), mayBeSlow),
   hset: write(-4, (key, pairs) => setFields(key, pairs)),
   hmset: write(-4, (key, pairs) => {
     setFields(key, pairs, "hmset");

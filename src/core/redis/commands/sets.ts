@@ -5,7 +5,7 @@ import { syntaxError } from "../errors.ts";
 import { parseCount } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import type { Reply } from "../reply.ts";
-import { type KeyCommands, read, write } from "./command.ts";
+import { type KeyCommands, mayBeSlow, read, write } from "./command.ts";
 import {
   memberFinder,
   randomMembers,
@@ -22,8 +22,8 @@ export const setCommands: KeyCommands = {
   smismember: read(-3, (key, members) =>
     members.map(memberFinder(key.items("set"), 1, members.length)).map((at) => Number(at !== -1)),
   ),
-  srandmember: read(-2, (key, args) => randomMembers(key, "set", args)),
-  sscan: read(-3, (key, args) => scanMembers(key, "set", args)),
+  srandmember: read(-2, (key, args) => randomMembers(key, "set", args), mayBeSlow),
+  sscan: read(-3, (key, args) => scanMembers(key, "set", args), mayBeSlow),
   sadd: write(-3, add),
   srem: write(-3, (key, members) => removeMembers(key, "set", members)),
   spop: write(-2, pop),

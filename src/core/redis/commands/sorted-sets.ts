@@ -5,7 +5,14 @@ import { commandError, syntaxError } from "../errors.ts";
 import { formatDouble, parseCount, parseDouble, parseInteger } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import { double, nullArray, type Reply } from "../reply.ts";
-import { type KeyCommand, type KeyCommands, optionName, read, write } from "./command.ts";
+import {
+  type KeyCommand,
+  type KeyCommands,
+  mayBeSlow,
+  optionName,
+  read,
+  write,
+} from "./command.ts";
 import {
   lookUp,
   memberFinder,
@@ -34,9 +41,11 @@ export const sortedSetCommands: KeyCommands = {
   zrevrangebyscore: rangeCommand("score", true),
   zrangebylex: rangeCommand("lex", false),
   zrevrangebylex: rangeCommand("lex", true),
-  zrandmember: read(-2, (key, args) => randomMembers(key, "zset", args, withScores)),
-  zscan: read(-3, (key, args) =>
-    scanMembers(key, "zset", args, (score) => formatDouble(Number(score))),
+  zrandmember: read(-2, (key, args) => randomMembers(key, "zset", args, withScores), mayBeSlow),
+  zscan: read(
+    -3,
+    (key, args) => scanMembers(key, "zset", args, (score) => formatDouble(Number(score))),
+    mayBeSlow,
   ),
   zadd: write(-4, add),
   zincrby: write(4, (key, args) => add(key, ["incr", ...args]), { op: "increment" }),

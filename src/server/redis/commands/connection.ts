@@ -1,6 +1,6 @@
 /** The commands that concern a connection or describe the node. */
 import { dateNow, setTimeout } from "../../../../native-free-engine/base/real-timers.ts";
-import { toBinary, toBytes, utf8 } from "../../../core/base/binary.ts";
+import { utf8 } from "../../../core/base/binary.ts";
 import { releaseVersion } from "../../../core/base/protocol-version.ts";
 import { optionName } from "../../../core/redis/commands/command.ts";
 import { keylessCommands } from "../../../core/redis/commands/table.ts";
@@ -53,7 +53,7 @@ export const connectionCommands: SessionCommands = {
 };
 
 /** Returns the bucket of a database number. */
-export function parseDatabase(text: string): string {
+function parseDatabase(text: string): string {
   const bucket = databaseBuckets[parseInteger(text)];
   if (bucket === undefined) throw commandError("DB index is out of range");
   return bucket;
@@ -120,8 +120,7 @@ async function hello(session: Session, args: Argv): Promise<Reply> {
 function parseName(name: string): string | undefined {
   if (name.length > nameBytesMax || /[^!-~]/.test(name))
     throw commandError("Client names cannot contain spaces, newlines or special characters.");
-  // Copy the text, because a substring keeps the connection's input in memory.
-  return name === "" ? undefined : toBinary(toBytes(name));
+  return name === "" ? undefined : name;
 }
 
 /** Every earlier write is on a majority of its owners, so there is nothing to wait for. */

@@ -7,6 +7,7 @@ import {
 } from "../../../core/redis/commands/command.ts";
 import { keyCommandGroups } from "../../../core/redis/commands/table.ts";
 import { arityError, commandError, quote } from "../../../core/redis/errors.ts";
+import { globMatcher } from "../../../core/redis/glob.ts";
 import { ok, type Reply, status } from "../../../core/redis/reply.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
 import { connectionCommands, noAuthError } from "./connection.ts";
@@ -39,7 +40,7 @@ export const commandGroups: Readonly<Record<string, Readonly<Record<string, Redi
     command: connectionCommand(-1, () => describeAll([])),
     "command|count": connectionCommand(2, () => topLevelNames.length),
     "command|info": connectionCommand(-2, (_, names) => describeAll(names)),
-    "command|list": connectionCommand(2, () => [...commands.keys()]),
+    "command|list": connectionCommand(-2, (_, filter) => listCommands(filter)),
     "command|docs": connectionCommand(-2, () => ({ type: "map", items: [] })),
     "command|getkeys": connectionCommand(-3, (_, given) => {
       const { command, argv } = findCommand(given, true);
@@ -77,6 +78,13 @@ function missingCommandError(name: string, [first = "", second = ""]: Argv, isSu
   if (reason !== undefined) return commandError(`unsupported command '${name}': ${reason}`);
   if (isSubcommand) return commandError(`unknown subcommand ${quote(second)}`);
   return containers.has(name) ? arityError(name) : commandError(`unknown command ${quote(first)}`);
+}
+
+function listCommands(filter: Argv): Reply {
+  const isPattern = filter.length === 3 && /^filterby pattern$/i.test(`${filter[0]} ${filter[1]}`);
+  if (filter.length > 0 && !isPattern)
+    throw commandError("unsupported filter: use FILTERBY PATTERN");
+  return [...commands.keys()].filter(globMatcher(filter[2]?.toLowerCase() ?? "*"));
 }
 
 function describeAll(names: Argv): Reply {
