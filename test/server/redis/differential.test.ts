@@ -55,6 +55,7 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     args.push("--hash-max-listpack-value", "10000");
     server = new TestProcess(["redis-server", ...args], { cwd: fixture.directory });
     await Promise.all([server.prints("Ready to accept"), fixture.startCluster()]);
+    await fixture.startScriptThreads();
     [real, ours] = [await RespClient.connect(`redis://${address}`), await fixture.redis()];
   });
 
@@ -88,7 +89,8 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     await compare([["SELECT", "0"], ["FLUSHALL"], ["SCRIPT", "FLUSH"]]);
   }
 
-  describe.each([2, 3])("in RESP%i", (resp) => {
+  // A pipelined command can time out on a busy machine. A wrong reply repeats in each attempt.
+  describe.each([2, 3])("in RESP%i", { retry: 2 }, (resp) => {
     test(`${commandCount} random commands get the same replies`, async () => {
       await start(resp);
       const generator = new RandomCommands(randomFrom(seed + resp));

@@ -14,7 +14,7 @@ import { RedisFixture } from "./redis-fixture.ts";
 const fixture = new RedisFixture();
 const range = (count: number) => Array.from({ length: count }, (_, i) => i);
 
-beforeAll(() => fixture.startCluster());
+beforeAll(async () => (await fixture.startCluster()).startScriptThreads());
 afterAll(() => fixture.close());
 
 function ioredis(node: number): Redis {

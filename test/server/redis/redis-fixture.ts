@@ -32,6 +32,17 @@ export class RedisFixture extends NodeFixture {
     return this;
   }
 
+  /** On a busy machine, starting a script thread can take much of a command's timeout. */
+  async startScriptThreads(): Promise<void> {
+    for (const index of this.nodes.keys()) {
+      const client = await this.redis(index);
+      await vi.waitFor(
+        async () => expect(await client.call("EVAL", "return 1", 0)).toBe(1),
+        60_000,
+      );
+    }
+  }
+
   urlOf(index: number): string {
     return this.nodes[index % this.nodes.length]!.redisUrl!;
   }

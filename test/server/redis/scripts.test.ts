@@ -10,6 +10,7 @@ const writeFirst = "redis.call('set', KEYS[1], 'written')";
 
 beforeAll(async () => {
   await fixture.startCluster();
+  await fixture.startScriptThreads();
   client = await fixture.redis();
 });
 afterAll(() => fixture.close());
