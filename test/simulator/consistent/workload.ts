@@ -18,6 +18,8 @@ const pauseMsMax = 120;
 const valueGap = 10_000;
 /** GC waits for a restarted node to catch up, which times out after ten minutes. */
 const collectionMsMax = 700_000;
+/** Anti-entropy has copied every record to its other owners by then. */
+const repairMs = 90_000;
 
 export class ConsistentWorkload {
   readonly recorder: Recorder;
@@ -127,9 +129,11 @@ export class ConsistentWorkload {
   /** Waits until tombstone GC has removed every record. Call after `deleteAll`. */
   async awaitCollection(): Promise<string[]> {
     const cluster = this.#cluster;
-    const until = cluster.timeline.now + collectionMsMax;
+    const repairedAt = cluster.timeline.now + repairMs;
+    const until = repairedAt + collectionMsMax;
     const ring = new Ring(cluster.ring, 0);
     for (const name of this.recorder.histories.keys()) {
+      let isDeletedAgain = false;
       const key = keyNamed(name);
       for (const owner of ring.owners(ring.partitionOf(key))) {
         for (;;) {
@@ -137,6 +141,17 @@ export class ConsistentWorkload {
           if (isEmpty(versions)) break;
           if (cluster.timeline.now >= until)
             return [`${name}: node ${owner} keeps ${JSON.stringify(versions)}`];
+          // The delete of a key without any record writes nothing, so a write that timed out on a
+          // minority can take effect after it. The checker verifies the value that this reads.
+          if (
+            !isDeletedAgain &&
+            versions.siblings.length > 0 &&
+            cluster.timeline.now >= repairedAt
+          ) {
+            isDeletedAgain = true;
+            const failures = await this.deleteAll();
+            if (failures.length > 0) return failures;
+          }
           await cluster.run(500);
         }
       }
