@@ -135,17 +135,25 @@ test("a write that a new leader overtakes in a store does not count", async () =
 test("a rolled-back owner does not help a deposed leader", async () => {
   const scenario = await Scenario.start();
   const { cluster } = scenario;
-  const [a, , c] = scenario.owners;
+  const [a, b, c] = scenario.owners;
   cluster.crash(c);
   const image = cluster.imageOf(c);
   await cluster.restart(c);
   await cluster.run(3_000);
   await deposeLeader(scenario);
-  scenario.drop((from, to, { kind }) => kind === "ballot-requests" && from !== c && to !== c);
+  // The newer record would end the deposed leader's term, so the owner syncs with that leader first.
+  const dropEntries = (matches: (from: NodeId, to: NodeId) => boolean) =>
+    scenario.drop((from, to, message) =>
+      message.kind === "ballot-requests"
+        ? from !== c && to !== c
+        : "entries" in message && matches(from, to),
+    );
+  dropEntries((from) => from === b);
   cluster.crash(c);
   cluster.restore(c, image);
   await cluster.restart(c);
-  await cluster.run(3_000);
+  await cluster.run(20_000);
+  dropEntries((_, to) => to === a);
   expect(await cluster.pollUntil(() => cluster.isRebuilt, 30_000)).toBe(true);
   expect(await scenario.call(a, set(30))).toMatchObject({ outcome: "ok" });
   await expectFinalValue(scenario, a, 30);
