@@ -139,7 +139,10 @@ export class RandomCommands {
     if (this.#oneIn(25)) return [this.#expand(severalKeys, key)];
     if (this.#oneIn(12)) {
       const script = this.#oneOf(words["script"]!).replaceAll("_", " ");
-      return [[this.#oneOf(["EVAL", "EVAL", "EVAL_RO"]), script, "1", key, ...exact()]];
+      const argv = exact();
+      // A RESP3 map becomes a Lua table, which has no order.
+      if (argv[0] === "HGETALL" && script.includes("setresp")) return [argv];
+      return [[this.#oneOf(["EVAL", "EVAL", "EVAL_RO"]), script, "1", key, ...argv]];
     }
     if (!this.#oneIn(15)) return [onKey()];
     const watch = this.#oneIn(2) ? [["WATCH", key], ...(this.#oneIn(2) ? [exact()] : [])] : [];

@@ -27,6 +27,7 @@ describe("the checker accepts", () => {
   test.each<[string, Fields[]]>([
     ["sequential calls", [get(), set(10, "a"), get(10, "a"), remove, get(), increment(1)]],
     ["a slow write", [slow(set(20, "b")), set(10, "a"), get(10, "a"), get(20, "b")]],
+    ["a slow delete that does not say what it found", [slow(remove), set(10), get()]],
     ["an unknown write that applies late", [unknown(set(10)), set(20), get(20), get(10, "c")]],
     ["an unknown write that never applies", [unknown(set(10)), get()]],
     ["unknown increments", [unknown(increment()), unknown(increment()), increment(3)]],

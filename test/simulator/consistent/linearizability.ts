@@ -57,8 +57,11 @@ function successors(
     if (call.version !== undefined && call.version !== lowestVersion) continue;
     if (at.followsUnknown && call.kind === "set" && call.condition === undefined) continue;
     const state = step(at.state, call, skewMs);
-    // A call that changes nothing can always go first.
-    if (state === at.state) return [advance(at, index, state)];
+    // A call that changes nothing can always go first. One that does not report whether the key
+    // existed could have changed a later value instead.
+    const mayWriteLater =
+      call.outcome === "ok" && call.kind !== "get" && call.existed === undefined;
+    if (state === at.state && !mayWriteLater) return [advance(at, index, state)];
     if (state !== undefined) next.push(advance(at, index, state));
   }
   const expired = expire(at.state, until);
