@@ -132,7 +132,7 @@ export class RandomCommands {
     const onKey = () => this.#expand(this.#oneIn(6) ? anyType : templates[prefix]!, key);
     const exact = (): string[] => {
       const argv = onKey();
-      return unordered.test(argv[0]!) || sampled.test(argv[0]!) || /time|ttl/i.test(argv[0]!)
+      return unordered.test(argv[0]!) || sampled.test(argv[0]!) || /time|ttl|zscan/i.test(argv[0]!)
         ? exact()
         : argv;
     };
