@@ -150,7 +150,7 @@ export class Update {
   ): Promise<Stored> {
     const ring = this.#deps.ring();
     if (condition !== undefined) requireUpdates(ring, "a conditional write");
-    if (value === undefined && supportsUpdates(ring))
+    if (value === undefined && (condition !== undefined || this.#mayReplaceAtOwner))
       return (await this.#applyAtOwner({ kind: "delete", condition })).stored;
     if (value !== undefined && (condition !== undefined || this.#bucketOrSession.isConsistent))
       return (await this.#applyAtOwner({ kind: "set", value, condition, ...wireExpiryOf(expiry) }))
@@ -193,7 +193,7 @@ export class Update {
     };
     const entry = this.queueEntry();
     return this.#deps.updateQueue.run(entry, async () => {
-      if (supportsUpdates(this.#deps.ring()))
+      if (this.#mayReplaceAtOwner)
         return (await this.#applyAtOwner({ kind: "expire", ttlMs: toWireTtl(ttlMs)! })).count > 0;
       const written = await this.#readThenWrite(rewrite);
       if (written === undefined) return false;
@@ -205,6 +205,12 @@ export class Update {
       );
       return true;
     });
+  }
+
+  /** In an ordinary bucket, the owner's read can miss a write that a session has seen. */
+  get #mayReplaceAtOwner(): boolean {
+    const { supportsReadFirst, isConsistent } = this.#bucketOrSession;
+    return supportsUpdates(this.#deps.ring()) && (supportsReadFirst || isConsistent);
   }
 
   /** Starts again after a contention error, as `#readThenWrite` does. */
