@@ -236,6 +236,20 @@ describe("after tombstone GC, a session", () => {
     }));
 });
 
+test("a session's delete and expire fail if they cannot read the session's write", () =>
+  run({}, async (s) => {
+    const [fresh, stale] = [await s.via([1]), await s.via([3])];
+    s.cluster.network.partition([1, 2], [3]);
+    await s.cluster.run(10_000);
+    const session = fresh.session();
+    await s.settle(session.set("k", "v"));
+    const resumed = stale.session(session.token);
+    const options = { r: 1, w: 1 };
+    const refusal = { code: "SESSION_NOT_SATISFIED" };
+    await expect(s.settle(resumed.delete("k", options))).rejects.toMatchObject(refusal);
+    await expect(s.settle(resumed.expire("k", 1_000, options))).rejects.toMatchObject(refusal);
+  }));
+
 test("no call fails while the nodes restart in turn", () =>
   run({}, async (s) => {
     const bucket = (await s.network.connect()).bucket("plain", utf8);
