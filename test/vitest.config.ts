@@ -20,7 +20,7 @@ const isolated = [
   "test/server/storage/checkpoint-files.test.ts",
   // These replace the clock. A timer that outlives its client or engine would call the replacement.
   "test/simulator/**/{determinism-guard,real-client,shrink,sim}.test.ts",
-  "test/client/{calls,hedging}.test.ts",
+  "test/client/{calls,credentials,hedging}.test.ts",
   // Changes the date and redirects every outgoing connection.
   "test/compat/fixtures.test.ts",
   "test/**/{adversary-f*,fairness,level-process,lock,threads}.test.ts",
