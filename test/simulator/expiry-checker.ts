@@ -17,7 +17,7 @@ export class ExpiryChecker {
     this.#cluster = cluster;
   }
 
-  /** Writes a new key through `node`, whose clock must be right. */
+  /** Writes a new key through `node`. Its clock must be right. */
   async write(node: NodeId, ttlMs: number): Promise<void> {
     const key = `key ${this.#expiries.size}`;
     const result = await put(this.#cluster, node, key, "value", { ttlMs });

@@ -1,4 +1,4 @@
-/** Tests the repair of a directory whose actor table lost an entry in a salvage. */
+/** Tests the repair of a directory after a salvage lost an actor table entry. */
 import { expect, onTestFinished, test } from "vitest";
 import { encodeRing } from "../../src/core/protocol/ring.ts";
 import { contextOf, merge } from "../../src/core/versions/versions.ts";

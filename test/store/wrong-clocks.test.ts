@@ -22,7 +22,7 @@ async function openAt(time: number) {
   onTestFinished(() => closeStore(opened));
   const { store } = opened;
   let nonce = 0;
-  /** Overwrites the key as a client whose clock reads `at`. */
+  /** Overwrites the key with `at` as the time on the client clock. */
   const overwrite = async (at: number): Promise<Versions> => {
     const context = contextOf(await readVersions(store, cart));
     const operation = { at, nonce: ++nonce, retried: false };

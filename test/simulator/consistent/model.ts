@@ -9,7 +9,7 @@ export interface Call {
   /** For an increment, the initial TTL. 0 or undefined means no expiry. */
   readonly ttlMs?: number | undefined;
   readonly condition?: "absent" | "present" | { readonly version: string } | undefined;
-  /** Sent as a Redis command or script, whose reply has no version. */
+  /** Sent as a Redis command or script. Its reply has no version. */
   readonly isRedis?: boolean | undefined;
   readonly start: number;
   readonly end: number;
