@@ -72,7 +72,7 @@ spec:
               app: everwrite
       containers:
         - name: everwrite
-          image: everwrite:0.3.0
+          image: everwrite:0.4.0
           env:
             - name: POD
               valueFrom:

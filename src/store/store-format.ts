@@ -17,7 +17,7 @@ const magic = "everwrite-store";
 /** The store version written under cluster protocol 1. Release 0.1.0 can read this version. */
 const versionMin = 2;
 /** Each cluster protocol has its own store version, because it changes the ring's encoding. */
-const versionMax = 4;
+const versionMax = 5;
 /** The store version of cluster protocol 3, in which every member reads engine format 2. */
 const blobFilesVersion = 4;
 /** The first store version that only releases with a key index can open. */
@@ -109,7 +109,7 @@ export async function saveRing(
 }
 
 function storeVersionOf(ring: Uint8Array): number {
-  const storeVersionByProtocol = [versionMin, 3, 4];
+  const storeVersionByProtocol = [versionMin, 3, 4, 5];
   return storeVersionByProtocol[savedRingVersion(ring) - 1] ?? versionMax;
 }
 

@@ -1,10 +1,10 @@
 /** The release and protocol versions of this build. */
 
 /** Equals `version` in package.json; a test checks it. */
-export const releaseVersion = "0.3.0";
+export const releaseVersion = "0.4.0";
 
 /** The newest protocol version. Every version from 1 up to this one is supported. */
-export const protocolVersionMax = 3;
+export const protocolVersionMax = 4;
 
 /** The release and protocol versions assumed for a node that reports neither. */
 export const firstRelease = { version: "0.1.0", protocol: 1 } as const;
