@@ -247,7 +247,10 @@ describe("names and comments", () => {
     const bad = sources
       .map(({ path }) => path)
       .filter((path) => {
-        const stem = basename(path).replace(/(\.test|\.config)?\.(tsx?|mjs)$/, "");
+        const stem = basename(path).replace(
+          /((\.system|\.isolated)?\.test|\.config)?\.(tsx?|mjs)$/,
+          "",
+        );
         return !/^[a-z0-9]+(-[a-z0-9]+)*$/.test(stem) || banned.test(stem);
       });
     expect(bad).toEqual([]);

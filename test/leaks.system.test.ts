@@ -12,18 +12,18 @@ const directory = process.env["LEAK_INTO"];
 
 if (directory === undefined) {
   test("a file fails if it leaves an engine, a node or a process open", () => {
-    const args = ["run", "--config", "test/vitest.config.ts", "test/leaks.test.ts"];
+    const args = ["run", "--config", "test/vitest.config.ts", "test/leaks.system.test.ts"];
     const env = { ...process.env, LEAK_INTO: scratch(), NO_COLOR: "1" };
     const vitest = ["node_modules/vitest/vitest.mjs", ...args];
     const run = spawnSync(process.execPath, vitest, { cwd: root, env, encoding: "utf8" });
-    expect(run.stderr).toMatch(/FAIL .*test\/leaks\.test\.ts/);
+    expect(run.stderr).toMatch(/FAIL .*test\/leaks\.system\.test\.ts/);
     expect(run.stderr.match(/^Error: leak: .*?(?=;)/gm)).toEqual([
       "Error: leak: the engine or node in /db is still open",
       `Error: leak: the engine or node in ${env.LEAK_INTO}/engine is still open`,
       `Error: leak: the engine or node in ${env.LEAK_INTO}/node is still open`,
       "Error: leak: a child process is still running",
     ]);
-    expect(run.stderr.match(/❯ test\/leaks\.test\.ts:\d+/g)).toHaveLength(4);
+    expect(run.stderr.match(/❯ test\/leaks\.system\.test\.ts:\d+/g)).toHaveLength(4);
     expect(run.status).toBe(1);
   });
 } else {

@@ -7,24 +7,13 @@ import { fileURLToPath } from "node:url";
 import { defineConfig, type Plugin } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
+/** Test files that spawn programs. Each runs in its own process. */
+const system = ["test/**/*.system.test.ts"];
 /**
- * Test files that need their own process, because they measure or change process-wide state, or
- * mock modules. All other files share worker processes, which compile the sources only once.
+ * Test files that need their own process, because they fake time, mock modules or measure the
+ * process. The remaining files share worker processes, which load the sources only once.
  */
-const isolated = [
-  "test/package.test.ts",
-  "test/{bench,crash,fuzz,mutants}/**/*.test.ts",
-  "test/nemesis/nemesis.test.ts",
-  "test/cli/versions.test.ts",
-  "test/**/{bootstrap-option,commit,data-directory,disk-faults,hash,mixed-versions}.test.ts",
-  "test/server/storage/checkpoint-files.test.ts",
-  // These replace the clock. A timer that outlives its client or engine would call the replacement.
-  "test/simulator/**/{determinism-guard,real-client,shrink,sim}.test.ts",
-  "test/client/{calls,credentials,hedging}.test.ts",
-  // Changes the date and redirects every outgoing connection.
-  "test/compat/fixtures.test.ts",
-  "test/**/{adversary-f*,fairness,level-process,lock,threads}.test.ts",
-];
+const isolated = ["test/**/*.isolated.test.ts", "test/simulator/sim.test.ts"];
 
 /**
  * Matches test files that wait for real clusters or child processes. They start early, so that
@@ -97,20 +86,24 @@ export default defineConfig({
     testTimeout: 300_000,
     hookTimeout: 300_000,
     dangerouslyIgnoreUnhandledErrors: false,
-    // Compiles each source file once for both projects and for later runs.
+    // Compiles each source file once for all projects and for later runs.
     experimental: { fsModuleCache: true },
     sequence: { sequencer: SlowFirst },
     projects: [
       {
         extends: true,
-        test: { name: "alone", include: isolated, ...rootWorkerLimit },
+        test: { name: "system", include: system, ...rootWorkerLimit },
+      },
+      {
+        extends: true,
+        test: { name: "isolated", include: isolated, ...rootWorkerLimit },
       },
       {
         extends: true,
         test: {
           name: "shared",
           include: ["test/**/*.test.ts"],
-          exclude: isolated,
+          exclude: [...system, ...isolated],
           isolate: false,
           ...rootWorkerLimit,
         },

@@ -10,7 +10,7 @@
  *   Their code is the same in both runs, so their change reflects machine speed.
  * - The change is at least 3 %.
  *
- * In a simulation with 40 workloads and unchanged code (test/bench/bench.test.ts), 95 % of report
+ * In a simulation with 40 workloads and unchanged code (test/bench/bench.system.test.ts), 95 % of report
  * comparisons have no false positive. The range test alone would average four false positives.
  */
 import { medianAndRange } from "../lib/measurement.ts";

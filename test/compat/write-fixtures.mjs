@@ -1,6 +1,6 @@
 /**
  * `node test/compat/write-fixtures.mjs VERSION` writes fixtures/VERSION by running that release.
- * It never replaces existing fixtures. fixtures.test.ts has its own copy of the expected data.
+ * It never replaces existing fixtures. The test has its own copy of the expected data.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";

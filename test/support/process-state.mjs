@@ -1,6 +1,6 @@
 /**
  * Scenarios that change process-wide state, run against the built package in an empty directory:
- * `node process-state.mjs SCENARIO [ARGUMENT]`. See test/process-state.test.ts.
+ * `node process-state.mjs SCENARIO [ARGUMENT]`. See test/process-state.system.test.ts.
  */
 
 import assert from "node:assert/strict";

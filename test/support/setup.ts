@@ -12,7 +12,8 @@ aroundAll(async (runFile) => {
 
 // Node 20 parses the certificates in NODE_EXTRA_CA_CERTS whenever a process starts, which is slow.
 // Clear the variable, except for tests that run npm.
-const runsNpm = /\/(package|mixed-versions|lock)\.test\.ts$/.test(expect.getState().testPath ?? "");
+const testPath = expect.getState().testPath ?? "";
+const runsNpm = /\/(package|mixed-versions|lock)\.system\.test\.ts$/.test(testPath);
 if (!runsNpm) process.env["NODE_EXTRA_CA_CERTS"] = "";
 
 // Tests of file permissions need a known umask. An earlier file in a shared worker may change it.

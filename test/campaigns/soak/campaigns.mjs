@@ -104,11 +104,11 @@ export const campaigns = [
     limitMs: 15 * minute,
     first: 1000,
     task: (seed) => ({
-      command: [...unit, "test/engine/kill.test.ts"],
+      command: [...unit, "test/engine/kill.system.test.ts"],
       environment: { KILLS: "100", SEED: String(seed) },
       units: 100,
       next: seed + 1,
-      repeat: `KILLS=100 SEED=${seed} npm run unit -- test/engine/kill.test.ts`,
+      repeat: `KILLS=100 SEED=${seed} npm run unit -- test/engine/kill.system.test.ts`,
     }),
     count: (_output, code) => (code === 0 ? 100 : 0),
   },

@@ -1,4 +1,4 @@
-/** Tests the isolation and the limits of Lua scripts. differential.test.ts tests their results. */
+/** Tests the isolation and the limits of Lua scripts. The comparison with Redis tests results. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { ScriptCache } from "../../../src/server/redis/script-cache.ts";
 import { error, RedisFixture } from "./redis-fixture.ts";
