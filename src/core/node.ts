@@ -207,6 +207,7 @@ export class Node implements EffectSink {
       probes,
       replicaState,
       isRollbackChecked,
+      isRingOutdated: () => this.#epochs.isRingOutdated,
       isWatermarkInstalled: (partition) => watermarks.isInstalled(partition),
       onGcRoundMismatch: (now, peer, partition, round) =>
         watermarks.reconcile(now, peer, { partition, round }),

@@ -76,17 +76,20 @@ export class RecordStore {
     this.#queue.add(task);
   }
 
-  /** Stores `versions`, or deletes the record if they are empty. Call only from `KeyTask.run`. */
-  write(state: KeyState, cached: CachedRecord, versions: Versions): void {
+  /**
+   * Stores `versions`, or deletes the record if they are empty. Call only from `KeyTask.run`. A read
+   * waits for a leader's restamp, so `isRestamp` allows the write on a full disk.
+   */
+  write(state: KeyState, cached: CachedRecord, versions: Versions, isRestamp = false): void {
     const { key } = state;
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
-    const freesSpace = isTombstone(versions) || record.length < cached.bytes;
+    const usesReserve = isRestamp || isTombstone(versions) || record.length < cached.bytes;
     const engineKey = encodeRecordKey(key, cached.target);
     const indexKey = this.#changesIndex(key, cached, isRemoval) ? encodeIndexKey(key) : undefined;
     const commit = isRemoval
       ? this.#delete(engineKey, indexKey)
-      : this.#put(engineKey, record, indexKey, writeOptionsFor(versions, freesSpace));
+      : this.#put(engineKey, record, indexKey, writeOptionsFor(versions, usesReserve));
     if (indexKey !== undefined) cached.indexWrite = commit;
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(key, cached, { versions, digest, bytes: record.length });
@@ -192,7 +195,7 @@ export class RecordStore {
 const noBytes = new Uint8Array(0);
 
 /** A consistent key is synced whatever the node's durability, because a majority must keep it. */
-function writeOptionsFor(versions: Versions, freesSpace: boolean): WriteOptions | undefined {
-  if (stampOf(versions) !== undefined) return { sync: true, useReservedSpace: freesSpace };
-  return freesSpace ? reservedSpaceOptions : undefined;
+function writeOptionsFor(versions: Versions, usesReserve: boolean): WriteOptions | undefined {
+  if (stampOf(versions) !== undefined) return { sync: true, useReservedSpace: usesReserve };
+  return usesReserve ? reservedSpaceOptions : undefined;
 }

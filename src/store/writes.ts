@@ -12,7 +12,7 @@ import type {
   StoreOutcome,
   StoreWorkOf,
 } from "../core/events.ts";
-import { type Ballot, highestBallotIn } from "../core/versions/ballots.ts";
+import { type Ballot, highestBallotIn, isRestamped } from "../core/versions/ballots.ts";
 import { digestOf, isSameHash } from "../core/versions/digest.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
 import {
@@ -128,7 +128,8 @@ export class StoreWriter {
             return;
           }
           accepted = this.#dropStaleVersions(state, versions, round);
-          if (this.#mergeRecord(state, selfTarget, accepted, lwwBuckets)) changed += 1;
+          const isRestamp = ballot !== undefined && isRestamped(versions);
+          if (this.#mergeRecord(state, selfTarget, accepted, lwwBuckets, isRestamp)) changed += 1;
           whenDurable(state, selfOnly, settle);
         },
         fail: settle,
@@ -292,6 +293,7 @@ export class StoreWriter {
     target: NodeId,
     versions: Versions,
     lwwBuckets: MergeRules["lwwBuckets"],
+    isRestamp = false,
   ): boolean {
     const cached = state.recordFor(target);
     let merged = lwwBuckets?.has(state.key.bucket)
@@ -305,7 +307,7 @@ export class StoreWriter {
       merged = this.#pruneVector(state.key, merged);
     }
     if (isNoOpMerge(cached.versions, merged)) return false;
-    this.#deps.records.write(state, cached, merged);
+    this.#deps.records.write(state, cached, merged, isRestamp);
     return true;
   }
 

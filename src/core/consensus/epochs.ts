@@ -47,6 +47,7 @@ export class Epochs {
   readonly #proposer: Proposer;
   /** The newest ring that is being written to disk. */
   #ringBeingSaved: RingState | undefined;
+  #hasSaveFailed = false;
   readonly #ringSentAt = new Map<NodeId, Millis>();
   readonly #ringRequestedAt = new Map<NodeId, Millis>();
 
@@ -193,6 +194,11 @@ export class Epochs {
   }
 
   /** Saves the ring before installing it, so that a crash cannot revert to an older epoch. */
+  /** True if the node knows a newer ring, but could not save and install it. */
+  get isRingOutdated(): boolean {
+    return this.#hasSaveFailed;
+  }
+
   #saveAndInstallRing(
     state: RingState,
     origin: "decided" | "learnt",
@@ -207,6 +213,7 @@ export class Epochs {
     const bytes = encodeRing(state);
     this.#deps.effects.store({ kind: "save-meta", name: "ring", bytes }, (outcome, later) => {
       if (this.#ringBeingSaved === state) this.#ringBeingSaved = undefined;
+      this.#hasSaveFailed = outcome.kind === "failed";
       if (outcome.kind === "failed") {
         this.#deps.effects.notice({ kind: "refused", what: "ring", why: outcome.message });
         this.#proposer.onSaveFailed(later);

@@ -3,6 +3,7 @@
  * saves a higher one before it replies. A leader that has lost its majority can therefore neither
  * write nor confirm a read.
  */
+import { setBounded } from "../base/bounded-map.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
@@ -26,11 +27,14 @@ export type ReplySink = (now: Millis, replies: readonly BallotReply[]) => void;
 type RequestOf<K> = Extract<BallotRequest, { kind: K }>;
 
 const noTargets: readonly NodeId[] = [];
+const refusedWritesMax = 4_096;
 
 export class Acceptor {
   readonly #deps: AcceptorDeps;
   #pendingStoreOps = 0;
   #isDraining = false;
+  /** The leader may report these as not applied, so a duplicate must not be stored once there is space. */
+  readonly #refusedWrites = new Map<string, true>();
 
   constructor(deps: AcceptorDeps) {
     this.#deps = deps;
@@ -61,6 +65,8 @@ export class Acceptor {
       else if (request.kind === "promise" || this.#isFenced(request))
         replies.push(this.#checkedReply(request));
       else if (request.kind === "read") reads.push(request);
+      else if (this.#refusedWrites.size > 0 && this.#refusedWrites.has(writeIdOf(request)))
+        replies.push(this.#failure(request, "DISK_FULL"));
       else writes.push(request);
     }
     if (unsaved.length > 0) {
@@ -120,6 +126,8 @@ export class Acceptor {
       const replies = requests.map((request) => this.#checkedReply(request));
       for (const { index, reason } of outcome.rejected) {
         if (reason.kind === "fenced") continue;
+        if (reason.kind === "failed" && reason.code === "DISK_FULL")
+          setBounded(this.#refusedWrites, writeIdOf(requests[index]!), true, refusedWritesMax);
         replies[index] = this.#failure(
           requests[index]!,
           reason.kind === "failed" ? reason.code : reason.kind,
@@ -149,6 +157,10 @@ export class Acceptor {
     const isComplete = this.#deps.isComplete(partition);
     return { id, status, isComplete, promised, round: 0, versions: undefined, failure: undefined };
   }
+}
+
+function writeIdOf({ ballot, id }: BallotRequest): string {
+  return `${ballot} ${id}`;
 }
 
 type MutableReply = { -readonly [K in keyof BallotReply]: BallotReply[K] };

@@ -20,11 +20,18 @@ import {
   latestDeadlineOf,
 } from "../requests/key-queues.ts";
 import { findBucket } from "../ring/buckets.ts";
-import { majorityOf } from "../ring/consistent-buckets.ts";
+import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { highestBallotIn, stampOf } from "../versions/ballots.ts";
 import { digestOf } from "../versions/digest.ts";
 import { merge, type Versions } from "../versions/versions.ts";
 import type { Elections, Term } from "./elections.ts";
+import {
+  isRefusedByAll,
+  isShortOfSpace,
+  mayBeRefusedByAll,
+  restampFailureOf,
+  writeFailureOf,
+} from "./failed-writes.ts";
 import type { Promises } from "./promises.ts";
 import {
   applyBatch,
@@ -42,6 +49,8 @@ export interface LeaderDeps extends NodeContext {
   readonly elections: Elections;
   readonly promises: Promises;
   isComplete(partition: Partition): boolean;
+  /** True if this node could not save a newer ring, as on a disk without any space. */
+  isRingOutdated(): boolean;
   /** Makes this node and the peer agree on the partition's tombstone GC round. */
   onGcRoundMismatch(now: Millis, peer: NodeId, partition: Partition, round: number): void;
   /** Requests a call of `startBatches` at the end of this event-loop turn. */
@@ -61,6 +70,7 @@ type Stored = Extract<StoreOutcome, { kind: "versions" }>;
 
 const noTargets: readonly NodeId[] = [];
 const copyDeadlineMs = 10_000;
+const staleKeysMax = 256;
 
 export class Leader {
   readonly #deps: LeaderDeps;
@@ -68,6 +78,8 @@ export class Leader {
   #ready: KeyQueue[] = [];
   /** Queues that wait for an election or a retry. */
   #parked: KeyQueue[] = [];
+  /** The keys whose latest write in the term is missing from the local store. */
+  readonly #staleKeys = new WeakMap<Term, Set<string>>();
 
   constructor(deps: LeaderDeps) {
     this.#deps = deps;
@@ -97,7 +109,7 @@ export class Leader {
           this.#deps.promises.raise(batch.partition, highestBallotIn(stored.watermark));
         if (stored.kind === "failed") this.#fail(later, batch, failed(stored.code, stored.message));
         else if (stored.kind !== "versions" || !this.#isLeading(batch)) this.#retry(batch);
-        else if (!isSettled(stored.versions, batch.term.ballot))
+        else if (!this.#isUpToDate(batch, stored.versions))
           this.#readMajority(later, batch, stored);
         else {
           const applied = this.#apply(later, batch, stored);
@@ -114,10 +126,13 @@ export class Leader {
     if (this.#queues.release(queue)) return undefined;
     const { elections } = this.#deps;
     const partition = this.#deps.ring().partitionOf(queue.key);
-    const refusal = this.#refusalFor(partition);
+    // A restamp would supersede the ordinary writes that followed the drop.
+    const isDropped = !consistentBucketsOf(this.#deps.ring().state).has(queue.key.bucket);
+    const refusal = isDropped ? bucketDropped(queue.key.bucket) : this.#refusalFor(partition);
     const term = elections.termOf(partition);
     if (refusal !== undefined) this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, refusal);
     else if (term !== undefined) return { queue, partition, term, tasks: takeTasks(queue) };
+    else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
       elections.campaign(now, partition);
       this.#parked.push(queue);
@@ -125,11 +140,24 @@ export class Leader {
     return undefined;
   }
 
+  /** A node that cannot save a promise cannot win an election, and would only depose the leader. */
+  #retrySave(queue: KeyQueue): void {
+    const { promises } = this.#deps;
+    promises.save((now) => {
+      const failure = promises.saveFailure;
+      if (failure === undefined) this.#schedule(queue);
+      else this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, failure);
+    });
+  }
+
   #refusalFor(partition: Partition): Failed | undefined {
     const { self, liveness, isComplete } = this.#deps;
     const ring = this.#deps.ring();
     if (!ring.owners(partition).includes(self) || !isComplete(partition))
       return failed("NOT_READY", `node ${self} has no complete replica of the key; retry`);
+    // The other owners' replies would come from a newer epoch, and not count.
+    if (this.#deps.isRingOutdated() && ring.localOwners(partition).length > 1)
+      return failed("NOT_READY", `node ${self} cannot save the latest ring; check its disk`);
     if (hasJointMajority(ring, partition, (node) => liveness.isLive(node))) return undefined;
     const down = ring.replicas(partition).filter((node) => !liveness.isLive(node));
     const problem = "a consistent bucket needs a majority of the key's owners";
@@ -175,8 +203,7 @@ export class Leader {
       },
       onEnd: (at, round, isMet) => {
         if (round.isFenced) term.isEnded = true;
-        if (!isMet || isBehind || !this.#isLeading(batch))
-          return this.#retryOrFail(at, batch, round);
+        if (!isMet || isBehind || !this.#isLeading(batch)) return this.#retry(batch);
         let { versions } = local;
         for (const { reply } of round.votes)
           if (reply?.status === "ok" && reply.isComplete && reply.versions)
@@ -247,7 +274,7 @@ export class Leader {
     versions: Versions,
     gcRound: number,
   ): void {
-    const { rounds, elections, ring, self } = this.#deps;
+    const { rounds, elections, ring, self, liveness } = this.#deps;
     const { partition, term, queue, tasks } = batch;
     for (const [index, task] of tasks.entries()) task.mayBeApplied = outcome.hasChanged[index]!;
     elections.onWriteStarted(partition);
@@ -262,22 +289,19 @@ export class Leader {
         round: gcRound,
       },
       deadlineAt: latestDeadlineOf(tasks),
-      // The next batch reads the local record, so wait for the local write too.
-      isDone: (_, round) => round.voteOf(self)?.reply !== undefined && round.hasMajority(ring()),
+      isDone: (at, round) => {
+        if (mayBeRefusedByAll(at, round, (node) => liveness.isLive(node))) return undefined;
+        // The next batch reads the local record, so wait for the local write too.
+        return round.voteOf(self)?.reply !== undefined && round.hasMajority(ring());
+      },
       onEnd: (at, round, isMet) => {
-        // The local record may now be stale, or on a minority, although it has this term's ballot.
-        if (!isMet || round.isFenced || round.voteOf(self)?.reply?.status !== "ok")
-          term.isEnded = true;
+        // The record may now be on a minority, although it has this term's ballot.
+        if (round.isFenced || (!isMet && !isRefusedByAll(round))) term.isEnded = true;
         if (isMet) {
+          this.#trackLocalWrite(batch, round.voteOf(self)?.reply?.status === "ok");
           this.#copyToOtherDataCentres(batch, versions, gcRound);
           this.#succeed(at, batch, outcome);
-        } else {
-          const problem = "the write did not reach a majority of the key's owners";
-          const message = `${problem}${describeFailures(round)}; it may still be applied`;
-          const failure = failed("WRITE_TIMEOUT", message, { applied: "maybe" });
-          for (const task of tasks) if (task.mayBeApplied) task.finish(at, failure);
-          this.#retryOrFail(at, batch, round);
-        }
+        } else this.#onWriteFailed(at, batch, round);
         elections.onWriteEnded(at, partition);
       },
     });
@@ -328,12 +352,37 @@ export class Leader {
     if (!this.#queues.release(queue)) this.#schedule(queue);
   }
 
-  /** Retries the tasks that were not applied, unless an owner's error would only recur. */
-  #retryOrFail(now: Millis, batch: Batch, round: Round): void {
-    const isFull = round.votes.some(({ reply }) => reply?.failure === "DISK_FULL");
-    const problem = `the leader cannot bring a majority of the key's owners up to date${describeFailures(round)}`;
-    if (isFull) this.#fail(now, batch, failed("DISK_FULL", `${problem}; free up space`));
-    else this.#retry(batch);
+  /** Fails the tasks that needed the write, and retries the others. */
+  #onWriteFailed(now: Millis, batch: Batch, round: Round): void {
+    const changed = batch.tasks.filter(({ mayBeApplied }) => mayBeApplied);
+    if (changed.length === 0 && isShortOfSpace(round)) {
+      this.#fail(now, batch, restampFailureOf(round));
+      return;
+    }
+    const failure = writeFailureOf(round);
+    // A delete may fit in the reserved space without the writes that followed it.
+    const isRetried = (task: KeyTask): boolean =>
+      failure.applied === "no" && isDelete(task) && task !== changed.at(-1);
+    const failing = new Set(changed.filter((task) => !isRetried(task)));
+    batch.tasks = batch.tasks.filter((task) => !failing.has(task));
+    for (const task of batch.tasks) task.mayBeApplied = false;
+    for (const task of failing) task.finish(now, failure);
+    this.#retry(batch);
+  }
+
+  /**
+   * Records whether the local store took a write that a majority has, so that a leader with a full disk
+   * keeps its term.
+   */
+  #trackLocalWrite({ term, queue }: Batch, isStored: boolean): void {
+    const known = this.#staleKeys.get(term);
+    if (isStored) known?.delete(queue.name);
+    else if (known === undefined) this.#staleKeys.set(term, new Set([queue.name]));
+    else if (known.add(queue.name).size > staleKeysMax) term.isEnded = true;
+  }
+
+  #isUpToDate({ term, queue }: Batch, local: Versions): boolean {
+    return isSettled(local, term.ballot) && !this.#staleKeys.get(term)?.has(queue.name);
   }
 
   #retry({ queue, tasks }: Batch): void {
@@ -358,10 +407,12 @@ function takeTasks({ tasks }: KeyQueue): KeyTask[] {
   return tasks.splice(0, end === -1 ? tasks.length : end);
 }
 
-function describeFailures({ votes }: Round): string {
-  const failures = votes.flatMap(({ node, reply }) => {
-    const failure = reply?.status === "fenced" ? "has a newer leader" : reply?.failure;
-    return failure === undefined ? [] : [`node ${node}: ${failure}`];
-  });
-  return failures.length === 0 ? "" : ` (${failures.join(", ")})`;
+function isDelete({ command }: KeyTask): boolean {
+  return command.kind === "update" && command.update.kind === "delete";
+}
+
+/** The delay returns the error to the client, whose next attempt is routed by the new kind. */
+function bucketDropped(bucket: string): Failed {
+  const message = `bucket ${JSON.stringify(bucket)} was dropped while the request waited; retry`;
+  return failed("NOT_READY", message, { retryAfterMs: 1 });
 }

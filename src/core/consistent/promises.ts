@@ -1,14 +1,14 @@
 /** The highest ballot that this node has promised for each partition, and its metadata record. */
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, Partition } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
 import { tryDecode } from "../protocol/reader.ts";
 import { encodeVersioned } from "../protocol/writer.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import { type Ballot, ballotAfterEpochs, highestBallot, noBallot } from "../versions/ballots.ts";
+import { type Ballot, ballotAfterRestore, highestBallot, noBallot } from "../versions/ballots.ts";
 
 export const promisesRecordName = "ballots";
 const recordVersion = 1;
-const epochsSkippedByRestore = 1 << 12;
 
 export class Promises {
   readonly #deps: NodeContext;
@@ -17,6 +17,7 @@ export class Promises {
   #saved: readonly Ballot[] = [];
   #waiters: ((now: Millis, isSaved: boolean) => void)[] = [];
   #isSaving = false;
+  #saveFailure: Failed | undefined;
 
   constructor(deps: NodeContext) {
     this.#deps = deps;
@@ -35,6 +36,11 @@ export class Promises {
 
   get isLoaded(): boolean {
     return this.#promised !== undefined;
+  }
+
+  /** The error of the latest save, if it failed. */
+  get saveFailure(): Failed | undefined {
+    return this.#saveFailure;
   }
 
   of(partition: Partition): Ballot {
@@ -64,6 +70,8 @@ export class Promises {
       (outcome, now) => {
         const isSaved = outcome.kind === "durable";
         if (isSaved) this.#saved = promised;
+        this.#saveFailure =
+          outcome.kind === "failed" ? failed(outcome.code, outcome.message) : undefined;
         for (const done of waiters) done(now, isSaved);
         this.#isSaving = false;
         if (this.#waiters.length > 0) this.#startSave();
@@ -76,9 +84,13 @@ export class Promises {
  * Returns the record for a node that is restored from a checkpoint. The nodes' checkpoints are not
  * simultaneous, so one may hold writes of a ballot that a majority has not seen and would use again.
  */
-export function promisesAfterRestore(saved: Uint8Array | undefined, ring: RingState): Uint8Array {
+export function promisesAfterRestore(
+  saved: Uint8Array | undefined,
+  ring: RingState,
+  wallTime: Millis,
+): Uint8Array {
   const highest = highestBallot((saved && decodePromises(saved)) ?? []);
-  const ballot = ballotAfterEpochs(highest, ring.epoch, epochsSkippedByRestore);
+  const ballot = ballotAfterRestore(highest, ring.epoch, wallTime);
   return encodePromises(ring.owners.map(() => ballot));
 }
 

@@ -10,7 +10,6 @@ import { addToDecimal } from "../updates/counter.ts";
 import type { RedisUpdate } from "../updates/redis-update.ts";
 import { absentKey, applyUpdate, type KeyState, type UpdateContext } from "../updates/update.ts";
 import { type Ballot, formatVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
-import { oldestFirst } from "../versions/last-write-wins.ts";
 import {
   type CausalContext,
   contextOf,
@@ -58,11 +57,11 @@ export function redisUpdateOf(command: OwnerCommand): RedisUpdate | undefined {
 export function redisJobOf(
   stored: Versions,
   commands: readonly OwnerCommand[],
-  { term, wallTime, bucketTtlMs }: BatchOptions,
+  { wallTime, bucketTtlMs }: BatchOptions,
   seed: number,
 ): RedisJob {
   const now = Math.floor(wallTime);
-  const found = storedValueOf(stored, term);
+  const found = storedValueOf(stored);
   const hasExpired = found !== undefined && isExpired(found, now);
   const current = hasExpired ? undefined : found;
   const updates = commands.map((command) => {
@@ -91,7 +90,7 @@ export function applyBatch(
 ): BatchOutcome {
   const { term, leader, acks } = options;
   const time = Math.floor(options.wallTime);
-  const found = storedValueOf(stored, term);
+  const found = storedValueOf(stored);
   const hasExpired = found !== undefined && isExpired(found, time);
   let current = hasExpired ? undefined : found;
   let lastWrite: Dot | undefined;
@@ -156,15 +155,12 @@ function revisionOf(dot: Dot | undefined): string {
 }
 
 /**
- * An ordinary write can arrive after the bucket was created, from a node that was unreachable. It
- * counts as the key's first value, unless a leader has written the key.
+ * Ignores ordinary values. They come from a node that was unreachable when the bucket was created, and
+ * may have been deleted by a drop whose tombstone has not reached this majority.
  */
-function storedValueOf(stored: Versions, term: BatchOptions["term"]): Sibling | undefined {
-  const last = stored.siblings.at(-1);
-  if (last === undefined || isBallot(last.dot.actor)) return last;
-  if (stampOf(stored) !== undefined) return undefined;
-  const { time, expiresAt, value } = oldestFirst(stored.siblings).at(-1)!;
-  return { dot: term.nextDot(), operation: undefined, time, expiresAt, value };
+function storedValueOf({ siblings }: Versions): Sibling | undefined {
+  const last = siblings.at(-1);
+  return last !== undefined && isBallot(last.dot.actor) ? last : undefined;
 }
 
 function recordOf(

@@ -16,6 +16,7 @@ import { hasJointMajority, Round, type RoundSpec, type Vote } from "./round.ts";
 export interface RoundsDeps extends NodeContext {
   readonly probes: OwnerProbes;
   readonly acceptor: Pick<Acceptor, "serve">;
+  isRingOutdated(): boolean;
 }
 
 /** Resend delays for an owner that is not ready, and for one that has not replied. */
@@ -90,7 +91,10 @@ export class Rounds {
     const ring = this.#deps.ring();
     const isMet = spec.isDone === undefined ? round.hasMajority(ring) : spec.isDone(now, round);
     const mayAccept = (node: NodeId): boolean => {
-      const status = round.voteOf(node)?.reply?.status;
+      const vote = round.voteOf(node);
+      // A reply from a newer epoch counts only once this node has installed that ring.
+      if (vote && vote.epoch > ring.state.epoch && this.#deps.isRingOutdated()) return false;
+      const status = vote?.reply?.status;
       return (
         status === "ok" ||
         (status !== "fenced" && status !== "failed" && this.#deps.liveness.isLive(node))

@@ -3,8 +3,8 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { ResultOf } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
-import { isBallot, stampOf } from "../versions/ballots.ts";
-import { isLaterSibling, oldestFirst } from "../versions/last-write-wins.ts";
+import { isBallot } from "../versions/ballots.ts";
+import { isLaterSibling } from "../versions/last-write-wins.ts";
 import { counterOf } from "../versions/vector.ts";
 import {
   compareDots,
@@ -65,10 +65,7 @@ export function withoutHidden(versions: Versions, options: VisibilityOptions): V
 export function withOneValue(versions: Versions): Versions {
   const { siblings } = versions;
   if (siblings.every(({ dot }) => isBallot(dot.actor))) return versions;
-  const kept = stampOf(versions)
-    ? siblings.filter(({ dot }) => isBallot(dot.actor))
-    : oldestFirst(siblings).slice(-1);
-  return { ...versions, siblings: kept };
+  return { ...versions, siblings: siblings.filter(({ dot }) => isBallot(dot.actor)) };
 }
 
 function visibleSiblings(

@@ -6,18 +6,18 @@
  * stamp. A value's own dot is its version. A delete, or a value that a later leader wrote again, has
  * its stamp in the version vector.
  */
-import type { Actor, NodeId } from "../base/ids.ts";
+import type { Actor, Millis, NodeId } from "../base/ids.ts";
 
 interface Dot {
   readonly actor: Actor;
   readonly counter: number;
 }
 
-/** The parts of a key's versions that can hold a ballot. */
-interface StampedRecord {
+/** The parts of a key's versions, or of a causal context, that can hold a ballot. */
+export interface StampedRecord {
   readonly vector: readonly Dot[];
   readonly dots: readonly Dot[];
-  readonly siblings: readonly { readonly dot: Dot }[];
+  readonly siblings?: readonly { readonly dot: Dot }[];
 }
 
 /** `ff`, a 40-bit term and a 16-bit node ID, in hex. Ballots compare as strings. */
@@ -29,6 +29,11 @@ const hexF = "f".charCodeAt(0);
 /** Terms reserved per ring epoch. Ballots therefore rise even if every promise is lost. */
 const termsPerEpoch = 1 << 12;
 const nodeIdMax = 0xffff;
+/** A restore starts at one term per 4 ms since 2020. Elections use up terms more slowly than that. */
+const restoreClock = { origin: Date.UTC(2020, 0), msPerTerm: 4, termMax: 3 * 2 ** 38 } as const;
+/** Exceeds the elections of a partition between the checkpoints of two nodes. */
+const termsSkippedByRestore = 256;
+const epochsSkippedByRestore = 1 << 12;
 
 export const noBallot: Ballot = ballotOf(0, 0);
 
@@ -46,9 +51,19 @@ export function fenceAbove(promised: Ballot): Ballot {
   return ballotOf(termOf(promised), nodeIdMax);
 }
 
-/** Returns a ballot above every term that can begin in the next `epochs` epochs. */
-export function ballotAfterEpochs(promised: Ballot, epoch: number, epochs: number): Ballot {
-  return ballotOf(termOf(ballotAbove(promised, epoch, 0)) + epochs * termsPerEpoch, nodeIdMax);
+/**
+ * Returns a ballot above those that followed a checkpoint with this promise and epoch. Only the time
+ * distinguishes two restores of one checkpoint. A clock past the year 2124 would exhaust the terms, and
+ * is ignored.
+ */
+export function ballotAfterRestore(promised: Ballot, epoch: number, wallTime: Millis): Ballot {
+  const byClock = Math.floor((wallTime - restoreClock.origin) / restoreClock.msPerTerm);
+  const term = Math.max(
+    termOf(promised) + termsSkippedByRestore,
+    (epoch + epochsSkippedByRestore) * termsPerEpoch,
+    byClock <= restoreClock.termMax ? byClock : 0,
+  );
+  return ballotOf(term, nodeIdMax);
 }
 
 function higherBallot(a: Ballot, b: Ballot): Ballot {
@@ -72,7 +87,13 @@ export function highestBallotIn(counters: ReadonlyMap<Actor, number>): Ballot {
 
 /** Returns undefined for the record of an ordinary key. Ballots sort last in each list. */
 export function stampOf({ vector, dots, siblings }: StampedRecord): Dot | undefined {
-  return higherStamp(higherStamp(vector.at(-1), dots.at(-1)), siblings.at(-1)?.dot);
+  return higherStamp(higherStamp(vector.at(-1), dots.at(-1)), siblings?.at(-1)?.dot);
+}
+
+/** True if the record's value was written again under a later stamp. */
+export function isRestamped(record: StampedRecord): boolean {
+  const version = record.siblings?.at(-1)?.dot;
+  return version !== undefined && isBallot(version.actor) && stampOf(record) !== version;
 }
 
 /** Formats the version that clients see. Later versions sort after earlier ones. */

@@ -9,7 +9,7 @@ import { append } from "../base/append.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
-import { isBallot, stampOf } from "./ballots.ts";
+import { isBallot, type StampedRecord, stampOf } from "./ballots.ts";
 import {
   containsAllRetriedOperations,
   containsOperation,
@@ -107,9 +107,7 @@ export function coversDot(context: CausalContext, dot: Dot): boolean {
 export function merge(a: Versions, b: Versions): Versions {
   if (a === b || isEmpty(b)) return a;
   if (isEmpty(a)) return b;
-  const stampA = stampOf(a);
-  const stampB = stampA && stampOf(b);
-  const order = stampA && stampB ? compareDots(stampA, stampB) : 0;
+  const order = compareStamps(a, b);
   if (order !== 0) return order > 0 ? merge(a, withoutBallots(b)) : merge(withoutBallots(a), b);
   const operations = mergeOperations(a, b);
   const kept: Sibling[] = [];
@@ -122,6 +120,13 @@ export function merge(a: Versions, b: Versions): Versions {
     else if (match !== undefined) mergeSameDot(kept, match, sibling);
   }
   return normalize(joinVectors(a.vector, b.vector), concat(a.dots, b.dots), operations, kept);
+}
+
+/** Returns 0 unless both have a stamp. */
+function compareStamps(a: StampedRecord, b: StampedRecord): number {
+  const stampA = stampOf(a);
+  const stampB = stampA && stampOf(b);
+  return stampA && stampB ? compareDots(stampA, stampB) : 0;
 }
 
 /** Removes what the leaders of a consistent bucket wrote (ballots.ts). */
@@ -160,6 +165,10 @@ export function applyWrite(
     const versions = operation.retried ? markRetried(current, operation) : current;
     return { versions, isDuplicate: true, context: seen };
   }
+  // The result takes the context's stamp. A value that this stamp replaced would then pass for a
+  // restamped one, and return on every replica.
+  if (compareStamps(current, clientContext) < 0)
+    return applyWrite(withoutBallots(current), clientContext, dot, change);
   const keepFrom = change.dropsLosers ? oldestTimeToKeep(current.siblings, value) : 0;
   const implicitlySuperseded = current.siblings.filter(
     (sibling) =>
@@ -265,10 +274,16 @@ function addSiblingsToContext(context: CausalContext, siblings: readonly Sibling
   };
 }
 
-/** Whether `whole` covers every write that `part` covers. */
+/**
+ * Whether `whole` covers every write that `part` covers. A stamp covers all lower ones, and tombstone
+ * GC leaves no trace of a stamp, so a context without one counts as up to date.
+ */
 export function includesContext(whole: CausalContext, part: CausalContext): boolean {
+  const { vector, dots } = withoutBallots({ ...part, siblings: [] });
   return (
-    includesVector(whole.vector, part.vector) && part.dots.every((dot) => coversDot(whole, dot))
+    compareStamps(whole, part) >= 0 &&
+    includesVector(whole.vector, vector) &&
+    dots.every((dot) => coversDot(whole, dot))
   );
 }
 

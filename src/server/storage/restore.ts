@@ -13,6 +13,7 @@
 
 import { createHash } from "node:crypto";
 import { join, resolve } from "node:path";
+import { dateNow } from "../../../native-free-engine/base/real-timers.ts";
 import { type Engine, openEngine, verifyEngine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { decodeVote, encodeVote } from "../../core/consensus/vote.ts";
@@ -128,7 +129,7 @@ async function updateMetadata(path: string, options: RestoreOptions): Promise<Me
     const saved = await readMembership(engine, options.checkpoint);
     if (clusterProtocolOf(saved.ring) >= 3) {
       const key = metaKey(promisesRecordName);
-      await engine.put(key, promisesAfterRestore(await engine.get(key), saved.ring));
+      await engine.put(key, promisesAfterRestore(await engine.get(key), saved.ring, dateNow()));
     }
     if (options.whole === undefined) await markIncomplete(engine);
     else return await assignNewCluster(engine, saved, { ...options, label: options.whole });

@@ -1,10 +1,21 @@
 /** The merge of records that leaders wrote, mixed with ordinary writes. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { ballotAbove, noBallot, stampOf } from "../../../src/core/versions/ballots.ts";
+import { epochsPerGeneration } from "../../../src/core/base/limits.ts";
 import {
+  ballotAbove,
+  ballotAfterRestore,
+  isBallot,
+  noBallot,
+  stampOf,
+} from "../../../src/core/versions/ballots.ts";
+import {
+  applyWrite,
   compareDots,
+  contextOf,
   type Dot,
+  emptyContext,
+  includesContext,
   isEqual,
   isNoOpMerge,
   merge,
@@ -59,3 +70,73 @@ test("the record with the higher stamp replaces the other", () => {
   });
   fc.assert(property, options);
 });
+
+const writer = "0000000000000003";
+
+/** Applies an ordinary write to `local`, with the context of a read that returned `read`. */
+function writeAfterRead(local: Versions, read: Versions, counter: number, isDelete: boolean) {
+  const operation = { at: counter, nonce: counter, retried: false };
+  const value = isDelete ? undefined : Uint8Array.of(counter);
+  const change = { operation, time: 1, expiresAt: 0, value };
+  // An actor's vector entry covers its earlier writes, so each write has its own actor.
+  const dot = { actor: writer.slice(0, -2) + (counter + 16).toString(16), counter };
+  return applyWrite(local, contextOf(read), dot, change).versions;
+}
+
+const overwritten = fc
+  .tuple(record, record, counter, fc.boolean())
+  .map(([local, read, at, isDelete]) => writeAfterRead(local, read, 2 * at + +isDelete, isDelete));
+
+test("the merge keeps its laws after ordinary writes to stamped records", () => {
+  const mixed = fc.oneof(record, overwritten);
+  const property = fc.property(mixed, mixed, mixed, (a, b, c) => {
+    const merged = merge(a, b);
+    expect(isEqual(merge(b, a), merged)).toBe(true);
+    expect(isEqual(merge(merged, c), merge(a, merge(b, c)))).toBe(true);
+    expect(isEqual(merge(merged, b), merged)).toBe(true);
+  });
+  fc.assert(property, options);
+});
+
+test("an ordinary write at a stale replica revives no value that its read had replaced", () => {
+  const property = fc.property(record, record, fc.boolean(), (local, read, isDelete) => {
+    const live = merge(local, read).siblings.map(({ dot }) => dot);
+    const written = writeAfterRead(local, read, 1, isDelete);
+    for (const { dot } of merge(written, read).siblings)
+      if (isBallot(dot.actor)) expect(live).toContainEqual(dot);
+  });
+  fc.assert(property, options);
+});
+
+test("a context includes those of the records that it replaced", () => {
+  const property = fc.property(record, record, (a, b) => {
+    expect(includesContext(contextOf(merge(a, b)), contextOf(a))).toBe(true);
+  });
+  fc.assert(property, options);
+  const [value, tombstone] = [stampedRecord(1, 3), stampedRecord(2, 1)];
+  expect(includesContext(contextOf(value), contextOf(tombstone))).toBe(false);
+  // Tombstone GC has removed the stamp.
+  expect(includesContext(emptyContext, contextOf(tombstone))).toBe(true);
+});
+
+test("each restore starts above the ballots that followed the one before", () => {
+  const start = Date.UTC(2026, 0);
+  const checkpoint = ballotAbove(noBallot, 7, 1);
+  const first = ballotAfterRestore(checkpoint, 7, start);
+  expect(first > ballotAbove(checkpoint, 2 * epochsPerGeneration, 1)).toBe(true);
+  let lost = first;
+  for (let election = 0; election < 100; election++) lost = ballotAbove(lost, 8, 1);
+  expect(ballotAfterRestore(checkpoint, 7, start + 2_000) > lost).toBe(true);
+  const second = ballotAfterRestore(lost, 8, start + 2_000);
+  expect(ballotAfterRestore(lost, 8, start + 4_000) > second).toBe(true);
+});
+
+test.each([0, Date.UTC(2200, 0)])(
+  "a restore at the wrong time %i still raises the ballot",
+  (time) => {
+    const checkpoint = ballotAfterRestore(noBallot, 7, Date.UTC(2026, 0));
+    const restored = ballotAfterRestore(checkpoint, 7, time);
+    expect(restored > ballotAbove(checkpoint, 8, 1)).toBe(true);
+    expect(restored < ballotAfterRestore(checkpoint, 7, Date.UTC(2026, 1))).toBe(true);
+  },
+);

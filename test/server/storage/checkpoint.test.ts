@@ -281,6 +281,25 @@ test("a cluster restores at new addresses and rejects old nodes and contexts", a
   });
 });
 
+test("a second restore of a checkpoint issues versions after those of the first", async () => {
+  const first = await start("n1");
+  await withClient(first, (client) => client.createBucket("locks", { consistent: true }));
+  const path = checkpointPathOf(await checkpoint(first, "a"), 1);
+  const versions: string[] = [];
+  const takeLock = (node: typeof first) =>
+    withClient(node, async (client) => {
+      versions.push((await client.bucket("locks").set("lock", "held")).version!);
+    });
+  await takeLock(first);
+  await stop("n1");
+  for (const label of ["r1", "r2"]) {
+    await restoreNode({ checkpoint: path, data: join(base, label), whole: label });
+    await takeLock(await start(label));
+    await stop(label);
+  }
+  expect([...new Set(versions)].sort()).toEqual(versions);
+});
+
 test("an interrupted restore prevents startup until it is repeated", async () => {
   const first = await start("n1");
   await withClient(first, (client) => client.put("key", "value"));

@@ -1,0 +1,63 @@
+/** Explains why a leader's write missed its majority, and whether it can still take effect. */
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { Round, Vote } from "./round.ts";
+
+/** How long a refused write waits for the remaining owners. Below the delay of a resend. */
+const refusalWaitMs = 400;
+/** Any delay keeps the request from trying the other owners, which would lead on the same disks. */
+const diskFullRetryAfterMs = 100;
+
+/** True if the round failed for lack of space. A fenced round may succeed in the next term. */
+export function isShortOfSpace(round: Round): boolean {
+  return round.votes.some(isDiskFull) && !round.isFenced;
+}
+
+/** True while more replies could show that no owner stored the write. */
+export function mayBeRefusedByAll(
+  now: Millis,
+  { votes, startedAt }: Round,
+  isLive: (node: NodeId) => boolean,
+): boolean {
+  const isAwaited = (vote: Vote): boolean => vote.reply === undefined && isLive(vote.node);
+  if (now - startedAt >= refusalWaitMs || !votes.some(isAwaited)) return false;
+  return votes.some(isDiskFull) && votes.every((vote) => isDiskFull(vote) || isAwaited(vote));
+}
+
+/** True if no owner stored the write, or will. An owner could still accept a request that was resent. */
+export function isRefusedByAll({ votes, startedAt }: Round): boolean {
+  return votes.length > 0 && votes.every((vote) => isDiskFull(vote) && vote.sentAt === startedAt);
+}
+
+/** Returns the error for the requests that changed the key. */
+export function writeFailureOf(round: Round): Failed {
+  const problem = `the write did not reach a majority of the key's owners${describeFailures(round)}`;
+  if (isRefusedByAll(round)) return diskFullFailure(problem, "no");
+  const uncertain = `${problem}; it may still be applied`;
+  return isShortOfSpace(round)
+    ? diskFullFailure(uncertain, "maybe")
+    : failed("WRITE_TIMEOUT", uncertain, { applied: "maybe" });
+}
+
+/** Returns the error for requests that changed nothing, but needed a restamp. */
+export function restampFailureOf(round: Round): Failed {
+  const problem = "the leader cannot bring a majority of the key's owners up to date";
+  return diskFullFailure(problem + describeFailures(round), "no");
+}
+
+function diskFullFailure(problem: string, applied: Failed["applied"]): Failed {
+  const options = { applied, retryAfterMs: diskFullRetryAfterMs };
+  return failed("DISK_FULL", `${problem}; free up space`, options);
+}
+
+function isDiskFull({ reply }: Vote): boolean {
+  return reply?.failure === "DISK_FULL";
+}
+
+function describeFailures({ votes }: Round): string {
+  const failures = votes.flatMap(({ node, reply }) => {
+    const failure = reply?.status === "fenced" ? "has a newer leader" : reply?.failure;
+    return failure === undefined ? [] : [`node ${node}: ${failure}`];
+  });
+  return failures.length === 0 ? "" : ` (${failures.join(", ")})`;
+}

@@ -1,0 +1,122 @@
+/** Records from before a bucket's drop meet records from after it. */
+import { expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { PutCommand } from "../../../src/core/commands.ts";
+import { isEmpty } from "../../../src/core/versions/versions.ts";
+import { SimCluster } from "../cluster.ts";
+import { versionsAt } from "../inspect.ts";
+import { textOf } from "../workload.ts";
+import { fastGc } from "./lean-run.ts";
+import { keyNamed } from "./recorder.ts";
+import { get, Scenario, set } from "./scenario.ts";
+
+const key = keyNamed("locks/key");
+const common = { strict: false, deadlineMs: 4_000, trace: false };
+let nonce = 1 << 20;
+
+/** Sets the key in a bucket of either kind, or deletes it. */
+async function overwrite(cluster: SimCluster, at: NodeId, value?: string): Promise<void> {
+  const command: PutCommand = {
+    kind: "put",
+    key,
+    value: value === undefined ? undefined : Buffer.from(value),
+    context: undefined,
+    readFirst: { r: undefined, isOnlyAttempt: true },
+    operation: { at: Math.floor(cluster.timeline.now), nonce: ++nonce, retried: false },
+    ttlMs: undefined,
+    w: undefined,
+    ...common,
+  };
+  expect(await cluster.runRequest(at, command)).toMatchObject({ kind: "stored" });
+}
+
+async function read(cluster: SimCluster, at: NodeId): Promise<string[]> {
+  const result = await cluster.runRequest(at, { kind: "get", key, r: undefined, ...common });
+  if (result?.kind !== "found") throw new Error(`get at ${at}: ${JSON.stringify(result)}`);
+  return result.values.map(textOf);
+}
+
+async function storedValues(cluster: SimCluster): Promise<string[][]> {
+  const values: string[][] = [];
+  for (const id of cluster.ids)
+    values.push((await versionsAt(cluster, id, key)).siblings.map(({ value }) => textOf(value)));
+  return values;
+}
+
+test.each([
+  ["consistent", "ordinary"],
+  ["ordinary", "consistent"],
+  ["consistent", "consistent"],
+])("a value of a dropped %s bucket does not return in a new %s one", async (before, after) => {
+  const scenario = await Scenario.start({ gcTuning: fastGc });
+  const { cluster } = scenario;
+  const [a, b] = scenario.owners;
+  if (before === "ordinary") await cluster.admin(b, "bucket-drop", { name: "locks" });
+  await overwrite(cluster, a, "dropped");
+  await cluster.run(100);
+  cluster.crash(a);
+  await cluster.run(1_000);
+  await overwrite(cluster, b);
+  await cluster.admin(b, "bucket-drop", { name: "locks" });
+  if (after === "consistent")
+    await cluster.admin(b, "bucket-create", { name: "locks", consistent: true });
+  // Neither read repair nor anti-entropy reaches the node before it coordinates the write.
+  scenario.drop(
+    (_, to, message) =>
+      to === a && ("entries" in message || (message.kind === "write" && message.repair === true)),
+  );
+  await cluster.restart(a);
+  await cluster.run(3_000);
+  const store = cluster.storeOf(a);
+  const run = store.run.bind(store);
+  store.run = (work, done) => {
+    if (after === "consistent" || work.kind !== "replicate") run(work, done);
+  };
+  await overwrite(cluster, a, "new");
+  store.run = run;
+  scenario.drop(() => false);
+  await cluster.admin(b, "repair", {});
+  expect(await storedValues(cluster)).toEqual([["new"], ["new"], ["new"]]);
+  await overwrite(cluster, a);
+  await cluster.run(20_000);
+  for (const id of cluster.ids) expect(isEmpty(await versionsAt(cluster, id, key))).toBe(true);
+});
+
+test("a new consistent bucket is empty although its home missed the drop", async () => {
+  const dcOf = (id: NodeId): string => (id === 1 ? "east" : "west");
+  const cluster = new SimCluster({ seed: 1, nodes: 4, partitions: 4, dcOf });
+  await cluster.start();
+  await overwrite(cluster, 1, "dropped");
+  await cluster.run(1_000);
+  cluster.crash(1);
+  await cluster.run(1_000);
+  await overwrite(cluster, 2);
+  await cluster.admin(2, "bucket-create", { name: "locks", consistent: true, home: "east" });
+  cluster.intercept = (_from, to, message) => to === 1 && "entries" in message;
+  await cluster.restart(1);
+  await cluster.run(3_000);
+  expect((await storedValues(cluster))[0]).toEqual(["dropped"]);
+  const range = { gte: new Uint8Array(0), lt: undefined };
+  const query = { bucket: "locks", range, reverse: false, keysOnly: false, limit: 10 };
+  const page = await cluster.runRequest(1, { kind: "range", ...query, deadlineMs: 4_000 });
+  expect(page).toMatchObject({ kind: "page", entries: [] });
+  expect(await read(cluster, 1)).toEqual([]);
+});
+
+test("a read that waits at the leader during a drop supersedes no later write", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  const [a, b] = scenario.owners;
+  await scenario.call(a, set(10));
+  await overwrite(cluster, a);
+  // A new epoch ends the term, so the read waits for an election.
+  await cluster.admin(b, "bucket-create", { name: "other" });
+  scenario.drop((_from, _to, message) => message.kind === "ballot-requests");
+  const waiting = scenario.recorder.send(a, scenario.name, get, 20_000);
+  await cluster.admin(b, "bucket-drop", { name: "locks" });
+  await overwrite(cluster, b, "new");
+  await cluster.run(100);
+  scenario.drop(() => false);
+  await scenario.settle(waiting);
+  expect(await read(cluster, b)).toEqual(["new"]);
+});

@@ -1,0 +1,163 @@
+/** Consistent keys on disks that are below the engine's reserve, or have no space at all. */
+import { describe, expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { databaseDirectory } from "../host.ts";
+import { commandFor, type Request } from "./recorder.ts";
+import { get, increment, Scenario, set } from "./scenario.ts";
+
+/** The reserve of a simulated node is 1 MiB, and deletes may use half of it. */
+const belowReserve = 900 << 10;
+const remove: Request = { kind: "delete" };
+let nonce = 1 << 20;
+
+/** Leaves the node's disk with `freeBytes`, and lets the engine notice. */
+async function fill({ cluster }: Scenario, node: NodeId, freeBytes = belowReserve): Promise<void> {
+  const capacity = 1 << 30;
+  cluster.setCapacity(node, capacity);
+  const free = cluster.diskOf(node).freeBytes(databaseDirectory);
+  await cluster.run(200);
+  cluster.setCapacity(node, capacity - (await free) + freeBytes);
+  // The engine measures free space after a write.
+  for (let i = 0; i < 2; i++) {
+    cluster
+      .storeOf(node)
+      .run({ kind: "save-meta", name: "test", bytes: Uint8Array.of(1) }, () => {});
+    await cluster.run(200);
+  }
+}
+
+async function fillAll(scenario: Scenario): Promise<void> {
+  for (const node of scenario.cluster.ids) await fill(scenario, node);
+}
+
+function send({ cluster, name }: Scenario, node: NodeId, request: Request) {
+  return cluster.request(node, commandFor(cluster, name, request, ++nonce, 4_000));
+}
+
+function electionCount({ cluster }: Scenario): number {
+  return cluster.notices.filter(({ notice }) => notice.kind === "elected").length;
+}
+
+describe("with every disk below the reserve", () => {
+  test.each([1, 2, 3, 5])("a key of %i owners is read and deleted in a new epoch", async (n) => {
+    const quorum = (n >> 1) + 1;
+    const scenario = await Scenario.start({ nodes: n, n, r: quorum, w: quorum });
+    await scenario.call(1, set(10));
+    await fillAll(scenario);
+    await scenario.cluster.admin(1, "bucket-create", { name: "other" });
+    expect(await scenario.call(1, get)).toMatchObject({ outcome: "ok", result: 10 });
+    expect(await scenario.call(n, remove)).toMatchObject({ outcome: "ok", existed: true });
+    expect(await scenario.call(1, get)).toMatchObject({ outcome: "ok", result: undefined });
+  });
+
+  test("a key is read after a restart, through an owner that missed its write", async () => {
+    const scenario = await Scenario.start();
+    const { cluster } = scenario;
+    const [a, b, c] = scenario.owners;
+    cluster.crash(a);
+    await cluster.run(1_000);
+    await scenario.call(b, set(10));
+    for (const node of [b, c]) await fill(scenario, node);
+    scenario.drop((_from, _to, message) => "entries" in message);
+    await cluster.restart(a);
+    await fill(scenario, a);
+    await cluster.run(3_000);
+    cluster.crash(b);
+    await cluster.run(1_000);
+    expect(await scenario.call(a, get)).toMatchObject({ outcome: "ok", result: 10 });
+  });
+
+  test("a key expires", async () => {
+    const scenario = await Scenario.start();
+    await scenario.call(1, set(10, 3_000));
+    await fillAll(scenario);
+    await scenario.cluster.run(3_000);
+    expect(await scenario.call(1, get)).toMatchObject({ outcome: "ok", result: undefined });
+  });
+
+  test("a write is refused as not applied, and the leader keeps its term", async () => {
+    const scenario = await Scenario.start();
+    await scenario.call(1, set(10));
+    await fillAll(scenario);
+    const elections = electionCount(scenario);
+    for (const node of scenario.owners) {
+      const result = await scenario.settle(send(scenario, node, set(123_456)));
+      expect(result).toMatchObject({ code: "DISK_FULL", applied: "no" });
+    }
+    expect(await scenario.call(1, get)).toMatchObject({ outcome: "ok", result: 10 });
+    expect(electionCount(scenario)).toBe(elections);
+  });
+
+  test("a read and a delete succeed in the batch of a refused write", async () => {
+    const scenario = await Scenario.start();
+    const [a] = scenario.owners;
+    await scenario.call(a, set(10));
+    await fillAll(scenario);
+    const calls = [get, remove, set(123_456)].map((request) => send(scenario, a, request));
+    expect(await scenario.settle(Promise.all(calls))).toMatchObject([
+      { kind: "found" },
+      { kind: "stored", count: 1 },
+      { code: "DISK_FULL", applied: "no" },
+    ]);
+  });
+
+  test("a duplicate of a refused write is not stored once there is space", async () => {
+    const scenario = await Scenario.start();
+    const { cluster } = scenario;
+    const [a] = scenario.owners;
+    await scenario.call(a, set(10));
+    await fillAll(scenario);
+    const duplicates: (() => void)[] = [];
+    cluster.intercept = (_from, _to, { kind }, sendAgain) => {
+      if (kind === "ballot-requests") duplicates.push(sendAgain);
+      return false;
+    };
+    expect(await scenario.call(a, set(123_456))).toMatchObject({ outcome: "failed" });
+    scenario.drop(() => false);
+    for (const node of cluster.ids) await fill(scenario, node, 1 << 29);
+    for (const sendAgain of duplicates) sendAgain();
+    await cluster.admin(1, "bucket-create", { name: "other" });
+    expect(await scenario.call(a, get)).toMatchObject({ outcome: "ok", result: 10 });
+  });
+});
+
+test("a write that only a minority has space for may be applied", async () => {
+  const scenario = await Scenario.start();
+  const [a, b, c] = scenario.owners;
+  await scenario.call(a, set(10));
+  for (const node of [a, b]) await fill(scenario, node);
+  const result = await scenario.settle(send(scenario, c, set(123_456)));
+  expect(result).toMatchObject({ code: "DISK_FULL", applied: "maybe" });
+  expect(await scenario.call(a, get)).toMatchObject({ outcome: "ok" });
+  expect(await scenario.call(a, remove)).toMatchObject({ outcome: "ok" });
+});
+
+describe.each([
+  { state: "below the reserve", freeBytes: belowReserve },
+  { state: "without any space", freeBytes: 0 },
+])("with one disk $state", ({ freeBytes }) => {
+  test.each([0, 1])("all calls succeed if it is that of owner %i", async (rank) => {
+    const scenario = await Scenario.start();
+    const { cluster, recorder, owners } = scenario;
+    await scenario.call(1, set(0));
+    await fill(scenario, owners[rank]!, freeBytes);
+    const callFromAll = async (): Promise<void> => {
+      for (let round = 0; round < 5; round++) {
+        const calls = owners.flatMap((node) =>
+          [increment, get].map((request) => recorder.send(node, scenario.name, request)),
+        );
+        await scenario.settle(Promise.all(calls));
+      }
+    };
+    const elections = electionCount(scenario);
+    await callFromAll();
+    expect(electionCount(scenario)).toBe(elections);
+    await cluster.admin(owners[2], "bucket-create", { name: "other" });
+    await callFromAll();
+    await fill(scenario, owners[rank]!, 1 << 29);
+    await callFromAll();
+    expect(recorder.failures).toEqual([]);
+    expect(recorder.check()).toEqual([]);
+    expect(await scenario.call(1, get)).toMatchObject({ result: 45 });
+  });
+});
