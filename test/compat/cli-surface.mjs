@@ -121,6 +121,9 @@ export const collectEmbedded = collector("embedded", async (scenario) => {
     "del i",
     "set p v",
     "del --prefix p",
+    "increment n",
+    "get n --number",
+    "del n",
     "stats",
     "verify",
     "checkpoint copy",
@@ -245,6 +248,16 @@ export const collectOperations = collector("operations", async (scenario) => {
     "bucket drop b --yes",
     "del --prefix a --bucket implicit",
     "backup restore file",
+    "backup restore file --bucket b",
+    "bucket create c --consistent",
+    "put k v --if-absent --bucket c",
+    "put k w --if-absent --bucket c",
+    "get k --bucket c",
+    "del k --bucket c",
+    "increment n --bucket c",
+    "get n --number --bucket c",
+    "bucket list",
+    "transfers --rate 10MiB",
     "compact",
     "stats",
     "verify",
@@ -286,6 +299,10 @@ export const collectSettings = collector("settings", async (scenario) => {
     scrubIntervalMs: 86_400_000,
     joinMsMax: 60_000,
     backups: "backups",
+    httpIdleTimeoutMs: 60_000,
+    transferBytesPerSecond: 1 << 20,
+    redis: "127.0.0.1:0",
+    redisSplitMulti: true,
     logLevel: "error",
   };
   const file = { ...shared, data: "n1", listen: first, advertise: first, join: [], tuning: {} };
@@ -306,6 +323,15 @@ export const collectSettings = collector("settings", async (scenario) => {
   await scenario.observe("serve --config invalid.json");
   await scenario.serve("--config invalid.json", env);
   for (const name of Object.keys(env)) scenario.record("variables", name);
+
+  // A node takes either `checkpoints` or its alias `backups`.
+  writeFileSync(scenario.path("checkpoints.json"), '{ "checkpoints": {} }');
+  await scenario.serve("--data n3 --listen 127.0.0.1:0 --config checkpoints.json", {
+    EVERWRITE_CHECKPOINTS: "checkpoints",
+    EVERWRITE_PARTITIONS: "4",
+  });
+  scenario.record("file", "checkpoints");
+  scenario.record("variables", "EVERWRITE_CHECKPOINTS");
 
   for (const credentials of [
     {},

@@ -9,7 +9,7 @@ import { connect, type Engine, openEngine, restoreNode } from "../../src/index.t
 import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { Build } from "./build.mjs";
-import { buildReleased, releasedVersions } from "./released.mjs";
+import { buildReleased, releasedVersions, releases } from "./released.mjs";
 
 const world = new NodeFixture();
 afterAll(() => world.close());
@@ -34,6 +34,9 @@ async function owned<T extends { close(): Promise<void> }>(opening: Promise<T>):
   return opened;
 }
 
+/** Engine format 2 came with protocol 3. */
+const hasFormat2 = (version: string) => releases[version].protocol >= 3;
+
 describe.each(releasedVersions)("release %s", async (version) => {
   const build = new Build(buildReleased(version));
   const library = await build.import();
@@ -53,6 +56,30 @@ describe.each(releasedVersions)("release %s", async (version) => {
       for (const [key, value] of Object.entries(expected))
         expect(Buffer.from((await engine.get(key))!).toString()).toBe(value);
     }
+  }
+
+  if (hasFormat2(version)) {
+    test("opens a database with blob files", async () => {
+      const directory = world.path(`${version}-blobs`);
+      const entries = largeEntries(20);
+      const engine = await owned(openEngine(directory, { workers: false }));
+      await engine.putMany(entries);
+      await engine.flush();
+      await engine.close();
+      expect(blobFiles(directory)).not.toEqual([]);
+      await expectReadable(directory, entries);
+    });
+
+    test("refuses a node's directory of a newer protocol, also in offline commands", async () => {
+      const name = `${version}-newer`;
+      const data = world.path(name);
+      await (await world.start(name, { partitions: 2, n: 1 })).close();
+      const starting = library.startNode({ data, listen: "127.0.0.1:0" });
+      await expect(starting).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
+      const { stderr } = await build.kvctl(["--db", data, "export", "--json"]);
+      expect(JSON.parse(stderr)).toMatchObject({ error: { code: "FORMAT_TOO_NEW" } });
+    });
+    return;
   }
 
   test("refuses engine format 2 without changing it, and opens it once converted back", async () => {

@@ -8,14 +8,18 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Bucket, Client, DescribedVersions, NodeConfig, Status } from "../../src/index.ts";
+import { RespClient } from "../server/redis/resp-client.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { Build, clockVariables, waitForConvergence } from "./build.mjs";
 import { freePorts } from "./ports.mjs";
-import { releasedVersions } from "./released.mjs";
+import { releasedVersions, releases } from "./released.mjs";
 
 const build = new Build();
 const everwrite = await build.import();
 const binary = "\x00\xff\n\x80";
+const large = (name: string) => `large ${name};`.repeat(128);
+/** Release 0.3.0 added protocol 3, blob files, consistent buckets and Redis values. */
+const hasProtocol3 = (version: string) => releases[version].protocol >= 3;
 
 // The fixtures were written just after midnight on 2020-01-01, with TTLs of one day.
 const beforeExpiry = "2020-01-01T23:00:00Z";
@@ -44,6 +48,7 @@ describe.each(releasedVersions)("data of release %s", (version) => {
         // Disable worker threads, which would not see the mocked clock.
         const engine = await everwrite.openEngine(directory, { workers: false });
         expect(engine.stats().recovery.entries).toBe(name === "engine-closed" ? 0 : 5);
+        expect(engine.stats().blobBytes > 0).toBe(hasProtocol3(version));
         await engine.put("none/2", "upgraded");
         await engine.compact();
         await engine.close();
@@ -71,7 +76,7 @@ describe.each(releasedVersions)("data of release %s", (version) => {
     test("node directories keep their buckets, siblings, tombstones, hints and TTLs", async () => {
       setClock(date);
       const start = await prepareCluster(fixtures);
-      const { address } = await start(1);
+      const { address, redisUrl } = await start(1);
       await start(2);
       const client = await connect(address);
       await expect
@@ -87,7 +92,8 @@ describe.each(releasedVersions)("data of release %s", (version) => {
       await waitForConvergence(client);
       const { "hinted-delete": _, ...kept } = clusterContent(version, expired);
       await expectBucket(client, { ...kept, hinted: ["written while node 3 was down"] });
-      await expectNamedBuckets(client, version, expired);
+      await expectNamedBuckets(client, redisUrl!, version, expired);
+      if (hasProtocol3(version)) await expectSavedVersion(client, fixtures);
 
       // The session token and the causal context were issued by the release.
       const session = client.session(readFileSync(join(fixtures, "session.txt"), "utf8"));
@@ -103,11 +109,12 @@ describe.each(releasedVersions)("data of release %s", (version) => {
     const checkpoints = copyFixture(fixtures, "cluster-checkpoint");
     const ports = await freePorts(3);
     const addresses = new Map(ports.map((port, index) => [index + 1, `127.0.0.1:${port}`]));
+    let redisUrl = "";
     for (const [id, listen] of addresses) {
       const data = temporaryDirectory();
       const checkpoint = join(checkpoints, `node-${id}`);
       await everwrite.restoreNode({ checkpoint, data, whole: "restored", addresses });
-      await startNode({ data, listen });
+      redisUrl = (await startNode({ data, listen })).redisUrl!;
     }
     const client = await connect([...addresses.values()].join());
     // Request a repair, so that the restored nodes do not wait for their next scheduled anti-entropy
@@ -118,7 +125,7 @@ describe.each(releasedVersions)("data of release %s", (version) => {
       return rebuilding === 0 && rootsAgree;
     });
     await expectBucket(client, clusterContent(version, false));
-    await expectNamedBuckets(client, version, false);
+    await expectNamedBuckets(client, redisUrl, version, false);
   });
 
   test.each([
@@ -150,11 +157,12 @@ describe.each(releasedVersions.slice(1))("a copy of all buckets by release %s", 
       ["an export imports", ["import", exported]],
     ])("%s with its buckets, counters, siblings and TTLs", async (_, command) => {
       setClock(date);
-      const { address } = await startNode({ data: temporaryDirectory(), listen: "127.0.0.1:0" });
+      const data = temporaryDirectory();
+      const { address, redisUrl } = await startNode({ data, listen: "127.0.0.1:0" });
       await kvctl("-e", address, ...command);
       const client = await connect(address);
       await expectBucket(client, clusterContent(version, expired));
-      await expectNamedBuckets(client, version, expired);
+      await expectNamedBuckets(client, redisUrl!, version, expired);
     });
   });
 });
@@ -169,6 +177,11 @@ function engineContent(version: string, expired: boolean): Record<string, string
   }
   content["none/2"] = "overwritten";
   if (version !== "0.1.0") content["counter"] = "42";
+  if (hasProtocol3(version)) {
+    for (const codec of ["none", "values", "deflate"]) content[`large/${codec}`] = large(codec);
+    content["large/overwritten"] = large("with deflate");
+    if (!expired) content["ttl/blob"] = large("one day");
+  }
   return expired ? content : { ...content, "ttl/table": "one day", "ttl/wal": "one day" };
 }
 
@@ -189,6 +202,7 @@ function clusterContent(version: string, expired: boolean): Record<string, strin
     content["set"] = ["second"];
     content["mixed-ttl"] = expired ? ["no TTL"] : ["no TTL", "one day"];
   }
+  if (hasProtocol3(version)) content["large"] = [large("value")];
   return expired ? content : { ...content, ttl: ["one day"] };
 }
 
@@ -219,12 +233,15 @@ async function expectBucket(bucket: Bucket, expected: Record<string, string[]>):
 
 async function expectNamedBuckets(
   client: Client,
+  redisUrl: string,
   version: string,
   expired: boolean,
 ): Promise<void> {
   const { fromSiblings, orSet, pnCounter } = everwrite;
+  const consistent = hasProtocol3(version) ? ["locks", "redis0"] : [];
   expect(await client.buckets()).toMatchObject([
     { name: "counters", resolver: "counter", ttlMs: 0, r: 0, w: 0 },
+    ...consistent.map((name) => ({ name, consistent: true, home: "dc1" })),
     { name: "sessions", resolver: "lww", ttlMs: 86_400_000, r: 1, w: 3 },
   ]);
   const temporary = expired ? {} : { temporary: ["bucket TTL"] };
@@ -240,6 +257,56 @@ async function expectNamedBuckets(
     expect(pnCounter.value(fromSiblings(pnCounter, hits.values)!)).toBe(42);
     expect(await client.bucket(name).increment("hits")).toBe(43);
   }
+  if (!hasProtocol3(version)) return;
+  await expectConsistentBucket(client.bucket("locks"), expired);
+  await expectRedisValues(redisUrl, expired);
+}
+
+async function expectConsistentBucket(locks: Bucket, expired: boolean): Promise<void> {
+  const lease = expired ? {} : { lease: ["one day"] };
+  await expectBucket(locks, {
+    name: ["second"],
+    large: [large("lock")],
+    sequence: ["42"],
+    ...lease,
+  });
+  await expect(locks.set("name", "taken", { ifAbsent: true })).rejects.toMatchObject({
+    code: "PRECONDITION_FAILED",
+  });
+  await locks.set("deleted", "free", { ifAbsent: true });
+  expect(await locks.increment("sequence")).toBe(43);
+}
+
+/** Checks that the release's version and context identify the value, and that versions still rise. */
+async function expectSavedVersion(client: Client, fixtures: string): Promise<void> {
+  const saved = JSON.parse(readFileSync(join(fixtures, "consistent.json"), "utf8"));
+  const locks = client.bucket("locks");
+  expect((await locks.get("name")).version).toBe(saved.version);
+  const context = everwrite.Context.parse(saved.context);
+  const { version } = await locks.put("name", "third", { context });
+  expect(version! > saved.version).toBe(true);
+  await expect(locks.delete("name", { ifVersion: saved.version })).rejects.toMatchObject({
+    code: "PRECONDITION_FAILED",
+  });
+}
+
+async function expectRedisValues(url: string, expired: boolean): Promise<void> {
+  const redis = await RespClient.connect(url);
+  onTestFinished(() => redis.close());
+  for (const [command, reply] of [
+    ["GET string", "value"],
+    ["GET ttl", expired ? null : "one day"],
+    ["INCR counter", 43],
+    ["HLEN hash", 2],
+    ["HMGET hash name binary", ["ada", "\x00\xff"]],
+    ["RPUSH list c", 4],
+    ["LRANGE list 0 -1", ["b", "a", "b", "c"]],
+    ["SMEMBERS set", ["a", "b"]],
+    ["ZRANGE zset 0 -1 WITHSCORES", ["b", "-inf", "a", "1.5"]],
+    ["LRANGE ttl-list 0 -1", expired ? [] : ["one day"]],
+    ["DBSIZE", expired ? 6 : 8],
+  ] as const)
+    expect(await redis.call(...command.split(" ")), command).toEqual(reply);
 }
 
 /**
@@ -264,7 +331,7 @@ async function prepareCluster(fixtures: string) {
 }
 
 async function startNode(config: NodeConfig) {
-  const node = await everwrite.startNode(config);
+  const node = await everwrite.startNode({ ...config, redis: "127.0.0.1:0" });
   onTestFinished(() => node.close());
   return node;
 }

@@ -6,7 +6,9 @@ const linuxOnlyMetric = /^process_(open_fds|max_fds|virtual_memory_bytes)$/;
 const variableLabel = /^(version|major|minor|patch|le)$/;
 
 export const collectHttp = collector("http", async (scenario) => {
-  const { address } = await scenario.serve("--data n1 --listen 127.0.0.1:0 --n 1");
+  const { address } = await scenario.serve(
+    "--data n1 --listen 127.0.0.1:0 --n 1 --redis 127.0.0.1:0",
+  );
   scenario.env = { KVCTL_ENDPOINTS: address };
   await scenario.kvctl("bucket create b --ttl 1d");
 
@@ -19,7 +21,7 @@ export const collectHttp = collector("http", async (scenario) => {
     scenario.record(label, `status=${response.status}`);
     if (type !== "") scenario.record(label, `type=${type}`);
     for (const name of response.headers.keys()) {
-      if (/^(everwrite-|allow$|location$)/.test(name)) scenario.record(label, name);
+      if (/^(everwrite-|allow$|etag$|location$)/.test(name)) scenario.record(label, name);
     }
     if (type.endsWith("json") && text !== "") {
       const value = JSON.parse(text);
@@ -42,6 +44,24 @@ export const collectHttp = collector("http", async (scenario) => {
   await observe("GET", "/v1/kv/?bucket=b", key);
   await observe("DELETE", "/v1/kv/k?r=1&w=1&strict=true");
   await observe("PATCH", "/v1/kv/k");
+
+  const json = (value) => ({
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify(value),
+  });
+  await observe("PUT", "/v1/buckets/c", json({ consistent: true, ttlMs: 3_600_000 }));
+  const ifAbsent = { headers: { "If-None-Match": "*" }, body: "v" };
+  await observe("PUT", "/v1/kv/k?bucket=c", ifAbsent);
+  await observe("PUT", "/v1/kv/k?bucket=c", { ...ifAbsent, note: " (exists)" });
+  await observe("GET", "/v1/kv/k?bucket=c");
+  await observe("POST", "/v1/kv/n?bucket=c", json({ increment: 1 }));
+  await observe("GET", "/v1/kv/n?bucket=c&as=number");
+  const entries = ["k", "new"].map((key) => ({ key, value: "v", ifAbsent: true }));
+  await observe("POST", "/v1/batch/put?bucket=c&valueEncoding=utf8", json({ entries }));
+  await observe("POST", "/v1/batch/get?bucket=c", json({ keys: ["k", "absent"] }));
+  await observe("GET", "/v1/kv?bucket=c&values=true&limit=1");
+  await observe("POST", "/v1/batch/delete?bucket=c", json({ keys: ["k"] }));
+  await observe("DELETE", "/v1/kv?bucket=c&prefix=n");
   for (const path of [
     ...["/v1/kv/absent", "/v1/kv/k?r=9", "/v1/kv?bucket=b&prefix=.&limit=10", "/no-such-route"],
     ...["/v1/status", "/v1/ring", "/v1/buckets", "/console/"],

@@ -6,6 +6,7 @@ import { protocolVersionMax, releaseVersion } from "../../src/core/base/protocol
 import { Context, connect } from "../../src/index.ts";
 import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
+import { RespClient } from "../server/redis/resp-client.mjs";
 import { incrementWith } from "./increment.mjs";
 import { freePorts } from "./ports.mjs";
 import { buildReleased, releasedVersions, releases } from "./released.mjs";
@@ -161,6 +162,48 @@ test.each(releasedVersions.slice(1))(
     expect(keys).toEqual(["name"]);
   },
 );
+
+test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and after its upgrade", async () => {
+  const library = libraries["0.3.0"];
+  const settings = { partitions: 8, n: 2, redis: "127.0.0.1:0" };
+  const old = await startReleased("leaders-1", settings, library);
+  const current = await world.start("leaders-2", { ...settings, join: [old.address] });
+  await current.joined;
+  const options = { timeoutMs: 30_000, routing: "any", valueEncoding: "utf8" };
+  const oldClient = await owned(library.connect(current.address, options));
+  const newClient = await owned(connect(old.address, options));
+  const pollStatus = () => expect.poll(() => oldClient.admin("status"), { timeout: 120_000 });
+  await pollStatus().toMatchObject({ clusterProtocol: 3, transfers: 0 });
+  await newClient.createBucket("locks", { consistent: true });
+
+  // With 16 keys in 8 partitions, each node leads some of them.
+  const keys = Array.from({ length: 16 }, (_, index) => `key ${index}`);
+  let count = 0;
+  const incrementEachKey = async (nodes) => {
+    for (const [index, client] of [oldClient, newClient].entries()) {
+      count += 1;
+      const locks = client.bucket("locks");
+      const redis = await owned(RespClient.connect(nodes[index].redisUrl));
+      for (const key of keys) {
+        expect(await locks.increment(key)).toBe(count);
+        await expect(locks.set(key, "0", { ifAbsent: true })).rejects.toMatchObject({
+          code: "PRECONDITION_FAILED",
+        });
+        await locks.set(key, String(count), { ifVersion: (await locks.get(key)).version });
+        expect(await redis.call("RPUSH", key, count)).toBe(count);
+      }
+      const listed = [];
+      for await (const key of locks.keys({ keyEncoding: "utf8" })) listed.push(key);
+      expect(listed.toSorted()).toEqual(keys.toSorted());
+    }
+  };
+  await incrementEachKey([old, current]);
+
+  await old.close();
+  const upgraded = await world.start("leaders-1", { ...settings, listen: old.address });
+  await pollStatus().toMatchObject({ clusterProtocol: protocolVersionMax, missingLinks: [] });
+  await incrementEachKey([upgraded, current]);
+});
 
 test("kvctl backs up, drops and restores on a 0.2.0 node, which cannot audit these jobs", async () => {
   const old = await startReleased("jobs", { partitions: 4, n: 1 }, libraries["0.2.0"]);

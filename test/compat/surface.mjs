@@ -10,6 +10,7 @@ import {
   collectSettings,
 } from "./cli-surface.mjs";
 import { collectHttp } from "./http-surface.mjs";
+import { collectRedis } from "./redis-surface.mjs";
 import { collectTypes } from "./type-surface.mjs";
 
 const collectors = {
@@ -22,6 +23,7 @@ const collectors = {
   settings: collectSettings,
   operations: collectOperations,
   http: collectHttp,
+  redis: collectRedis,
 };
 
 export const sections = Object.keys(collectors);

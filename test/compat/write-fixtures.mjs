@@ -7,9 +7,10 @@ import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
+import { RespClient } from "../server/redis/resp-client.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { Build, clockVariables, waitForConvergence } from "./build.mjs";
-import { buildReleased, releasedVersions } from "./released.mjs";
+import { buildReleased, releasedVersions, releases } from "./released.mjs";
 
 const [version, mode] = process.argv.slice(2);
 if (!releasedVersions.includes(version)) {
@@ -23,8 +24,11 @@ if (existsSync(fixtures)) {
 }
 
 const isFirstRelease = version === releasedVersions[0];
+/** Release 0.3.0 added protocol 3, blob files, consistent buckets and Redis values. */
+const hasProtocol3 = releases[version].protocol >= 3;
 const dayMs = 86_400_000;
 const binary = Uint8Array.of(0, 255, 10, 128);
+const large = (name) => `large ${name};`.repeat(128);
 
 // Write the fixtures at a fixed date, so that tests can set their clock to before or after the TTLs
 // expire.
@@ -72,7 +76,12 @@ async function writeEngine(directory) {
     for (let index = 0; index < 40; index++) {
       await engine.put(`${compression}/${index}`, `value ${index} of 40;`.repeat(8));
     }
+    if (hasProtocol3) {
+      await engine.put(`large/${compression}`, large(compression));
+      await engine.put("large/overwritten", large(`with ${compression}`));
+    }
     if (compression === "deflate") {
+      if (hasProtocol3) await engine.put("ttl/blob", large("one day"), { ttlMs: dayMs });
       await engine.delete("none/0");
       if (!isFirstRelease) await engine.increment("counter", 42);
       await engine.put("ttl/table", "one day", { ttlMs: dayMs });
@@ -97,12 +106,21 @@ async function writeCluster() {
   for (const id of [1, 2, 3]) {
     const membership = id === 1 ? { partitions: 8 } : { join: [nodes[0].address] };
     const settings = { data: `cluster/node-${id}`, backups: ".", memtableBytes: 65_536 };
+    if (hasProtocol3) settings.redis = "127.0.0.1:0";
     nodes.push(await startNode({ ...settings, ...membership, listen: `127.0.0.1:2740${id}` }));
   }
   const client = await connect(nodes[0].address);
   await waitForConvergence(client);
   await writeKeys(client);
   if (!isFirstRelease) await writeProtocol2Keys(client, nodes[1].address);
+  if (hasProtocol3) {
+    await writeConsistentKeys(client);
+    await writeRedisKeys(nodes[1].redisUrl);
+    await client.set("large", large("value"), { w: 3 });
+    await waitForConvergence(client);
+    // A compaction moves the large values to blob files, so that the checkpoint has some.
+    await released.output(["-e", nodes[0].address, "compact"], { env: clockVariables(Date.now()) });
+  }
   await waitForConvergence(client);
   const { missing } = await client.admin("checkpoint", { name: "cluster-checkpoint" });
   assert.deepEqual(missing, []);
@@ -162,6 +180,39 @@ async function writeProtocol2Keys(client, otherAddress) {
   await client.createBucket("dropped", { resolver: "lww" });
   await client.bucket("dropped").put("key", "dropped with its bucket");
   await client.dropBucket("dropped");
+}
+
+/** Also saves a version and a context of one key, because applications store both. */
+async function writeConsistentKeys(client) {
+  await client.createBucket("locks", { consistent: true });
+  const locks = client.bucket("locks");
+  await locks.set("name", "first", { ifAbsent: true });
+  const { version, context } = await locks.set("name", "second");
+  writeFileSync("consistent.json", `${JSON.stringify({ version, context })}\n`);
+  await locks.set("lease", "one day", { ttlMs: dayMs });
+  await locks.set("large", large("lock"));
+  await locks.increment("sequence", 42);
+  await locks.set("deleted", "value");
+  await locks.delete("deleted");
+}
+
+async function writeRedisKeys(url) {
+  const redis = await RespClient.connect(url);
+  for (const command of [
+    ["SET", "string", "value"],
+    ["SET", "ttl", "one day", "PX", dayMs],
+    ["INCRBY", "counter", 42],
+    ["HSET", "hash", "name", "ada", "binary", "\x00\xff"],
+    ["RPUSH", "list", "b", "a", "b"],
+    ["SADD", "set", "a", "b"],
+    ["ZADD", "zset", 1.5, "a", "-inf", "b"],
+    ["RPUSH", "ttl-list", "one day"],
+    ["PEXPIRE", "ttl-list", dayMs],
+  ]) {
+    const reply = await redis.call(...command);
+    assert.notEqual(reply.type, "-", reply.text);
+  }
+  await redis.close();
 }
 
 async function writeBackups(address) {
