@@ -1,7 +1,8 @@
 /**
- * `npm run campaign -- upgrade [0.1.0 0.2.0]` tests a rolling upgrade of three nodes from each
+ * `npm run campaign -- upgrade [0.1.0 0.2.0 0.3.0]` tests a rolling upgrade of three nodes from each
  * given release (default: all), under load from old and new clients. It also rolls one node back,
- * and verifies every acknowledged write.
+ * and verifies every acknowledged write. From 0.3.0, the load includes a consistent bucket and
+ * Redis values.
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -14,6 +15,7 @@ import { freePorts } from "../compat/ports.mjs";
 import { buildReleased, releasedVersions, releases } from "../compat/released.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
+import { ConsistentLoad } from "./consistent-load.mjs";
 
 const versions = process.argv.length > 2 ? process.argv.slice(2) : releasedVersions;
 if (!versions.every((version) => releasedVersions.includes(version))) {
@@ -22,7 +24,8 @@ if (!versions.every((version) => releasedVersions.includes(version))) {
 }
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
 
-const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+const freeAddresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
+const [addresses, redisAddresses] = [freeAddresses.slice(0, 3), freeAddresses.slice(3)];
 const builds = { new: new Build() };
 /** The newest protocol version of each build. */
 const protocols = {};
@@ -57,6 +60,10 @@ async function run() {
   }
   const load = new UpgradeLoad(clients);
   await load.start();
+  const consistentLoad = releaseHasProtocol3()
+    ? new ConsistentLoad(clients, redisAddresses)
+    : undefined;
+  await consistentLoad?.start(load);
   await load.progress(20);
 
   // SIGKILL skips the clean shutdown, so an upgraded or rolled-back node must replay the WAL
@@ -88,6 +95,7 @@ async function run() {
   await load.stop();
   await waitForConvergence(clients.new);
   log(`verified ${await load.verify()} keys with both clients`);
+  if (consistentLoad) log(`verified ${await consistentLoad.verify()} consistent and Redis writes`);
   log("completed operations:", load.completed);
   log(`${load.failures.length} failed operations:`, new Set(load.failures));
   await checkOldKvctl();
@@ -103,9 +111,15 @@ function secretFile() {
   return join(directory, "peer.secret");
 }
 
+/** Protocol 3 added blob files, consistent buckets and Redis commands. */
+function releaseHasProtocol3() {
+  return protocols.old >= 3;
+}
+
 async function start(id, version) {
   const flags = ["--data", join(directory, `node-${id}`), "--listen", addresses[id - 1]];
   if (id > 1) flags.push("--join", addresses[0]);
+  if (releaseHasProtocol3()) flags.push("--redis", redisAddresses[id - 1]);
   // Small memtables make both versions flush and compact during the run.
   const env = { EVERWRITE_PARTITIONS: "16", EVERWRITE_MEMTABLE_BYTES: "65536" };
   const node = await builds[version].serve([...flags, "--peer-secret-file", secretFile()], { env });
@@ -159,12 +173,13 @@ async function checkVersions() {
   }
 }
 
-/** Checks that no node has a blob file while a member is old, and that all get one afterwards. */
+/** Checks that no node has a blob file before protocol 3, and that all get one afterwards. */
 async function checkBlobFiles() {
   for (const id of nodes.keys()) {
     const hasBlobFile = () =>
       readdirSync(join(directory, `node-${id}`)).some((name) => name.endsWith(".blob"));
-    if (isUpgraded()) await waitFor(`a blob file on node ${id}`, hasBlobFile);
+    if (isUpgraded() || releaseHasProtocol3())
+      await waitFor(`a blob file on node ${id}`, hasBlobFile);
     else assert(!hasBlobFile(), `node ${id} wrote a blob file before the last upgrade`);
   }
 }
@@ -204,10 +219,10 @@ async function checkSharedCounter() {
   assert.equal(await clients.new.bucket("shared").getNumber(key, { r: 3 }), 20);
 }
 
-/** Checks that consistent buckets are refused until the last upgrade, and then serve both clients. */
+/** Checks that consistent buckets are refused before protocol 3, and then serve both clients. */
 async function checkConsistentBucket() {
   const create = () => clients.new.createBucket("locks", { consistent: true });
-  if (!isUpgraded()) {
+  if (!isUpgraded() && !releaseHasProtocol3()) {
     await assert.rejects(create(), { code: "PROTOCOL_UNSUPPORTED" });
     assert(!(await clients.new.buckets()).some(({ name }) => name === "locks"));
     return;
