@@ -216,8 +216,8 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
       throw invalidArgument(`${problem}; use a counter bucket or no resolver`);
     }
     const increment = { by, options, session: this.#session };
-    return queueIncrement(this.#deps.updateQueue, toMapKey(key), increment, () =>
-      this.#newUpdate(key, { ...options, signal: undefined }),
+    return queueIncrement(this.#deps.updateQueue, toMapKey(key), increment, (signal) =>
+      this.#newUpdate(key, { ...options, signal }),
     );
   }
 

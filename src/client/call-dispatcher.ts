@@ -10,6 +10,7 @@ import {
   setInterval,
 } from "../../native-free-engine/base/real-timers.ts";
 import type { Failed } from "../core/base/failure.ts";
+import { isLateWriteRefusal } from "../core/requests/late-writes.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {
@@ -26,7 +27,6 @@ import {
   commandForAttempt,
   connectionLostFailure,
   hasSideEffects,
-  isLateWriteRefusal,
   isRepeatable,
   isServedByFirstOwner,
   type NodeConnection,
@@ -141,11 +141,12 @@ export class CallDispatcher {
     return true;
   }
 
-  #send(call: Call, connection: NodeConnection, now: number): void {
+  #send(call: Call, connection: NodeConnection, now: number, isRepeat = false): void {
     const remainingMs = call.deadline - now;
     const attemptMs = this.#outageRetries?.attemptTimeoutMs(call, remainingMs) ?? remainingMs;
-    const command = commandForAttempt(call, attemptMs);
+    const command = commandForAttempt(call, attemptMs, now);
     const attempt = new CallAttempt(call, connection, now, this.#attemptObserver);
+    attempt.isRepeat = isRepeat;
     attempt.requestId = connection.send(command, call.request.signedContext, attempt);
     call.addAttempt(attempt);
   }
@@ -167,14 +168,15 @@ export class CallDispatcher {
   #onFailure(call: Call, attempt: CallAttempt, failed: Failed, now: number): void {
     call.lastFailure = failed;
     if (failed.applied !== "no") call.mayBeApplied = true;
-    if (call.attempts.length > 0) return;
-    if (call.mayBeApplied && !isRepeatable(call)) {
-      this.#fail(call, callFailedError(call, failed));
+    const maySendAgain = !call.mayBeApplied || isRepeatable(call);
+    // Do not wait for the other attempts, because their nodes may be paused.
+    if (maySendAgain && isLateWriteRefusal(failed) && !attempt.isRepeat) {
+      this.#send(call, attempt.connection, now, true);
       return;
     }
-    if (isLateWriteRefusal(failed) && !call.hasRepeatedAttempt) {
-      call.hasRepeatedAttempt = true;
-      this.#send(call, attempt.connection, now);
+    if (call.attempts.length > 0) return;
+    if (!maySendAgain) {
+      this.#fail(call, callFailedError(call, failed));
       return;
     }
     const policy = retryPolicyOf(failed, call.deadline - now);

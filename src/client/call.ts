@@ -74,6 +74,8 @@ export class CallAttempt implements ReplyListener {
   readonly connection: NodeConnection;
   readonly sentAt: number;
   requestId = 0;
+  /** True if the attempt repeats one that the same node refused as late. */
+  isRepeat = false;
 
   constructor(call: Call, connection: NodeConnection, sentAt: number, observer: AttemptObserver) {
     this.#call = call;
@@ -117,8 +119,6 @@ export class Call {
   nextAttemptAt = 0;
   /** True if an earlier attempt failed but may still have taken effect. */
   mayBeApplied = false;
-  /** True once the call was repeated on a node that had refused it as late. */
-  hasRepeatedAttempt = false;
   lastFailure: Failed | undefined;
 
   constructor(request: CallRequest, now: number, resolve: Call["resolve"], reject: Call["reject"]) {
@@ -150,11 +150,6 @@ function withItem<T>(items: readonly T[], item: T): readonly T[] {
 /** `later`: retry with backoff. `elsewhere`: retry on another node. `none`: fail the call. */
 export type RetryPolicy = "later" | "elsewhere" | "none";
 
-/** The node took the write for an abandoned attempt. It accepts a retry on the same connection. */
-export function isLateWriteRefusal({ code, retryAfterMs }: Failed): boolean {
-  return code === "NOT_READY" && retryAfterMs > 0;
-}
-
 export function retryPolicyOf({ code }: Failed, remainingMs: number): RetryPolicy {
   // An early WRITE_TIMEOUT means that the coordinator lost its replicas. Another may reach them.
   if (code === "WRITE_TIMEOUT") return remainingMs > 2 * replyMarginMsMax ? "elsewhere" : "none";
@@ -172,7 +167,7 @@ const replyMarginMsMax = 50;
  * marked so that replicas deduplicate it. Fields are listed explicitly, because object spread would
  * create a new V8 hidden class per request.
  */
-export function commandForAttempt(call: Call, remainingMs: number): Command {
+export function commandForAttempt(call: Call, remainingMs: number, now: number): Command {
   const { command } = call.request;
   const nodeMs = Math.floor(remainingMs - Math.min(replyMarginMsMax, remainingMs / 10));
   const deadlineMs = Math.min(deadlineMsMax, Math.max(deadlineMsMin, nodeMs));
@@ -186,6 +181,7 @@ export function commandForAttempt(call: Call, remainingMs: number): Command {
     const update = copyUpdate(command);
     update.operation = { at, nonce, retried: appliedStatusOf(call) !== "no" };
     update.deadlineMs = deadlineMs;
+    update.clientClock = now;
     return update;
   }
   // A set marked `retried` may leave the old value as a sibling, so mark it only if an earlier
@@ -196,6 +192,7 @@ export function commandForAttempt(call: Call, remainingMs: number): Command {
   const put = copyPut(command);
   put.operation = { at, nonce, retried: retried || isRetry };
   put.deadlineMs = deadlineMs;
+  put.clientClock = now;
   return put;
 }
 

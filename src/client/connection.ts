@@ -103,7 +103,7 @@ export class Connection {
         this.#frameWriter = new FrameWriter(this.#socket.version);
         this.#openedAt = performance.now();
         deps.keepAlive.add(this.#socket);
-        this.#enqueue({ kind: "watch-ring", wallTime: dateNow() });
+        this.#enqueue({ kind: "watch-ring", wallTime: dateNow(), clock: this.#openedAt });
       },
       onMessage: (bytes) => this.#receive(bytes),
       onClose: (reason, code) => this.#onClose(reason, code),

@@ -16,6 +16,8 @@ export interface Increment {
   readonly session: object | undefined;
 }
 
+type NewUpdate = (signal: AbortSignal | undefined) => Update;
+
 interface Waiter {
   readonly by: number;
   readonly signal: AbortSignal | undefined;
@@ -37,19 +39,18 @@ const sharedOptions = [
 /** A larger increment is sent alone, so that its overflow fails no other call. */
 const combinedByMax = 2 ** 32;
 
-/** `newUpdate` must return an update without a signal. It is called only to start a new batch. */
+/** `newUpdate` must return an update with the given signal. It is called only to start a batch. */
 export function queueIncrement(
   queue: UpdateQueue,
   name: string,
   increment: Increment,
-  newUpdate: () => Update,
+  newUpdate: NewUpdate,
 ): Promise<number> {
   const { signal } = increment.options;
   if (signal?.aborted) return Promise.reject(abortedError(signal, "no"));
   const last = queue.lastQueued(name);
   if (last instanceof IncrementBatch && last.accepts(increment)) return last.add(increment);
-  const update = newUpdate();
-  const batch = new IncrementBatch(update, increment);
+  const batch = new IncrementBatch(newUpdate, increment);
   const total = batch.add(increment);
   queue.run(batch, () => batch.write(last !== undefined)).catch((error) => batch.fail(error));
   return total;
@@ -62,12 +63,16 @@ class IncrementBatch implements QueuedUpdate {
   readonly #update: Update;
   readonly #first: Increment;
   readonly #waiters = new Set<Waiter>();
+  /** Stops the write once every caller has aborted, so that it is not repeated after later writes. */
+  readonly #abortController: AbortController | undefined;
   #abortWatch: AbortWatch<Waiter> | undefined;
   /** The sum of the absolute increments, which bounds every partial sum. */
   #magnitude = 0;
   #isWaiting = true;
 
-  constructor(update: Update, first: Increment) {
+  constructor(newUpdate: NewUpdate, first: Increment) {
+    this.#abortController = first.options.signal && new AbortController();
+    const update = newUpdate(this.#abortController?.signal);
     const { name, waitMs } = update.queueEntry();
     this.name = name;
     this.waitMs = waitMs;
@@ -121,6 +126,7 @@ class IncrementBatch implements QueuedUpdate {
 
   #abort(waiter: Waiter): void {
     this.#remove(waiter).reject(abortedError(waiter.signal, this.#isWaiting ? "no" : "maybe"));
+    if (!this.#isWaiting && this.#waiters.size === 0) this.#abortController?.abort();
   }
 
   #remove(waiter: Waiter): Waiter {

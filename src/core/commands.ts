@@ -45,6 +45,8 @@ export type Command =
       readonly readFirst?: ReadFirst | undefined;
       /** Set by the node that received the request. Sent only in a forwarded write. */
       readonly sent?: SendTime | undefined;
+      /** The client's monotonic time when it sent this attempt. Sent only in a request. */
+      readonly clientClock?: Millis | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
       readonly w: number | undefined;
@@ -61,6 +63,7 @@ export type Command =
       readonly operation: Operation;
       /** As in a put. */
       readonly sent?: SendTime | undefined;
+      readonly clientClock?: Millis | undefined;
       /** A consistent bucket ignores the quorum settings. */
       readonly r: number | undefined;
       readonly w: number | undefined;
@@ -103,14 +106,31 @@ interface ReadFirst {
   readonly isOnlyAttempt?: true;
 }
 
-/** An estimate of when the caller sent a write, by the receiving node's wall clock. */
+/**
+ * An estimate of when the caller sent a write, on the node's monotonic clock. In a `request` event,
+ * the times are relative to that event.
+ */
 export interface SendTime {
   readonly at: Millis;
   /** After this time, the caller has stopped waiting. */
   readonly deadlineAt: Millis;
+  /** When the write reached this node. Not sent. */
+  readonly arrivedAt: Millis;
+  readonly caller: WriteCaller;
   /** No attempt on another node can have answered the caller. Not sent. */
   readonly isAwaited: boolean;
 }
+
+/**
+ * What the node that received a write knew about its caller:
+ *
+ * - `first`: a client that repeats the write if it is refused as late.
+ * - `repeat`: such a client, after a refusal.
+ * - `waiting`: any other caller, which was still waiting.
+ * - `unknown`: any other caller, which may have given up.
+ */
+export type WriteCaller = (typeof writeCallers)[number];
+export const writeCallers = ["first", "repeat", "waiting", "unknown"] as const;
 
 export interface ExpiringValue {
   readonly value: Uint8Array;
@@ -261,6 +281,7 @@ export function copyPut(put: PutCommand): { -readonly [K in keyof PutCommand]: P
     writtenAt: put.writtenAt,
     readFirst: put.readFirst,
     sent: put.sent,
+    clientClock: put.clientClock,
     operation: put.operation,
     w: put.w,
     strict: put.strict,
@@ -273,9 +294,30 @@ export function copyPut(put: PutCommand): { -readonly [K in keyof PutCommand]: P
 export function copyUpdate(command: UpdateCommand): {
   -readonly [K in keyof UpdateCommand]: UpdateCommand[K];
 } {
-  const { kind, key, update, operation, sent, r, w, strict, deadlineMs, trace } = command;
-  return { kind, key, update, operation, sent, r, w, strict, deadlineMs, trace } satisfies Record<
-    keyof UpdateCommand,
-    unknown
-  >;
+  return {
+    kind: command.kind,
+    key: command.key,
+    update: command.update,
+    operation: command.operation,
+    sent: command.sent,
+    clientClock: command.clientClock,
+    r: command.r,
+    w: command.w,
+    strict: command.strict,
+    deadlineMs: command.deadlineMs,
+    trace: command.trace,
+  } satisfies Record<keyof UpdateCommand, unknown>;
+}
+
+/** Converts the send time of a write that arrives at `now` to a clock that is `byMs` ahead. */
+export function shiftSendTime<C extends Command>(
+  command: C,
+  byMs: Millis,
+  now: Millis,
+): C | WriteCommand {
+  if (!isWrite(command) || command.sent === undefined) return command;
+  const { at, deadlineAt, caller, isAwaited } = command.sent;
+  const copy = command.kind === "put" ? copyPut(command) : copyUpdate(command);
+  copy.sent = { at: at + byMs, deadlineAt: deadlineAt + byMs, arrivedAt: now, caller, isAwaited };
+  return copy;
 }

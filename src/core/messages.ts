@@ -67,6 +67,8 @@ type ReplicaBody =
       /** Expected start time of the receiver's process. The command fails if it has restarted. */
       readonly receiver: Millis;
       readonly command: Command;
+      /** The sender's monotonic time. Without it, the command's send time is on a wall clock. */
+      readonly clock?: Millis | undefined;
     }
   | { readonly kind: "forward-reply"; readonly result: Result }
   /** Requests one page of a partition in token order. */
@@ -129,7 +131,13 @@ export type ReadBatchMessage =
 /** Messages between the owners of a key, for updates and consistent buckets. They need protocol 3. */
 export type OwnerMessage =
   /** Checks that a node answers. With `isDraining`, the sender is stopping and takes no more updates. */
-  | { readonly kind: "probe"; readonly started: Millis; readonly isDraining: boolean }
+  | {
+      readonly kind: "probe";
+      readonly started: Millis;
+      readonly isDraining: boolean;
+      /** The sender's monotonic time. Releases before 0.4.0 omit it. */
+      readonly clock?: Millis;
+    }
   /** `isDraining` repeats that of the probe. */
   | { readonly kind: "probe-reply"; readonly started: Millis; readonly isDraining: boolean }
   | { readonly kind: "ballot-requests"; readonly requests: readonly BallotRequest[] }
@@ -306,8 +314,14 @@ export type GossipMessage =
   | { readonly kind: "gossip"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "gossip-reply"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "ping"; readonly sequence: number }
-  /** `wallTime` is the sender's wall-clock time. Releases before 0.3.0 omit it. */
-  | { readonly kind: "pong"; readonly sequence: number; readonly wallTime?: Millis }
+  | {
+      readonly kind: "pong";
+      readonly sequence: number;
+      /** The sender's wall-clock time. Releases before 0.3.0 omit it. */
+      readonly wallTime?: Millis;
+      /** The sender's monotonic time. Releases before 0.4.0 omit it. */
+      readonly clock?: Millis;
+    }
   /** Indirect probe: asks if the receiver can reach `target`, which the sender cannot reach. */
   | { readonly kind: "ping-for"; readonly sequence: number; readonly target: NodeId }
   | { readonly kind: "pong-for"; readonly sequence: number; readonly target: NodeId };
@@ -342,6 +356,8 @@ export type ClientMessage =
       readonly kind: "watch-ring";
       /** The client's clock, which also stamps its operation IDs. */
       readonly wallTime?: Millis;
+      /** The client's monotonic time. Releases before 0.4.0 omit it. */
+      readonly clock?: Millis;
     }
   | { readonly kind: "ring-news"; readonly state: RingState; readonly down: readonly NodeId[] }
   /** The node is shutting down, so the client must stop sending it requests. */

@@ -18,9 +18,13 @@ export interface NodeContext {
   readonly liveness: LivenessView;
   /**
    * Converts an event's monotonic time to wall-clock time, which may step in either direction. Use
-   * it for expiry and for any time that is stored or compared with another machine's.
+   * it for expiry and for any time that is stored.
    */
   readonly wallTime: (now: Millis) => Millis;
+  /** Returns the largest measured difference between this node's wall clock and a live peer's. */
+  readonly clockSkewMs: () => Millis;
+  /** Returns the time at which this process last resumed after a pause. */
+  readonly resumedAt: () => Millis;
   /** Returns this node's current ring. */
   readonly ring: () => RingView;
   /** Returns the start time of a member's process, as last reported by gossip. */

@@ -80,6 +80,8 @@ export interface NodeOptions {
 
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
+/** A longer gap between two events means that the process was paused. */
+const pauseMsMin = 250;
 const noEffects: readonly Effect[] = [];
 const loggedClockStepMsMin = 1_000;
 const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
@@ -97,6 +99,8 @@ export class Node implements EffectSink {
   readonly #storeCallbacks = new NumberTable<StoreCallback>();
   readonly #evaluations = new NumberTable<(outcome: RedisOutcome, now: Millis) => void>();
   #lastTicket = 0;
+  #lastEventAt: Millis = Number.NEGATIVE_INFINITY;
+  #resumedAt: Millis = Number.NEGATIVE_INFINITY;
   #wallOffsetMs: Millis = 0;
   readonly #liveness: Liveness;
   readonly #gossip: Gossip;
@@ -133,6 +137,8 @@ export class Node implements EffectSink {
       random,
       liveness: this.#liveness,
       wallTime: (now) => now + this.#wallOffsetMs,
+      clockSkewMs: () => this.#gossip.clockSkew.largestMs(),
+      resumedAt: () => this.#resumedAt,
       ring: () => this.#ring,
       startedOf: (node) => this.#gossip.heartbeatOf(node)?.started,
       share: () => this.#backgroundBudget.share(),
@@ -220,6 +226,7 @@ export class Node implements EffectSink {
     });
     this.#coordinator = new Coordinator({
       probes,
+      peerClocks: this.#gossip.peerClocks,
       leader: this.#consistentKeys,
       replicaState,
       r,
@@ -305,6 +312,8 @@ export class Node implements EffectSink {
 
   step(event: Event): readonly Effect[] {
     const { now } = event;
+    if (now - this.#lastEventAt > pauseMsMin) this.#resumedAt = now;
+    this.#lastEventAt = now;
     switch (event.kind) {
       case "message":
         this.#receive(now, event.from, event.message, event.epoch ?? 0);
@@ -460,6 +469,7 @@ export class Node implements EffectSink {
         return;
       case "probe":
       case "probe-reply":
+        if (message.kind === "probe") this.#gossip.peerClocks.onProbe(now, from, message);
         this.#probes.receive(now, from, message);
         return;
       case "ballot-requests":

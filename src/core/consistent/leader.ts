@@ -19,6 +19,7 @@ import {
   type KeyTask,
   latestDeadlineOf,
 } from "../requests/key-queues.ts";
+import { LateCheck } from "../requests/late-writes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { highestBallotIn, stampOf } from "../versions/ballots.ts";
@@ -233,6 +234,7 @@ export class Leader {
       leader: self,
       term: batch.term,
       wallTime: wallTime(now),
+      lateCheck: new LateCheck(this.#deps, now),
       bucketTtlMs: findBucket(ring.state, batch.queue.key.bucket)?.ttlMs ?? 0,
       acks: majorityOf(ring.localOwners(batch.partition)),
     };

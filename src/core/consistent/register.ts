@@ -3,9 +3,9 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { toBinary } from "../base/binary.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
+import type { OwnerCommand, Result, ResultOf, SendTime } from "../commands.ts";
 import type { RedisJob, RedisOutcome } from "../redis/run.ts";
-import { lateWriteRefusal } from "../requests/late-put.ts";
+import type { LateCheck } from "../requests/late-writes.ts";
 import { addToDecimal } from "../updates/counter.ts";
 import type { RedisUpdate } from "../updates/redis-update.ts";
 import { absentKey, applyUpdate, type KeyState, type UpdateContext } from "../updates/update.ts";
@@ -27,6 +27,7 @@ export interface BatchOptions {
   readonly leader: NodeId;
   readonly term: { readonly ballot: Ballot; nextDot(): Dot };
   readonly wallTime: Millis;
+  readonly lateCheck: LateCheck;
   readonly bucketTtlMs: Millis;
   readonly acks: number;
 }
@@ -57,7 +58,7 @@ export function redisUpdateOf(command: OwnerCommand): RedisUpdate | undefined {
 export function redisJobOf(
   stored: Versions,
   commands: readonly OwnerCommand[],
-  { wallTime, bucketTtlMs }: BatchOptions,
+  { wallTime, lateCheck, bucketTtlMs }: BatchOptions,
   seed: number,
 ): RedisJob {
   const now = Math.floor(wallTime);
@@ -66,7 +67,7 @@ export function redisJobOf(
   const current = hasExpired ? undefined : found;
   const updates = commands.map((command) => {
     assert(command.kind === "update" && command.update.kind === "redis", "not a Redis update");
-    const isLate = refuseIfLate(command.sent, stored, now) !== undefined;
+    const isLate = refuseIfLate(command.sent, writeTimeOf(stored), lateCheck) !== undefined;
     return isLate ? { ...command.update, transactions: [] } : command.update;
   });
   return {
@@ -124,7 +125,9 @@ export function applyBatch(
   };
   const results = commands.map((command, index): Result => {
     if (command.kind === "get") return foundResult(current, leader);
-    const refusal = refuseIfLate(command.sent, stored, time);
+    // `redisJobOf` has already decided which Redis updates run.
+    const writtenAt = lastWrite && redis === undefined ? time : writeTimeOf(stored);
+    const refusal = refuseIfLate(command.sent, writtenAt, options.lateCheck);
     if (refusal !== undefined) return refusal;
     if (command.update.kind === "redis") return redisResult(index, command.update);
     const state: KeyState = current
@@ -182,15 +185,19 @@ function recordOf(
   };
 }
 
-/** Refuses a write whose caller has given up, if the key was written after it was sent. */
+/** Refuses a write whose caller has given up, or may have if the key was written since. */
 function refuseIfLate(
-  sent: { readonly at: Millis; readonly deadlineAt: Millis } | undefined,
-  { siblings, vector }: Versions,
-  now: Millis,
+  sent: SendTime | undefined,
+  writtenAt: Millis,
+  check: LateCheck,
 ): Failed | undefined {
-  if (sent === undefined || now <= sent.deadlineAt) return undefined;
-  const writtenAt = (siblings.at(-1) ?? vector.at(-1))?.time ?? 0;
-  return writtenAt >= sent.at ? lateWriteRefusal(sent, now) : undefined;
+  if (sent === undefined) return undefined;
+  const mayUndo = check.mayBeAbandoned(sent) && check.mayFollow(writtenAt, sent);
+  return mayUndo || check.isAbandoned(sent, false) ? check.refusal(sent) : undefined;
+}
+
+function writeTimeOf({ siblings, vector }: Versions): Millis {
+  return (siblings.at(-1) ?? vector.at(-1))?.time ?? 0;
 }
 
 function foundResult(value: Sibling | undefined, leader: NodeId): ResultOf<"found"> {

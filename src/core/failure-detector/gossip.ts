@@ -11,6 +11,7 @@ import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import { ClockSkew } from "./clock-skew.ts";
 import { Heartbeats } from "./heartbeats.ts";
 import type { Liveness } from "./liveness.ts";
+import { PeerClocks } from "./peer-clocks.ts";
 
 export const gossipDefaults = {
   gossipMs: 1_000,
@@ -46,6 +47,7 @@ interface IndirectProbe {
 
 export class Gossip {
   readonly clockSkew: ClockSkew;
+  readonly peerClocks: PeerClocks;
   /** Peers whose last pong had no wall-clock time, which every release from 0.3.0 sends. */
   readonly #olderPeers = new Set<NodeId>();
   readonly #deps: GossipDeps;
@@ -64,6 +66,7 @@ export class Gossip {
   constructor(deps: GossipDeps) {
     this.#deps = deps;
     this.clockSkew = new ClockSkew(deps);
+    this.peerClocks = new PeerClocks(deps);
   }
 
   get heartbeat(): number {
@@ -89,7 +92,7 @@ export class Gossip {
         return;
       case "ping": {
         const wallTime = Math.max(0, Math.round(this.#deps.wallTime(now)));
-        effects.send(from, { kind: "pong", sequence: message.sequence, wallTime });
+        effects.send(from, { kind: "pong", sequence: message.sequence, wallTime, clock: now });
         return;
       }
       case "pong":
@@ -221,13 +224,15 @@ export class Gossip {
     return reported;
   }
 
-  #onPong(from: NodeId, { sequence, wallTime }: MessageOf<"pong">, now: Millis): void {
+  #onPong(from: NodeId, pong: MessageOf<"pong">, now: Millis): void {
+    const { sequence, wallTime } = pong;
     const sent = this.#pendingProbes.get(from) ?? [];
     const probe = sent.find((one) => one.sequence === sequence);
     if (probe === undefined) return;
     const newer = sent.filter((one) => one.sequence > sequence);
     this.#pendingProbes.set(from, newer);
     this.#deps.liveness.onProbeReply(from, now, now - probe.at);
+    this.peerClocks.onPong(now, from, pong, probe.at);
     if (wallTime !== undefined) this.clockSkew.onProbeReply(from, wallTime, probe.at, now);
     if (wallTime === undefined) this.#olderPeers.add(from);
     else this.#olderPeers.delete(from);

@@ -12,8 +12,9 @@ import {
   isWrite,
   type Result,
   versionRequiredByCommand,
+  writeCallers,
 } from "../commands.ts";
-import type { Message } from "../messages.ts";
+import type { Message, MessageOf } from "../messages.ts";
 import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";
@@ -45,6 +46,8 @@ const tags = {
   version: 29,
   count: 31,
   redisReplies: 33,
+  clock: 35,
+  caller: 37,
 } as const;
 
 /**
@@ -81,8 +84,7 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
   if (put?.readFirst !== undefined) writeNumbers(writer, tags.readFirst, [put.readFirst.r ?? 0]);
   if (message.kind === "forward" && isWrite(message.command) && message.command.sent) {
     const { at, deadlineAt } = message.command.sent;
-    const times = [at, deadlineAt].map((time) => Math.max(0, Math.round(time)));
-    writeNumbers(writer, tags.sent, times);
+    writeNumbers(writer, tags.sent, [toWireTime(at), toWireTime(deadlineAt)]);
   }
   writeWatermark(writer, message);
   writeScanFields(writer, message);
@@ -96,6 +98,40 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     scratch.at = 0;
     if (writeTransferLeaves(scratch, message)) writeField(writer, tags.transferLeaves, scratch);
   }
+  writeClockFields(writer, message);
+}
+
+/** Writes the sender's monotonic time, and what it knows about the caller of a forwarded write. */
+function writeClockFields(writer: WireWriter, message: Message): void {
+  const command = commandOf(message);
+  const write = command !== undefined && isWrite(command) ? command : undefined;
+  const clock =
+    message.kind === "request" ? write?.clientClock : hasClock(message) ? message.clock : undefined;
+  if (clock !== undefined) writeNumbers(writer, tags.clock, [toWireTime(clock)]);
+  if (message.kind === "forward" && write?.sent !== undefined)
+    writeNumbers(writer, tags.caller, [writeCallers.indexOf(write.sent.caller)]);
+}
+
+function readClockField(reader: WireReader, tag: number, message: Message): boolean {
+  const command = commandOf(message);
+  const write = command !== undefined && isWrite(command) ? command : undefined;
+  if (tag === tags.clock && hasClock(message)) mutable(message).clock = reader.varint();
+  else if (tag === tags.clock && write !== undefined) mutable(write).clientClock = reader.varint();
+  else if (tag === tags.caller && write?.sent !== undefined)
+    mutable(write.sent).caller = writeCallers[reader.u8Below(writeCallers.length, "caller")]!;
+  else return false;
+  return true;
+}
+
+function hasClock(
+  message: Message,
+): message is MessageOf<"forward" | "probe" | "pong" | "watch-ring"> {
+  const { kind } = message;
+  return kind === "forward" || kind === "probe" || kind === "pong" || kind === "watch-ring";
+}
+
+function toWireTime(time: number): number {
+  return Math.max(0, Math.round(time));
 }
 
 function writeResultFields(writer: WireWriter, result: Result): void {
@@ -239,8 +275,12 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
   } else if (tag === tags.wallTime && (message.kind === "pong" || message.kind === "watch-ring")) {
     mutable(message).wallTime = reader.varint();
   } else if (tag === tags.sent && message.kind === "forward" && isWrite(message.command)) {
-    const sent = { at: reader.varint(), deadlineAt: reader.varint(), isAwaited: false };
-    mutable(message.command).sent = sent;
+    const [at, deadlineAt] = [reader.varint(), reader.varint()];
+    // Releases before 0.4.0 omit the caller, and send no time to wait if it may have given up.
+    const caller = deadlineAt > at ? "waiting" : "unknown";
+    mutable(message.command).sent = { at, deadlineAt, arrivedAt: at, caller, isAwaited: false };
+  } else if (tag === tags.clock || tag === tags.caller) {
+    return readClockField(reader, tag, message);
   } else if (tag === tags.transferLeaves) {
     return readTransferLeaves(reader, message);
   } else return tag === tags.watermark && readWatermark(reader, message);

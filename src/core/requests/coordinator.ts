@@ -13,6 +13,7 @@ import {
   type KeyCommand,
   type PutCommand,
   type ResultCallback,
+  shiftSendTime,
 } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
@@ -21,6 +22,7 @@ import type { Consistency } from "../ring/ring-state.ts";
 import { ForwardReceiver, PendingForward } from "./forward.ts";
 import { PendingGet } from "./get.ts";
 import { coordinateLatePut, mayBeLate } from "./late-put.ts";
+import { LateCheck } from "./late-writes.ts";
 import { LoadShedder } from "./load-shedding.ts";
 import { OrdinaryUpdates } from "./ordinary-updates.ts";
 import { PendingOwnerRequest } from "./owner-request.ts";
@@ -74,7 +76,9 @@ export class Coordinator {
   #lastRequestId: RequestId;
   #now: Millis = 0;
   readonly #onTimer = (id: RequestId): void => this.#fireTimer(id);
+  readonly #lateCheck = (): LateCheck => new LateCheck(this.#deps, this.#now);
   readonly #setDeps: SetDeps = {
+    lateCheck: this.#lateCheck,
     now: () => this.#now,
     wallTime: () => this.#deps.wallTime(this.#now),
     run: (command, answer) => this.#routeRequest(this.#now, command, answer, true),
@@ -115,7 +119,7 @@ export class Coordinator {
 
   /** Runs a client command. Calls `answer` exactly once, possibly synchronously. */
   request(now: Millis, command: DataCommand, answer: ResultCallback): void {
-    this.#admitRequest(now, command, answer, true);
+    this.#admitRequest(now, shiftSendTime(command, now, now), answer, true);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
@@ -258,11 +262,7 @@ export class Coordinator {
   }
 
   #coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void {
-    if (
-      command.kind !== "put" ||
-      !command.sent ||
-      !mayBeLate(command.sent, this.#deps.wallTime(now))
-    ) {
+    if (command.kind !== "put" || !command.sent || !mayBeLate(command.sent, now)) {
       this.#startRequest(now, this.#createRequest(command, answer));
       return;
     }
@@ -272,7 +272,7 @@ export class Coordinator {
         isLww: resolver === "lww",
         // After a pause, the local replica alone does not have the later writes.
         r: Math.max(r, 2),
-        wallTime: () => this.#deps.wallTime(this.#now),
+        lateCheck: this.#lateCheck,
         run: (next, onResult) => this.#startRequest(this.#now, this.#createRequest(next, onResult)),
       },
       command,

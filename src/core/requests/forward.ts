@@ -17,9 +17,9 @@ import {
   type ResultCallback,
 } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
-import type { NodeContext } from "../node-context.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
+import { LateCheck } from "./late-writes.ts";
+import { type CoordinatorDeps, PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { readCandidatesOf } from "./placement.ts";
 import { Trace } from "./trace.ts";
 import type { DataCommand } from "./validate.ts";
@@ -80,10 +80,12 @@ export class PendingForward extends PendingCommand<PutCommand> {
       this.#triedNodes.push(target);
       this.#sentAt = now;
       this.#trace?.add(now, target, "asked to coordinate");
-      const command = { ...this.#commandForAttempt(), deadlineMs };
-      const { started, startedOf, effects } = this.deps;
+      const attempt = { ...this.#commandForAttempt(), deadlineMs };
+      const command = new LateCheck(this.deps, now).withoutWait(attempt);
+      const { started, startedOf, effects, peerClocks } = this.deps;
       const receiver = startedOf(target) ?? 0;
-      effects.send(target, { kind: "forward", request: this.id, started, receiver, command });
+      const fields = peerClocks.toForward(now, target, command);
+      effects.send(target, { kind: "forward", request: this.id, started, receiver, ...fields });
     } else if (this.#lastFailure === undefined || this.#lastFailure.code === "NOT_READY")
       this.#coordinateLocally(now, deadlineMs);
     else this.#finish(now, this.deps.self, this.#lastFailure);
@@ -152,7 +154,7 @@ const acceptedUpdatesMax = 65_536;
 
 /** Coordinates forwarded writes, whether or not this node owns the key. */
 export class ForwardReceiver {
-  readonly #context: NodeContext;
+  readonly #context: CoordinatorDeps;
   readonly #coordinate: CoordinateFunction;
   /**
    * Recently rejected writes. The client was told that they were not applied, so a duplicate of the
@@ -162,17 +164,18 @@ export class ForwardReceiver {
   /** Recent updates. The store cannot recognize a duplicate of their messages, as it can for a put. */
   readonly #acceptedUpdates = new Map<string, true>();
 
-  constructor(context: NodeContext, coordinate: CoordinateFunction) {
+  constructor(context: CoordinatorDeps, coordinate: CoordinateFunction) {
     this.#context = context;
     this.#coordinate = coordinate;
   }
 
   receive(now: Millis, from: NodeId, message: ForwardMessage): void {
-    const { request, started, receiver, command } = message;
+    const { request, started, receiver } = message;
     const senderStarted = this.#context.startedOf(from);
     // Ignore a message sent before the sender restarted. No client is waiting for the result, and
     // the write may be too old for deduplication.
     if (senderStarted !== undefined && started < senderStarted) return;
+    const command = this.#context.peerClocks.fromForward(now, from, message);
     const cacheKey = `${from} ${started} ${request}`;
     const answer: ResultCallback = (result) => {
       if (result.kind === "failed" && result.applied === "no")

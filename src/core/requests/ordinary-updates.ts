@@ -25,7 +25,8 @@ import {
 import { isLaterWrite } from "../versions/last-write-wins.ts";
 import { containsOperation, joinOperations, type Operation } from "../versions/operations.ts";
 import { type KeyQueue, KeyQueues, type KeyTask, latestDeadlineOf } from "./key-queues.ts";
-import { lateWriteRefusal, mayBeLate, mayUndoWrite } from "./late-put.ts";
+import { mayRepeatEvictedWrite } from "./late-put.ts";
+import { LateCheck } from "./late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "./pending-request.ts";
 import { failedReadPrefix } from "./set.ts";
 
@@ -115,6 +116,7 @@ export class OrdinaryUpdates {
       version: () => undefined,
       add: (values, by) => this.#counterWriters.add(name, isOwner, values, by),
     };
+    const check = new LateCheck(this.#deps, now());
     const read = stateOf(found, resolver === "lww");
     let state = read;
     let mustWrite = false;
@@ -123,23 +125,23 @@ export class OrdinaryUpdates {
     const outcomes = tasks.map(updateOf).map((command): Applied | Failed => {
       const { update, operation, sent } = command;
       assert(update.kind !== "redis", "only a consistent bucket queues Redis updates");
-      if (isDeduplicated(update)) {
-        const known = [found.context.operations, operations];
-        if (known.some((ids) => containsOperation(ids, operation))) {
-          // The earlier attempt may be on fewer than w replicas.
-          mustWrite = true;
-          return { kind: "applied", state, count: 1 };
-        }
-        const isLate =
-          sent &&
-          mayBeLate(sent, context.now) &&
-          (resolver === "lww" || context.now > sent.deadlineAt);
-        if (isLate && mayUndoWrite(command, sent, found, context.now))
-          return lateWriteRefusal(sent, context.now);
-        operations.push({ ...operation, retried: true });
+      const isRemembered = isDeduplicated(update);
+      const known = [found.context.operations, operations];
+      if (isRemembered && known.some((ids) => containsOperation(ids, operation))) {
+        // The earlier attempt may be on fewer than w replicas.
+        mustWrite = true;
+        return { kind: "applied", state, count: 1 };
       }
+      const isLate =
+        sent !== undefined &&
+        (check.isAbandoned(sent, isRemembered) ||
+          (mustWrite && check.mayBeAbandoned(sent)) ||
+          check.mayUndoWrite(operation, sent, found) ||
+          (resolver === "lww" && mayRepeatEvictedWrite(operation, sent, found, check.now)));
+      if (isLate) return check.refusal(sent);
       const outcome = applyUpdate(state, update, context);
       if (outcome.kind === "failed") return outcome;
+      if (isRemembered) operations.push({ ...operation, retried: true });
       // A delete always leaves a tombstone, because the read may have missed a value.
       mustWrite ||= outcome.state !== read || update.kind === "delete";
       keepsValues &&= update.kind === "expire";

@@ -126,7 +126,8 @@ export class OwnerProbes {
   #sendProbe(now: Millis, node: NodeId, owner: Owner): void {
     const { effects, started } = this.#deps;
     owner.probedAt = now;
-    effects.send(node, { kind: "probe", started, isDraining: this.#drain !== undefined });
+    const isDraining = this.#drain !== undefined;
+    effects.send(node, { kind: "probe", started, isDraining, clock: now });
   }
 
   #ownerOf(node: NodeId): Owner {

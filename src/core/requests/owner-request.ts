@@ -10,6 +10,7 @@ import type { ReplicaMessage } from "../messages.ts";
 import { homeOwnersOf } from "../ring/consistent-buckets.ts";
 import { isDeduplicated } from "../updates/update.ts";
 import type { KeyTask } from "./key-queues.ts";
+import { LateCheck } from "./late-writes.ts";
 import type { OwnerProbes } from "./owner-probes.ts";
 import { PendingRequest, type RequestDeps, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { Trace } from "./trace.ts";
@@ -202,9 +203,10 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       deadlineMsMin,
       Math.floor(remainingMs - Math.min(retryMs, remainingMs / 10)),
     );
-    const command = { ...this.command, deadlineMs };
-    const { effects, started } = this.deps;
-    effects.send(target, { kind: "forward", request: this.id, started, receiver, command });
+    const { effects, started, peerClocks } = this.deps;
+    const command = new LateCheck(this.deps, now).withoutWait({ ...this.command, deadlineMs });
+    const fields = peerClocks.toForward(now, target, command);
+    effects.send(target, { kind: "forward", request: this.id, started, receiver, ...fields });
   }
 
   #recordAttempt(now: Millis, what: string): void {

@@ -4,6 +4,7 @@ import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
 import type { Result, ResultCallback } from "../commands.ts";
+import type { PeerClocks } from "../failure-detector/peer-clocks.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
@@ -47,6 +48,7 @@ export interface CoordinatorDeps extends NodeContext {
   /** Whether a member is known to run a release before 0.3.0. */
   readonly hasOlderPeers?: () => boolean;
   readonly probes: OwnerProbes;
+  readonly peerClocks: PeerClocks;
   /** Serves the keys of consistent buckets. */
   readonly leader: { submit(task: KeyTask): void };
 }

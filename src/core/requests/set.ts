@@ -14,8 +14,9 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
 import { copyPut, type PutCommand, type ResultCallback, type ResultOf } from "../commands.ts";
 import { operationAheadMsMax } from "../versions/future-operations.ts";
-import { isNewerThanAll } from "../versions/operations.ts";
+import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
+import type { LateCheck } from "./late-writes.ts";
 import type { QuorumCommand } from "./validate.ts";
 
 /** Starts the message of a set whose read failed, because lowering `w` alone would not help. */
@@ -24,12 +25,14 @@ export const failedReadPrefix = "the read before the write failed: ";
 export interface SetDeps {
   now(): Millis;
   wallTime(): Millis;
+  /** Returns a check as of the current time. */
+  lateCheck(): LateCheck;
   /** Starts a get or a put, without validation or load shedding. */
   run(command: QuorumCommand, answer: ResultCallback): void;
 }
 
 export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCallback): void {
-  const { key, strict, operation } = set;
+  const { key, strict, operation, sent } = set;
   const deadlineAt = deps.now() + set.deadlineMs;
   const remainingMs = (): Millis => Math.max(deadlineMsMin, Math.round(deadlineAt - deps.now()));
   const read = (onFound: (found: ResultOf<"found">) => void): void =>
@@ -42,7 +45,12 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       },
     );
 
-  read(({ context, fastest, degraded }) => {
+  read((found) => {
+    const { context, fastest, degraded } = found;
+    const check = deps.lateCheck();
+    const mayUndo = sent !== undefined && check.mayUndoWrite(operation, sent, found);
+    if (mayUndo && !containsOperation(context.operations, operation))
+      return answer(check.refusal(sent));
     const onWritten: ResultCallback = (result) =>
       answer(degraded && result.kind === "stored" ? { ...result, degraded } : result);
     const write = (seen: CausalContext, coordinator: NodeId): void => {

@@ -167,6 +167,8 @@ export class Clients {
     connection.isWatchingRing = true;
     if (message.wallTime !== undefined)
       client.writeAges.setClientClock(message.wallTime, performance.now());
+    if (message.clock !== undefined)
+      client.writeAges.setMonotonicClock(message.clock, performance.now());
     connection.send({ kind: "ring-news", state: this.#ring, down: this.#downNodes });
     return undefined;
   }

@@ -3,8 +3,8 @@
  * paused node, until its caller has given up and written the key again. Its deadline is relative,
  * so it does not show this.
  *
- * An estimate that is too high costs a read and at most a retry (core/requests/late-put.ts), so a
- * client with a wrong clock can still write. `now` is on the `performance.now()` clock.
+ * An estimate that is too high costs a read and at most a retry (core/requests/late-writes.ts),
+ * so a client with a wrong clock can still write. `now` is on the `performance.now()` clock.
  */
 
 import {
@@ -13,8 +13,9 @@ import {
   setInterval,
 } from "../../../native-free-engine/base/real-timers.ts";
 import { setBounded } from "../../core/base/bounded-map.ts";
+import { ClockOffset } from "../../core/base/clock-offset.ts";
 import type { Millis } from "../../core/base/ids.ts";
-import type { SendTime, WriteCommand } from "../../core/commands.ts";
+import type { SendTime, WriteCaller, WriteCommand } from "../../core/commands.ts";
 import type { Operation } from "../../core/versions/operations.ts";
 
 const pauseCheckIntervalMs = 250;
@@ -70,12 +71,15 @@ const offsetWindowMs = 2_000;
 const refusalsMax = 1_024;
 
 /**
- * Estimates the age of the writes on one connection from the start times in their operation IDs.
- * The lowest recent offset between start and arrival stands for a write without delay.
+ * Estimates the age of the writes on one connection, from the client's monotonic clock.
+ *
+ * Clients before 0.4.0 send only the start times in their operation IDs, by their wall clocks. The
+ * lowest recent offset between start and arrival then stands for a write without delay.
  */
 export class WriteAgeEstimator {
   readonly #pauses: PauseDetector;
   readonly #connectedAt: Millis;
+  readonly #clientClock = new ClockOffset();
   #baseOffsetMs: Millis;
   #windowOffsetMs = Number.POSITIVE_INFINITY;
   #windowEndsAt = Number.POSITIVE_INFINITY;
@@ -89,18 +93,32 @@ export class WriteAgeEstimator {
     this.#baseOffsetMs = now - wallTime;
   }
 
-  sendTimeOf(put: WriteCommand, now: Millis, wallTime: Millis): SendTime {
-    const { operation, deadlineMs } = put;
-    const offsetMs = now - operation.at;
+  /** The result's times are relative to `now`. */
+  sendTimeOf({ operation, deadlineMs, clientClock }: WriteCommand, now: Millis): SendTime {
     const refusedAt = this.#refusedAt.size === 0 ? undefined : this.#refusedAt.get(idOf(operation));
+    // A client repeats an operation on a connection only after the reply.
+    if (clientClock !== undefined) {
+      if (refusedAt === undefined) this.#clientClock.recordMessage(clientClock, now);
+      else this.#clientClock.recordReply(clientClock, refusedAt, now);
+      const ageMs = now - clientClock - this.#clientClock.offsetMs;
+      return sendTime(ageMs, deadlineMs, refusedAt === undefined ? "first" : "repeat");
+    }
+    const offsetMs = now - operation.at;
     if (refusedAt !== undefined && now - refusedAt <= deadlineMs) {
-      // A client repeats an operation on a connection only after the reply, so it is still waiting.
       this.#baseOffsetMs = offsetMs;
-      return sendTimeAt(put, wallTime, true);
+      return { ...sendTime(0, deadlineMs, "waiting"), isAwaited: true };
     }
     this.#recordOffset(offsetMs, now);
-    const ageMs = Math.max(offsetMs - this.#baseOffsetMs, this.#pauses.backlogAgeMs(now));
-    return sendTimeAt(put, wallTime - Math.min(ageMs, now - this.#connectedAt), false);
+    const delayMs = Math.max(offsetMs - this.#baseOffsetMs, this.#pauses.backlogAgeMs(now));
+    const ageMs = Math.min(delayMs, now - this.#connectedAt);
+    return sendTime(ageMs, deadlineMs, ageMs > deadlineMs ? "unknown" : "waiting");
+  }
+
+  /** Records the monotonic time that the client reported when it connected. */
+  setMonotonicClock(clientTime: Millis, now: Millis): void {
+    // The message may itself have waited for a pause to end.
+    const waitedMs = Math.min(this.#pauses.backlogAgeMs(now), now - this.#connectedAt);
+    this.#clientClock.recordMessage(clientTime, now - waitedMs);
   }
 
   /** Records the time that the client reported when it connected. Clients before 0.3.0 do not. */
@@ -126,8 +144,10 @@ export class WriteAgeEstimator {
   }
 }
 
-function sendTimeAt({ deadlineMs }: WriteCommand, at: Millis, isAwaited: boolean): SendTime {
-  return { at, deadlineAt: at + deadlineMs, isAwaited };
+/** Returns the send time of a write, relative to its arrival. */
+export function sendTime(ageMs: Millis, timeoutMs: Millis, caller: WriteCaller): SendTime {
+  const isAwaited = caller === "repeat";
+  return { at: -ageMs, deadlineAt: timeoutMs - ageMs, arrivedAt: 0, caller, isAwaited };
 }
 
 function idOf({ at, nonce }: Operation): string {

@@ -32,7 +32,7 @@ import { authorizeCommand, type Caller, restrictToScopes } from "../auth/authori
 import type { ContextKeys } from "../auth/context-keys.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import { OverwriteRetries } from "./overwrite-retries.ts";
-import { PauseDetector, WriteAgeEstimator } from "./request-age.ts";
+import { PauseDetector, sendTime, WriteAgeEstimator } from "./request-age.ts";
 import { scanWithinScope } from "./scoped-scan.ts";
 
 /** The parts of a started node that requests need. */
@@ -208,10 +208,9 @@ export class RequestService {
   /** Estimates when a write was sent by a caller whose requests carry no time. */
   sendTimeOf(timeoutMs: Millis, hasCallerClosed: boolean): SendTime {
     const ageMs = this.#pauses.httpBacklogAgeMs(performance.now());
-    const at = this.#wallTime() - ageMs;
     // Without a pause, a close proves nothing: some callers half-close and still read the response.
-    const isAwaited = !hasCallerClosed || ageMs === 0;
-    return { at, deadlineAt: isAwaited ? at + timeoutMs : at, isAwaited };
+    if (ageMs > (hasCallerClosed ? 0 : timeoutMs)) return sendTime(ageMs, 0, "unknown");
+    return { at: 0, deadlineAt: timeoutMs, arrivedAt: 0, caller: "waiting", isAwaited: true };
   }
 
   /** Makes listeners refuse new requests, then waits up to `timeoutMs` for those in flight. */
@@ -239,7 +238,7 @@ export class RequestService {
   #prepare({ caller, command, context, receivedAt, writeAges }: ClientRequest): Command | Failed {
     if (!isWrite(command)) return restrictToScopes(caller.principal, command);
     const put = command.kind === "put" ? copyPut(command) : copyUpdate(command);
-    if (writeAges !== undefined) put.sent = writeAges.sendTimeOf(put, receivedAt, this.#wallTime());
+    if (writeAges !== undefined) put.sent = writeAges.sendTimeOf(put, receivedAt);
     if (put.kind === "update") return put;
     const verified = context?.length ? this.node.contextKeys.open(context, put.key) : undefined;
     if (verified?.kind === "failed") return verified;

@@ -14,6 +14,8 @@ export function stubContext(): Omit<NodeContext, "ring"> {
     effects: stubEffects([]),
     liveness: stubLiveness(),
     wallTime: (now) => now,
+    clockSkewMs: () => 0,
+    resumedAt: () => Number.NEGATIVE_INFINITY,
     startedOf: () => undefined,
     share: () => 1,
   };

@@ -8,6 +8,7 @@ import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { Result } from "../../../src/core/commands.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
+import { PeerClocks } from "../../../src/core/failure-detector/peer-clocks.ts";
 import type { Message, ReplicaMessage, ReplicaStatus } from "../../../src/core/messages.ts";
 import { Coordinator } from "../../../src/core/requests/coordinator.ts";
 import { type QuorumTuning, quorumDefaults } from "../../../src/core/requests/pending-request.ts";
@@ -93,6 +94,7 @@ export class QuorumNode {
       started: cluster.started,
       startedOf: (node: NodeId) =>
         this.unknownIncarnations.has(node) ? undefined : cluster.started,
+      peerClocks: new PeerClocks(stubContext()),
       tuning: { ...quorumDefaults, ...tuning },
     };
     this.coordinator = new Coordinator(deps);

@@ -1,0 +1,58 @@
+/** Converts the send times of forwarded writes between clocks. */
+import { expect, test } from "vitest";
+import { keyOf } from "../../../src/core/base/key.ts";
+import type { Command, UpdateCommand } from "../../../src/core/commands.ts";
+import { PeerClocks } from "../../../src/core/failure-detector/peer-clocks.ts";
+
+function sentAt(at: number): UpdateCommand {
+  return {
+    kind: "update",
+    key: keyOf("", Uint8Array.of(1)),
+    update: { kind: "delete", condition: undefined },
+    operation: { at: 1, nonce: 1, retried: false },
+    sent: { at, deadlineAt: at + 5_000, arrivedAt: at, caller: "waiting", isAwaited: false },
+    r: undefined,
+    w: undefined,
+    strict: false,
+    deadlineMs: 5_000,
+    trace: false,
+  };
+}
+
+function forward(command: Command, clock?: number, started = 1) {
+  return { kind: "forward", request: 1, started, receiver: 1, command, clock } as const;
+}
+
+function afterPong(times: { wallTime: number; clock?: number }): PeerClocks {
+  const clocks = new PeerClocks({ startedOf: () => 1, wallTime: (now) => now });
+  clocks.onPong(10_000, 2, { kind: "pong", sequence: 1, ...times }, 9_998);
+  return clocks;
+}
+
+test("the delay of a forward counts towards the write's age", () => {
+  const clocks = afterPong({ wallTime: 2_000, clock: 500 });
+  const { sent } = clocks.fromForward(13_000, 2, forward(sentAt(500), 500)) as UpdateCommand;
+  expect(sent?.at).toBeCloseTo(10_000, -2);
+});
+
+test("the monotonic clock of a restarted peer starts anew", () => {
+  const clocks = afterPong({ wallTime: 2_000, clock: 9_000 });
+  const command = clocks.fromForward(13_000, 2, forward(sentAt(100), 100, 2));
+  expect(command).toMatchObject({ sent: { at: 13_000 } });
+});
+
+test("an older peer sends and receives times on its own wall clock", () => {
+  const clocks = afterPong({ wallTime: 2_000 });
+  const received = clocks.fromForward(10_500, 2, forward(sentAt(2_500)));
+  expect(received).toMatchObject({ sent: { at: 10_500, deadlineAt: 15_500 } });
+  const sent = clocks.toForward(10_500, 2, sentAt(10_500));
+  expect(sent).toMatchObject({ command: { sent: { at: 2_500, deadlineAt: 7_500 } } });
+  expect(sent.clock).toBeUndefined();
+});
+
+test("a pong corrects for an older peer's clock that stepped back", () => {
+  const clocks = afterPong({ wallTime: 10_000 });
+  clocks.onPong(11_000, 2, { kind: "pong", sequence: 2, wallTime: 3_000 }, 10_998);
+  const command = clocks.fromForward(11_000, 2, forward(sentAt(3_000)));
+  expect(command).toMatchObject({ sent: { at: 10_998 } });
+});
