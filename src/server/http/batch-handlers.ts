@@ -37,14 +37,26 @@ export const deletesBody = z.strictObject({
 });
 export const entriesBody = z.strictObject({
   entries: listOf(
-    z.strictObject({
-      key,
-      value: z.string(),
-      ttlMs: ttlSchema.optional(),
-      context: z.string().min(1).optional(),
-      ifVersion,
-      ifAbsent: z.boolean().optional().meta({ description: "Write only if the key has no value." }),
-    }),
+    z
+      .strictObject({
+        key,
+        value: z
+          .string()
+          .optional()
+          .meta({ description: "In the form that `valueEncoding` names." }),
+        valueBase64: z.string().optional().meta({ description: "Instead of `value`." }),
+        ttlMs: ttlSchema.optional(),
+        context: z.string().min(1).optional(),
+        ifVersion,
+        ifAbsent: z
+          .boolean()
+          .optional()
+          .meta({ description: "Write only if the key has no value." }),
+      })
+      .refine(({ value, valueBase64 }) => (value === undefined) !== (valueBase64 === undefined), {
+        path: ["value"],
+        message: "pass either value or valueBase64",
+      }),
   ),
 });
 
@@ -72,26 +84,28 @@ export const getBatch = withJsonBody(keysBody, async ({ operations }, query, bod
 
 export const putBatch = withJsonBody(entriesBody, (request, query, { entries }) => {
   const writes = decodeEach(entries, (entry): BatchWrite => {
-    const { key, value, ttlMs } = entry;
+    const { key, value, valueBase64, ttlMs } = entry;
     const context = parseContextText(entry.context);
     if (context !== undefined && query.blind)
       throw invalidArgument("pass either context or blind=true, not both");
     return {
       key: decodeKey(key),
-      value: decodeValue(value, query),
+      value: value === undefined ? decodeValue(valueBase64!, {}) : decodeValue(value, query),
       ttlMs: ttlOf(ttlMs ?? query.ttlMs),
       context,
       isBlind: query.blind,
       condition: conditionOf(request, query, entry, context),
     };
   });
-  return writeBatch(
-    request,
-    query,
-    entries.map(({ key }) => key),
-    writes,
-  );
+  const isAmbiguous = query.valueEncoding === undefined && entries.some(({ value }) => value);
+  const keys = entries.map(({ key }) => key);
+  return writeBatch(request, query, keys, writes, isAmbiguous ? implicitBase64Warning : undefined);
 });
+
+/** Text such as "Anna" is valid base64 too. The default cannot change, because callers rely on it. */
+const implicitBase64Warning =
+  "each value was decoded as base64, because valueEncoding is missing; " +
+  "pass valueEncoding=utf8 for text, or name the field valueBase64";
 
 export const deleteBatch = withJsonBody(deletesBody, (request, query, { keys }) => {
   const items = keys.map((item) => (typeof item === "string" ? { key: item } : item));
@@ -132,6 +146,7 @@ async function writeBatch(
   query: Query,
   keys: readonly string[],
   writes: readonly BatchWrite[],
+  warning?: string,
 ): Promise<HttpResponse> {
   const isClosed = await hasCallerClosed(message);
   const entries = writes.map((write) => ({ ...write, hasCallerClosed: isClosed }));
@@ -145,7 +160,7 @@ async function writeBatch(
       degraded,
     })),
   );
-  return batchResponse(keys, results);
+  return batchResponse(keys, results, warning);
 }
 
 /** Names the list position in the error of a malformed item. */
@@ -191,7 +206,12 @@ function responseFullError(): ClusterError {
   return new ClusterError("VALUE_TOO_LARGE", `${problem}; request the key in another batch`);
 }
 
-function batchResponse(keys: readonly string[], results: readonly KeyResult[]): HttpResponse {
+function batchResponse(
+  keys: readonly string[],
+  results: readonly KeyResult[],
+  warning?: string,
+): HttpResponse {
   const failed = results.filter((result) => "code" in result).length;
-  return jsonResponse({ results: results.map((one, at) => ({ key: keys[at], ...one })), failed });
+  const named = results.map((one, at) => ({ key: keys[at], ...one }));
+  return jsonResponse({ warning, results: named, failed });
 }

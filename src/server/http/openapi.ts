@@ -174,10 +174,14 @@ export const responses = {
     413: problem("The request has a large body."),
   },
   batch: {
-    200: json("A result for each key, in order. `failed` counts those with a `code`.", {
-      results: array(keyResult),
-      failed: integer,
-    }),
+    200: json(
+      "A result for each key, in order. `failed` counts those with a `code`.",
+      {
+        results: array(keyResult),
+        failed: integer,
+      },
+      { warning: string },
+    ),
     ...jsonBodyErrors,
   },
   createBucket: {

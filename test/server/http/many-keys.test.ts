@@ -48,6 +48,20 @@ test("a batch has a result for each key, in order", async () => {
   ]);
 });
 
+test("a batch warns if it decodes a value as base64 by default", async () => {
+  const put = async (query, fields) => {
+    const body = { entries: [{ key: "name", ...fields }] };
+    const { warning } = (await sendJson(`POST /v1/batch/put${query}`, body)).json;
+    return [Buffer.from((await client.get("name")).value!).toString("hex"), warning];
+  };
+  const advice = expect.stringContaining("valueEncoding=utf8");
+  expect(await put("", { value: "Anna" })).toEqual(["0279da", advice]);
+  expect(await put("?valueEncoding=utf8", { value: "Anna" })).toEqual(["416e6e61", undefined]);
+  expect(await put("?valueEncoding=base64", { value: "Anna" })).toEqual(["0279da", undefined]);
+  for (const query of ["", "?valueEncoding=utf8"])
+    expect(await put(query, { valueBase64: "/w==" })).toEqual(["ff", undefined]);
+});
+
 const good = { key: "bad", value: "" };
 test.each([
   [{ entries: [good, { key: "k", value: "not base64" }] }, "400 VALUE_ENCODING", "item 1"],
@@ -55,6 +69,7 @@ test.each([
   [{ entries: [good, { key: "\ud800", value: "" }] }, "400 KEY_ENCODING", "surrogate"],
   [{ entries: [good, { ...good, ttl: 5 }] }, "400 INVALID_ARGUMENT", "body.entries[1]"],
   [{ entries: [good, { key: "k" }] }, "400 INVALID_ARGUMENT", "body.entries[1].value"],
+  [{ entries: [{ ...good, valueBase64: "" }] }, "400 INVALID_ARGUMENT", "either"],
   [{ entries: Array(1_001).fill(good) }, "400 INVALID_ARGUMENT", "1000"],
   [
     { entries: [good, { key: "k", value: "A".repeat(4 << 20) }] },
@@ -120,5 +135,5 @@ test("creating a bucket is idempotent, and refuses other settings", async () => 
   expect((await send(node, "PUT /v1/buckets/plain")).json.resolver).toBe("siblings");
   const { paths } = (await send(node, "GET /v1/openapi.json")).json;
   const { schema } = paths["/v1/batch/put"].post.requestBody.content["application/json"];
-  expect(schema.properties.entries.items.required).toEqual(["key", "value"]);
+  expect(schema.properties.entries.items.required).toEqual(["key"]);
 });
