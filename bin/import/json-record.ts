@@ -1,5 +1,6 @@
 /** Converts one JSON record to an entry: an export line, a pair, selected fields or a map member. */
 
+import { unixSecondsMax, unixSecondsMin } from "../../native-free-engine/base/expiry-unit.ts";
 import { quote } from "../cli/bytes.ts";
 import {
   checkJsonLength,
@@ -25,9 +26,6 @@ export type RecordParser = (text: string, line: number) => InputRecord["entry"] 
 
 /** Selectors are matched by number or ignoring case among this many fields of a record. */
 const listedFieldsMax = 10_000;
-/** As milliseconds, these times are from 1970 to 1973. As seconds, they are from 1973 to 5138. */
-const unixSecondsMin = 1e8;
-const unixSecondsMax = 1e11;
 
 const isScalarKey = (json: string): boolean => /^["\d-]/.test(json);
 

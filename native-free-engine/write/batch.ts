@@ -3,6 +3,7 @@
 import { types } from "node:util";
 import type { BatchOperation, BytesInput, EntryOptions } from "../api.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
+import { warnIfSeconds } from "../base/expiry-unit.ts";
 import { keyTooLargeError } from "../base/key-buffer.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import { describeType, utf8Bytes } from "../base/text.ts";
@@ -40,13 +41,16 @@ export function expiryOf({ ttlMs, expiresAt, expiresAtMs }: EntryOptions, now: n
     if (ttlMs !== undefined) {
       throw new EngineError("TTL_INVALID", "set either ttlMs or expiresAtMs, not both");
     }
-    return validateExpiry(expiresAtMs);
+    warnIfSeconds("expiresAtMs", validateExpiry(expiresAtMs), now);
+    return expiresAtMs;
   }
   if (ttlMs !== undefined) return ttlToExpiry(ttlMs, now);
   if (expiresAt === undefined || expiresAt === null || expiresAt === Number.POSITIVE_INFINITY)
     return 0;
-  if (Number.isFinite(expiresAt) && expiresAt > 0 && expiresAt <= expiryMax)
+  if (Number.isFinite(expiresAt) && expiresAt > 0 && expiresAt <= expiryMax) {
+    warnIfSeconds("expiresAt", expiresAt, now);
     return Math.ceil(expiresAt);
+  }
   const given = typeof expiresAt === "number" ? expiresAt : describeType(expiresAt);
   throw new EngineError(
     "TTL_INVALID",

@@ -247,6 +247,7 @@ export interface Found<V = Uint8Array> {
   /**
    * The single or resolved value, or undefined if the key is absent. Siblings with equal bytes count
    * as one value. Accessing it throws CONFLICT if siblings differ and no resolver merged them.
+   * `JSON.stringify`, a spread and `console.log` then omit it.
    */
   readonly value: V | undefined;
   /** In a consistent bucket, the version of the value. Undefined if the key is absent. */
@@ -571,8 +572,8 @@ export interface Bucket<V = Uint8Array> {
     options: EntryScanOptions<"utf8"> & { readonly keyEncoding: "utf8" },
   ): ResumableScan<[key: string, found: Found<V>]>;
   /**
-   * Yields every key once, in key order. A scan is not a snapshot. Its
-   * results have empty contexts, so `get` a key before overwriting it.
+   * Yields every key once, in key order. A scan is not a snapshot. Each result has a context for the
+   * key's next write, as that of `get` does.
    */
   scan(options?: EntryScanOptions): ResumableScan<[key: Uint8Array, found: Found<V>]>;
 }

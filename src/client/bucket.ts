@@ -306,10 +306,10 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
       this.#name,
       options,
       values ? "entries" : "keys",
-      (key, { versions }) => {
+      (key, entry) => {
         if (!values) return [key, undefined];
         const resolver = findBucketResolver(this.#deps.ring(), this.#name);
-        const found = applyResolver(foundFromScan(versions), resolver);
+        const found = applyResolver(foundFromScan(entry), resolver);
         return [key, codec === viewCodec ? found : decodeFound(found, codec, key)];
       },
     );

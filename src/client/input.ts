@@ -1,7 +1,8 @@
 /** Validates and converts the arguments of client calls before anything is sent. */
 
 import { types } from "node:util";
-import { performance } from "../../native-free-engine/base/real-timers.ts";
+import { warnIfSeconds } from "../../native-free-engine/base/expiry-unit.ts";
+import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
 import { describeType, findLoneSurrogate } from "../../native-free-engine/base/text.ts";
 import {
   findValueCodec,
@@ -42,7 +43,7 @@ import type {
   ScanOptions,
   SiblingInput,
 } from "./api.ts";
-import { Context } from "./context.ts";
+import { Context, missingScanContext, warnAboutMissingScanContext } from "./context.ts";
 import { credentialSource } from "./credentials.ts";
 import { resolverNameOf } from "./resolvers.ts";
 
@@ -184,6 +185,7 @@ export function checkedContext(input: Context | undefined): Context | undefined 
   if (!(input instanceof Context)) {
     throw invalidType("context must be a Context returned by get, put or Context.parse");
   }
+  if (input === missingScanContext) warnAboutMissingScanContext();
   if (input.bytes.length <= contextBytesMax) return input;
   const message = `context is ${input.bytes.length} bytes, over the limit of ${contextBytesMax}`;
   throw new ClusterError("CONTEXT_TOO_LARGE", `${message}; read the key again for a new context`);
@@ -382,7 +384,10 @@ export function checkExpiry({ ttlMs, expiresAt }: PutOptions): void {
 /** Converts an expiry time to its wire form, in which 0 means never. */
 export function toWireExpiry(input: number | undefined): number {
   if (input === undefined || input === Number.POSITIVE_INFINITY) return 0;
-  if (Number.isFinite(input) && input > 0 && input <= expiresAtMax) return Math.ceil(input);
+  if (Number.isFinite(input) && input > 0 && input <= expiresAtMax) {
+    warnIfSeconds("expiresAt", input, dateNow());
+    return Math.ceil(input);
+  }
   const expected = "milliseconds since 1970, or Infinity for never";
   throw new ClusterError("TTL_INVALID", `expiresAt must be ${expected}, got ${String(input)}`);
 }

@@ -2,17 +2,16 @@
 
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
-import type { Result } from "../core/commands.ts";
+import type { PageEntry, Result } from "../core/commands.ts";
 import { findBucket } from "../core/ring/buckets.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { formatVersion, isBallot } from "../core/versions/ballots.ts";
 import { areAllEqual } from "../core/versions/equal-siblings.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
-import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { BytesInput, Found, Stored } from "./api.ts";
 import type { NodeReply } from "./connection.ts";
-import { Context } from "./context.ts";
+import { Context, missingScanContext } from "./context.ts";
 import { copyInputBytes } from "./input.ts";
 import { type Resolver, resolvers, type WrittenValue } from "./resolvers.ts";
 
@@ -31,12 +30,12 @@ export function foundFromReply({ result, signedContext }: NodeReply): Found {
   );
 }
 
-/** Converts a scanned key's versions to a read result. Scans return an empty causal context. */
-export function foundFromScan({ siblings }: Versions): Found {
+/** Converts a scanned key to a read result. */
+export function foundFromScan({ versions: { siblings }, signedContext }: PageEntry): Found {
   const values = siblings.map(({ value }) => copyForCaller(value));
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
-  const context = new Context(copyForCaller(noBytes));
+  const context = signedContext ? new Context(copyForCaller(signedContext)) : missingScanContext;
   const dot = siblings.at(-1)?.dot;
   const version = dot !== undefined && isBallot(dot.actor) ? formatVersion(dot) : undefined;
   return new FoundValues({ written, expiries, version }, values, context, undefined, values);
@@ -121,6 +120,8 @@ export function unexpectedReplyError(result: Result): ClusterError {
 }
 
 class FoundValues<V> implements Found<V> {
+  /** A data property, so that `JSON.stringify` and a spread include it, unless siblings differ. */
+  declare readonly value: V | undefined;
   readonly values: readonly V[];
   readonly context: Context;
   readonly written: Found["written"];
@@ -130,7 +131,6 @@ class FoundValues<V> implements Found<V> {
   declare readonly version?: string;
   readonly #expiries: Found["expiries"];
   readonly #mergedValue: V | undefined;
-  readonly #hasConflict: boolean;
 
   /** `bytes` are the stored forms of `values`, which decide whether siblings are equal. */
   constructor(
@@ -148,7 +148,9 @@ class FoundValues<V> implements Found<V> {
     if (fields.version !== undefined) this.version = fields.version;
     this.#expiries = fields.expiries;
     this.#mergedValue = merged;
-    this.#hasConflict = merged === undefined && !areAllEqual(bytes);
+    if (merged !== undefined) this.value = merged;
+    else if (areAllEqual(bytes)) this.value = values[0];
+    else Object.defineProperty(this, "value", conflictingValue);
   }
 
   get expiries(): Found["expiries"] {
@@ -158,18 +160,19 @@ class FoundValues<V> implements Found<V> {
   get merged(): V | undefined {
     return this.#mergedValue;
   }
+}
 
-  get value(): V | undefined {
-    if (this.#mergedValue !== undefined) return this.#mergedValue;
-    if (!this.#hasConflict) return this.values[0];
+/** Not enumerable, so that only an explicit access throws. */
+const conflictingValue: PropertyDescriptor = {
+  get(this: Found<unknown>): never {
     throw new ClusterError(
       "CONFLICT",
       `the key has ${this.values.length} values from concurrent writes; ` +
         "read `values`, pass `resolve`, or merge them with update(). To overwrite a key, " +
         "use set(), pass the context of a read to put(), or use an lww bucket",
     );
-  }
-}
+  },
+};
 
 export function findBucketResolver(
   ring: RingState | undefined,

@@ -3,9 +3,8 @@
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { type KeyRange, rangeAfter } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
-import type { Command, ResultOf } from "../core/commands.ts";
+import type { Command, PageEntry, ResultOf } from "../core/commands.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
-import type { Entry } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { CallRequest } from "./call.ts";
 import type { CallDispatcher } from "./call-dispatcher.ts";
@@ -27,6 +26,8 @@ export interface ScanSpec {
   readonly allOwners?: boolean | undefined;
   /** Asks the node to omit values. A protocol 1 node sends them anyway. */
   readonly keysOnly?: boolean;
+  /** Asks the node for each entry's signed context. Nodes before release 0.4.0 send none. */
+  readonly wantsContexts?: boolean;
   /** How many times a page that timed out is requested again. Default 0. */
   readonly retries?: number;
   /** The key after which the scan resumes. */
@@ -43,7 +44,7 @@ export interface ScanSpec {
 }
 
 /** Yields at most `limit` entries in all. */
-export type Pages = AsyncGenerator<readonly Entry[]>;
+export type Pages = AsyncGenerator<readonly PageEntry[]>;
 type Page = ResultOf<"page">;
 
 const prefetchPartitions = 8;
@@ -61,6 +62,7 @@ export async function* keyOrderPages({ calls }: ClientDeps, scan: ScanSpec, buck
       range,
       reverse,
       keysOnly,
+      wantsContexts: scan.wantsContexts,
       limit,
       deadlineMs: 0,
     } as const;
@@ -117,9 +119,10 @@ function prefetch(page: Promise<Page>): Promise<Page> {
 }
 
 function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: Key): Command {
-  const { bucket, prefix, namesOnly, keysOnly, allOwners } = scan;
+  const { bucket, prefix, namesOnly, keysOnly, wantsContexts, allOwners } = scan;
   if (bucket !== undefined) {
-    return { kind: "scan", partition, after, limit, bucket, prefix, keysOnly, deadlineMs: 0 };
+    const content = { keysOnly, wantsContexts };
+    return { kind: "scan", partition, after, limit, bucket, prefix, ...content, deadlineMs: 0 };
   }
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
   const cursor = after && { bucket: after.bucket, key: hex(after.bytes) };

@@ -6,9 +6,9 @@ import { decodeUtf8Key, type KeyEncoding } from "../../native-free-engine/base/v
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { keyRangeOf } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
+import type { PageEntry } from "../core/commands.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
-import type { Entry } from "../core/versions/versions.ts";
 import { ClusterError, invalidArgument, invalidType, isClusterError } from "../errors.ts";
 import type {
   BytesInput,
@@ -48,13 +48,14 @@ export function scanBucket<T>(
   bucket: string,
   options: KeyScanOptions<KeyEncoding>,
   content: "keys" | "entries",
-  convert: (key: BytesInput, entry: Entry) => T,
+  convert: (key: BytesInput, entry: PageEntry) => T,
 ): ResumableScan<T> {
   const { keyEncoding = "view" } = options;
   if (keyEncoding !== "view" && keyEncoding !== "utf8") {
     throw invalidArgument(`keyEncoding must be "view" or "utf8", got ${String(keyEncoding)}`);
   }
-  const scan = { ...toScanSpec(deps, bucket, options), bucket, keysOnly: content === "keys" };
+  const keysOnly = content === "keys";
+  const scan = { ...toScanSpec(deps, bucket, options), bucket, keysOnly, wantsContexts: !keysOnly };
   const position = parseCursor(scan, options.cursor);
   let isComplete = false;
   async function* run(): AsyncGenerator<T> {
@@ -207,7 +208,7 @@ export async function scanForKey(
       key,
     );
     const entry = page.entries.find((one) => one.key.bytes.length === prefix.length);
-    if (entry !== undefined) return foundFromScan(entry.versions);
+    if (entry !== undefined) return foundFromScan(entry);
     after = page.next;
   } while (after !== undefined);
   return undefined;

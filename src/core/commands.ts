@@ -80,10 +80,16 @@ export type Command =
       readonly prefix: Uint8Array;
       /** Return entries without their versions. Not sent on a protocol 1 connection. */
       readonly keysOnly?: boolean | undefined;
+      /** Asks the listener for each entry's `signedContext`. */
+      readonly wantsContexts?: boolean | undefined;
       readonly deadlineMs: number;
     }
   /** One page of a key range, in key order. Needs protocol 3. */
-  | ({ readonly kind: "range"; readonly deadlineMs: number } & RangeQuery)
+  | ({
+      readonly kind: "range";
+      readonly wantsContexts?: boolean | undefined;
+      readonly deadlineMs: number;
+    } & RangeQuery)
   /** An admin command such as `status` or `repair`. Its arguments and result are JSON. */
   | {
       readonly kind: "admin";
@@ -91,6 +97,11 @@ export type Command =
       readonly arguments: string;
       readonly deadlineMs: number;
     };
+
+export interface PageEntry extends Entry {
+  /** The causal context for a write of the key. The listener sets it on all entries of a page, or none. */
+  readonly signedContext?: Uint8Array;
+}
 
 export interface RangeQuery {
   readonly bucket: string;
@@ -172,7 +183,7 @@ export type Result =
     }
   | {
       readonly kind: "page";
-      readonly entries: readonly Entry[];
+      readonly entries: readonly PageEntry[];
       /** The next page starts after this key. Undefined at the end of the partition or range. */
       readonly next: Key | undefined;
     }

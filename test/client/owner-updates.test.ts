@@ -102,6 +102,7 @@ test("the changes of 50 clients apply once each in a consistent bucket, and keep
 test("a version, an undefined version and a context are conditions", async () => {
   const absent = await names.get("ada");
   const first = await names.set("ada", 1, { ifVersion: absent.version });
+  const [, outdated] = (await names.scan({ prefix: "ada" }).next()).value;
   const second = await names.set("ada", 2, { ifVersion: first.version });
   const [, scanned] = (await names.scan({ prefix: "ada" }).next()).value;
   expect(second.version > first.version).toBe(true);
@@ -116,7 +117,7 @@ test("a version, an undefined version and a context are conditions", async () =>
     () => names.delete("ada", { ifVersion: first.version }),
     () => names.put("ada", 3, { context: first.context }),
     () => names.put("ada", 3, { context: absent.context }),
-    () => names.put("ada", 3, { context: scanned.context }),
+    () => names.put("ada", 3, { context: outdated.context }),
   ])
     await expect(call()).rejects.toMatchObject({ code: "PRECONDITION_FAILED", applied: "no" });
   await expect(client.set("ada", 1, { ifAbsent: true })).rejects.toThrow("--consistent");

@@ -214,7 +214,8 @@ function foundResult(value: Sibling | undefined, leader: NodeId): ResultOf<"foun
   };
 }
 
-function contextFor(value: Sibling | undefined): CausalContext {
+/** Returns the context of a consistent key, which holds only its version. */
+export function contextFor(value: Sibling | undefined): CausalContext {
   const { vector, operations } = emptyContext;
   return value === undefined ? absentContext : { vector, dots: [value.dot], operations };
 }

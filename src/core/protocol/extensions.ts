@@ -8,8 +8,10 @@
 import { siblingSetMax } from "../base/limits.ts";
 import {
   type Command,
+  type CommandOf,
   type ExpiringValue,
   isWrite,
+  type PageEntry,
   type Result,
   versionRequiredByCommand,
   writeCallers,
@@ -48,6 +50,7 @@ const tags = {
   redisReplies: 33,
   clock: 35,
   caller: 37,
+  contexts: 51,
 } as const;
 
 /**
@@ -132,9 +135,22 @@ function hasClock(
 
 function toWireTime(time: number): number {
   return Math.max(0, Math.round(time));
+  if (isListing(command) && command.wantsContexts) writeNumbers(writer, tags.contexts, []);
+}
+
+function isListing(command: Command | undefined): command is CommandOf<"scan" | "range"> {
+  return command?.kind === "scan" || command?.kind === "range";
+}
+
+function writePageContexts(writer: WireWriter, entries: readonly PageEntry[]): void {
+  if (entries[0]?.signedContext === undefined) return;
+  const field = new WireWriter(64 * entries.length);
+  for (const { signedContext } of entries) field.block(signedContext!);
+  writeField(writer, tags.contexts, field);
 }
 
 function writeResultFields(writer: WireWriter, result: Result): void {
+  if (result.kind === "page") writePageContexts(writer, result.entries);
   if (result.kind === "found") writeNumbers(writer, tags.expiries, result.expiries);
   else if (result.kind !== "stored") return;
   else if (result.degraded) writeNumbers(writer, tags.degraded, []);
@@ -157,6 +173,10 @@ function writeResultFields(writer: WireWriter, result: Result): void {
 }
 
 function readResultField(reader: WireReader, tag: number, result: Result): boolean {
+  if (result.kind === "page" && tag === tags.contexts) {
+    for (const entry of result.entries) mutable(entry).signedContext = reader.block();
+    return true;
+  }
   if (result.kind !== "found" && result.kind !== "stored") return false;
   if (tag === tags.version) mutable(result).version = reader.text();
   else if (tag === tags.expiries && result.kind === "found")
@@ -261,6 +281,8 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
     mutable(ring).protocol = reader.varint();
   } else if (tag === tags.keysOnly && command?.kind === "scan") {
     mutable(command).keysOnly = true;
+  } else if (tag === tags.contexts && isListing(command)) {
+    mutable(command).wantsContexts = true;
   } else if (tag === tags.expiresAt && put !== undefined) {
     mutable(put).expiresAt = reader.varint();
   } else if (tag === tags.writtenAt && put !== undefined) {

@@ -23,9 +23,11 @@ import {
   type ResultOf,
   type SendTime,
 } from "../../core/commands.ts";
+import { contextFor } from "../../core/consistent/register.ts";
 import type { BatchedRequest } from "../../core/events.ts";
+import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
-import { emptyContext } from "../../core/versions/versions.ts";
+import { contextOf, emptyContext } from "../../core/versions/versions.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
 import { ClusterError } from "../../errors.ts";
 import { authorizeCommand, type Caller, restrictToScopes } from "../auth/authorization.ts";
@@ -256,7 +258,21 @@ export class RequestService {
       request.writeAges?.recordRefusal(command.operation, performance.now());
     if (hasContext(result) && "key" in command)
       request.answer(withoutContext(result), this.node.contextKeys.seal(result, command.key));
+    else if (result.kind === "page" && "wantsContexts" in command && command.wantsContexts)
+      request.answer(this.#withContexts(result, command.bucket), undefined);
     else request.answer(result, undefined);
+  }
+
+  /** Gives each entry the context that a get with the same versions would return. */
+  #withContexts(page: ResultOf<"page">, bucket: string): Result {
+    const { node } = this;
+    const consistency = consistentBucketsOf(node.ring()).get(bucket);
+    const isConsistent = consistency !== undefined && !consistency.pending;
+    const entries = page.entries.map(({ key, versions }) => {
+      const context = isConsistent ? contextFor(versions.siblings.at(-1)) : contextOf(versions);
+      return { key, versions, signedContext: node.contextKeys.seal({ context, fastest: 0 }, key) };
+    });
+    return { kind: "page", entries, next: page.next };
   }
 }
 
