@@ -102,6 +102,7 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     if (writeTransferLeaves(scratch, message)) writeField(writer, tags.transferLeaves, scratch);
   }
   writeClockFields(writer, message);
+  if (isListing(command) && command.wantsContexts) writeNumbers(writer, tags.contexts, []);
 }
 
 /** Writes the sender's monotonic time, and what it knows about the caller of a forwarded write. */
@@ -135,7 +136,6 @@ function hasClock(
 
 function toWireTime(time: number): number {
   return Math.max(0, Math.round(time));
-  if (isListing(command) && command.wantsContexts) writeNumbers(writer, tags.contexts, []);
 }
 
 function isListing(command: Command | undefined): command is CommandOf<"scan" | "range"> {
