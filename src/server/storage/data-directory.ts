@@ -33,7 +33,7 @@ const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
 /** The lowest open-file limit accepted: enough for the data files and a few hundred connections. */
 const openFilesMin = 1024;
 
-const nodeTuning = {
+export const nodeTuning = {
   // Delays idle compaction by 2 s (20 × 100 ms), so that a brief pause in writes cannot start it.
   idlePeriods: 20,
   // Above this size, every pause after a load would rewrite up to 1 GiB to save each read a few

@@ -126,17 +126,25 @@ async function updateMetadata(path: string, options: RestoreOptions): Promise<Me
     formatVersion: 1,
   });
   try {
-    const saved = await readMembership(engine, options.checkpoint);
-    if (clusterProtocolOf(saved.ring) >= 3) {
-      const key = metaKey(promisesRecordName);
-      await engine.put(key, promisesAfterRestore(await engine.get(key), saved.ring, dateNow()));
-    }
-    if (options.whole === undefined) await markIncomplete(engine);
-    else return await assignNewCluster(engine, saved, { ...options, label: options.whole });
-    return saved;
+    return await updateRestoredMetadata(engine, options);
   } finally {
     await engine.close();
   }
+}
+
+/** Prepares the copy of a checkpoint for its node's start. */
+export async function updateRestoredMetadata(
+  engine: Engine,
+  options: RestoreOptions,
+): Promise<Membership> {
+  const saved = await readMembership(engine, options.checkpoint);
+  if (clusterProtocolOf(saved.ring) >= 3) {
+    const key = metaKey(promisesRecordName);
+    await engine.put(key, promisesAfterRestore(await engine.get(key), saved.ring, dateNow()));
+  }
+  if (options.whole === undefined) await markIncomplete(engine);
+  else return assignNewCluster(engine, saved, { ...options, label: options.whole });
+  return saved;
 }
 
 async function readMembership(engine: Engine, path: string): Promise<Membership> {
