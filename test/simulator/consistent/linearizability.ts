@@ -115,9 +115,11 @@ function groupUnknownWrites(history: readonly Call[]): Call[][] {
   const groups = new Map<string, Call[]>();
   for (const call of history) {
     if (call.outcome !== "unknown" || call.kind === "get") continue;
-    const { kind, value = 0, ttlMs, condition } = call;
-    const isSeen = kind === "set" && seen.some((one) => one >= value && one <= value + increments);
-    const name = JSON.stringify([kind, isSeen && value, ttlMs, condition]);
+    const { kind, value = 0, by, ttlMs, condition } = call;
+    const isUnseen =
+      call.isUnseen ??
+      (kind !== "set" || seen.every((one) => one < value || one > value + increments));
+    const name = JSON.stringify([kind, !isUnseen && (by ?? value), ttlMs, condition]);
     groups.set(name, [...(groups.get(name) ?? []), call]);
   }
   return [...groups.values()];

@@ -2,10 +2,13 @@
 
 /** One call, as its client observed it. Times are the simulator's true time. */
 export interface Call {
-  /** `increment` adds 1. */
   readonly kind: "get" | "set" | "delete" | "increment" | "expire";
   /** The value of a set. */
   readonly value?: number | undefined;
+  /** The amount of an increment. Default: 1. */
+  readonly by?: number | undefined;
+  /** True if no result shows this write. Default: the checker infers it, for increments by 1. */
+  readonly isUnseen?: boolean | undefined;
   /** For an increment, the initial TTL. 0 or undefined means no expiry. */
   readonly ttlMs?: number | undefined;
   readonly condition?: "absent" | "present" | { readonly version: string } | undefined;
@@ -66,7 +69,7 @@ export function step(state: State, call: Call, skewMs: number): State | undefine
     case "expire":
       return exists ? withVersion({ ...state, ...expiryOf(call, skewMs) }, call) : state;
     case "increment": {
-      const value = (state.value ?? 0) + 1;
+      const value = (state.value ?? 0) + (call.by ?? 1);
       if (call.outcome === "ok" && call.result !== value) return undefined;
       return withVersion({ ...state, value, ...(!exists && expiryOf(call, skewMs)) }, call);
     }

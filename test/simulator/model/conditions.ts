@@ -1,0 +1,160 @@
+/**
+ * Records when each condition held, such as a stopped node or a move. Most guarantees depend on
+ * such conditions, so the model asks what held during a call.
+ */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { RingState } from "../../../src/core/ring/ring-state.ts";
+import type { SimCluster } from "../cluster.ts";
+
+export type Condition =
+  /** A network or disk fault, under which any call may fail. */
+  | "disturbed"
+  | "down"
+  | "paused"
+  /** The network delays what clients send to the node. */
+  | "delayed"
+  /** The node's disk is below its reserve. */
+  | "full"
+  /** The node takes no client requests, for whatever reason. */
+  | "unavailable"
+  /** Some key's owners, or pending owners, lack a majority in some data centre. */
+  | "no-majority"
+  | "moving"
+  | "rebuilding"
+  | "several-dcs"
+  | "wrong-clock";
+
+export interface Span {
+  readonly condition: Condition;
+  /** 0 for a condition of the whole cluster. */
+  readonly node: NodeId;
+  readonly from: number;
+  /** Infinity while the condition holds. */
+  to: number;
+}
+
+/** The conditions that injected faults cause, other than a wrong clock. */
+export const faultConditions: readonly Condition[] = [
+  "disturbed",
+  "down",
+  "paused",
+  "delayed",
+  "full",
+];
+/** After a fault begins or ends, the nodes and clients have this long to notice. */
+export const settleMs = 2_000;
+const sampleMs = 50;
+
+export class Conditions {
+  /** The largest error of any node's or client's clock so far. */
+  clockErrorMs = 0;
+  /** Whether a network or disk fault may be active. */
+  isDisturbed = false;
+  /** Nodes that an operator is restarting one at a time. That is not a fault. */
+  readonly restarting = new Set<NodeId>();
+  readonly #cluster: SimCluster;
+  readonly #isDelayed: (node: NodeId) => boolean;
+  readonly #spans: Span[] = [];
+  readonly #open = new Map<string, Span>();
+  #sampledAt: number;
+  #isStopped = false;
+
+  constructor(cluster: SimCluster, isDelayed: (node: NodeId) => boolean) {
+    this.#cluster = cluster;
+    this.#isDelayed = isDelayed;
+    this.#sampledAt = cluster.timeline.now;
+  }
+
+  start(): void {
+    if (this.#isStopped) return;
+    this.sample();
+    this.#cluster.timeline.afterSync(sampleMs, () => this.start());
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  /** Records a condition that was too short to be sampled. */
+  add(condition: Condition, from: number): void {
+    this.#spans.push({ condition, node: 0, from, to: this.#cluster.timeline.now });
+  }
+
+  /** Returns the spans of `conditions` that overlap the interval. */
+  during(conditions: readonly Condition[], from: number, to: number): Span[] {
+    return this.#spans.filter(
+      (span) => span.from <= to && span.to >= from && conditions.includes(span.condition),
+    );
+  }
+
+  held(condition: Condition, from: number, to: number): boolean {
+    return this.during([condition], from, to).length > 0;
+  }
+
+  /** Whether no fault, other than a wrong clock, affected the interval. */
+  isHealthy(from: number, to: number): boolean {
+    return this.during(faultConditions, from - settleMs, to).length === 0;
+  }
+
+  sample(): void {
+    const { now } = this.#cluster.timeline;
+    const current = new Set<string>();
+    this.#observe((condition, node = 0) => {
+      const name = `${condition} ${node}`;
+      current.add(name);
+      if (this.#open.has(name)) return;
+      const span = { condition, node, from: this.#sampledAt, to: Number.POSITIVE_INFINITY };
+      this.#spans.push(span);
+      this.#open.set(name, span);
+    });
+    for (const [name, span] of this.#open) {
+      if (current.has(name)) continue;
+      span.to = now;
+      this.#open.delete(name);
+    }
+    this.#sampledAt = now;
+  }
+
+  #observe(report: (condition: Condition, node?: NodeId) => void): void {
+    const cluster = this.#cluster;
+    const ring = cluster.newestRing;
+    const failed = new Set<NodeId>();
+    const dcs = new Set<string>();
+    const errorsMs = [Date.now() - Math.floor(cluster.timeline.now)];
+    for (const { id, state, dc } of ring.members) {
+      const host = cluster.hostOf(id);
+      if (state !== "member" || this.restarting.has(id)) report("unavailable", id);
+      if (state === "left") continue;
+      dcs.add(dc);
+      const conditions = {
+        down: host?.incarnation === undefined && !this.restarting.has(id),
+        paused: host?.backlog !== undefined,
+        delayed: this.#isDelayed(id),
+        full: host?.diskState.isBelowReserve === true,
+        rebuilding: cluster.monitor.rebuildingAt(id).length > 0,
+      };
+      for (const [name, holds] of Object.entries(conditions))
+        if (holds) report(name as Condition, id);
+      if (conditions.down || conditions.paused || conditions.delayed) report("unavailable", id);
+      if (conditions.down || conditions.paused || this.restarting.has(id)) failed.add(id);
+      if (host !== undefined) errorsMs.push(host.clock.wall() - cluster.timeline.now);
+    }
+    const errorMs = Math.max(...errorsMs.map(Math.abs));
+    this.clockErrorMs = Math.max(this.clockErrorMs, errorMs);
+    if (errorMs > 0) report("wrong-clock");
+    if (this.isDisturbed) report("disturbed");
+    if (dcs.size > 1) report("several-dcs");
+    if (ring.moves.length > 0 || !cluster.haveNewestRing) report("moving");
+    if (failed.size > 0 && !hasMajorities(ring, failed)) report("no-majority");
+  }
+}
+
+/** Whether the owners and the pending owners of every partition have a majority in each data centre. */
+export function hasMajorities(ring: RingState, failed: ReadonlySet<NodeId>): boolean {
+  const dcOf = new Map(ring.members.map(({ id, dc }) => [id, dc]));
+  const hasMajority = (owners: readonly NodeId[]): boolean =>
+    2 * owners.filter((id) => failed.has(id)).length < owners.length;
+  return [...ring.owners, ...ring.moves.map(({ to }) => to)].every((row) =>
+    row.every((one) => hasMajority(row.filter((id) => dcOf.get(id) === dcOf.get(one)))),
+  );
+}

@@ -1,0 +1,126 @@
+/**
+ * The buckets and keys that the model follows, and the calls of each key.
+ *
+ * Every value stands for a number, and every write of a key has its own power of four as its
+ * amount. A set stores its amount, and an increment or a `modify` adds it. The base-4 digits of a
+ * value therefore name the writes that it contains, and a digit above 1 is a write that applied twice.
+ */
+import { numberOf } from "../../../src/core/updates/counter.ts";
+import type { Call } from "../consistent/model.ts";
+
+export const bucketKinds = ["siblings", "lww", "counter", "union", "consistent", "redis"] as const;
+export type BucketKind = (typeof bucketKinds)[number];
+
+/** A decimal integer, the same with spaces up to the blob threshold, or a JSON array of amounts. */
+export type Encoding = "decimal" | "padded" | "array";
+
+export interface KeyRequest extends Pick<Call, "ttlMs" | "condition" | "isRedis"> {
+  /** `put` has no context. `list` and `clear` stand for one key of a call on a range. */
+  readonly kind:
+    | "get"
+    | "list"
+    | "set"
+    | "put"
+    | "increment"
+    | "modify"
+    | "delete"
+    | "clear"
+    | "expire";
+  readonly amount?: number | undefined;
+}
+
+export interface Observation extends Pick<Call, "existed" | "version"> {
+  /** The numbers that the call returned: the siblings of a read, or the result of an update. */
+  readonly values?: readonly number[] | undefined;
+  /** The result of a listing without values. */
+  readonly isListed?: boolean | undefined;
+  readonly isDegraded?: boolean | undefined;
+}
+
+export interface KeyCall extends KeyRequest, Observation, Pick<Call, "start" | "end" | "outcome"> {
+  readonly operation: string;
+  readonly timeoutMs: number;
+  /** A read of converged replicas. */
+  readonly isFinal?: boolean | undefined;
+}
+
+/** The sum of this many amounts, each applied twice, is still a safe integer. */
+const amountsMax = 25;
+const paddedBytes = 1_100;
+
+export class ModelKey {
+  readonly name: string;
+  readonly encoding: Encoding;
+  /** The amounts below this one were written before the bucket was dropped. */
+  readonly firstAmount: number;
+  readonly calls: KeyCall[] = [];
+  #nextAmount: number;
+
+  constructor(name: string, encoding: Encoding, firstAmount = 1) {
+    this.name = name;
+    this.encoding = encoding;
+    this.firstAmount = firstAmount;
+    this.#nextAmount = firstAmount;
+  }
+
+  get hasAmountsLeft(): boolean {
+    return this.#nextAmount < 4 ** amountsMax;
+  }
+
+  nextAmount(): number {
+    this.#nextAmount *= 4;
+    return this.#nextAmount / 4;
+  }
+
+  /** Returns the key of the same name in a bucket that is created again. */
+  afterDrop(): ModelKey {
+    return new ModelKey(this.name, this.encoding, this.#nextAmount);
+  }
+
+  /** Returns `text` plus `amount`. Without `text`, returns the value of a set. */
+  add(text: string | undefined, amount: number): string {
+    if (this.encoding === "array") return JSON.stringify([...JSON.parse(text ?? "[]"), amount]);
+    const sum = Number(text ?? 0) + amount;
+    if (Number.isNaN(sum)) throw new Error(`modify of ${this.name} received ${text}`);
+    return `${sum}`.padEnd(this.encoding === "padded" ? paddedBytes : 0);
+  }
+}
+
+export class ModelBucket {
+  readonly name: string;
+  readonly kind: BucketKind;
+  readonly keys: ModelKey[];
+  /** False while the bucket is being dropped, and afterwards. */
+  isOpen = true;
+  pendingCalls = 0;
+
+  constructor(name: string, kind: BucketKind, keys: ModelKey[] = []) {
+    this.name = name;
+    this.kind = kind;
+    this.keys = keys;
+  }
+
+  get isConsistent(): boolean {
+    return this.kind === "consistent" || this.kind === "redis";
+  }
+}
+
+/** Returns the number that a value stands for, or NaN. */
+export function numberIn(value: string | Uint8Array): number {
+  const text = Buffer.from(value).toString().trimEnd();
+  if (!text.startsWith("[")) return numberOf([Buffer.from(text)]) ?? Number.NaN;
+  return (JSON.parse(text) as number[]).reduce((sum, amount) => sum + amount, 0);
+}
+
+/** Returns how often `value` contains the write with `amount`. */
+export function countIn(value: number, amount: number): number {
+  return Math.floor(value / amount) % 4;
+}
+
+export function isWrite({ kind }: KeyRequest): boolean {
+  return kind !== "get" && kind !== "list";
+}
+
+export function mayBeApplied(call: KeyCall): boolean {
+  return isWrite(call) && (call.outcome === "ok" || call.outcome === "unknown");
+}

@@ -1,0 +1,172 @@
+/**
+ * The reference model of the public API. It records what callers observe, and checks that against
+ * the guarantees for each key (key-rules.ts) and for progress (progress.ts).
+ */
+import { isClusterError } from "../../../src/errors.ts";
+import type { Timeline } from "../timeline.ts";
+import type { Conditions } from "./conditions.ts";
+import {
+  type KeyCall,
+  type KeyRequest,
+  type ModelBucket,
+  type ModelKey,
+  mayBeApplied,
+  type Observation,
+} from "./history.ts";
+import { checkKey, describeCall, type RuleContext, replicationMs } from "./key-rules.ts";
+import { type Attempt, type Failure, isExcused } from "./progress.ts";
+
+export type Settled<T> = { readonly start: number; readonly end: number } & (
+  | { readonly outcome: "ok"; readonly result: T }
+  | { readonly outcome: Exclude<KeyCall["outcome"], "ok">; readonly result?: undefined }
+);
+
+export interface Checkpoint {
+  readonly name: string;
+  readonly start: number;
+  readonly end: number;
+  readonly buckets: readonly ModelBucket[];
+}
+
+export class Model {
+  /** Every bucket so far. One that is dropped and created again appears twice. */
+  readonly buckets: ModelBucket[] = [];
+  readonly conditions: Conditions;
+  readonly violations: string[] = [];
+  /** When each operation ran. */
+  readonly attempts: { operation: string; start: number; end: number; isOk: boolean }[] = [];
+  /** The checkpoints that every node took. */
+  readonly checkpoints: Checkpoint[] = [];
+  /** Set once the replicas have converged. Every later call must succeed. */
+  isFinal = false;
+  readonly #timeline: Timeline;
+  readonly #failures: Failure[] = [];
+  #lastId = 0;
+
+  constructor(timeline: Timeline, conditions: Conditions) {
+    this.#timeline = timeline;
+    this.conditions = conditions;
+  }
+
+  get openBuckets(): ModelBucket[] {
+    return this.buckets.filter(({ isOpen }) => isOpen);
+  }
+
+  /** Returns a number for a new name. */
+  newId(): number {
+    return ++this.#lastId;
+  }
+
+  /** Runs a call. The errors in `answers` are results of the call, and not failures. */
+  async attempt<T>(
+    attempt: Attempt,
+    perform: () => Promise<T>,
+    answers: readonly string[] = [],
+  ): Promise<Settled<T>> {
+    const start = this.#timeline.now;
+    const record = { operation: attempt.operation, start, end: start, isOk: false };
+    this.attempts.push(record);
+    try {
+      const result = await perform();
+      Object.assign(record, { end: this.#timeline.now, isOk: true });
+      if ((result as Observation | undefined)?.isDegraded)
+        this.#fail({ ...attempt, ...record, code: "degraded", message: "" });
+      return { start, end: record.end, outcome: "ok", result };
+    } catch (error) {
+      if (!isClusterError(error) || error.code === "INTERNAL") throw error;
+      const { code, message, applied } = error;
+      const end = this.#timeline.now;
+      const isRefused = code === "PRECONDITION_FAILED";
+      Object.assign(record, { end, isOk: isRefused || answers.includes(code) });
+      if (!record.isOk)
+        this.#fail({ ...attempt, start, end, code, message: `(${applied}) ${message}` });
+      return {
+        start,
+        end,
+        outcome: applied !== "no" ? "unknown" : isRefused ? "refused" : "failed",
+      };
+    }
+  }
+
+  /** Runs a call for one key, and adds it to the key's history. */
+  async call(
+    attempt: Attempt,
+    [bucket, key]: readonly [ModelBucket, ModelKey],
+    request: KeyRequest,
+    perform: () => Promise<Observation>,
+  ): Promise<void> {
+    // Siblings that differ have no single value to read or change.
+    const needsOneValue = request.kind === "modify" || request.kind === "increment";
+    const mayConflict =
+      !bucket.isConsistent && (needsOneValue || attempt.operation === "getNumber");
+    const answers = mayConflict ? ["CONFLICT", "WRONG_TYPE", "INVALID_ARGUMENT"] : [];
+    const operation = `${attempt.operation} of ${bucket.name}/${key.name}`;
+    const { result, ...settled } = await this.holding([bucket], () =>
+      this.attempt({ ...attempt, subject: operation }, perform, answers),
+    );
+    this.record(key, attempt, { ...request, ...settled, ...result });
+  }
+
+  record(
+    key: ModelKey,
+    { operation, timeoutMs }: Attempt,
+    call: Omit<KeyCall, "operation" | "timeoutMs">,
+  ): void {
+    key.calls.push({ isFinal: this.isFinal, ...call, operation, timeoutMs });
+  }
+
+  /** Keeps the buckets from being dropped while `run` is pending. */
+  async holding<T>(buckets: readonly ModelBucket[], run: () => Promise<T>): Promise<T> {
+    for (const bucket of buckets) bucket.pendingCalls += 1;
+    try {
+      return await run();
+    } finally {
+      for (const bucket of buckets) bucket.pendingCalls -= 1;
+    }
+  }
+
+  /**
+   * Returns the keys that a drop has certainly deleted. A write with an unknown outcome may survive
+   * it, and so may an ordinary write that its scan missed.
+   */
+  keysDeletedBy(drop: Settled<unknown>, { keys, isConsistent }: ModelBucket): ModelKey[] {
+    const { conditions } = this;
+    const missedOwners = ["disturbed", "paused", "delayed", "full", "no-majority"] as const;
+    if (!isConsistent && conditions.during(missedOwners, drop.start, drop.end).length > 0)
+      return [];
+    const isDeleted = ({ outcome, ttlMs = 0, start, end }: KeyCall): boolean =>
+      outcome === "ok" &&
+      ttlMs === 0 &&
+      (isConsistent ||
+        (end + replicationMs < drop.start && conditions.isHealthy(start, end + replicationMs)));
+    // The history of a key that is in its second bucket lacks the writes of the first.
+    return keys.filter(
+      (key) => key.firstAmount === 1 && key.calls.filter(mayBeApplied).every(isDeleted),
+    );
+  }
+
+  check(contextOf: (bucket: ModelBucket) => Omit<RuleContext, "conditions">): string[] {
+    const { conditions } = this;
+    const unexcused = this.#failures.filter((failure) => !isExcused(failure, conditions));
+    const violations = [...this.violations, ...unexcused.slice(0, 3).map(describeFailure)];
+    for (const bucket of this.buckets) {
+      const context = { conditions, ...contextOf(bucket) };
+      for (const key of bucket.keys) {
+        const history = () => key.calls.map((call) => `\n  ${describeCall(call)}`).join("");
+        for (const problem of checkKey(bucket, key, context))
+          violations.push(`${bucket.kind} key ${bucket.name}/${key.name}: ${problem}${history()}`);
+      }
+    }
+    return violations;
+  }
+
+  #fail(failure: Failure): void {
+    if (this.isFinal) this.violations.push(`after healing, ${describeFailure(failure)}`);
+    else this.#failures.push(failure);
+  }
+}
+
+function describeFailure({ operation, subject, start, end, code, message }: Failure): string {
+  const when = `[${(start % 1e8).toFixed(1)}, ${(end % 1e8).toFixed(1)}]`;
+  return `a call failed with ${code}: ${subject ?? operation} ${when}: ${message}`;
+}

@@ -1,0 +1,43 @@
+/** Decides whether a call was allowed to fail. */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import { type Conditions, faultConditions, type Span, settleMs } from "./conditions.ts";
+
+export interface Attempt {
+  readonly operation: string;
+  /** Describes the call in a violation. Default: `operation`. */
+  readonly subject?: string;
+  /** `admin` calls may need every node. */
+  readonly access: "read" | "write" | "delete" | "admin";
+  readonly timeoutMs: number;
+  /** The nodes that the caller can use. Undefined if it follows the ring. */
+  readonly via: readonly NodeId[] | undefined;
+}
+
+export interface Failure extends Attempt {
+  readonly start: number;
+  readonly end: number;
+  readonly code: string;
+  readonly message: string;
+}
+
+/**
+ * Without a fault, no call fails, also during a membership change or with a wrong clock. With a
+ * majority of owners up, calls succeed once the fault is detected. A full disk fails only writes,
+ * with DISK_FULL.
+ */
+export function isExcused(failure: Failure, conditions: Conditions): boolean {
+  const { start, end, access, via, timeoutMs, code } = failure;
+  const from = start - settleMs;
+  const unavailable = conditions.during(["unavailable"], from, end);
+  if (via?.every((id) => unavailable.some(({ node }) => node === id))) return true;
+  const faults = conditions.during(faultConditions, from, end);
+  if (faults.length === 0) return timeoutMs < deadlineMsDefault;
+  const isSteady = (span: Span): boolean => span.from <= from && span.to >= end;
+  const has = (wanted: Span["condition"]) => faults.some(({ condition }) => condition === wanted);
+  if (timeoutMs < deadlineMsDefault || access === "admin" || !faults.every(isSteady)) return true;
+  if (has("disturbed") || has("delayed") || has("paused")) return true;
+  if (has("down") && conditions.during(["no-majority", "rebuilding"], from, end).length > 0)
+    return true;
+  return has("full") && access === "write" && code === "DISK_FULL";
+}
