@@ -10,15 +10,21 @@ import { seededRandom } from "../../src/core/base/random.ts";
 import type { Command, KeyCommand, Result } from "../../src/core/commands.ts";
 import type { Effect, Notice } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
-import type { JoinCandidate, RingState } from "../../src/core/ring/ring-state.ts";
+import {
+  currentMemberIds,
+  type JoinCandidate,
+  type RingState,
+} from "../../src/core/ring/ring-state.ts";
 import type { Store } from "../../src/store/store.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import type { MachineClock } from "./clocks.ts";
 import { buildInitialRing, resolveSimOptions, type SimClusterOptions } from "./cluster-options.ts";
 import { SimDriver } from "./driver.ts";
 import {
+  type CheckpointFiles,
   createDiskFactory,
   type DiskFactory,
+  databaseDirectory,
   type Host,
   type HostImage,
   newHost,
@@ -33,11 +39,12 @@ import { Trace } from "./trace.ts";
 import { Wire } from "./wire.ts";
 
 export class SimCluster {
-  readonly timeline = new Timeline(1_700_000_000_000);
+  readonly timeline: Timeline;
   readonly trace = new Trace();
   readonly network: Network;
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
   readonly monitor: InvariantMonitor;
+  readonly checkpoints: CheckpointFiles[] = [];
   /**
    * Test hook, called before a node performs each effect, such as a send or a store operation. If
    * the hook crashes the node, the node's remaining effects are discarded.
@@ -45,6 +52,10 @@ export class SimCluster {
   beforeEffect: (node: NodeId, effect: Effect) => void = () => {};
   /** Passes each effect to the nodes' client listeners, which need ring and liveness changes. */
   onEffect: (node: NodeId, effect: Effect) => void = () => {};
+  /** Tells the client network that a node's process has ended. */
+  onExit: (incarnation: SimIncarnation) => void = () => {};
+  /** The newest ring that any node has installed, including a node that is down now. */
+  newestRing: RingState;
   /** Test hook that drops a message by returning true. It may call `send` later to delay it. */
   intercept: (from: NodeId, to: NodeId, message: Message, send: () => void) => boolean = () =>
     false;
@@ -62,13 +73,16 @@ export class SimCluster {
   #joined = 0;
   #incarnationCounter = 0;
 
-  constructor(options: SimClusterOptions) {
+  /** `resumed` gives the ring and the time of a cluster that is restored from checkpoints. */
+  constructor(options: SimClusterOptions, resumed?: { ring: RingState; now: number }) {
+    this.timeline = new Timeline(resumed?.now ?? 1_700_000_000_000);
     const resolved = resolveSimOptions(options);
     this.#options = resolved;
     this.#newDisk = createDiskFactory(this.timeline, resolved);
     this.network = new Network(this.timeline, resolved.seed, resolved.conditions);
-    this.#initialRing = buildInitialRing(resolved);
-    for (const { id } of this.#initialRing.members) this.#addHost(id);
+    this.#initialRing = resumed?.ring ?? buildInitialRing(resolved);
+    this.newestRing = this.#initialRing;
+    for (const id of currentMemberIds(this.#initialRing)) this.#addHost(id);
     this.network.isCrossDc = (from, to) => this.#dcOf(from) !== this.#dcOf(to);
     this.monitor = new InvariantMonitor({
       partitions: resolved.partitions,
@@ -81,6 +95,8 @@ export class SimCluster {
       monitor: this.monitor,
       tickMs: resolved.tickMs,
       beforeEffect: (node, effect) => {
+        if (effect.kind === "ring" && isNewer(effect.state, this.newestRing))
+          this.newestRing = effect.state;
         this.onEffect(node, effect);
         this.beforeEffect(node, effect);
       },
@@ -156,6 +172,18 @@ export class SimCluster {
     return true;
   }
 
+  /** Advances virtual time until `promise` settles, and returns its result. */
+  async settle<T>(promise: Promise<T>): Promise<T> {
+    let isSettled = false;
+    const onSettled = (): void => {
+      isSettled = true;
+    };
+    promise.then(onSettled, onSettled);
+    if (!(await this.runUntil(() => isSettled, 600_000)))
+      throw new Error("a call did not settle within 10 minutes");
+    return promise;
+  }
+
   /** Resolves after `ms` of virtual time. Does not advance the time itself. */
   pause(ms: number): Promise<void> {
     return new Promise((resolve) => {
@@ -224,6 +252,15 @@ export class SimCluster {
     host.image = { ...image, disk: image.disk.crash({ survival: 1 }) };
   }
 
+  /** Gives a stopped node a new disk, whose database has these files. */
+  replaceDatabase(id: NodeId, files: CheckpointFiles["files"]): void {
+    const host = this.#host(id);
+    const disk = this.#newDisk(host.diskState);
+    disk.makeDirectorySync(databaseDirectory);
+    for (const [name, bytes] of files) disk.replace(`${databaseDirectory}/${name}`, bytes.slice());
+    this.restore(id, { ...host.image, disk });
+  }
+
   /**
    * Tries to start the node on a copy of `image`. On failure, puts the node's original disk back
    * and returns false.
@@ -242,7 +279,7 @@ export class SimCluster {
   }
 
   setDiskSlowdown(id: NodeId, factor: number): void {
-    this.#host(id).slowdown.factor = factor;
+    this.#host(id).diskState.slowdown = factor;
   }
 
   clockOf(id: NodeId): MachineClock {
@@ -308,6 +345,12 @@ export class SimCluster {
     this.#hosts.delete(id);
   }
 
+  /** Switches off the machine of a node that has left the cluster. */
+  retire(id: NodeId): void {
+    this.crash(id);
+    this.#hosts.delete(id);
+  }
+
   /** Runs an admin command. On failure, throws an error with the code in its message. */
   async admin(via: NodeId, name: string, args: object, deadlineMs = 10_000): Promise<unknown> {
     const text = JSON.stringify(args);
@@ -338,8 +381,8 @@ export class SimCluster {
 
   /** Passes a command to the core of a running node. A node that crashes never calls `onReply`. */
   submit(id: NodeId, command: Command, onReply: (result: Result) => void): void {
-    const host = this.#host(id);
-    if (host.incarnation === undefined) return;
+    const host = this.#hosts.get(id);
+    if (host?.incarnation === undefined) return;
     const request = ++this.#requests;
     host.incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
     this.#driver.step(host, host.incarnation, { kind: "request", id: request, command });
@@ -350,9 +393,9 @@ export class SimCluster {
     id: NodeId,
     batch: readonly (readonly [KeyCommand, (result: Result) => void])[],
   ): void {
-    const host = this.#host(id);
-    const { incarnation } = host;
-    if (incarnation === undefined) return;
+    const host = this.#hosts.get(id);
+    const incarnation = host?.incarnation;
+    if (host === undefined || incarnation === undefined) return;
     const requests = batch.map(([command, onReply]) => {
       const request = ++this.#requests;
       incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
@@ -411,7 +454,6 @@ export class SimCluster {
     return incarnation.store;
   }
 
-  /** The node's current disk. A crash replaces this object. */
   /** Flushes the memtable of a running node to a table. */
   async flush(id: NodeId): Promise<void> {
     const flushed = this.#hosts.get(id)?.incarnation?.engine.flush();
@@ -419,6 +461,7 @@ export class SimCluster {
     await flushed;
   }
 
+  /** The node's current disk. A crash replaces this object. */
   diskOf(id: NodeId): MemoryDisk {
     return this.#host(id).image.disk;
   }
@@ -430,9 +473,12 @@ export class SimCluster {
   /** The newest ring that any live node has installed. */
   get ring(): RingState {
     const states = this.live.map((id) => this.ringOf(id));
-    const isNewer = (a: RingState, b: RingState): boolean =>
-      a.generation > b.generation || (a.generation === b.generation && a.epoch > b.epoch);
     return states.reduce((best, each) => (isNewer(each, best) ? each : best), this.#initialRing);
+  }
+
+  /** Whether every running member has installed `newestRing`. */
+  get haveNewestRing(): boolean {
+    return this.#liveMembers.every((id) => !isNewer(this.newestRing, this.ringOf(id)));
   }
 
   /** Whether no live member is rebuilding a replica. */
@@ -460,6 +506,7 @@ export class SimCluster {
 
   /** Stops the delivery of events to the process, and closes its connections. */
   #detach(host: Host): void {
+    if (host.incarnation !== undefined) this.onExit(host.incarnation);
     host.incarnation = undefined;
     host.backlog = undefined;
     this.monitor.onCrash(host.id);
@@ -485,6 +532,7 @@ export class SimCluster {
     opened = await openIncarnation(host, {
       ...this.#options,
       timeline: this.timeline,
+      checkpoints: this.checkpoints,
       incarnation: ++this.#incarnationCounter,
       ring: this.#joinRings.get(host.id) ?? this.#initialRing,
       onDamage: (partition) => {
@@ -549,4 +597,8 @@ export class SimCluster {
     if (host === undefined) throw new Error(`there is no node ${id}`);
     return host;
   }
+}
+
+function isNewer(a: RingState, b: RingState): boolean {
+  return a.generation > b.generation || (a.generation === b.generation && a.epoch > b.epoch);
 }

@@ -47,7 +47,8 @@ export async function converge(
         violations: [`not converged after ${tookMs} ms: ${reasons.join("; ")}`],
       };
     }
-    await cluster.run(pollIntervalMs);
+    // Each check reads every store, so poll less often as time passes.
+    await cluster.run(Math.max(pollIntervalMs, tookMs / 3));
   }
 }
 

@@ -1,6 +1,7 @@
 /** Tests the limit on how many disks a simulator run may destroy. */
 import { expect, test } from "vitest";
 import type { Member } from "../../src/core/ring/ring-state.ts";
+import { SimCluster } from "./cluster.ts";
 import { buildInitialRing, resolveSimOptions } from "./cluster-options.ts";
 import { DiskLossBudget, guaranteesWCopies } from "./disk-loss-budget.ts";
 
@@ -33,10 +34,12 @@ test("a data centre without serving members is ignored", () => {
 });
 
 test("a damaged disk blocks leaves unless the run allows data loss", () => {
-  const [within, beyond] = [false, true].map(
-    (allowsDataLoss) => new DiskLossBudget({ allowsDataLoss }),
-  );
-  expect([within?.mayLeave, beyond?.mayLeave]).toEqual([true, true]);
-  for (const lossBudget of [within, beyond]) lossBudget?.damaged.add(6);
-  expect([within?.mayLeave, beyond?.mayLeave]).toEqual([false, true]);
+  const cluster = new SimCluster({ seed: 1, nodes: 6 });
+  const budgets = [false, true].map((allowsDataLoss) => new DiskLossBudget({ allowsDataLoss }));
+  expect(budgets.map((budget) => budget.mayLeave(cluster))).toEqual([true, true]);
+  for (const budget of budgets) {
+    budget.recordLoss();
+    budget.damaged.add(6);
+  }
+  expect(budgets.map((budget) => budget.mayLeave(cluster))).toEqual([false, true]);
 });

@@ -1,10 +1,11 @@
 /**
  * Limits how many disks a simulator run may destroy. An acknowledged write is on w disks and must
- * survive the loss of w - 1 of them. A normal run has w = 2, so it destroys at most one disk. A run
+ * survive the loss of w - 1 of them. A normal run destroys at most one disk, if w > 1. A run
  * with `allowsDataLoss` destroys more disks; even then, reads must return only values that were
  * written.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
+import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "./cluster.ts";
 
 export class DiskLossBudget {
@@ -18,21 +19,28 @@ export class DiskLossBudget {
   }
 
   /**
-   * Whether a node may leave the cluster. No node may leave while a disk is damaged, because that
-   * disk could end up with the only replica in its data centre.
+   * Whether a node may leave the cluster. No node may leave before a lost disk is rebuilt, because
+   * the leaving node may have the only other copy of a write.
    */
-  get mayLeave(): boolean {
-    return this.allowsDataLoss || this.damaged.size === 0;
+  mayLeave(cluster: SimCluster): boolean {
+    if (this.allowsDataLoss || this.#destroyed === 0) return true;
+    const isRunning = ({ id, state }: Member) => state === "left" || cluster.live.includes(id);
+    return this.damaged.size === 0 && cluster.isStable && cluster.ring.members.every(isRunning);
   }
 
   mayDestroy(cluster: SimCluster, node: NodeId): boolean {
     if (this.damaged.has(node)) return false;
-    if (this.#destroyed === 0)
-      return this.allowsDataLoss || (hasNoLeavingMember(cluster) && guaranteesWCopies(cluster));
+    const { newestRing: ring, w } = cluster;
+    if (!this.allowsDataLoss)
+      return this.#destroyed === 0 && hasNoLeavingMember(ring) && guaranteesWCopies({ ring, w });
     // Keep a majority alive, so that replacement nodes can join.
-    const members = cluster.ring.members.filter(({ state }) => state !== "left");
+    const members = ring.members.filter(({ state }) => state === "member");
     const gone = members.filter(({ id }) => this.damaged.has(id) || !cluster.ids.includes(id));
-    return this.allowsDataLoss && 2 * (members.length - gone.length - 1) > members.length;
+    return 2 * (members.length - gone.length - 1) > members.length;
+  }
+
+  get hasLostDisk(): boolean {
+    return this.#destroyed > 0;
   }
 
   recordLoss(): void {
@@ -40,8 +48,8 @@ export class DiskLossBudget {
   }
 }
 
-function hasNoLeavingMember({ ring }: SimCluster): boolean {
-  return ring.members.every(({ state }) => state !== "leaving");
+function hasNoLeavingMember({ members, staged }: RingState): boolean {
+  return staged.length === 0 && members.every(({ state }) => state !== "leaving");
 }
 
 /**

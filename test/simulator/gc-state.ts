@@ -3,7 +3,11 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { PartitionGcState } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
+import { isEmpty } from "../../src/core/versions/versions.ts";
 import type { SimCluster } from "./cluster.ts";
+import { keyNamed } from "./consistent/recorder.ts";
+import { versionsAt } from "./inspect.ts";
+import type { ModelBucket } from "./model/history.ts";
 
 export async function readGcStates(
   cluster: SimCluster,
@@ -17,4 +21,45 @@ export async function readGcStates(
   // Ignore partitions that this node no longer owns but has not deleted yet.
   const ring = new Ring(cluster.ring, node);
   return (rounds ?? []).filter(({ partition }) => ring.replicas(partition).includes(node));
+}
+
+/** GC waits for a restarted node to catch up, which times out after ten minutes. */
+const collectionMsMax = 800_000;
+
+/** Waits until GC has removed the tombstones of the buckets' keys. Returns the first that stays. */
+export async function awaitCollection(
+  cluster: SimCluster,
+  buckets: readonly ModelBucket[],
+): Promise<string[]> {
+  await unblockGc(cluster);
+  const until = cluster.timeline.now + collectionMsMax;
+  const ring = new Ring(cluster.ring, 0);
+  const keys = buckets.flatMap(({ name, keys }) => keys.map((key) => `${name}/${key.name}`));
+  for (const name of keys) {
+    const key = keyNamed(name);
+    for (const owner of ring.owners(ring.partitionOf(key))) {
+      for (;;) {
+        const versions = await versionsAt(cluster, owner, key);
+        if (isEmpty(versions) || versions.siblings.length > 0) break;
+        if (cluster.timeline.now >= until)
+          return [`node ${owner} keeps the tombstone of ${name}: ${JSON.stringify(versions)}`];
+        await cluster.run(1_000);
+      }
+    }
+  }
+  return [];
+}
+
+/**
+ * Corrects the clocks and reopens the connections of a healed cluster. A wrong clock postpones
+ * tombstone GC. So does a lost `no-hints` message, which a node sends again on a new connection.
+ */
+async function unblockGc(cluster: SimCluster): Promise<void> {
+  for (const id of cluster.ids) cluster.clockOf(id).setOffset(0);
+  for (const up of [false, true]) {
+    for (const id of cluster.live)
+      for (const peer of cluster.live)
+        if (peer !== id) cluster.inject(id, { kind: "link", peer, up });
+    await cluster.run(up ? 2_000 : 100);
+  }
 }

@@ -16,7 +16,9 @@ import { Node } from "../../src/core/node.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
+import { ClusterError } from "../../src/errors.ts";
 import { NodeClock } from "../../src/server/clock.ts";
+import { nodeTuning } from "../../src/server/storage/data-directory.ts";
 import { Healer } from "../../src/store/healing/healer.ts";
 import { Store } from "../../src/store/store.ts";
 import { abandon } from "../support/leaks.ts";
@@ -33,15 +35,27 @@ export interface HostImage {
   readonly started: number;
 }
 
-/** Multiplies the duration of each sync. */
-export interface DiskSlowdown {
-  factor: number;
+/** The properties of a machine's disk that survive a crash. */
+export interface DiskState {
+  /** Multiplies the duration of each sync. */
+  slowdown: number;
+  /** Whether the free space is so low that the engine refuses puts, but not deletes. */
+  isBelowReserve: boolean;
+}
+
+/** One node's part of a checkpoint. */
+export interface CheckpointFiles {
+  readonly name: string;
+  readonly node: NodeId;
+  /** The node's ring when it finished the checkpoint. */
+  readonly ring: RingState;
+  readonly files: ReadonlyMap<string, Uint8Array>;
 }
 
 export interface Host {
   readonly id: NodeId;
   readonly clock: MachineClock;
-  readonly slowdown: DiskSlowdown;
+  readonly diskState: DiskState;
   image: HostImage;
   incarnation: SimIncarnation | undefined;
   /** Events that arrived while the process was frozen. Undefined if the process is not frozen. */
@@ -74,18 +88,20 @@ export interface IncarnationDeps {
   readonly ring: RingState;
   onDamage(partition: Partition | undefined): void;
   onFatal(): void;
+  /** Output array. */
+  readonly checkpoints: CheckpointFiles[];
   readonly selfHealing: boolean;
   onDataRemoved(partition: Partition): void;
 }
 
 export function newHost(id: NodeId, timeline: Timeline, newDisk: DiskFactory): Host {
-  const slowdown = { factor: 1 };
-  const image = { disk: newDisk(slowdown), nodeId: id, started: 0 };
+  const diskState = { slowdown: 1, isBelowReserve: false };
+  const image = { disk: newDisk(diskState), nodeId: id, started: 0 };
   const clock = new MachineClock(timeline);
-  return { id, clock, slowdown, image, incarnation: undefined, backlog: undefined };
+  return { id, clock, diskState, image, incarnation: undefined, backlog: undefined };
 }
 
-export type DiskFactory = (slowdown: DiskSlowdown) => MemoryDisk;
+export type DiskFactory = (state: DiskState) => MemoryDisk;
 
 /**
  * Returns a factory for simulated disks. Each sync takes up to `diskMsMax`, so a power cut can
@@ -98,12 +114,12 @@ export function createDiskFactory(
   const now = (): number => timeline.now;
   if (diskMsMax === 0) return () => new MemoryDisk({ now });
   let disks = 0;
-  return (slowdown) => {
+  return (state) => {
     disks += 1;
     const random = seededRandom(seed * 64 + 63 + disks * 7_919);
     const schedule: Schedule = (run) =>
       new Promise((resolve, reject) => {
-        timeline.after(((1 + random.below(999)) / 1_000) * diskMsMax * slowdown.factor, () => {
+        timeline.after(((1 + random.below(999)) / 1_000) * diskMsMax * state.slowdown, () => {
           try {
             resolve(run());
           } catch (error) {
@@ -135,7 +151,7 @@ export function openDatabase(
       cacheBytes: 1 << 20,
       formatVersion: 1,
     },
-    { memoryBytes: 1 << 30, newIdentity, repair: healer?.repair },
+    { memoryBytes: 1 << 30, newIdentity, repair: healer?.repair, tuning: nodeTuning },
   );
 }
 
@@ -144,6 +160,11 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const { disk, nodeId } = host.image;
   // Refuse another node's directory, as the real server does by checking the identity record.
   if (nodeId !== host.id) throw new Error(`the directory belongs to node ${nodeId}`);
+  // The reserve is four memtables. Deletes may use half of it.
+  disk.freeBytes = async (directory) => {
+    const free = await MemoryDisk.prototype.freeBytes.call(disk, directory);
+    return host.diskState.isBelowReserve ? Math.min(free, 3 * memtableBytes) : free;
+  };
   const engineClock = new EngineClock(timeline, host.clock);
   if (deps.selfHealing) engineClock.enableBackgroundTimers();
   const healer = deps.selfHealing ? new Healer({ warn() {}, error() {} }) : undefined;
@@ -163,6 +184,11 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     onFatal,
     sleep: (ms: number) => engineClock.sleep(ms),
     summaryStoreBytesMin: 0,
+    checkpoint: async (name: string) => {
+      const files = await takeCheckpoint(disk, engine, name);
+      deps.checkpoints.push({ name, node: host.id, ring: node.ring.state, files });
+      return { path: name, bytes: 0 };
+    },
   };
   const healing = {
     scrub: { scrubBytesPerSecond: 1 << 20, scrubIntervalMs: 2_000 },
@@ -193,6 +219,23 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const { gcTuning } = deps;
   const node: Node = new Node({ self: host.id, started, ring, random, r, w, gcTuning });
   return { node, store, engine, engineClock, clock, pendingReplies: new Map() };
+}
+
+/** Moves the checkpoint off the disk, as an operator should. */
+async function takeCheckpoint(disk: MemoryDisk, engine: Engine, name: string) {
+  const path = `/checkpoint-${name}`;
+  if (disk.existsSync(path)) throw new ClusterError("CHECKPOINT_EXISTS", `${path} already exists`);
+  try {
+    disk.makeDirectorySync(path);
+    await engine.checkpoint(path);
+    const files = disk
+      .listSync(path)
+      .map((file) => [file, disk.bytesOf(`${path}/${file}`)] as const);
+    for (const [file] of files) disk.removeSync(`${path}/${file}`);
+    return new Map(files);
+  } catch (cause) {
+    throw new ClusterError("IO", `cannot create checkpoint ${path}`, { cause, applied: "no" });
+  }
 }
 
 /**

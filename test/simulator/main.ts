@@ -1,145 +1,135 @@
-/** `npm run sim`: the command line for randomized runs. See run.ts. */
-import { writeFileSync } from "node:fs";
+/** `npm run sim`: the command line for random runs. See run.ts. */
+import { mkdirSync, writeFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { leanSeconds } from "./consistent/lean-run.ts";
-import { faultKindNames } from "./faults/catalog.ts";
-import { Operator } from "./operator.ts";
+import { runCampaign, type SeedReport, serveSeeds } from "./campaign.ts";
+import { operationNames } from "./client/operations.ts";
+import { addMeetings, formatMeetings, type Meetings, pairsThatNeverMet } from "./coverage.ts";
+import { changeNames, faultNames } from "./faults/catalog.ts";
 import { reproCommand } from "./reproduce.ts";
-import { type RunOptions, runSeed, type SimResult } from "./run.ts";
+import { runSeed } from "./run.ts";
 import { shrink } from "./shrink.ts";
+import type { RunOptions } from "./situation.ts";
 
 const { values } = parseArgs({
   options: {
+    /** The first seed, or several separated by commas. */
     seed: { type: "string", default: "1" },
     /** Number of consecutive seeds to run. */
     seeds: { type: "string", default: "1" },
+    /** Number of processes. */
+    jobs: { type: "string", default: `${availableParallelism()}` },
     nodes: { type: "string" },
-    /** Default: 60, or 8 with `--consistent`. */
     seconds: { type: "string" },
     clients: { type: "string" },
-    "basic-workload": { type: "boolean" },
     consistent: { type: "boolean" },
-    /** Default: 2 for every eighth seed, which uses the default GC settings, and otherwise 0. */
     "idle-days": { type: "string" },
+    with: { type: "string" },
     without: { type: "string" },
     script: { type: "string" },
     "until-event": { type: "string" },
-    /** Minimizes a failing run and saves it in test/simulator/corpus under `--name`. */
+    /** Minimizes a failing run. With `--name`, saves it in test/simulator/corpus. */
     shrink: { type: "boolean", default: false },
     name: { type: "string" },
-    /** Runs the remaining seeds even after a seed fails. */
-    all: { type: "boolean", default: false },
   },
 });
 
-const runsMax = 200;
+const shrinkRunsMax = 200;
+const seedTimeoutMs = 300_000;
+/** From this many seeds, a campaign fails if a pair never met. */
+const coverageSeedsMin = 2_000;
+const violationsShownMax = 5;
+
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 const parseNumber = (text: string | undefined): number | undefined =>
   text === undefined ? undefined : Number(text);
 const parseList = (text: string | undefined): string[] | undefined =>
   text?.split(",").filter((word) => word !== "");
 
-const without = parseList(values.without);
-const known = faultKindNames(new Operator());
-for (const name of without ?? []) {
-  if (known.includes(name)) continue;
-  print(`unknown fault kind ${name}; use one of ${known.join(", ")}`);
-  process.exit(2);
-}
+if (process.send === undefined) await main();
+else serveSeeds();
 
-let seed = Number(values.seed);
-process.on("unhandledRejection", (error) => {
-  print(`seed ${seed}: FAILED, unhandled rejection`);
-  print(error instanceof Error ? (error.stack ?? error.message) : String(error));
-  print(`repeat with: ${reproCommand(optionsOf(seed))}`);
-  process.exit(1);
-});
-
-const totals = { seeds: 0, checkedSeeds: 0, histories: 0, calls: 0 };
-const end = seed + Number(values.seeds);
-for (; seed < end; seed++) {
-  const options = optionsOf(seed);
-  const outcome = await runAndReport(options);
-  if (outcome.violations.length === 0) continue;
-  print(`repeat with: ${reproCommand(options)}`);
-  process.exitCode = 1;
-  if (values.shrink) await shrinkAndSave(options);
-  if (!values.all) break;
-}
-print(
-  `checked ${totals.histories} histories of consistent keys, with ${totals.calls} completed calls, ` +
-    `in ${totals.checkedSeeds} of ${totals.seeds} seeds`,
-);
-
-function optionsOf(one: number): RunOptions {
-  return {
-    seed: one,
+async function main(): Promise<void> {
+  const overrides = {
     nodes: parseNumber(values.nodes),
-    seconds: parseNumber(values.seconds) ?? (values.consistent ? leanSeconds : 60),
-    consistent: values.consistent,
+    seconds: parseNumber(values.seconds),
     clients: parseNumber(values.clients),
-    basicWorkload: values["basic-workload"],
-    idleDays: parseNumber(values["idle-days"]) ?? (one % 8 === 2 && !values.consistent ? 2 : 0),
-    without,
+    consistent: values.consistent,
+    idleDays: parseNumber(values["idle-days"]),
+    with: parseList(values.with),
+    without: parseList(values.without),
     script: parseList(values.script),
     eventsMax: parseNumber(values["until-event"]),
   };
+  const known = [...operationNames, ...changeNames, ...faultNames];
+  for (const name of [...(overrides.with ?? []), ...(overrides.without ?? [])]) {
+    if (known.includes(name)) continue;
+    print(`unknown operation, change or fault ${name}; use one of ${known.join(", ")}`);
+    process.exit(2);
+  }
+  const runs = parseList(values.seed)!.flatMap((first) =>
+    Array.from({ length: Number(values.seeds) }, (_, i) => ({ ...overrides, seed: +first + i })),
+  );
+  const reports: SeedReport[] = [];
+  await runCampaign(runs, {
+    program: import.meta.filename,
+    jobs: Math.min(Number(values.jobs), runs.length),
+    seedTimeoutMs,
+    onReport: (report) => {
+      reports.push(report);
+      printSeed(report);
+    },
+  });
+  const failed = reports.filter(({ violations }) => violations.length > 0);
+  if (values.shrink) for (const { options } of failed) await shrinkAndSave(options);
+  const isDefaultMix = Object.values(overrides).every((value) => value === undefined);
+  const unmet = runs.length > 1 ? printMeetings(reports, isDefaultMix) : [];
+  const seconds = reports.map(({ cpuSeconds }) => cpuSeconds).sort((a, b) => a - b);
+  const at = (fraction: number) => seconds[Math.floor(fraction * (seconds.length - 1))]!.toFixed(1);
+  print(`CPU time per seed: median ${at(0.5)} s, 90th percentile ${at(0.9)} s, maximum ${at(1)} s`);
+  const failedSeeds = failed.map(({ options }) => options.seed).sort((a, b) => a - b);
+  if (failed.length > 0) print(`failed seeds: ${failedSeeds.join(",")}`);
+  print(`${runs.length - failed.length} of ${runs.length} seeds passed`);
+  process.exitCode = failed.length > 0 || unmet.length > 0 ? 1 : 0;
 }
 
-async function runAndReport(options: RunOptions): Promise<SimResult> {
-  const before = process.cpuUsage();
-  const outcome = await runSeed(options);
-  const { user, system } = process.cpuUsage(before);
-  const { cluster, history, clients, report, injected, violations, convergedMs, allowsDataLoss } =
-    outcome;
-  // CPU time of all threads, which is independent of other load on the machine.
-  const cpuSeconds = (user + system) / 1e6;
-  const simulatedSeconds = (cluster.timeline.now - cluster.timeline.start) / 1_000;
-  if (violations.length > 0 || options.eventsMax !== undefined) print(report);
-  for (const line of cluster.trace.lines) print(line);
-  for (const violation of violations) print(`VIOLATION ${violation}`);
-  const acked = history.filter(({ outcome: how }) => how === "acked").length;
-  const answered = clients.reduce((sum, client) => sum + client.answered, 0);
-  const sets = clients.reduce((sum, client) => sum + client.acknowledgedSets, 0);
-  const batches = cluster.monitor.multiKeyBatches;
-  const calls = outcome.consistentHistories.flat();
-  const completed = calls.filter((call) => call.outcome === "ok" || call.outcome === "refused");
-  totals.seeds += 1;
-  if (!allowsDataLoss && calls.length > 0) {
-    totals.checkedSeeds += 1;
-    totals.histories += outcome.consistentHistories.length;
-    totals.calls += completed.length;
+function printSeed({ options, violations, summary, details }: SeedReport): void {
+  if (violations.length > 0 || options.eventsMax !== undefined) print(details);
+  for (const violation of violations.slice(0, violationsShownMax)) print(`VIOLATION ${violation}`);
+  print(`seed ${options.seed}: ${violations.length === 0 ? "ok" : "FAILED"}, ${summary}`);
+  if (violations.length > 0) print(`repeat with: ${reproCommand(options)}`);
+}
+
+/** Returns the pairs that should have met, but did not. */
+function printMeetings(reports: readonly SeedReport[], isDefaultMix: boolean): string[] {
+  const meetings: Meetings = {};
+  for (const report of reports) addMeetings(meetings, report.meetings);
+  print(formatMeetings(meetings));
+  const unmet = pairsThatNeverMet(meetings);
+  if (isDefaultMix && reports.length >= coverageSeedsMin) {
+    for (const pair of unmet) print(`NEVER MET ${pair}`);
+    return unmet;
   }
-  const ordinaryWorkloads = [
-    `${answered} operations answered, ${acked} of ${history.length} writes acknowledged`,
-    `${sets} sets acknowledged`,
-    `${outcome.realClientSteps} steps of real clients`,
-    `${batches.reads} read and ${batches.writes} write batches with several keys`,
-  ];
   print(
-    [
-      `seed ${options.seed}: ${violations.length === 0 ? "ok" : "FAILED"}`,
-      allowsDataLoss ? "data loss allowed" : "no data loss allowed",
-      `${injected.length} faults, ${cluster.timeline.eventCount} events`,
-      `${simulatedSeconds.toFixed(0)} s simulated in ${cpuSeconds.toFixed(1)} s of CPU time`,
-      ...(options.consistent ? [] : ordinaryWorkloads),
-      `${completed.length} of ${calls.length} consistent calls completed`,
-      `converged after ${((convergedMs ?? Number.NaN) / 1_000).toFixed(1)} s`,
-      `trace ${cluster.trace.digest()}`,
-    ].join(", "),
+    `${unmet.length} pairs never met; from ${coverageSeedsMin} default seeds, that is a failure`,
   );
-  return outcome;
+  return [];
 }
 
 async function shrinkAndSave(options: RunOptions): Promise<void> {
-  const shrunk = await shrink(options, { run: runSeed, runsMax, log: print });
+  const shrunk = await shrink(options, { run: runSeed, runsMax: shrinkRunsMax });
   if (shrunk === undefined) return print("the failure did not reproduce");
   const { options: run, violations, runs } = shrunk;
-  const path = join("test", "simulator", "corpus", `${values.name ?? `seed-${run.seed}`}.json`);
-  const why = `found by seed ${options.seed}: ${violations[0]?.split("\n")[0] ?? ""}`;
-  writeFileSync(path, `${JSON.stringify({ why, run }, undefined, 2)}\n`);
   print(`after ${runs} runs: ${reproCommand(run)}`);
-  for (const violation of violations) print(`VIOLATION ${violation}`);
-  print(`saved as ${path}`);
+  for (const violation of violations.slice(0, violationsShownMax)) print(`VIOLATION ${violation}`);
+  if (values.name === undefined) return;
+  const corpus = join("test", "simulator", "corpus");
+  const why = `found by seed ${options.seed}: ${violations[0]?.split("\n")[0] ?? ""}`;
+  mkdirSync(corpus, { recursive: true });
+  writeFileSync(
+    join(corpus, `${values.name}.json`),
+    `${JSON.stringify({ why, run }, undefined, 2)}\n`,
+  );
+  print(`saved in ${corpus}`);
 }

@@ -1,7 +1,7 @@
 /** A simulated operator: restarts crashed nodes, replaces lost ones and retries failed joins. */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { votersOf } from "../../src/core/consensus/proposer.ts";
-import type { Member } from "../../src/core/ring/ring-state.ts";
+import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "./cluster.ts";
 import { DiskLossBudget } from "./disk-loss-budget.ts";
 
@@ -35,13 +35,14 @@ export class Operator {
     cluster: SimCluster,
     { address, dc }: NodeLocation,
     via: NodeId | undefined,
+    stage = false,
   ): Promise<string> {
     if (via === undefined) return "";
     this.#pendingJoins.set(address, dc);
     try {
-      const id = await cluster.join(via, { address, dc }, commandTimeoutMs);
+      const id = await cluster.join(via, { address, dc, stage }, commandTimeoutMs);
       this.#pendingJoins.delete(address);
-      return `node ${id} joins at ${address} through ${via}`;
+      return `node ${id} joins ${dc} at ${address} through ${via}`;
     } catch (error) {
       return `${address} fails to join through ${via}: ${reasonOf(error)}`;
     }
@@ -49,7 +50,7 @@ export class Operator {
 
   /** Destroys the node and its disk. A replacement node will later join at the same address. */
   replace(cluster: SimCluster, node: NodeId): void {
-    const member = cluster.ring.members.find(({ id }) => id === node);
+    const member = cluster.newestRing.members.find(({ id }) => id === node);
     cluster.destroy(node);
     this.lossBudget.damaged.delete(node);
     if (member !== undefined && member.state !== "left") {
@@ -88,6 +89,23 @@ export class Operator {
     }
   }
 
+  /** Switches off the nodes that have left. `drain` stops a running one as the server does. */
+  async retireLeftNodes(
+    cluster: SimCluster,
+    drain: (node: NodeId) => Promise<void>,
+  ): Promise<void> {
+    const hasLeft = ({ members }: RingState, node: NodeId): boolean =>
+      members.find(({ id }) => id === node)?.state === "left";
+    for (const node of cluster.ids) {
+      const isRunning = cluster.live.includes(node);
+      if (!hasLeft(isRunning ? cluster.ringOf(node) : cluster.newestRing, node)) continue;
+      if (cluster.hostOf(node)?.backlog !== undefined) continue;
+      await drain(node);
+      cluster.retire(node);
+      this.lossBudget.damaged.delete(node);
+    }
+  }
+
   /** Completes all membership changes after faults are healed. Returns false on timeout. */
   async finish(cluster: SimCluster): Promise<boolean> {
     for (const node of this.lossBudget.damaged) this.replace(cluster, node);
@@ -111,6 +129,8 @@ export class Operator {
       }
     }
     await this.#retryPendingJoins(cluster);
+    for (let i = 0; i < 10 && cluster.ring.staged.length > 0; i++)
+      await this.command(cluster, cluster.serving[i % cluster.serving.length], "abort", {});
     return cluster.pollUntil(
       () => cluster.isStable && this.#pendingJoins.size === 0,
       stabilizeTimeoutMs,

@@ -1,14 +1,15 @@
 /** Command lines and corpus files that reproduce a run. */
-import { type RunOptions, secondsDefault } from "./run.ts";
+import type { RunOptions } from "./situation.ts";
 
 export function reproCommand(options: RunOptions): string {
-  const { seed, nodes, seconds = secondsDefault, clients, without = [], script } = options;
-  const args = [`npm run sim -- --seed ${seed}`, `--seconds ${seconds}`];
+  const { seed, nodes, seconds, clients, with: enabled = [], without = [], script } = options;
+  const args = [`npm run sim -- --seed ${seed}`];
+  if (seconds !== undefined) args.push(`--seconds ${seconds}`);
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (clients !== undefined) args.push(`--clients ${clients}`);
-  if (options.basicWorkload) args.push("--basic-workload");
   if (options.consistent) args.push("--consistent");
   if (options.idleDays !== undefined) args.push(`--idle-days ${options.idleDays}`);
+  if (enabled.length > 0) args.push(`--with ${enabled.join(",")}`);
   if (without.length > 0) args.push(`--without ${without.join(",")}`);
   if (script !== undefined) args.push(`--script "${script.join(",")}"`);
   return args.join(" ");

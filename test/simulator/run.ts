@@ -1,226 +1,259 @@
 /**
- * One randomized run: start a cluster and clients, inject faults, heal them and check the
- * invariants. The same options reproduce the run byte for byte.
+ * One random run: start the seed's cluster and clients, inject its membership changes and faults,
+ * heal them and check the guarantees. The same options reproduce the run byte for byte.
  */
 import { seededRandom } from "../../src/core/base/random.ts";
 import { ClientNetwork } from "./client/client-network.ts";
 import { RealClients } from "./client/real-clients.ts";
 import { SimCluster } from "./cluster.ts";
-import { CounterWorkload } from "./consistent/counters.ts";
-import { leanClusterOptions, leanFaultKinds, unblockGc } from "./consistent/lean-run.ts";
-import type { Call } from "./consistent/model.ts";
-import { ConsistentWorkload } from "./consistent/workload.ts";
 import { converge } from "./convergence.ts";
+import type { Injection } from "./coverage.ts";
 import { withDeterminismGuard } from "./determinism-guard.ts";
 import { DiskLossBudget } from "./disk-loss-budget.ts";
-import { selectFaultKinds, selectNetworkConditions } from "./faults/catalog.ts";
+import { createCatalog, frameFaultNames, networkConditionsWith } from "./faults/catalog.ts";
 import { healAndSettle, runWithFaults } from "./faults/schedule.ts";
+import { awaitCollection } from "./gc-state.ts";
 import { checkHistory, type ObservedWrite } from "./history-checker.ts";
 import { idleForDays } from "./idle.ts";
 import { describeRing } from "./inspect.ts";
+import { Conditions } from "./model/conditions.ts";
+import { Model } from "./model/model.ts";
 import { Operator } from "./operator.ts";
+import { restoreCluster } from "./restored-cluster.ts";
+import {
+  chooseSituation,
+  describeSituation,
+  type RunOptions,
+  type Situation,
+} from "./situation.ts";
 import { EventLimit } from "./timeline.ts";
 import { SimClient } from "./workload.ts";
 
-export interface RunOptions {
-  readonly seed: number;
-  /**
-   * Number of nodes, all in one data centre. Default: 5, except that every third seed uses two data
-   * centres with 3 nodes each.
-   */
-  readonly nodes?: number | undefined;
-  /** Duration of the fault phase. */
-  readonly seconds?: number | undefined;
-  readonly clients?: number | undefined;
-  /** Limits the clients to single gets, puts and deletes, without sets, bursts or real clients. */
-  readonly basicWorkload?: boolean | undefined;
-  /** Runs only consistent keys and counters, on a smaller cluster (consistent/lean-run.ts). */
-  readonly consistent?: boolean | undefined;
-  /** Days without requests between convergence and the final checks. Default: 0. */
-  readonly idleDays?: number | undefined;
-  /** Names of disabled fault kinds. */
-  readonly without?: readonly string[] | undefined;
-  /**
-   * Names of the faults to inject. A name is a fault kind and a sequence number, such as `crash 3`.
-   * Default: all.
-   */
-  readonly script?: readonly string[] | undefined;
-  /** Stops after this many events and keeps the last trace lines. */
-  readonly eventsMax?: number | undefined;
-}
-
 export interface SimResult {
+  readonly situation: Situation;
   readonly cluster: SimCluster;
-  readonly history: readonly ObservedWrite[];
-  readonly clients: readonly SimClient[];
-  /** The number of steps that the real clients finished during the fault phase. */
-  readonly realClientSteps: number;
-  /** The histories of the consistent keys. They are not checked if the run allows data loss. */
-  readonly consistentHistories: readonly (readonly Call[])[];
-  /** Names of the faults that took effect. */
+  readonly model: Model;
+  /** Names of the membership changes and faults that took effect, such as `crash 3`. */
   readonly injected: readonly string[];
-  /** Whether the run may destroy all acknowledged copies of a write. */
-  readonly allowsDataLoss: boolean;
-  /** Time that the replicas took to converge, or undefined if they did not converge. */
-  readonly convergedMs: number | undefined;
-  /** The fault log and final ring state, as text. */
+  readonly injections: readonly Injection[];
+  /** The situation, the injected events and the final ring, as text. */
   readonly report: string;
   readonly violations: readonly string[];
 }
 
-export const secondsDefault = 20;
-const clientsDefault = 10;
-
-const keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
-const pauseMsMax = 250;
-/** Timer tick interval. It is shorter than in scripted scenarios, to explore more interleavings. */
-const tickMs = 25;
-const settleMs = 2_000;
-/** Frequent GC rounds, so that some tombstones are collected during the fault phase. */
-const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 10_000, looseAgainMs: 300 };
-const memtableSizes = [8 << 10, 64 << 10, 256 << 10];
-/** Violations that are expected in a run that allows data loss. */
+/** A run that needs more events is in a loop. A day of idle time takes about 200,000. */
+const eventsMax = 3_000_000;
+const contextKeys = ["a", "b", "c", "d"];
+/** Violations that are expected in a run that may lose writes. */
 const dataLossPattern = /was acknowledged but lost$|was superseded but reappeared$/;
+/** With durability "os", these faults lose ordinary writes. */
+const powerFaults = ["crash", "blackout", "disk-error", "disk-full", "clean-restart"];
 
 export async function runSeed(options: RunOptions): Promise<SimResult> {
-  const cluster = createCluster(options);
-  cluster.timeline.eventsMax = options.eventsMax ?? Number.POSITIVE_INFINITY;
+  const situation = chooseSituation(options);
+  const cluster = new SimCluster(situation.cluster);
+  cluster.timeline.eventsMax = options.eventsMax ?? eventsMax;
   cluster.trace.keepsLines = options.eventsMax !== undefined;
   await cluster.prepare();
-  return withDeterminismGuard(() => {
-    if (options.basicWorkload || options.consistent) return simulate(cluster, options);
-    const network = new ClientNetwork(cluster, options.seed);
-    return network.run(() => simulate(cluster, options, new RealClients(network, options.seed)));
-  });
+  const run = new Run(new ClientNetwork(cluster, options.seed), situation, options);
+  return withDeterminismGuard(() => run.run());
 }
 
-async function simulate(
-  cluster: SimCluster,
-  options: RunOptions,
-  realClients?: RealClients,
-): Promise<SimResult> {
-  const { seed, seconds = secondsDefault, without = [], script, idleDays = 0 } = options;
-  const isLean = options.consistent === true;
-  const operator = new Operator(
-    new DiskLossBudget({ allowsDataLoss: isLean ? seed % 25 === 24 : seed % 5 === 4 }),
-  );
-  const consistent = new ConsistentWorkload(cluster, seed);
-  const counters = new CounterWorkload(cluster, seed);
-  const { allowsDataLoss } = operator.lossBudget;
-  const history: ObservedWrite[] = [];
-  const clients: SimClient[] = [];
-  const [faultLog, injected, violations]: [string[], string[], string[]] = [[], [], []];
-  let convergedMs: number | undefined;
-  try {
-    await cluster.start();
-    if (!options.basicWorkload) await consistent.prepare();
-    await realClients?.prepare(consistent);
-    cluster.network.recordsFrames = true;
-    cluster.network.conditions = selectNetworkConditions({ seed, without });
-    if (isLean && seed % 2 === 0)
-      cluster.network.conditions = { ...cluster.network.conditions, delayMsMax: 8, loss: 0.005 };
-    cluster.network.crossDcConditions = {
-      ...cluster.network.conditions,
-      delayMsMin: 40,
-      delayMsMax: 120,
-    };
-    if (!isLean) clients.push(...startClients(cluster, options, history));
-    if (!options.basicWorkload) {
-      consistent.start(isLean ? (options.clients ?? 5) : 2, seconds * 1_000);
-      // With durability "os", ordinary writes do not survive every power cut.
-      if (!isLean || leanClusterOptions(seed, options.nodes).durability === "sync")
-        counters.start(2, seconds * 1_000);
-    }
-    realClients?.start(seconds * 1_000);
-    const kinds = (isLean ? leanFaultKinds : selectFaultKinds)({ seed, without }, operator);
-    await runWithFaults(cluster, { seed, ms: seconds * 1_000, kinds, faultLog, injected, script });
-    consistent.recorder.measureClocks();
-    await healAndSettle(cluster, isLean ? 0 : settleMs, (id) => operator.start(cluster, id));
-    if (isLean) await unblockGc(cluster);
-    await realClients?.finish();
-    if (!(await operator.finish(cluster))) violations.push("the ring did not stabilize");
-    else {
-      const allKeys = new Set([...(isLean ? [] : keys), ...history.map(({ key }) => key)]);
-      violations.push(...(await consistent.deleteAll()));
-      if (isLean) violations.push(...(await consistent.awaitCollection()));
-      let converged = await converge(cluster, [...allKeys]);
-      convergedMs = converged.tookMs;
-      if (idleDays > 0 && converged.violations.length === 0) {
-        await idleForDays(cluster, idleDays);
-        converged = await converge(cluster, [...allKeys]);
-      }
-      if (!allowsDataLoss) await realClients?.verify();
-      if (!allowsDataLoss) violations.push(...(await counters.verify()));
-      const isApplied = (operation: string): boolean =>
-        cluster.monitor.replies.isApplied(operation);
-      const writes = history.map((write) => cluster.monitor.sets.withSupersededValues(write));
-      const found = checkHistory(writes, converged.replicas, isApplied);
-      violations.push(
-        ...converged.violations,
-        ...found.filter((violation) => !allowsDataLoss || !dataLossPattern.test(violation)),
-      );
-    }
-  } catch (error) {
-    if (!(error instanceof EventLimit)) violations.push(formatError(error));
+class Run {
+  readonly #cluster: SimCluster;
+  readonly #network: ClientNetwork;
+  readonly #situation: Situation;
+  readonly #options: RunOptions;
+  readonly #operator: Operator;
+  readonly #conditions: Conditions;
+  readonly #model: Model;
+  readonly #clients: RealClients;
+  readonly #contextClients: SimClient[] = [];
+  readonly #contextHistory: ObservedWrite[] = [];
+  readonly #faultLog: string[] = [];
+  readonly #injected: string[] = [];
+  readonly #injections: Injection[] = [];
+  readonly #violations: string[] = [];
+
+  constructor(network: ClientNetwork, situation: Situation, options: RunOptions) {
+    const { cluster } = network;
+    this.#cluster = cluster;
+    this.#network = network;
+    this.#situation = situation;
+    this.#options = options;
+    this.#operator = new Operator(new DiskLossBudget(situation));
+    this.#conditions = new Conditions(cluster, (node) => network.isHolding(node));
+    this.#model = new Model(cluster.timeline, this.#conditions);
+    this.#clients = new RealClients(network, this.#model, situation);
   }
-  violations.push(...cluster.monitor.violations, ...clients.flatMap((client) => client.violations));
-  if (!allowsDataLoss) violations.push(...new Set(realClients?.violations));
-  if (!allowsDataLoss) violations.push(...consistent.recorder.check());
-  const realClientSteps = realClients?.steps ?? 0;
-  const report = [`SEED=${seed}`, ...faultLog, describeRing(cluster)].join("\n");
-  return {
-    cluster,
-    history,
-    clients,
-    realClientSteps,
-    consistentHistories: [...consistent.recorder.histories.values()],
-    injected,
-    allowsDataLoss,
-    convergedMs,
-    report,
-    violations,
-  };
-}
 
-function createCluster({ seed, nodes, consistent }: RunOptions): SimCluster {
-  if (consistent) return new SimCluster(leanClusterOptions(seed, nodes));
-  const memtableBytes = memtableSizes[seed % memtableSizes.length] ?? 8 << 10;
-  const disk = { diskMsMax: 5, memtableBytes, tickMs };
-  const overrides = { ...disk, ...(seed % 4 < 2 ? { gcTuning: fastGc } : {}) };
-  if (nodes !== undefined || seed % 3 !== 0)
-    return new SimCluster({ seed, nodes: nodes ?? 5, ...overrides });
-  return new SimCluster({
-    seed,
-    nodes: 6,
-    dcOf: (id) => (id <= 3 ? "west" : "east"),
-    ...overrides,
-  });
-}
-
-/** Starts closed-loop clients that run until the fault phase ends. */
-function startClients(
-  cluster: SimCluster,
-  { seed, clients = clientsDefault, seconds = secondsDefault, basicWorkload }: RunOptions,
-  history: ObservedWrite[],
-): readonly SimClient[] {
-  const until = cluster.timeline.now + seconds * 1_000;
-  return Array.from({ length: clients }, (_, i) => {
-    const random = seededRandom(seed * 100 + i);
-    const name = String.fromCharCode("u".charCodeAt(0) - i);
-    const client = new SimClient({ cluster, random, keys, history, name, deadlineMs: 600 });
-    const loop = async (): Promise<void> => {
-      while (cluster.timeline.now < until) {
-        await (basicWorkload ? client.step() : client.mixedStep());
-        await cluster.pause(5 + random.below(pauseMsMax));
-      }
+  async run(): Promise<SimResult> {
+    const cluster = this.#cluster;
+    try {
+      await this.#network.run(async () => {
+        await this.#start();
+        await this.#injectEvents();
+        await this.#heal();
+        await this.#checkConvergedCluster();
+      });
+      const restored = await restoreCluster(cluster, this.#model, this.#situation);
+      for (const violation of restored ? this.#check(restored) : [])
+        this.#violations.push(`after a restore, ${violation}`);
+    } catch (error) {
+      const isRequested = error instanceof EventLimit && this.#options.eventsMax !== undefined;
+      if (!isRequested) this.#violations.push(formatError(error));
+    }
+    const violations = [
+      ...this.#check(this.#model),
+      ...this.#violations,
+      ...cluster.monitor.violations,
+      ...this.#contextClients.flatMap((client) => client.violations),
+      ...(this.#keepsWrites(false) ? new Set(this.#clients.violations) : []),
+    ];
+    const report = [describeSituation(this.#situation), ...this.#faultLog, describeRing(cluster)];
+    return {
+      situation: this.#situation,
+      cluster,
+      model: this.#model,
+      injected: this.#injected,
+      injections: this.#injections,
+      report: report.join("\n"),
+      violations,
     };
-    void loop();
-    return client;
-  });
+  }
+
+  #check(model: Model): string[] {
+    return model.check(({ isConsistent }) => ({
+      keepsWrites: this.#keepsWrites(isConsistent),
+      keepsTombstones: this.#situation.gc === "default",
+    }));
+  }
+
+  #keepsWrites(isConsistent: boolean): boolean {
+    const { allowsDataLoss, cluster } = this.#situation;
+    if (allowsDataLoss && this.#operator.lossBudget.hasLostDisk) return false;
+    const hasLostPower = this.#injections.some(({ name }) => powerFaults.includes(name));
+    return isConsistent || cluster.durability === "sync" || !hasLostPower;
+  }
+
+  async #start(): Promise<void> {
+    const { network } = this.#cluster;
+    const { seconds, faults, clientClockMs, operations } = this.#situation;
+    this.#network.globals.clock.setOffset(clientClockMs);
+    await this.#cluster.start();
+    this.#conditions.start();
+    await this.#clients.prepare();
+    network.recordsFrames = faults.includes("replay");
+    network.conditions = networkConditionsWith(faults);
+    network.crossDcConditions = { ...network.conditions, delayMsMin: 10, delayMsMax: 40 };
+    const { now } = this.#cluster.timeline;
+    for (const name of faults.filter((one) => frameFaultNames.includes(one))) {
+      this.#conditions.isDisturbed = true;
+      this.#injections.push({ name, from: now, to: now + seconds * 1_000 });
+    }
+    this.#clients.start(seconds * 1_000);
+    if (operations.includes("contexts")) this.#startContextClients(now + seconds * 1_000);
+  }
+
+  async #injectEvents(): Promise<void> {
+    const [cluster, conditions, operator] = [this.#cluster, this.#conditions, this.#operator];
+    const { seconds, changes, faults, pace } = this.#situation;
+    const catalog = createCatalog({ operator, network: this.#network, conditions });
+    const isIn = (group: keyof typeof catalog, name: string): boolean =>
+      catalog[group].some((kind) => kind.name === name);
+    const kinds = Object.values(catalog)
+      .flat()
+      .filter(({ name }) => changes.includes(name) || faults.includes(name))
+      .map((kind) => ({ ...kind, everyMs: Math.ceil(kind.everyMs / pace) }));
+    await runWithFaults(cluster, {
+      seed: this.#options.seed,
+      script: this.#options.script,
+      ms: seconds * 1_000,
+      kinds,
+      faultLog: this.#faultLog,
+      injected: this.#injected,
+      chore: () => this.#retireLeftNodes(),
+      onInjected: ({ name }, from) => {
+        this.#injections.push({ name, from, to: cluster.timeline.now });
+        if (isIn("restarts", name) || isIn("disturbances", name)) conditions.add("disturbed", from);
+        if (isIn("changes", name)) conditions.add("moving", from);
+        conditions.isDisturbed ||= isIn("disturbances", name);
+        conditions.sample();
+      },
+    });
+  }
+
+  async #heal(): Promise<void> {
+    const [cluster, operator] = [this.#cluster, this.#operator];
+    cluster.network.ignoresCuts = true;
+    await healAndSettle(cluster, 0, (id) => operator.start(cluster, id));
+    await this.#clients.finish();
+    // A disk error may have stopped a node since.
+    for (const id of cluster.stopped) await operator.start(cluster, id);
+    if (!(await operator.finish(cluster))) throw new Error("the ring did not stabilize");
+    await this.#retireLeftNodes();
+    await this.#clients.readConsistentKeys();
+  }
+
+  async #checkConvergedCluster(): Promise<void> {
+    const [cluster, history] = [this.#cluster, this.#contextHistory];
+    const { idleDays, gc } = this.#situation;
+    this.#conditions.stop();
+    const keys = [...new Set(history.map(({ key }) => key))];
+    let converged = await converge(cluster, keys);
+    if (idleDays > 0 && converged.violations.length === 0) {
+      await idleForDays(cluster, idleDays);
+      converged = await converge(cluster, keys);
+    }
+    this.#violations.push(...converged.violations);
+    if (converged.violations.length > 0) return;
+    const { replies, sets } = cluster.monitor;
+    const writes = history.map((write) => sets.withSupersededValues(write));
+    const found = checkHistory(writes, converged.replicas, (id) => replies.isApplied(id));
+    const keepsWrites = this.#keepsWrites(false);
+    this.#violations.push(...found.filter((one) => keepsWrites || !dataLossPattern.test(one)));
+    const seesAllMembers = (id: number): boolean =>
+      cluster.coreOf(id).localStatus().unreachableMembers === 0;
+    await cluster.pollUntil(() => cluster.serving.every(seesAllMembers), 10_000);
+    this.#model.isFinal = true;
+    await this.#clients.readAll();
+    await this.#clients.verifyWorkloads();
+    if (gc !== "eager" || this.#options.seed % 4 !== 0) return;
+    await this.#clients.clearAll();
+    this.#violations.push(...(await awaitCollection(cluster, this.#model.openBuckets)));
+  }
+
+  #retireLeftNodes(): Promise<void> {
+    return this.#operator.retireLeftNodes(this.#cluster, (node) => this.#network.drain(node));
+  }
+
+  /** Starts closed-loop clients that write with causal contexts. */
+  #startContextClients(until: number): void {
+    const [cluster, history] = [this.#cluster, this.#contextHistory];
+    for (const [i, name] of ["u", "v", "w"].entries()) {
+      const random = seededRandom(this.#options.seed * 100 + i);
+      const options = { cluster, random, keys: contextKeys, history, name, deadlineMs: 600 };
+      const client = new SimClient(options);
+      const loop = async (): Promise<void> => {
+        for (let start = cluster.timeline.now; start < until; start = cluster.timeline.now) {
+          await client.mixedStep();
+          this.#model.attempts.push({
+            operation: "contexts",
+            start,
+            end: cluster.timeline.now,
+            isOk: true,
+          });
+          await cluster.pause(5 + random.below(400));
+        }
+      };
+      loop().catch((error) => this.#violations.push(formatError(error)));
+      this.#contextClients.push(client);
+    }
+  }
 }
 
 /** Formats an error with its stack and causes. */
-function formatError(error: unknown): string {
+export function formatError(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const cause = error.cause === undefined ? "" : `, caused by ${formatError(error.cause)}`;
   return `${error.stack ?? error.message}${cause}`;

@@ -1,9 +1,10 @@
 /** Minimization of failing runs. */
 import { expect, test } from "vitest";
 import { parseCorpusEntry, reproCommand } from "./reproduce.ts";
-import type { RunOptions } from "./run.ts";
 import { shrink, type Trial } from "./shrink.ts";
+import type { RunOptions } from "./situation.ts";
 
+const situation = { faults: ["crash", "cut"], changes: [], operations: ["get"], seconds: 20 };
 const all = Array.from({ length: 40 }, (_, i) => `${i % 2 === 0 ? "crash" : "cut"} ${i}`);
 
 /**
@@ -16,13 +17,14 @@ function failsWith(needed: readonly string[], nodesMin: number) {
     const injected = script.filter((name) => !without.includes(name.replace(/ \d+$/, "")));
     const isBroken = needed.every((name) => injected.includes(name)) && nodes >= nodesMin;
     return {
+      situation,
       injected,
       violations: isBroken ? [`b: y.${injected.length} was acknowledged but lost`] : [],
     };
   };
 }
 
-test("shrinking removes unneeded fault kinds, nodes, clients, time and faults", async () => {
+test("shrinking removes unneeded fault kinds, operations, nodes, clients, time and faults", async () => {
   const run = failsWith(["crash 4", "crash 30"], 4);
   const shrunk = await shrink({ seed: 7, seconds: 20 }, { run, runsMax: 200 });
   expect(shrunk?.options).toEqual({
@@ -31,7 +33,7 @@ test("shrinking removes unneeded fault kinds, nodes, clients, time and faults", 
     nodes: 4,
     clients: 1,
     script: ["crash 4", "crash 30"],
-    without: ["cut", "echo", "repeat", "loss", "latency"],
+    without: ["cut", "get"],
   });
   expect(shrunk?.violations).toHaveLength(1);
 });
@@ -44,12 +46,13 @@ test("shrinking keeps faults that fail only in combination", async () => {
 
 test("shrinking ignores different failures and passing runs", async () => {
   const run = async ({ nodes = 5 }: RunOptions): Promise<Trial> => ({
+    situation,
     injected: [],
     violations: [nodes === 5 ? "a: x.1 was read and never written" : "the ring did not stabilize"],
   });
   const shrunk = await shrink({ seed: 1 }, { run, runsMax: 50 });
   expect(shrunk?.options.nodes).toBeUndefined();
-  const passing = async (): Promise<Trial> => ({ injected: [], violations: [] });
+  const passing = async (): Promise<Trial> => ({ situation, injected: [], violations: [] });
   expect(await shrink({ seed: 1 }, { run: passing, runsMax: 50 })).toBeUndefined();
 });
 

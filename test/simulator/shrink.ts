@@ -1,12 +1,13 @@
 /**
  * Minimizes a failing run while preserving the failure. Reduces the configuration first (fault
- * kinds, nodes, clients, duration), then the list of faults by delta debugging.
+ * kinds, operations, nodes, clients, duration), then the list of faults by delta debugging.
  */
-import type { RunOptions } from "./run.ts";
+import type { RunOptions, Situation } from "./situation.ts";
 
 export interface Trial {
   readonly violations: readonly string[];
   readonly injected: readonly string[];
+  readonly situation: Pick<Situation, "operations" | "changes" | "faults" | "seconds">;
 }
 
 export interface ShrinkDeps {
@@ -20,8 +21,6 @@ export interface ShrinkResult {
   readonly violations: readonly string[];
   readonly runs: number;
 }
-
-const nodesMin = 3;
 
 export async function shrink(
   start: RunOptions,
@@ -54,15 +53,12 @@ class Shrinker {
   }
 
   async shrinkConfiguration(): Promise<void> {
-    for (const kind of new Set(this.#trial.injected.map(kindOf))) {
-      await this.#try({ without: [...(this.#best.without ?? []), kind] });
-    }
-    for (const frameFault of ["echo", "repeat", "loss", "latency"]) {
-      await this.#try({ without: [...(this.#best.without ?? []), frameFault] });
-    }
-    for (const nodes of [4, nodesMin]) await this.#try({ nodes });
-    for (const clients of [3, 1]) await this.#try({ clients });
-    for (let { seconds = 0 } = this.#best; seconds > 2; ) {
+    const { faults, changes, operations } = this.#trial.situation;
+    for (const name of [...faults, ...changes, ...operations])
+      await this.#try({ without: [...(this.#best.without ?? []), name] });
+    for (const nodes of [1, 2, 3, 4]) if (await this.#try({ nodes })) break;
+    for (const clients of [1, 2]) if (await this.#try({ clients })) break;
+    for (let { seconds } = this.#trial.situation; seconds > 2; ) {
       seconds = Math.ceil(seconds / 2);
       if (!(await this.#try({ seconds }))) break;
     }
@@ -104,10 +100,6 @@ class Shrinker {
     this.#trial = trial;
     return true;
   }
-}
-
-function kindOf(fault: string): string {
-  return fault.replace(/ \d+$/, "");
 }
 
 /**

@@ -24,12 +24,19 @@ import { type TimerGate, VirtualGlobals } from "./virtual-globals.ts";
 
 interface Listener {
   readonly clients: Clients;
+  readonly requests: RequestService;
   readonly gate: TimerGate;
+  /** Each function closes one connection, as the kernel does when the process ends. */
+  readonly resets: (() => void)[];
 }
 
-const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
-const grant = { principal: { name: "simulator", role: "admin", scopes: undefined } } as const;
+export const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
+export const grant = {
+  principal: { name: "simulator", role: "admin", scopes: undefined },
+} as const;
 const latencyMsMax = 2;
+/** As in the server: how long a shutdown waits for its requests, and then for its work as a replica. */
+const drainMsMax = { coordinator: 5_000, replica: 1_000 } as const;
 
 export class ClientNetwork {
   readonly cluster: SimCluster;
@@ -51,6 +58,9 @@ export class ClientNetwork {
       if (effect.kind === "ring") clients?.setRing(effect.state);
       else clients?.setDown([...effect.nodes, ...effect.rebuilding]);
     };
+    cluster.onExit = (incarnation) => {
+      for (const reset of this.#listeners.get(incarnation)?.resets ?? []) reset();
+    };
   }
 
   /** Calls `body` with virtual globals, then closes the clients that it connected. */
@@ -66,26 +76,57 @@ export class ClientNetwork {
 
   /** Connects a client through the given nodes, advancing virtual time until it is ready. */
   async connect(options: ConnectOptions = {}, nodes = this.cluster.ids): Promise<Client> {
-    const members = this.cluster.ring.members.filter(({ id }) => nodes.includes(id));
-    const endpoints = members.map(({ address }) => address);
-    const client = await this.settle(
-      openClient(endpoints, options, undefined, (to) => this.#dial(to)),
-    );
-    this.#openClients.push(client);
+    const client = await this.settle(this.open(options, nodes));
     await this.cluster.run(10 * latencyMsMax);
     return client;
   }
 
+  /** Like `connect`, but does not advance the time. */
+  async open(options: ConnectOptions, nodes: readonly NodeId[]): Promise<Client> {
+    const members = this.cluster.newestRing.members.filter(({ id }) => nodes.includes(id));
+    const endpoints = members.map(({ address }) => address);
+    const client = await openClient(endpoints, options, undefined, (to) => this.#dial(to));
+    this.#openClients.push(client);
+    return client;
+  }
+
+  /** Returns what the HTTP and Redis listeners of a running node send their requests to. */
+  requestServiceOf(node: NodeId): RequestService | undefined {
+    const host = this.cluster.hostOf(node);
+    return host?.incarnation && this.#listenerOf(host, host.incarnation).requests;
+  }
+
+  /** Starts a listener's request with the wall clock of its node. */
+  onNode<T>(node: NodeId, start: () => T): T {
+    const { clock } = this.globals;
+    this.globals.clock = this.cluster.clockOf(node);
+    try {
+      return start();
+    } finally {
+      this.globals.clock = clock;
+    }
+  }
+
+  /** Finishes a node's work as the server does before it stops. Advances virtual time. */
+  async drain(node: NodeId): Promise<void> {
+    const { cluster } = this;
+    const host = cluster.hostOf(node);
+    const incarnation = host?.incarnation;
+    if (host === undefined || incarnation === undefined) return;
+    const { clients, requests } = this.#listenerOf(host, incarnation);
+    clients.drain();
+    await this.settle(requests.drain(drainMsMax.coordinator));
+    for (const role of ["coordinator", "replica"] as const) {
+      cluster.inject(node, { kind: "drain", role });
+      await cluster.runUntil(() => incarnation.node.isDrained(role), drainMsMax[role]);
+    }
+    requests.close();
+    await cluster.run(latencyMsMax);
+  }
+
   /** Advances virtual time until `promise` settles, and returns its result. */
-  async settle<T>(promise: Promise<T>): Promise<T> {
-    let isSettled = false;
-    const onSettled = (): void => {
-      isSettled = true;
-    };
-    promise.then(onSettled, onSettled);
-    if (!(await this.cluster.runUntil(() => isSettled, 600_000)))
-      throw new Error("a client call did not settle within 10 minutes");
-    return promise;
+  settle<T>(promise: Promise<T>): Promise<T> {
+    return this.cluster.settle(promise);
   }
 
   /** Delays everything that clients send to the node during the next `ms`, until then. */
@@ -93,10 +134,15 @@ export class ClientNetwork {
     this.#heldUntil.set(node, this.cluster.timeline.now + ms);
   }
 
+  isHolding(node: NodeId): boolean {
+    return (this.#heldUntil.get(node) ?? 0) > this.cluster.timeline.now;
+  }
+
   #dial(options: DialOptions): Socket {
     const { cluster } = this;
     // A replacement node may have the address of a member that has left.
-    const id = cluster.ring.members.findLast(({ address }) => address === options.address)?.id ?? 0;
+    const { members } = cluster.newestRing;
+    const id = members.findLast(({ address }) => address === options.address)?.id ?? 0;
     const host = cluster.hostOf(id);
     const listener = host?.incarnation && this.#listenerOf(host, host.incarnation);
     const toClient = this.#newStream(() => 0);
@@ -114,6 +160,7 @@ export class ClientNetwork {
     );
     const nodeEnd: SimSocket = new SimSocket(toClient, () => clientEnd);
     clientEnd.events = options;
+    listener?.resets.push(() => toClient(() => clientEnd.onClosed()));
     // The first frame stands for the upgrade request.
     nodeEnd.events = {
       onMessage: () => {
@@ -161,15 +208,22 @@ export class ClientNetwork {
         open: (signed, key) => verifyContext(signed, { clusterId, key }, macKeys),
       },
       isReady: () => true,
-      ring: () => ring,
-      submit: (id, command) =>
-        this.cluster.submit(host.id, command, (result) => requests.reply(id, result)),
-      submitBatch: (batch) =>
+      ring: () => incarnation.node.ring.state,
+      submit: (id, command) => {
+        if (host.incarnation === incarnation)
+          this.cluster.submit(host.id, command, (result) => requests.reply(id, result));
+      },
+      submitBatch: (batch) => {
+        if (host.incarnation !== incarnation) return;
         this.cluster.submitBatch(
           host.id,
           batch.map(({ id, command }) => [command, (result) => requests.reply(id, result)]),
-        ),
-      handleLocally: () => false,
+        );
+      },
+      handleLocally: ({ name }, _by, answer) => {
+        if (name.startsWith("audit-")) answer({ kind: "answer", json: "{}" });
+        return name.startsWith("audit-");
+      },
     });
     const clients = new Clients({
       ring,
@@ -184,7 +238,8 @@ export class ClientNetwork {
         revalidateClient: () => grant,
       },
     });
-    this.#listeners.set(incarnation, { clients, gate });
-    return { clients, gate };
+    const listener = { clients, requests, gate, resets: [] };
+    this.#listeners.set(incarnation, listener);
+    return listener;
   }
 }

@@ -1,104 +1,172 @@
-/** The real clients of a randomized run. */
-
-import type { Random } from "../../../src/core/base/random.ts";
-import type { ConsistentWorkload } from "../consistent/workload.ts";
+/** The real clients of a random run: their loops during the faults, and their final reads. */
+import type { NodeId } from "../../../src/core/base/ids.ts";
 import { randomStream } from "../faults/schedule.ts";
+import type { Model } from "../model/model.ts";
+import type { Situation } from "../situation.ts";
+import { adminOperations, createBucket } from "./admin-operations.ts";
+import { Caller, type CallerDeps } from "./caller.ts";
 import type { ClientNetwork } from "./client-network.ts";
-import { Listings, listedBucket } from "./listings.ts";
-import { ConsistentCalls, Increments } from "./updates.ts";
-import {
-  CallOrder,
-  LastWriteWins,
-  lwwBucket,
-  MultiKeyCalls,
-  SessionReads,
-  timeoutMs,
-  type Workload,
-  type WorkloadDeps,
-} from "./workloads.ts";
+import { readKeys } from "./key-operations.ts";
+import { operations, weightOf } from "./operations.ts";
+import { clear, scan } from "./range-operations.ts";
+import { timeoutMs, type Workload, workloads } from "./workloads.ts";
 
-const pauseMsMax = 100;
-const hourMs = 3_600_000;
-/** How far the clients' wall clock is ahead of the nodes'. */
-const clockOffsetsMs = [0, 0, 0, -3_000, -hourMs, hourMs];
+const pauseMsMax = 200;
+/** A caller that waited for a stuck call would leave the other nodes idle. */
+const patienceMs = 250;
+/** The shortest interval between an operator's calls. */
+const adminIntervalMs = 1_500;
 
 export class RealClients {
+  /** The violations of the workloads that check themselves. */
   readonly violations: string[] = [];
-  /** The number of workload steps that have finished. */
-  steps = 0;
   readonly #network: ClientNetwork;
-  readonly #seed: number;
-  readonly #random: Random;
-  #workloads: readonly Workload[] = [];
-  #loops: Promise<unknown> = Promise.resolve();
+  readonly #model: Model;
+  readonly #situation: Situation;
+  readonly #callers: Caller[] = [];
+  readonly #workloads = new Map<string, Workload>();
+  readonly #pending: Promise<unknown>[] = [];
+  #nextAdminAt = 0;
 
-  constructor(network: ClientNetwork, seed: number) {
+  constructor(network: ClientNetwork, model: Model, situation: Situation) {
     this.#network = network;
-    this.#seed = seed;
-    this.#random = randomStream(seed, "real clients");
+    this.#model = model;
+    this.#situation = situation;
   }
 
-  /** Connects the clients, and runs the steps that need a cluster without other faults. */
-  async prepare(consistent: ConsistentWorkload): Promise<void> {
+  /** Connects the clients and creates the buckets. */
+  async prepare(): Promise<void> {
     const network = this.#network;
-    network.globals.clock.setOffset(clockOffsetsMs[this.#random.below(clockOffsetsMs.length)]!);
-    const [lww, order, rival, session] = [
-      await this.#connect("lww"),
-      await this.#connect("order"),
-      await this.#connect("rival"),
-      await this.#connect("session"),
-    ];
-    await network.settle(lww.client.createBucket(lwwBucket, { resolver: "lww" }));
-    await network.settle(lww.client.createBucket(listedBucket, { r: 1 }));
-    await network.cluster.pollUntil(() => network.cluster.isStable, 10_000);
-    const lastWriteWins = new LastWriteWins(lww);
-    const callOrder = new CallOrder(order, rival.client);
-    this.#workloads = [
-      lastWriteWins,
-      callOrder,
-      new SessionReads(session),
-      new MultiKeyCalls(rival),
-      new Listings(session),
-      new ConsistentCalls(lww, consistent),
-      new ConsistentCalls(order, consistent),
-      new Increments(rival),
-    ];
-    await lastWriteWins.overtakeTimedOutWrite();
-    if (this.#seed % 4 === 3) await lastWriteWins.overtakeHedgedWrite();
-    await network.settle(lastWriteWins.verify());
-    for (let i = 0; i < 8; i++) await network.settle(callOrder.step());
+    const { clients, buckets, operations: enabled, cluster } = this.#situation;
+    for (let i = 0; i < clients; i++)
+      this.#callers.push(await network.settle(this.#connect(this.#depsOf(`caller ${i}`))));
+    for (const kind of buckets)
+      await network.settle(createBucket(this.#callers[0]!, "create-bucket", kind));
+    for (const [name, create] of Object.entries(workloads)) {
+      if (!enabled.includes(name)) continue;
+      // Quorums intersect only within one data centre.
+      const options = { timeoutMs, dc: network.cluster.ring.members[0]?.dc };
+      const [client, rival] = [await network.connect(options), await network.connect(options)];
+      const deps = { network, client, rival, violations: this.violations };
+      const workload = create({ ...deps, random: randomStream(cluster.seed, name) });
+      await network.settle(Promise.resolve(workload.prepare?.()));
+      this.#workloads.set(name, workload);
+    }
   }
 
-  /** Starts one closed loop per workload. The loops end after `ms`. */
+  /** Starts the loops, which end after `ms`. */
   start(ms: number): void {
     const { cluster } = this.#network;
     const until = cluster.timeline.now + ms;
-    const loop = async (workload: Workload): Promise<void> => {
-      while (cluster.timeline.now < until) {
-        await workload.step();
-        this.steps += 1;
-        await cluster.pause(1 + this.#random.below(pauseMsMax));
+    const names = this.#situation.operations
+      .filter((name) => name in operations)
+      .flatMap((name) => Array.from({ length: weightOf(name) }, () => name));
+    const callerLoop = async (first: Caller): Promise<void> => {
+      for (let caller = first; cluster.timeline.now < until; ) {
+        caller = await this.#reconnectIfStranded(caller);
+        const call = this.#track(this.#startOperation(caller, caller.pick(names)));
+        await Promise.race([call, cluster.pause(patienceMs)]);
+        await cluster.pause(1 + caller.random.below(pauseMsMax));
       }
     };
-    this.#loops = Promise.all(this.#workloads.map(loop));
+    const workloadLoop = async (operation: string, workload: Workload): Promise<void> => {
+      while (cluster.timeline.now < until) {
+        const start = cluster.timeline.now;
+        await workload.step();
+        this.#model.attempts.push({ operation, start, end: cluster.timeline.now, isOk: true });
+        await cluster.pause(pauseMsMax);
+      }
+    };
+    for (const caller of this.#callers) void this.#track(callerLoop(caller));
+    for (const [name, workload] of this.#workloads) void this.#track(workloadLoop(name, workload));
   }
 
   async finish(): Promise<void> {
-    await this.#network.settle(this.#loops);
+    while (this.#pending.length > 0)
+      await this.#network.settle(Promise.all(this.#pending.splice(0)));
   }
 
-  async verify(): Promise<void> {
-    for (const workload of this.#workloads) await this.#network.settle(workload.verify());
+  /** Reads every other consistent key. The rest is left to background repair. */
+  async readConsistentKeys(): Promise<void> {
+    const caller = await this.#newReader();
+    for (const bucket of this.#model.openBuckets.filter(({ isConsistent }) => isConsistent)) {
+      const keys = bucket.keys.filter((_, i) => i % 2 === 0);
+      if (keys.length > 0) await this.#network.settle(readKeys(caller, "last get", bucket, keys));
+    }
   }
 
-  async #connect(name: string): Promise<WorkloadDeps> {
-    const network = this.#network;
-    const random = randomStream(this.#seed, `client ${name}`);
-    // With routing "any", a node that does not own the key forwards the write.
-    const routing = random.below(3) === 0 ? "any" : "aware";
-    // Quorums intersect only within one data centre.
-    const dc = network.cluster.ring.members[0]?.dc;
-    const client = await network.connect({ timeoutMs, routing, dc });
-    return { network, random, client, violations: this.violations };
+  /** Reads and lists every key of a converged cluster. */
+  async readAll(): Promise<void> {
+    const caller = await this.#newReader();
+    for (const bucket of this.#model.openBuckets) {
+      await this.#network.settle(scan(caller, "final scan", bucket, {}));
+      if (bucket.keys.length > 0)
+        await this.#network.settle(readKeys(caller, "final get", bucket, bucket.keys));
+    }
+  }
+
+  async clearAll(): Promise<void> {
+    const caller = await this.#newReader();
+    for (const bucket of this.#model.openBuckets) {
+      const attempt = caller.newAttempt("final clear", "delete");
+      const run = () => caller.handleOf(bucket).clear();
+      await this.#network.settle(clear(caller, attempt, bucket, {}, run));
+    }
+  }
+
+  async verifyWorkloads(): Promise<void> {
+    if (this.#workloads.size === 0) return;
+    const client = await this.#network.connect({}, this.#network.cluster.serving);
+    for (const workload of this.#workloads.values())
+      await this.#network.settle(workload.verify(client));
+  }
+
+  #startOperation(caller: Caller, name: string | undefined): Promise<unknown> | undefined {
+    const { now } = this.#network.cluster.timeline;
+    if (name === undefined) return undefined;
+    if (name in adminOperations) {
+      if (now < this.#nextAdminAt) return undefined;
+      this.#nextAdminAt = now + adminIntervalMs;
+    }
+    return operations[name]!(caller, name);
+  }
+
+  /** An unexpected error is a violation, and does not stop the run. */
+  #track(call: Promise<unknown> | undefined): Promise<unknown> {
+    const tracked = Promise.resolve(call).catch((error: Error) =>
+      this.#model.violations.push(error.stack ?? String(error)),
+    );
+    this.#pending.push(tracked);
+    return tracked;
+  }
+
+  #depsOf(name: string): CallerDeps {
+    const [model, network, situation] = [this.#model, this.#network, this.#situation];
+    return { model, network, situation, random: randomStream(situation.cluster.seed, name) };
+  }
+
+  /** With routing "any", the client uses only its endpoints, which forward what they do not own. */
+  async #connect(deps: CallerDeps): Promise<Caller> {
+    const { network, random } = deps;
+    const { serving, ring } = network.cluster;
+    const dc = ring.members.find(({ id }) => id === serving[random.below(serving.length)])?.dc;
+    if (random.below(3) > 0) return new Caller(deps, await network.open({ dc }, serving));
+    const via = random.below(2) === 0 ? serving : [serving[random.below(serving.length)]!];
+    return new Caller(deps, await network.open({ routing: "any" }, via), via);
+  }
+
+  async #reconnectIfStranded(caller: Caller): Promise<Caller> {
+    const { cluster } = this.#network;
+    const exists = (id: NodeId): boolean => cluster.hostOf(id) !== undefined;
+    if (caller.via === undefined || caller.via.some(exists) || cluster.serving.length === 0)
+      return caller;
+    return this.#connect(caller).catch(() => caller);
+  }
+
+  async #newReader(): Promise<Caller> {
+    const deps = this.#depsOf(`reader ${this.#model.newId()}`);
+    // Without faults, every call has the default timeout.
+    const situation = { ...deps.situation, faults: [] };
+    return this.#network.settle(this.#connect({ ...deps, situation }));
   }
 }

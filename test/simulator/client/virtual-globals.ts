@@ -2,6 +2,8 @@
  * Binds the global timers, clocks and random sources to the simulation. The client and the node's
  * client listener use them through real-timers.ts, unlike the core.
  */
+import nodeCrypto from "node:crypto";
+import { syncBuiltinESMExports } from "node:module";
 import { bindToGlobals } from "../../../native-free-engine/base/real-timers.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { MachineClock } from "../clocks.ts";
@@ -20,7 +22,7 @@ export type TimerGate = (callback: () => void) => void;
 
 export class VirtualGlobals {
   /** The clock behind `Date.now()`. All clients share it. */
-  readonly clock: MachineClock;
+  clock: MachineClock;
   readonly #timeline: Timeline;
   readonly #random: Random;
   #gate: TimerGate = (callback) => callback();
@@ -54,12 +56,15 @@ export class VirtualGlobals {
           return bytes;
         },
       }),
+      replace(nodeCrypto, { randomUUID: () => `${this.#random.below(2 ** 32)}` }),
       bindToGlobals(),
     ];
+    syncBuiltinESMExports();
     try {
       return await run();
     } finally {
       for (const restore of restores) restore();
+      syncBuiltinESMExports();
     }
   }
 

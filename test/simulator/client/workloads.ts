@@ -1,13 +1,16 @@
-/** Workloads of real clients. Each uses its own keys and checks one promise of the client. */
+/**
+ * Workloads for the promises that concern a sequence of calls by one client, which the model of
+ * single keys cannot express. Each uses its own keys.
+ */
 import type { Bucket, Client, Session } from "../../../src/client/api.ts";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import type { Random } from "../../../src/core/base/random.ts";
-import { messageOf } from "../../../src/errors.ts";
+import { isClusterError, messageOf } from "../../../src/errors.ts";
 import type { SimCluster } from "../cluster.ts";
 import type { ClientNetwork } from "./client-network.ts";
 import { Register, unlessFailed } from "./register.ts";
 
-export const lwwBucket = "lww";
+const lwwBucket = "lww";
 const plainBucket = "plain";
 export const timeoutMs = 2_000;
 const utf8 = { valueEncoding: "utf8" } as const;
@@ -16,19 +19,29 @@ export interface WorkloadDeps {
   readonly network: ClientNetwork;
   readonly random: Random;
   readonly client: Client;
+  /** A second client, for concurrent calls. */
+  readonly rival: Client;
   /** Output array. */
   readonly violations: string[];
 }
 
 export interface Workload {
+  prepare?(): Promise<void>;
   /** Makes a few calls. Failed calls are expected under faults. */
   step(): Promise<void>;
-  /** Checks the keys on a healthy, converged cluster. */
-  verify(): Promise<void>;
+  /** Checks the keys on a healthy, converged cluster, through a new client. */
+  verify(client: Client): Promise<void>;
 }
 
+export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
+  "last-write": (deps) => new LastWriteWins(deps),
+  "call-order": (deps) => new CallOrder(deps),
+  session: (deps) => new SessionReads(deps),
+  "equal-results": (deps) => new EqualResults(deps),
+};
+
 /** In an `lww` bucket, the last acknowledged write wins, provided that the nodes' clocks agree. */
-export class LastWriteWins implements Workload {
+class LastWriteWins implements Workload {
   readonly #deps: WorkloadDeps;
   readonly #bucket: Bucket<string>;
   readonly #finished: Register[] = [];
@@ -39,6 +52,10 @@ export class LastWriteWins implements Workload {
     this.#bucket = deps.client.bucket(lwwBucket, utf8);
   }
 
+  prepare(): Promise<void> {
+    return this.#deps.client.createBucket(lwwBucket, { resolver: "lww" });
+  }
+
   /** Each key gets only a few writes, because a later write would hide a late attempt. */
   async step(): Promise<void> {
     const register = this.#newRegister();
@@ -47,48 +64,14 @@ export class LastWriteWins implements Workload {
       isCheckable &&= doClocksAgree(this.#deps.network.cluster);
       await this.#write(register);
     }
-    if (isCheckable && doClocksAgree(this.#deps.network.cluster)) this.#finished.push(register);
+    const { cluster } = this.#deps.network;
+    if (isCheckable && doClocksAgree(cluster) && doStrictQuorumsOverlap(cluster))
+      this.#finished.push(register);
   }
 
-  /** A node reads a write after its client has timed out and another client has written the key. */
-  async overtakeTimedOutWrite(): Promise<void> {
-    const { network, random } = this.#deps;
-    const { cluster } = network;
-    const register = this.#newRegister();
-    const node = cluster.ids[random.below(cluster.ids.length)]!;
-    const client = await network.connect({ routing: "any", timeoutMs: 100 }, [node]);
-    const delayMs = 2_000 + random.below(2_000);
-    if (random.below(2) === 0) cluster.freeze(node);
-    else network.holdRequests(node, delayMs);
-    const resumed = cluster.pause(delayMs).then(() => cluster.thaw(node));
-    const late = client.bucket(lwwBucket).put(register.key, register.nextValue());
-    await network.settle(unlessFailed(late));
-    await network.settle(Promise.all([this.#write(register), resumed]));
-    await cluster.run(500);
-    await client.close();
-    this.#finished.push(register);
-  }
-
-  /** A paused owner reads the first attempt of a hedged put after the key has evicted its ID. */
-  async overtakeHedgedWrite(): Promise<void> {
-    const { network } = this.#deps;
-    const { cluster } = network;
-    const register = this.#newRegister();
-    const { key } = register;
-    const { context } = await network.settle(this.#bucket.put(key, register.nextValue()));
-    // The next put with this context goes to the same coordinator.
-    cluster.freeze(context.fastest);
-    await network.settle(unlessFailed(this.#bucket.put(key, register.nextValue(), { context })));
-    await network.settle(evictOperationIds(cluster, this.#bucket, key));
-    await network.settle(this.#write(register));
-    cluster.thaw(context.fastest);
-    await cluster.run(3_000);
-    this.#finished.push(register);
-  }
-
-  async verify(): Promise<void> {
+  async verify(client: Client): Promise<void> {
     for (const register of this.#finished) {
-      const { value } = await this.#bucket.get(register.key);
+      const { value } = await client.bucket(lwwBucket, utf8).get(register.key);
       this.#deps.violations.push(...register.check(value ? [value] : [], "an lww read"));
     }
   }
@@ -113,18 +96,18 @@ export class LastWriteWins implements Workload {
 }
 
 /** A `set` or `delete` applies after the same client's earlier `update`, including its merge. */
-export class CallOrder implements Workload {
+class CallOrder implements Workload {
   readonly #deps: WorkloadDeps;
   readonly #bucket: Bucket<string>;
   readonly #rival: Bucket<string>;
   readonly #finished: string[] = [];
   #keyCount = 0;
 
-  /** `rival` writes concurrently, so that the update has siblings to merge. */
-  constructor(deps: WorkloadDeps, rival: Client) {
+  /** The rival writes concurrently, so that the update has siblings to merge. */
+  constructor(deps: WorkloadDeps) {
     this.#deps = deps;
     this.#bucket = deps.client.bucket(plainBucket, utf8);
-    this.#rival = rival.bucket(plainBucket, utf8);
+    this.#rival = deps.rival.bucket(plainBucket, utf8);
   }
 
   async step(): Promise<void> {
@@ -151,15 +134,13 @@ export class CallOrder implements Workload {
     );
     // A call that times out, and a merge that does, may still be applied afterwards.
     const isAcknowledged = (await update) !== undefined && later !== undefined;
-    // The client may retry in another data centre, whose quorums do not overlap with the first's.
-    const hasOneDc = new Set(cluster.ring.members.map(({ dc }) => dc)).size === 1;
-    if (isAcknowledged && hasOneDc && cluster.timeline.now - startedAt < timeoutMs / 2)
-      if (cluster.monitor.replies.checksStrictReads) this.#finished.push(key);
+    if (isAcknowledged && cluster.timeline.now - startedAt < timeoutMs / 2)
+      if (doStrictQuorumsOverlap(cluster)) this.#finished.push(key);
   }
 
-  async verify(): Promise<void> {
+  async verify(client: Client): Promise<void> {
     for (const key of this.#finished) {
-      const { values } = await this.#bucket.get(key);
+      const { values } = await client.bucket(plainBucket, utf8).get(key);
       if (values.some((value) => value.startsWith("earlier")))
         this.#deps.violations.push(`${key}: an update overtook a later call: [${values}]`);
     }
@@ -167,7 +148,7 @@ export class CallOrder implements Workload {
 }
 
 /** A session reads its own writes and never goes back, and a healthy cluster never refuses it. */
-export class SessionReads implements Workload {
+class SessionReads implements Workload {
   readonly #deps: WorkloadDeps;
   readonly #bucket: Bucket<string>;
   #session: Session<string>;
@@ -197,7 +178,8 @@ export class SessionReads implements Workload {
     } else await unlessFailed(this.#read(register));
   }
 
-  async verify(): Promise<void> {
+  async verify(client: Client): Promise<void> {
+    this.#session = client.bucket(plainBucket, utf8).session(this.#session.token);
     for (const register of this.#registers) {
       try {
         await this.#read(register);
@@ -223,39 +205,44 @@ export class SessionReads implements Workload {
   }
 }
 
-/** Each key of a multi-key call has its own result, and an acknowledged one is not lost. */
-export class MultiKeyCalls implements Workload {
+/** Concurrent calls of `modify` each apply once or cause CONFLICT, also if their results are equal. */
+class EqualResults implements Workload {
   readonly #deps: WorkloadDeps;
-  readonly #bucket: Bucket<string>;
-  readonly #registers: Register[] = [];
+  readonly #tallies: { readonly key: string; min: number; max: number }[] = [];
 
   constructor(deps: WorkloadDeps) {
     this.#deps = deps;
-    this.#bucket = deps.client.bucket(plainBucket, utf8);
   }
 
-  /** Writes new keys, so that no later write hides a lost or repeated one. */
   async step(): Promise<void> {
-    const { network, random } = this.#deps;
-    const first = this.#registers.length;
-    const registers = [0, 1, 2].map((i) => new Register(`batch-${first + i}`));
-    const entries = registers.map((one) => [one.key, one.nextValue()] as const);
-    const results = await this.#bucket[random.below(2) === 0 ? "putMany" : "setMany"](entries);
-    for (const [i, result] of results.entries())
-      await registers[i]!.record(
-        entries[i]![1],
-        result.ok ? Promise.resolve() : Promise.reject(result.error),
-      );
-    this.#registers.push(...registers);
-    await unlessFailed(this.#bucket.getMany(registers.map(({ key }) => key)));
-    await network.cluster.pause(timeoutMs / 4);
+    const { client, rival, random } = this.#deps;
+    if (this.#tallies.length === 0 || random.below(4) === 0)
+      this.#tallies.push({ key: `tally-${this.#tallies.length}`, min: 0, max: 0 });
+    const tally = this.#tallies.at(-1)!;
+    const addOne = async (one: Client): Promise<void> => {
+      try {
+        await one.bucket(plainBucket, utf8).modify(tally.key, (old) => `${Number(old ?? 0) + 1}`);
+        tally.min += 1;
+      } catch (error) {
+        if (!isClusterError(error)) throw error;
+        if (error.applied === "no") return;
+      }
+      tally.max += 1;
+    };
+    await Promise.all([client, rival].map(addOne));
   }
 
-  async verify(): Promise<void> {
-    const found = await this.#bucket.getMany(this.#registers.map(({ key }) => key));
-    for (const [i, register] of this.#registers.entries()) {
-      const { values } = found[i]!;
-      this.#deps.violations.push(...register.check(values, "getMany"));
+  async verify(client: Client): Promise<void> {
+    for (const { key, min, max } of this.#tallies) {
+      try {
+        const total = Number(
+          await client.bucket(plainBucket, utf8).modify(key, (old) => old ?? "0"),
+        );
+        if (total < min || total > max)
+          this.#deps.violations.push(`${key}: modify counted ${total}, not ${min} to ${max}`);
+      } catch (error) {
+        if (!isClusterError(error, "CONFLICT")) throw error;
+      }
     }
   }
 }
@@ -278,4 +265,10 @@ function doClocksAgree(cluster: SimCluster): boolean {
   return cluster.ids.every(
     (id) => Math.abs(cluster.clockOf(id).wall() - cluster.timeline.now) < 0.5,
   );
+}
+
+/** A client may retry in another data centre, whose quorums do not overlap with the first's. */
+function doStrictQuorumsOverlap({ newestRing, monitor }: SimCluster): boolean {
+  const hasOneDc = new Set(newestRing.members.map(({ dc }) => dc)).size === 1;
+  return hasOneDc && monitor.replies.checksStrictReads;
 }

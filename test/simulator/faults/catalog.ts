@@ -1,19 +1,19 @@
-/**
- * All fault kinds, by name. Each seed enables about two thirds of them (swarm testing), because one
- * kind of fault can hide the bugs that another would expose.
- */
-
-import { lossyNetwork, type NetworkConditions } from "../network.ts";
+/** Every membership change and fault that a random run can inject, by name. */
+import type { ClientNetwork } from "../client/client-network.ts";
+import type { SimCluster } from "../cluster.ts";
+import type { Conditions } from "../model/conditions.ts";
+import { healthyNetwork, lossyNetwork, type NetworkConditions } from "../network.ts";
 import type { Operator } from "../operator.ts";
 import {
   diskCorruption,
   diskRollbacks,
+  disksBelowReserve,
   failingDisks,
   foreignDisks,
   fullDisks,
   slowDisks,
 } from "./disk.ts";
-import { MembershipFaults } from "./membership.ts";
+import { MembershipFaults, rollingRestarts } from "./membership.ts";
 import { moveCuts } from "./moves.ts";
 import {
   bridgedPartitions,
@@ -21,6 +21,7 @@ import {
   frameReplays,
   lossBursts,
   networkPartitions,
+  requestDelays,
   slowReceivers,
   staggeredIsolations,
 } from "./network.ts";
@@ -29,75 +30,99 @@ import {
   cleanRestarts,
   clockDrifts,
   clockJumps,
-  clockOffsets,
+  clockSkews,
   crashes,
   freezes,
+  outages,
+  pauses,
 } from "./process.ts";
-import { randomStream, type SimFaultKind } from "./schedule.ts";
+import { nodeRestores } from "./restore.ts";
+import type { SimFaultKind } from "./schedule.ts";
 
-/**
- * Network faults that can affect any frame. Each entry maps a fault name to the settings that turn
- * the fault off.
- */
+export interface CatalogDeps {
+  readonly operator: Operator;
+  readonly network: ClientNetwork;
+  readonly conditions: Conditions;
+}
+
+interface Catalog {
+  /** An operator's planned changes. They excuse no failed call. */
+  readonly changes: readonly SimFaultKind[];
+  /** Faults whose beginning and end `Conditions` observes. */
+  readonly observed: readonly SimFaultKind[];
+  /** Faults that stop a node too briefly to be observed. */
+  readonly restarts: readonly SimFaultKind[];
+  /** Faults that may fail any call until the run heals them. */
+  readonly disturbances: readonly SimFaultKind[];
+}
+
+/** Faults that can affect any frame, with the settings that turn them on. */
 const frameFaults = {
-  latency: { delayMsMax: 2 },
-  loss: { loss: 0 },
-  repeat: { repeat: 0 },
-  echo: { echo: 0 },
+  latency: { delayMsMax: lossyNetwork.delayMsMax },
+  loss: { loss: lossyNetwork.loss },
+  repeat: { repeat: lossyNetwork.repeat },
+  echo: { echo: lossyNetwork.echo },
 } as const;
 
-export interface FaultSelection {
-  readonly seed: number;
-  /** Names of disabled fault kinds. */
-  readonly without: readonly string[];
+export const frameFaultNames = Object.keys(frameFaults);
+
+export function createCatalog({ operator, network, conditions }: CatalogDeps): Catalog {
+  const membership = new MembershipFaults(operator, 1);
+  const isLoss = ({ name }: SimFaultKind): boolean => name === "lose" || name === "remove";
+  const inSameDc = ({ live, newestRing }: SimCluster, node: number): number[] => {
+    const dcOf = (one: number) => newestRing.members.find(({ id }) => id === one)?.dc;
+    return live.filter((id) => dcOf(id) === dcOf(node));
+  };
+  return {
+    changes: [
+      ...membership.kinds.filter((kind) => !isLoss(kind)),
+      ...membership.compoundKinds,
+      rollingRestarts(operator, network, conditions),
+    ],
+    observed: [
+      outages("outage", operator, (_, node) => [node]),
+      outages("dc-outage", operator, inSameDc),
+      crashes(operator, 0),
+      pauses,
+      freezes,
+      requestDelays(network),
+      disksBelowReserve,
+      clockSkews,
+      clockJumps,
+      clockDrifts,
+    ],
+    restarts: [blackouts(operator), cleanRestarts(operator, 0), foreignDisks(operator)],
+    disturbances: [
+      networkPartitions,
+      bridgedPartitions,
+      flappingLinks,
+      staggeredIsolations,
+      lossBursts,
+      slowReceivers,
+      frameReplays,
+      moveCuts(),
+      fullDisks(0),
+      failingDisks(0),
+      slowDisks,
+      diskRollbacks(operator),
+      nodeRestores(operator),
+      diskCorruption(operator, "rot"),
+      diskCorruption(operator, "misdirected"),
+      ...membership.kinds.filter(isLoss),
+    ],
+  };
 }
 
-export function selectFaultKinds(
-  { seed, without }: FaultSelection,
-  operator: Operator,
-): readonly SimFaultKind[] {
-  const all = allKinds(operator);
-  const chosen = all.filter(({ name }) => randomStream(seed, `with ${name}`).below(3) > 0);
-  return chosen.filter(({ name }) => !without.includes(name));
-}
+// Creating a kind does not use its dependencies.
+const { changes, ...faults } = createCatalog({} as CatalogDeps);
+export const changeNames = changes.map(({ name }) => name);
+export const faultNames = [
+  ...Object.values(faults).flatMap((kinds) => kinds.map(({ name }) => name)),
+  ...frameFaultNames,
+];
 
-export function selectNetworkConditions({ without }: FaultSelection): NetworkConditions {
-  let conditions: NetworkConditions = lossyNetwork;
-  for (const [name, disabled] of Object.entries(frameFaults)) {
-    if (without.includes(name)) conditions = { ...conditions, ...disabled };
-  }
-  return conditions;
-}
-
-/** Returns the names of all fault kinds, which are the valid values for `--without`. */
-export function faultKindNames(operator: Operator): readonly string[] {
-  return [...Object.keys(frameFaults), ...allKinds(operator).map(({ name }) => name)];
-}
-
-function allKinds(operator: Operator): readonly SimFaultKind[] {
-  return [
-    crashes(operator, 3),
-    blackouts(operator),
-    cleanRestarts(operator, 3),
-    freezes,
-    clockOffsets,
-    clockJumps,
-    clockDrifts,
-    networkPartitions,
-    bridgedPartitions,
-    flappingLinks,
-    staggeredIsolations,
-    lossBursts,
-    slowReceivers,
-    frameReplays,
-    fullDisks(4),
-    failingDisks(4),
-    slowDisks,
-    diskRollbacks(operator),
-    foreignDisks(operator),
-    diskCorruption(operator, "rot"),
-    diskCorruption(operator, "misdirected"),
-    ...new MembershipFaults(operator).kinds,
-    moveCuts(),
-  ];
+/** Returns the conditions of a network with those of `enabled` that are frame faults. */
+export function networkConditionsWith(enabled: readonly string[]): NetworkConditions {
+  const chosen = Object.entries(frameFaults).filter(([name]) => enabled.includes(name));
+  return Object.assign({ ...healthyNetwork }, ...chosen.map(([, settings]) => settings));
 }

@@ -28,6 +28,21 @@ export function fullDisks(liveMin: number): SimFaultKind {
   };
 }
 
+/** Frees space on every disk, or else brings one disk or all of them below the engine's reserve. */
+export const disksBelowReserve: SimFaultKind = {
+  name: "disk-reserve",
+  everyMs: 8_000,
+  inject: (cluster, random) => {
+    const [node, isAll] = [pickNode(cluster.ids, random), random.below(2) === 0];
+    const stateOf = (id: NodeId) => cluster.hostOf(id)!.diskState;
+    const wasFull = cluster.ids.some((id) => stateOf(id).isBelowReserve);
+    if (wasFull && random.below(2) === 0) return "";
+    for (const id of cluster.ids) stateOf(id).isBelowReserve = !wasFull && (isAll || id === node);
+    if (wasFull) return "the disks have space again";
+    return `${isAll ? "every disk" : `the disk of node ${node}`} is below the reserve`;
+  },
+};
+
 /**
  * Makes a disk write, sync or read fail with EIO. A write or sync error may also affect all later
  * operations.

@@ -5,18 +5,22 @@
  */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import type { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../cluster.ts";
+import { type Conditions, hasMajorities } from "../model/conditions.ts";
 import type { Operator } from "../operator.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const membersMax = 8;
-const membersMin = 4;
+export const dataCentres = ["east", "north", "west"];
 
 export class MembershipFaults {
   readonly #operator: Operator;
+  readonly #membersMin: number;
 
-  constructor(operator: Operator) {
+  constructor(operator: Operator, membersMin = 4) {
     this.#operator = operator;
+    this.#membersMin = membersMin;
   }
 
   get kinds(): readonly SimFaultKind[] {
@@ -42,20 +46,72 @@ export class MembershipFaults {
     ];
   }
 
+  /** Changes that add and empty data centres, and that take two commands. */
+  get compoundKinds(): readonly SimFaultKind[] {
+    return [
+      {
+        name: "dc-join",
+        everyMs: 8_000,
+        inject: (cluster, random) => this.#addDc(cluster, random),
+      },
+      {
+        name: "dc-leave",
+        everyMs: 8_000,
+        inject: (cluster, random) => this.#emptyDc(cluster, random),
+      },
+      { name: "staged", everyMs: 8_000, inject: (cluster, random) => this.#stage(cluster, random) },
+    ];
+  }
+
+  async #addDc(cluster: SimCluster, random: Random): Promise<string> {
+    const used = membersOf(cluster).map((id) => dcOf(cluster, id));
+    const unused = dataCentres.filter((dc) => !used.includes(dc));
+    if (unused.length === 0 || used.length >= membersMax || this.#operator.pendingJoin) return "";
+    const location = this.#operator.newLocation(unused[random.below(unused.length)]!);
+    return this.#operator.join(cluster, location, pickNode(cluster.serving, random));
+  }
+
+  async #emptyDc(cluster: SimCluster, random: Random): Promise<string> {
+    const members = membersOf(cluster);
+    const dc = dcOf(cluster, pickNode(members, random));
+    const leaving = members.filter((id) => dcOf(cluster, id) === dc);
+    if (leaving.length === members.length || !this.#operator.lossBudget.mayLeave(cluster))
+      return "";
+    const done: string[] = [];
+    for (const node of leaving) {
+      const via = pickNode(cluster.serving, random);
+      done.push(await this.#operator.command(cluster, via, "leave", { node }));
+    }
+    return done.filter(Boolean).join(", ");
+  }
+
+  /** Stages a join and a leave, and commits them as one plan. */
+  async #stage(cluster: SimCluster, random: Random): Promise<string> {
+    const operator = this.#operator;
+    const [node, via] = [pickNode(membersOf(cluster), random), pickNode(cluster.serving, random)];
+    if (via === undefined || operator.pendingJoin || !operator.lossBudget.mayLeave(cluster))
+      return "";
+    const location = operator.newLocation(dcOf(cluster, node));
+    return [
+      await operator.join(cluster, location, via, true),
+      await operator.command(cluster, via, "leave", { node, stage: true }),
+      await operator.command(cluster, via, "commit", {}),
+    ].join(", ");
+  }
+
   async #join(cluster: SimCluster, random: Random): Promise<string> {
     const via = pickNode(cluster.serving, random);
     const neighbour = pickNode(membersOf(cluster), random);
     const { pendingJoin } = this.#operator;
     if (pendingJoin !== undefined) return this.#operator.join(cluster, pendingJoin, via);
     if (membersOf(cluster).length >= membersMax || neighbour === undefined) return "";
-    const dc = cluster.ring.members.find(({ id }) => id === neighbour)?.dc ?? "dc1";
-    return this.#operator.join(cluster, this.#operator.newLocation(dc), via);
+    return this.#operator.join(cluster, this.#operator.newLocation(dcOf(cluster, neighbour)), via);
   }
 
   async #leave(cluster: SimCluster, random: Random): Promise<string> {
     const [node, via] = [pickNode(membersOf(cluster), random), pickNode(cluster.serving, random)];
-    if (membersOf(cluster).length <= membersMin || node === undefined) return "";
-    if (!this.#operator.lossBudget.mayLeave) return "";
+    if (membersOf(cluster).length <= this.#membersMin || node === undefined) return "";
+    if (!this.#operator.lossBudget.mayLeave(cluster)) return "";
     return this.#operator.command(cluster, via, "leave", { node });
   }
 
@@ -63,7 +119,7 @@ export class MembershipFaults {
   async #remove(cluster: SimCluster, random: Random): Promise<string> {
     const gone = membersOf(cluster).filter((id) => !cluster.ids.includes(id));
     const [node, via] = [pickNode(gone, random), pickNode(cluster.serving, random)];
-    if (node === undefined || membersOf(cluster).length <= membersMin) return "";
+    if (node === undefined || membersOf(cluster).length <= this.#membersMin) return "";
     return this.#operator.command(cluster, via, "remove", { node });
   }
 
@@ -87,5 +143,37 @@ export class MembershipFaults {
 }
 
 function membersOf(cluster: SimCluster): readonly NodeId[] {
-  return cluster.ring.members.filter(({ state }) => state === "member").map(({ id }) => id);
+  return cluster.newestRing.members.filter(({ state }) => state === "member").map(({ id }) => id);
+}
+
+function dcOf(cluster: SimCluster, node: NodeId | undefined): string {
+  return cluster.newestRing.members.find(({ id }) => id === node)?.dc ?? dataCentres[0]!;
+}
+
+/** Restarts one node of a stable cluster whose other nodes can meet every quorum. */
+export function rollingRestarts(
+  operator: Operator,
+  network: ClientNetwork,
+  conditions: Conditions,
+): SimFaultKind {
+  return {
+    name: "rolling-restart",
+    everyMs: 5_000,
+    inject: async (cluster, random) => {
+      const node = pickNode(cluster.serving, random);
+      if (node === undefined || !cluster.isStable) return "";
+      if (!hasMajorities(cluster.ring, new Set([node]))) return "";
+      conditions.restarting.add(node);
+      conditions.sample();
+      await network.drain(node);
+      await cluster.stop(node);
+      await cluster.run(random.below(500));
+      const started = await operator.start(cluster, node);
+      // The operator waits until the node is ready.
+      const isConnecting = () => cluster.live.includes(node) && cluster.coreOf(node).isConnecting;
+      await cluster.pollUntil(() => !isConnecting(), 2_000);
+      conditions.restarting.delete(node);
+      return `node ${node} drains and stops; ${started}`;
+    },
+  };
 }

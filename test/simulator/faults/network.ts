@@ -1,8 +1,8 @@
 /** Network faults: partitions, flapping links, loss bursts, slow receivers and replayed frames. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import type { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../cluster.ts";
-import { lossyNetwork } from "../network.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const flapMsMin = 50;
@@ -111,7 +111,7 @@ export const lossBursts: SimFaultKind = {
       echo: random.below(5) / 100,
     };
     const ms = 500 + random.below(3_000);
-    if (before !== lossyNetwork) return "";
+    if (before.delayMsMin === conditions.delayMsMin) return "";
     cluster.network.conditions = conditions;
     cluster.timeline.after(ms, () => {
       if (cluster.network.conditions === conditions) cluster.network.conditions = before;
@@ -145,3 +145,17 @@ export const frameReplays: SimFaultKind = {
     return frames === 0 ? "" : `${frames} old frames of node ${node} are replayed`;
   },
 };
+
+/** Delays what clients send to one node, typically until after they have given up. */
+export function requestDelays(network: ClientNetwork): SimFaultKind {
+  return {
+    name: "request-delay",
+    everyMs: 6_000,
+    inject: (cluster, random) => {
+      const [node, ms] = [pickNode(cluster.live, random), 1_000 + random.below(3_000)];
+      if (node === undefined || cluster.ids.some((id) => network.isHolding(id))) return "";
+      network.holdRequests(node, ms);
+      return `requests to node ${node} are delayed for ${ms} ms`;
+    },
+  };
+}

@@ -1,4 +1,6 @@
 /** Process faults: power cuts, clean restarts, pauses and clock errors. */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { SimCluster } from "../cluster.ts";
 import type { Operator } from "../operator.ts";
 import { checkSummary } from "../summary-checker.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
@@ -25,6 +27,43 @@ export function crashes(operator: Operator, liveMin: number): SimFaultKind {
     },
   };
 }
+
+/** Starts the stopped nodes, or else stops the nodes that `select` picks from the running ones. */
+export function outages(
+  name: string,
+  operator: Operator,
+  select: (cluster: SimCluster, node: NodeId) => readonly NodeId[],
+): SimFaultKind {
+  return {
+    name,
+    everyMs: 5_000,
+    inject: async (cluster, random) => {
+      const started: string[] = [];
+      for (const id of cluster.stopped) started.push(await operator.start(cluster, id));
+      const node = pickNode(cluster.live, random);
+      if (started.length > 0 || node === undefined) return started.join(", ");
+      const nodes = select(cluster, node);
+      // The page cache survives the end of a process.
+      for (const id of nodes) cluster.crash(id, 1);
+      return `node ${nodes.join(", node ")} is killed`;
+    },
+  };
+}
+
+/** Resumes the paused node, or else pauses one. */
+export const pauses: SimFaultKind = {
+  name: "pause",
+  everyMs: 5_000,
+  inject: (cluster, random) => {
+    const paused = cluster.live.filter((id) => cluster.hostOf(id)?.backlog !== undefined);
+    const node = pickNode(cluster.live, random);
+    for (const id of paused) cluster.thaw(id);
+    if (paused.length > 0) return `node ${paused.join(", node ")} resumes`;
+    if (node === undefined) return "";
+    cluster.freeze(node);
+    return `node ${node} is paused`;
+  },
+};
 
 /** Stops a node cleanly, checks its summary, and starts it again. */
 export function cleanRestarts(operator: Operator, liveMin: number): SimFaultKind {
@@ -70,16 +109,16 @@ export const freezes: SimFaultKind = {
   },
 };
 
-/** Sets the wall clock of a stopped node up to 20 s ahead or behind. */
-export const clockOffsets: SimFaultKind = {
-  name: "clock-offset",
+/** Sets the wall clock of a node, running or not, up to 20 s ahead or behind. */
+export const clockSkews: SimFaultKind = {
+  name: "clock-skew",
   everyMs: 6_000,
   inject: (cluster, random) => {
-    const node = pickNode(cluster.stopped, random);
+    const node = pickNode(cluster.ids, random);
     const offsetMs = random.below(2 * offsetMsMax) - offsetMsMax;
     if (node === undefined) return "";
     cluster.clockOf(node).setOffset(offsetMs);
-    return `the clock of stopped node ${node} is set ${offsetMs} ms ahead`;
+    return `the clock of node ${node} is set ${offsetMs} ms ahead`;
   },
 };
 

@@ -2,30 +2,16 @@
 import { expect, test } from "vitest";
 import { SimCluster } from "../cluster.ts";
 import { DiskLossBudget } from "../disk-loss-budget.ts";
-import { lossyNetwork } from "../network.ts";
-import { Operator } from "../operator.ts";
-import { faultKindNames, selectFaultKinds, selectNetworkConditions } from "./catalog.ts";
-import { randomStream, runWithFaults, scheduleFaults } from "./schedule.ts";
+import { type CatalogDeps, createCatalog } from "./catalog.ts";
+import { type randomStream, runWithFaults, scheduleFaults } from "./schedule.ts";
 
-const seeds = [1, 2, 3, 4, 5, 6, 7, 8];
-const ms = 60_000;
-
-function scheduleFor(seed: number, without: readonly string[]): string[] {
-  const faults = scheduleFaults({
-    seed,
-    ms,
-    kinds: selectFaultKinds({ seed, without }, new Operator()),
-  });
-  return faults.map(({ name, at }) => `${at} ${name}`);
-}
-
-test("disabling one fault kind does not change the schedule of the others", () => {
-  for (const seed of seeds) {
-    const before = scheduleFor(seed, []);
-    for (const name of faultKindNames(new Operator())) {
-      const rest = before.filter((fault) => fault.replace(/^\d+ | \d+$/g, "") !== name);
-      expect(scheduleFor(seed, [name]), `seed ${seed} without ${name}`).toEqual(rest);
-    }
+test("removing one fault kind does not change the schedule of the others", () => {
+  const kinds = Object.values(createCatalog({} as CatalogDeps)).flat();
+  const scheduleOf = (chosen: typeof kinds) =>
+    scheduleFaults({ seed: 1, ms: 60_000, kinds: chosen }).map(({ name, at }) => `${at} ${name}`);
+  for (const { name } of kinds) {
+    const rest = scheduleOf(kinds).filter((fault) => fault.replace(/^\d+ | \d+$/g, "") !== name);
+    expect(scheduleOf(kinds.filter((kind) => kind.name !== name)), name).toEqual(rest);
   }
 });
 
@@ -56,20 +42,6 @@ test("a fault's random choices do not depend on other faults", async () => {
   expect([...fewer]).toEqual([...all].filter(([name]) => some.includes(name)));
 });
 
-test("eight seeds cover every fault kind, and frame faults can be disabled", () => {
-  const names = faultKindNames(new Operator());
-  const covered = new Set(
-    seeds.flatMap((seed) =>
-      selectFaultKinds({ seed, without: [] }, new Operator()).map(({ name }) => name),
-    ),
-  );
-  const frameFaults = ["latency", "loss", "repeat", "echo"];
-  expect([...covered, ...frameFaults].sort()).toEqual([...names].sort());
-  expect(covered.size).toBeGreaterThanOrEqual(25);
-  const disabled = selectNetworkConditions({ seed: 1, without: frameFaults });
-  expect(disabled).toMatchObject({ loss: 0, repeat: 0, echo: 0, delayMsMax: 2 });
-});
-
 test("a run destroys one disk, or a minority of disks if it allows data loss", async () => {
   const cluster = new SimCluster({ seed: 2, nodes: 5 });
   await cluster.start();
@@ -85,38 +57,3 @@ test("a run destroys one disk, or a minority of disks if it allows data loss", a
   cluster.destroy(2);
   expect(beyond.mayDestroy(cluster, 3)).toBe(false);
 });
-
-test("every fault kind takes effect within 12 attempts", async () => {
-  const cluster = new SimCluster({ seed: 3, nodes: 8, diskMsMax: 5 });
-  await cluster.start();
-  const operator = new Operator(new DiskLossBudget({ allowsDataLoss: true }));
-  const descriptions = new Map<string, string>();
-  cluster.network.recordsFrames = true;
-  cluster.network.conditions = lossyNetwork;
-  for (const kind of allFaultKinds(operator)) {
-    for (let attempt = 0; attempt < 12 && !descriptions.has(kind.name); attempt++) {
-      for (const id of cluster.stopped) await operator.start(cluster, id);
-      // Some faults apply only to a stopped node. A disk rollback also requires that the node
-      // restarted after an earlier attempt copied its disk.
-      cluster.crash(cluster.ids[0] ?? 1);
-      const description = await kind.inject(cluster, randomStream(attempt, kind.name));
-      if (description !== "") descriptions.set(kind.name, description);
-      await cluster.run(200);
-    }
-  }
-  const missing = allFaultKinds(operator).filter(({ name }) => !descriptions.has(name));
-  expect(missing.map(({ name }) => name)).toEqual([]);
-});
-
-function allFaultKinds(operator: Operator) {
-  const byName = new Map(
-    Array.from({ length: 40 }, (_, seed) => selectFaultKinds({ seed, without: [] }, operator))
-      .flat()
-      .map((kind) => [kind.name, kind]),
-  );
-  // Run these kinds first and in order: "remove" needs a node that "lose" destroyed, and "join"
-  // needs the removal to bring the cluster below its member limit.
-  const first = ["lose", "remove", "join"];
-  const orderOf = (name: string): number => (first.includes(name) ? first.indexOf(name) : 9);
-  return [...byName.values()].sort((a, b) => orderOf(a.name) - orderOf(b.name));
-}

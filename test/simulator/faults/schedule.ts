@@ -28,6 +28,10 @@ export interface FaultPlan {
   readonly injected?: string[];
   /** Names of the faults to inject. Default: all. */
   readonly script?: readonly string[] | undefined;
+  /** Called after each fault that took effect. */
+  onInjected?(kind: SimFaultKind, startedAt: number): void;
+  /** Called every `choreMs`, whatever the script. It may advance the time. */
+  chore?(): Promise<void>;
 }
 
 interface ScheduledFault {
@@ -37,21 +41,33 @@ interface ScheduledFault {
   readonly at: number;
 }
 
+const choreMs = 200;
+
 /** Runs the cluster with faults for `ms` and returns the fault log. */
 export async function runWithFaults(cluster: SimCluster, plan: FaultPlan): Promise<string[]> {
   const { seed, ms, script, faultLog = [], injected = [] } = plan;
   const start = cluster.timeline.now;
   const chosen = script === undefined ? undefined : new Set(script);
+  const runUntil = async (at: number): Promise<void> => {
+    const { timeline } = cluster;
+    while (plan.chore !== undefined && timeline.now + choreMs < at) {
+      await cluster.run(choreMs);
+      await plan.chore();
+    }
+    await timeline.runUntil(Math.max(timeline.now, at));
+  };
   for (const { name, kind, at } of scheduleFaults(plan)) {
     if (chosen !== undefined && !chosen.has(name)) continue;
-    await cluster.timeline.runUntil(Math.max(cluster.timeline.now, start + at));
-    if (cluster.timeline.now >= start + ms) break;
+    await runUntil(start + at);
+    const startedAt = cluster.timeline.now;
+    if (startedAt >= start + ms) break;
     const description = await kind.inject(cluster, randomStream(seed, name));
     if (description === "") continue;
     injected.push(name);
-    faultLog.push(`${Math.round(cluster.timeline.now - start)} ms: ${description} (${name})`);
+    plan.onInjected?.(kind, startedAt);
+    faultLog.push(`${Math.round(startedAt - cluster.timeline.start)} ms: ${description} (${name})`);
   }
-  await cluster.timeline.runUntil(Math.max(cluster.timeline.now, start + ms));
+  await runUntil(start + ms);
   return faultLog;
 }
 
@@ -86,6 +102,7 @@ export async function healAndSettle(
     cluster.network.throttle(id);
     cluster.setCapacity(id, Number.POSITIVE_INFINITY);
     cluster.setDiskSlowdown(id, 1);
+    cluster.hostOf(id)!.diskState.isBelowReserve = false;
     cluster.diskOf(id).heal();
     cluster.clockOf(id).drift(0);
     cluster.thaw(id);

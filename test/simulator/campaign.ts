@@ -1,0 +1,92 @@
+/**
+ * Runs seeds in worker processes. A seed that crashes its process or does not finish is reported as
+ * a failure, and a new process takes the remaining seeds.
+ */
+import { fork } from "node:child_process";
+import { countMeetings, type Meetings } from "./coverage.ts";
+import { formatError, runSeed } from "./run.ts";
+import type { RunOptions } from "./situation.ts";
+
+export interface SeedReport {
+  readonly options: RunOptions;
+  readonly violations: readonly string[];
+  /** One line of counts. */
+  readonly summary: string;
+  /** The situation, the injected events, and the trace lines that were asked for. */
+  readonly details: string;
+  readonly cpuSeconds: number;
+  readonly meetings: Meetings;
+}
+
+export interface CampaignOptions {
+  /** The program to fork. It must call `serveSeeds` if `process.send` is set. */
+  readonly program: string;
+  readonly jobs: number;
+  readonly seedTimeoutMs: number;
+  onReport(report: SeedReport): void;
+}
+
+export async function runCampaign(runs: RunOptions[], campaign: CampaignOptions): Promise<void> {
+  const waiting = [...runs];
+  const work = async (): Promise<void> => {
+    while (waiting.length > 0) await runWorker(waiting, campaign);
+  };
+  await Promise.all(Array.from({ length: campaign.jobs }, work));
+}
+
+/** Resolves when the process has ended. */
+function runWorker(waiting: RunOptions[], campaign: CampaignOptions): Promise<void> {
+  const child = fork(campaign.program);
+  let current: RunOptions | undefined;
+  let timer: NodeJS.Timeout | undefined;
+  const next = (): void => {
+    clearTimeout(timer);
+    current = waiting.shift();
+    if (current === undefined) return void child.kill();
+    timer = setTimeout(() => child.kill("SIGKILL"), campaign.seedTimeoutMs);
+    child.send(current);
+  };
+  child.on("message", (report: SeedReport) => {
+    campaign.onReport(report);
+    next();
+  });
+  next();
+  return new Promise((resolve) => {
+    child.on("exit", (code, signal) => {
+      clearTimeout(timer);
+      const why = signal === "SIGKILL" ? "did not finish" : `ended its process (${signal ?? code})`;
+      const empty = { summary: "", details: "", cpuSeconds: 0, meetings: {} };
+      if (current)
+        campaign.onReport({ ...empty, options: current, violations: [`the run ${why}`] });
+      resolve();
+    });
+  });
+}
+
+/** Runs the seeds that the parent process sends. */
+export function serveSeeds(): void {
+  const rejections: string[] = [];
+  process.on("unhandledRejection", (error) => rejections.push(formatError(error)));
+  process.on("message", async (options: RunOptions) => {
+    const before = process.cpuUsage();
+    const { cluster, model, injections, report, ...result } = await runSeed(options);
+    const { user, system } = process.cpuUsage(before);
+    // CPU time of all threads, which is independent of other load on the machine.
+    const cpuSeconds = (user + system) / 1e6;
+    const { now, start, eventCount } = cluster.timeline;
+    const summary = [
+      `${model.attempts.filter(({ isOk }) => isOk).length} of ${model.attempts.length} calls succeeded`,
+      `${injections.length} changes and faults, ${eventCount} events`,
+      `${((now - start) / 1_000).toFixed(0)} s simulated in ${cpuSeconds.toFixed(1)} s of CPU time`,
+      `trace ${cluster.trace.digest()}`,
+    ].join(", ");
+    process.send!({
+      options,
+      violations: [...result.violations, ...rejections.splice(0)],
+      summary,
+      details: [report, ...cluster.trace.lines].join("\n"),
+      cpuSeconds,
+      meetings: countMeetings(model.attempts, injections),
+    } satisfies SeedReport);
+  });
+}

@@ -1,0 +1,98 @@
+/** An operator's calls that leave the membership as it is: buckets, checkpoints and maintenance. */
+import type { NewBucketProperties } from "../../../src/client/api.ts";
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import { type BucketKind, ModelBucket, type ModelKey } from "../model/history.ts";
+import type { Attempt } from "../model/progress.ts";
+import type { Caller } from "./caller.ts";
+import type { Operation } from "./key-operations.ts";
+
+const bucketsMax = 4;
+const yearMs = 365 * 86_400_000;
+/** The time for the new ring to reach the other clients. */
+const ringDelayMs = 20;
+
+function adminAttempt({ via }: Caller, operation: string): Attempt {
+  return { operation, access: "admin", timeoutMs: deadlineMsDefault, via };
+}
+
+/** Adds the bucket to the model. After a failure its kind is unknown, so it is never used. */
+export async function createBucket(
+  caller: Caller,
+  operation: string,
+  kind: BucketKind,
+  name = kind === "redis" ? "redis0" : `b${caller.model.newId()}`,
+  keys: ModelKey[] = [],
+): Promise<void> {
+  const { model, network, client } = caller;
+  const bucket = new ModelBucket(name, kind, keys);
+  const members = network.cluster.newestRing.members.filter(({ state }) => state === "member");
+  const properties = (
+    bucket.isConsistent ? { consistent: true, home: caller.pick(members)?.dc } : { resolver: kind }
+  ) as NewBucketProperties;
+  // The home may have left meanwhile, and a dropped bucket may still have a value.
+  const answers = ["BUCKET_EXISTS", "INVALID_ARGUMENT"];
+  const create = () => client.createBucket(name, properties);
+  const { outcome } = await model.attempt(adminAttempt(caller, operation), create, answers);
+  if (outcome !== "ok") return;
+  await network.cluster.pause(ringDelayMs);
+  model.buckets.push(bucket);
+}
+
+/** A Redis database has a fixed name, and is created once. */
+function pickKind(caller: Caller): BucketKind {
+  const kind = caller.pick(caller.situation.buckets)!;
+  return kind === "redis" ? "consistent" : kind;
+}
+
+export const adminOperations: Record<string, Operation> = {
+  "create-bucket": (caller, name) =>
+    caller.model.openBuckets.length < bucketsMax
+      ? createBucket(caller, name, pickKind(caller))
+      : undefined,
+
+  /** Drops a bucket, and creates it again with any kind. */
+  "drop-bucket": async (caller, name) => {
+    const { model, network, client, situation } = caller;
+    const bucket = caller.pickBucket(({ keys }) => keys.length > 0);
+    if (bucket === undefined) return;
+    bucket.isOpen = false;
+    while (bucket.pendingCalls > 0) await network.cluster.pause(10);
+    const drop = await model.attempt(adminAttempt(caller, name), () =>
+      client.dropBucket(bucket.name),
+    );
+    const mayBeOrdinary = situation.gc !== "eager" && caller.chance(60);
+    const kind = mayBeOrdinary ? "siblings" : pickKind(caller);
+    if (drop.outcome !== "ok") return createBucket(caller, name, kind);
+    const keys = model.keysDeletedBy(drop, bucket).map((key) => key.afterDrop());
+    const usable = keys.filter(({ encoding }) => kind !== "union" || encoding === "array");
+    // Some buckets stay unused for a while, so that a node that missed the drop can return.
+    await network.cluster.pause(caller.pick([0, 0, 1_500])!);
+    return createBucket(caller, name, kind, bucket.name, usable);
+  },
+
+  /** Changes a setting that no call of the run depends on. */
+  "set-bucket": (caller, name) => {
+    const bucket = caller.pickBucket();
+    if (bucket === undefined) return undefined;
+    const change = () => caller.client.setBucket(bucket.name, { ttlMs: caller.pick([0, yearMs]) });
+    return caller.model.holding([bucket], () =>
+      caller.model.attempt(adminAttempt(caller, name), change),
+    );
+  },
+
+  checkpoint: async (caller, operation) => {
+    const { model, client } = caller;
+    const [name, buckets] = [`c${model.newId()}`, model.openBuckets];
+    const create = () => client.admin("checkpoint", { name }) as Promise<{ missing: unknown[] }>;
+    const { result, start, end } = await model.holding(buckets, () =>
+      model.attempt(adminAttempt(caller, operation), create),
+    );
+    if (result?.missing.length === 0) model.checkpoints.push({ name, start, end, buckets });
+  },
+
+  maintenance: (caller, name) => {
+    const command = caller.pick(["status", "repair", "compact", "hints"])!;
+    const attempt = { ...adminAttempt(caller, name), subject: command };
+    return caller.model.attempt(attempt, () => caller.client.admin(command));
+  },
+};

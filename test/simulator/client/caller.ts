@@ -1,0 +1,109 @@
+/** One user of the cluster in a random run: its client, and its random choices of keys and options. */
+import type { Bucket, Client } from "../../../src/client/api.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import type { Random } from "../../../src/core/base/random.ts";
+import {
+  type Encoding,
+  type KeyRequest,
+  type ModelBucket,
+  ModelKey,
+  type Observation,
+} from "../model/history.ts";
+import type { Model } from "../model/model.ts";
+import type { Attempt } from "../model/progress.ts";
+import type { Situation } from "../situation.ts";
+import type { ClientNetwork } from "./client-network.ts";
+
+export type Target = readonly [ModelBucket, ModelKey];
+
+export interface CallerDeps {
+  readonly model: Model;
+  readonly network: ClientNetwork;
+  readonly situation: Situation;
+  readonly random: Random;
+}
+
+const hotKeys = 2;
+
+export class Caller {
+  readonly model: Model;
+  readonly network: ClientNetwork;
+  readonly situation: Situation;
+  readonly random: Random;
+  readonly client: Client;
+  /** The client's endpoints, if it does not follow the ring. */
+  readonly via: readonly NodeId[] | undefined;
+  /** A client queues its calls of one key, so they would not be concurrent. */
+  readonly #busyKeys = new Set<ModelKey>();
+
+  constructor(deps: CallerDeps, client: Client, via?: readonly NodeId[]) {
+    this.model = deps.model;
+    this.network = deps.network;
+    this.situation = deps.situation;
+    this.random = deps.random;
+    this.client = client;
+    this.via = via;
+  }
+
+  pick<T>(choices: readonly T[]): T | undefined {
+    return choices[this.random.below(choices.length || 1)];
+  }
+
+  chance(percent: number): boolean {
+    return this.random.below(100) < percent;
+  }
+
+  pickBucket(accepts: (bucket: ModelBucket) => boolean = () => true): ModelBucket | undefined {
+    return this.pick(this.model.openBuckets.filter(accepts));
+  }
+
+  /** Picks one of the bucket's hot keys, any of its keys, or a new key. */
+  pickKey(bucket: ModelBucket, encoding?: Encoding): ModelKey {
+    const usable = bucket.keys.filter(
+      (key) => key.hasAmountsLeft && (encoding ?? key.encoding) === key.encoding,
+    );
+    const key = this.pick(this.chance(70) ? usable.slice(0, hotKeys) : usable);
+    // The keys of a dropped bucket are used again at once, while a node may still have their values.
+    const inherited = usable.find(({ firstAmount, calls }) => firstAmount > 1 && !calls.length);
+    const chosen = inherited ?? (this.chance(this.situation.newKeyPercent) ? undefined : key);
+    if (chosen !== undefined && !this.#busyKeys.has(chosen)) return chosen;
+    const encodings: Encoding[] =
+      bucket.kind === "union" ? ["array"] : ["decimal", "decimal", "decimal", "padded"];
+    const name = `k${this.random.below(10)}-${this.model.newId()}`;
+    const added = new ModelKey(name, encoding ?? this.pick(encodings)!);
+    bucket.keys.push(added);
+    return added;
+  }
+
+  /** Picks up to `count` different keys. */
+  pickKeys(bucket: ModelBucket, count: number): ModelKey[] {
+    return [...new Set(Array.from({ length: count }, () => this.pickKey(bucket)))];
+  }
+
+  pickTtlMs(): number {
+    return this.chance(this.situation.ttlPercent) ? 50 + this.random.below(3_000) : 0;
+  }
+
+  /** Under faults, some callers give up early. */
+  newAttempt(operation: string, access: Attempt["access"]): Attempt {
+    const isImpatient = this.situation.faults.length > 0 && this.chance(25);
+    const timeoutMs = isImpatient ? 100 + this.random.below(900) : deadlineMsDefault;
+    return { operation, access, timeoutMs, via: this.via };
+  }
+
+  handleOf({ name }: ModelBucket): Bucket<string> {
+    return this.client.bucket(name, { valueEncoding: "utf8" });
+  }
+
+  async call(
+    attempt: Attempt,
+    target: Target,
+    request: KeyRequest,
+    perform: () => Promise<Observation>,
+  ): Promise<void> {
+    this.#busyKeys.add(target[1]);
+    await this.model.call(attempt, target, request, perform);
+    this.#busyKeys.delete(target[1]);
+  }
+}

@@ -1,0 +1,220 @@
+/** The client's calls on single keys and on batches. */
+import type { Found, Stored, WriteResult } from "../../../src/client/api.ts";
+import {
+  type KeyRequest,
+  type ModelBucket,
+  type ModelKey,
+  numberIn,
+  type Observation,
+} from "../model/history.ts";
+import type { Caller } from "./caller.ts";
+
+/** Does nothing if no open bucket suits it. */
+export type Operation = (caller: Caller, name: string) => Promise<unknown> | undefined;
+
+const batchSize = 3;
+const never = Number.POSITIVE_INFINITY;
+
+export const isCountable = ({ kind }: ModelBucket): boolean => kind !== "lww" && kind !== "union";
+
+/** Runs `perform` on a random key of a random bucket. */
+function onKey(
+  perform: (caller: Caller, name: string, bucket: ModelBucket) => Promise<unknown>,
+  accepts?: (bucket: ModelBucket) => boolean,
+): Operation {
+  return (caller, name) => {
+    const bucket = caller.pickBucket(accepts);
+    return bucket && perform(caller, name, bucket);
+  };
+}
+
+export function observeFound({ kind }: ModelBucket, found: Found<string>): Observation {
+  const { values, version, degraded } = found;
+  const visible = kind === "lww" && values.length > 0 ? [found.value!] : values;
+  return { values: visible.map(numberIn), version, isDegraded: degraded };
+}
+
+function observeStored({ version, degraded }: Stored): Observation {
+  return { version, isDegraded: degraded };
+}
+
+function observeResult(result: WriteResult): Observation {
+  if (!result.ok) throw result.error;
+  return observeStored(result);
+}
+
+/** The newest version of the key that any caller has seen. */
+function lastVersionOf({ calls }: ModelKey): string | undefined {
+  return calls.findLast(({ version }) => version !== undefined)?.version;
+}
+
+function set(caller: Caller, name: string, bucket: ModelBucket, isConditional = false) {
+  const key = caller.pickKey(bucket);
+  const [attempt, amount] = [caller.newAttempt(name, "write"), key.nextAmount()];
+  const ttlMs = caller.pickTtlMs();
+  const version = caller.chance(50) ? lastVersionOf(key) : undefined;
+  const condition = isConditional ? (version === undefined ? "absent" : { version }) : undefined;
+  const { timeoutMs } = attempt;
+  const options = {
+    timeoutMs,
+    ttlMs: ttlMs || never,
+    ...(isConditional && { ifVersion: version }),
+  };
+  return caller.call(attempt, [bucket, key], { kind: "set", amount, ttlMs, condition }, async () =>
+    observeStored(await caller.handleOf(bucket).set(key.name, key.add(undefined, amount), options)),
+  );
+}
+
+function writeMany(caller: Caller, name: string, bucket: ModelBucket, kind: "set" | "put") {
+  const attempt = caller.newAttempt(name, "write");
+  const keys = caller.pickKeys(bucket, batchSize);
+  const amounts = keys.map((key) => key.nextAmount());
+  const entries = keys.map((key, i) => [key.name, key.add(undefined, amounts[i]!)] as const);
+  const results = caller.handleOf(bucket)[`${kind}Many`](entries, { timeoutMs: attempt.timeoutMs });
+  return Promise.all(
+    keys.map((key, i) =>
+      caller.call(attempt, [bucket, key], { kind, amount: amounts[i] }, async () =>
+        observeResult((await results)[i]!),
+      ),
+    ),
+  );
+}
+
+export const keyOperations: Record<string, Operation> = {
+  get: onKey((caller, name, bucket) => {
+    const [attempt, key] = [caller.newAttempt(name, "read"), caller.pickKey(bucket)];
+    const { timeoutMs } = attempt;
+    return caller.call(attempt, [bucket, key], { kind: "get" }, async () =>
+      observeFound(bucket, await caller.handleOf(bucket).get(key.name, { timeoutMs })),
+    );
+  }),
+
+  getNumber: onKey((caller, name, bucket) => {
+    const [attempt, key] = [caller.newAttempt(name, "read"), caller.pickKey(bucket, "decimal")];
+    // The linearizability checker expects a version from every get, so this counts as a listing.
+    return caller.call(attempt, [bucket, key], { kind: "list" }, async () => {
+      const { timeoutMs } = attempt;
+      const number = await caller.handleOf(bucket).getNumber(key.name, { timeoutMs });
+      return { values: number === undefined ? [] : [number] };
+    });
+  }, isCountable),
+
+  set: onKey(set),
+
+  "set-if": onKey(
+    (caller, name, bucket) => set(caller, name, bucket, true),
+    ({ isConsistent }) => isConsistent,
+  ),
+
+  put: onKey((caller, name, bucket) => {
+    const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket)];
+    const [amount, { timeoutMs }] = [key.nextAmount(), attempt];
+    const value = key.add(undefined, amount);
+    return caller.call(attempt, [bucket, key], { kind: "put", amount }, async () =>
+      observeStored(await caller.handleOf(bucket).put(key.name, value, { timeoutMs })),
+    );
+  }),
+
+  increment: onKey((caller, name, bucket) => {
+    const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket, "decimal")];
+    const [amount, ttlMs] = [key.nextAmount(), caller.pickTtlMs()];
+    const options = { timeoutMs: attempt.timeoutMs, initialTtlMs: ttlMs || undefined };
+    return caller.call(attempt, [bucket, key], { kind: "increment", amount, ttlMs }, async () => ({
+      values: [await caller.handleOf(bucket).increment(key.name, amount, options)],
+    }));
+  }, isCountable),
+
+  modify: onKey((caller, name, bucket) => {
+    const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket)];
+    const [amount, { timeoutMs }] = [key.nextAmount(), attempt];
+    return caller.call(attempt, [bucket, key], { kind: "modify", amount }, async () => {
+      const add = (old: string | undefined): string => key.add(old, amount);
+      return {
+        values: [numberIn((await caller.handleOf(bucket).modify(key.name, add, { timeoutMs }))!)],
+      };
+    });
+  }),
+
+  update: onKey(
+    (caller, name, bucket) => {
+      const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket, "array")];
+      const [amount, { timeoutMs }] = [key.nextAmount(), attempt];
+      const addToUnion = (values: string[]): string =>
+        JSON.stringify([...new Set([...values.flatMap((one) => JSON.parse(one)), amount])]);
+      return caller.call(attempt, [bucket, key], { kind: "modify", amount }, async () => {
+        const { value } = await caller.handleOf(bucket).update(key.name, addToUnion, { timeoutMs });
+        return { values: [numberIn(value!)] };
+      });
+    },
+    ({ kind }) => kind !== "counter",
+  ),
+
+  delete: onKey((caller, name, bucket) => {
+    const [attempt, key] = [caller.newAttempt(name, "delete"), caller.pickKey(bucket)];
+    const version = bucket.isConsistent && caller.chance(30) ? lastVersionOf(key) : undefined;
+    const request: KeyRequest = { kind: "delete", condition: version ? { version } : undefined };
+    const options = { timeoutMs: attempt.timeoutMs, ...(version && { ifVersion: version }) };
+    return caller.call(attempt, [bucket, key], request, async () => ({
+      isDegraded: (await caller.handleOf(bucket).delete(key.name, options)).degraded,
+    }));
+  }),
+
+  expire: onKey((caller, name, bucket) => {
+    const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket)];
+    const [ttlMs, { timeoutMs }] = [
+      caller.chance(70) ? 50 + caller.random.below(3_000) : 0,
+      attempt,
+    ];
+    return caller.call(attempt, [bucket, key], { kind: "expire", ttlMs }, async () => ({
+      existed: await caller.handleOf(bucket).expire(key.name, ttlMs || never, { timeoutMs }),
+    }));
+  }),
+
+  getMany: onKey((caller, name, bucket) =>
+    readKeys(caller, name, bucket, caller.pickKeys(bucket, batchSize)),
+  ),
+
+  setMany: onKey((caller, name, bucket) => writeMany(caller, name, bucket, "set")),
+
+  putMany: onKey((caller, name, bucket) => writeMany(caller, name, bucket, "put")),
+
+  deleteMany: onKey((caller, name, bucket) => {
+    const [attempt, keys] = [caller.newAttempt(name, "delete"), caller.pickKeys(bucket, batchSize)];
+    const names = keys.map((key) => key.name);
+    const results = caller.handleOf(bucket).deleteMany(names, { timeoutMs: attempt.timeoutMs });
+    return Promise.all(
+      keys.map((key, i) =>
+        caller.call(attempt, [bucket, key], { kind: "delete" }, async () => ({
+          isDegraded: observeResult((await results)[i]!).isDegraded,
+        })),
+      ),
+    );
+  }),
+
+  /** The requests with which `kvctl import` and `backup restore` write a key. */
+  import: onKey((caller, name, bucket) => {
+    const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket)];
+    const [amount, { timeoutMs }] = [key.nextAmount(), attempt];
+    const handle = caller.handleOf(bucket);
+    return caller.call(attempt, [bucket, key], { kind: "set", amount }, async () => {
+      const found = bucket.isConsistent ? undefined : await handle.get(key.name, { timeoutMs });
+      const siblings = [{ value: key.add(undefined, amount) }];
+      return observeStored(
+        await handle.putSiblings(key.name, siblings, { context: found?.context, timeoutMs }),
+      );
+    });
+  }),
+};
+
+export function readKeys(caller: Caller, name: string, bucket: ModelBucket, keys: ModelKey[]) {
+  const attempt = caller.newAttempt(name, "read");
+  const names = keys.map((key) => key.name);
+  const results = caller.handleOf(bucket).getMany(names, { timeoutMs: attempt.timeoutMs });
+  return Promise.all(
+    keys.map((key, i) =>
+      caller.call(attempt, [bucket, key], { kind: "get" }, async () =>
+        observeFound(bucket, (await results)[i]!),
+      ),
+    ),
+  );
+}

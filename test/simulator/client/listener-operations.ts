@@ -1,0 +1,144 @@
+/** Calls through a node's HTTP and Redis listeners. They start below the socket and its parser. */
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import { ClusterError, isClusterCode } from "../../../src/errors.ts";
+import { callerOf } from "../../../src/server/auth/authorization.ts";
+import { Databases } from "../../../src/server/redis/databases.ts";
+import { Dispatcher } from "../../../src/server/redis/dispatcher.ts";
+import { errorReply } from "../../../src/server/redis/failures.ts";
+import { ScriptCache } from "../../../src/server/redis/script-cache.ts";
+import { type RedisServer, Session } from "../../../src/server/redis/session.ts";
+import { Operations } from "../../../src/server/requests/operations.ts";
+import type { RequestService } from "../../../src/server/requests/request-service.ts";
+import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
+import { pickNode } from "../faults/schedule.ts";
+import { type KeyRequest, numberIn, type Observation } from "../model/history.ts";
+import type { Attempt } from "../model/progress.ts";
+import type { Caller } from "./caller.ts";
+import { grant } from "./client-network.ts";
+import { isCountable, type Operation } from "./key-operations.ts";
+import { clear, list } from "./range-operations.ts";
+
+const accessOf = { get: "read", delete: "delete" } as Record<string, Attempt["access"]>;
+
+/** Picks a node, and returns a function that runs a request there as a listener does. */
+function connect(caller: Caller, operation: string, kind: string) {
+  const { network, random } = caller;
+  const { cluster } = network;
+  // A paused node would not read the request.
+  const running = cluster.serving.filter((id) => cluster.hostOf(id)?.backlog === undefined);
+  const node = pickNode(running, random);
+  const requests = node === undefined ? undefined : network.requestServiceOf(node);
+  if (node === undefined || requests === undefined) return undefined;
+  const access = accessOf[kind] ?? "write";
+  const attempt: Attempt = { operation, access, timeoutMs: deadlineMsDefault, via: [node] };
+  const send = async <T>(request: (requests: RequestService) => Promise<T>): Promise<T> => {
+    requests.checkServing();
+    requests.hold();
+    const reply = network.onNode(node, () => request(requests)).finally(() => requests.release());
+    // A node that has crashed never replies.
+    const timeout = cluster.pause(4 * deadlineMsDefault).then(() => {
+      throw new ClusterError("CLOSED", "the connection closed", { applied: "maybe" });
+    });
+    return Promise.race([reply, timeout]);
+  };
+  return { attempt, send };
+}
+
+/** Runs commands on a new connection. Returns the last reply, or throws the error that it holds. */
+async function runRedis(requests: RequestService, commands: readonly string[][]): Promise<string> {
+  const auth = {
+    requiresClientAuth: false,
+    authenticateClient: () => ({ kind: "pass", ...grant }),
+  };
+  const shared = { databases: new Databases(requests), scriptCache: new ScriptCache() };
+  // Only scripts without a key use the server's other fields.
+  const server = { auth, requests, ...shared } as unknown as RedisServer;
+  const source = { remote: "client", markAuthenticated() {} } as Session["source"];
+  const dispatcher = new Dispatcher(new Session(server, source, 1));
+  let reply = "";
+  for (const argv of commands)
+    reply = await (async () => dispatcher.prepare(argv).run())().catch(errorReply);
+  const [, code = "", applied] = /^-ERR (\w+) applied=(\w+)/.exec(reply) ?? [];
+  if (isClusterCode(code))
+    throw new ClusterError(code, reply.trim(), { applied: applied === "no" ? "no" : "maybe" });
+  return reply;
+}
+
+const isRedis = ({ kind }: { readonly kind: string }): boolean => kind === "redis";
+
+export const listenerOperations: Record<string, Operation> = {
+  http: (caller, name) => {
+    const bucket = caller.pickBucket();
+    if (bucket === undefined) return undefined;
+    const kinds = ["get", "set", "set", "delete", "increment"] as const;
+    const kind = caller.pick(isCountable(bucket) ? kinds : kinds.slice(0, -1))!;
+    const connection = connect(caller, name, kind);
+    if (connection === undefined) return undefined;
+    const key = caller.pickKey(bucket, kind === "increment" ? "decimal" : undefined);
+    const amount = kind === "set" || kind === "increment" ? key.nextAmount() : undefined;
+    const perform = async (requests: RequestService): Promise<Observation> => {
+      const operations = new Operations(requests, callerOf(grant.principal, "client"));
+      const bytes = Buffer.from(key.name);
+      if (kind === "get") {
+        const { result, value } = await operations.get(bucket.name, bytes, {});
+        const values = bucket.kind === "lww" && value ? [value] : result.values;
+        return {
+          values: values.map(numberIn),
+          version: result.version,
+          isDegraded: result.degraded,
+        };
+      }
+      const write = { key: operations.authorizeWrite(bucket.name, bytes, false) };
+      if (kind === "increment") {
+        const increment = { ...write, by: amount!, ttlMs: undefined, initialTtlMs: undefined };
+        return { values: [(await operations.increment(increment, {})).result.count!] };
+      }
+      const value = amount === undefined ? undefined : Buffer.from(key.add(undefined, amount));
+      return { isDegraded: (await operations.write({ ...write, value }, {})).result.degraded };
+    };
+    return caller.call(connection.attempt, [bucket, key], { kind, amount }, () =>
+      connection.send(perform),
+    );
+  },
+
+  redis: (caller, name) => {
+    const bucket = caller.pickBucket(isRedis);
+    const kind = caller.pick(["get", "set", "set", "delete", "increment", "expire"] as const)!;
+    const connection = bucket && connect(caller, name, kind);
+    if (bucket === undefined || connection === undefined) return undefined;
+    const key = caller.pickKey(bucket, "decimal");
+    const amount = kind === "set" || kind === "increment" ? key.nextAmount() : undefined;
+    const ttlMs =
+      kind === "expire" ? 50 + caller.random.below(3_000) : amount && caller.pickTtlMs();
+    const condition =
+      kind === "set" ? caller.pick([undefined, "absent", "present"] as const) : undefined;
+    const request: KeyRequest = { kind, amount, ttlMs, condition, isRedis: true };
+    const command = redisCommandFor(key.name, {
+      kind,
+      value: amount,
+      by: amount,
+      ttlMs,
+      condition,
+    });
+    const commands = caller.chance(25) ? [["multi"], command, ["exec"]] : [command];
+    return caller.call(connection.attempt, [bucket, key], request, async () => {
+      const reply = await connection.send((requests) => runRedis(requests, commands));
+      const { outcome, result, existed } = observeRedis(kind, reply.replace(/^\*1\r\n/, ""));
+      if (outcome === "refused") throw new ClusterError("PRECONDITION_FAILED", reply);
+      const hasValue = kind === "get" || kind === "increment";
+      return { existed, values: hasValue ? (result === undefined ? [] : [result]) : undefined };
+    });
+  },
+
+  "redis-database": (caller, name) => {
+    const [bucket, isFlush] = [caller.pickBucket(isRedis), caller.chance(10)];
+    const connection = bucket && connect(caller, name, isFlush ? "delete" : "get");
+    if (bucket === undefined || connection === undefined) return undefined;
+    const run = (...argv: string[]) => connection.send((requests) => runRedis(requests, [argv]));
+    if (isFlush) return clear(caller, connection.attempt, bucket, {}, () => run("flushdb"));
+    return list(caller, connection.attempt, bucket, {}, async () => {
+      const names = (await run("keys", "*")).split("\r\n").filter((line) => line.startsWith("k"));
+      return new Map(names.sort().map((key) => [key, { isListed: true }]));
+    });
+  },
+};

@@ -1,0 +1,22 @@
+/** Everything that the callers of a random run can do, by name. */
+import { adminOperations } from "./admin-operations.ts";
+import { keyOperations, type Operation } from "./key-operations.ts";
+import { listenerOperations } from "./listener-operations.ts";
+import { rangeOperations } from "./range-operations.ts";
+import { workloads } from "./workloads.ts";
+
+export const operations: Record<string, Operation> = {
+  ...keyOperations,
+  ...rangeOperations,
+  ...listenerOperations,
+  ...adminOperations,
+};
+
+/** `contexts` stands for the clients of ../workload.ts, which send single attempts to any node. */
+export const operationNames = [...Object.keys(operations), ...Object.keys(workloads), "contexts"];
+
+/** How often an operation is chosen. The others leave time for the calls that observe their effect. */
+export function weightOf(name: string): number {
+  if (name in adminOperations || name === "clear" || name === "backup") return 1;
+  return name in rangeOperations || name === "redis-database" ? 4 : 16;
+}

@@ -1,0 +1,159 @@
+/**
+ * Derives a run's situation from its seed: the cluster, and the operations, membership changes and
+ * faults that it uses. Each seed enables only some of them (swarm testing), because a common one
+ * can hide a rare one. For example, frequent reads repair the replicas that a leave would expose.
+ */
+import type { NodeId } from "../../src/core/base/ids.ts";
+import type { Random } from "../../src/core/base/random.ts";
+import { operationNames } from "./client/operations.ts";
+import type { SimClusterOptions } from "./cluster-options.ts";
+import { changeNames, faultNames } from "./faults/catalog.ts";
+import { dataCentres } from "./faults/membership.ts";
+import { randomStream } from "./faults/schedule.ts";
+import { type BucketKind, bucketKinds } from "./model/history.ts";
+
+/** Overrides the choices of the seed. */
+export interface RunOptions {
+  readonly seed: number;
+  /** The initial number of nodes. */
+  readonly nodes?: number | undefined;
+  /** Duration of the phase with clients and faults. */
+  readonly seconds?: number | undefined;
+  readonly clients?: number | undefined;
+  /** Uses only consistent buckets. */
+  readonly consistent?: boolean | undefined;
+  /** Days without requests between convergence and the final checks. */
+  readonly idleDays?: number | undefined;
+  /** Names of operations, membership changes and faults to enable or disable. */
+  readonly with?: readonly string[] | undefined;
+  readonly without?: readonly string[] | undefined;
+  /** The only events to inject, each a kind and a sequence number, such as `crash 3`. */
+  readonly script?: readonly string[] | undefined;
+  /** Stops after this many events and keeps the last trace lines. */
+  readonly eventsMax?: number | undefined;
+}
+
+export interface Situation {
+  readonly cluster: SimClusterOptions;
+  readonly seconds: number;
+  readonly idleDays: number;
+  readonly clients: number;
+  /** How far the clients' wall clock is ahead. */
+  readonly clientClockMs: number;
+  /** The percentage of calls that go to a new key, which few later calls touch. */
+  readonly newKeyPercent: number;
+  /** The percentage of writes that have a TTL. */
+  readonly ttlPercent: number;
+  readonly gc: keyof typeof gcTunings;
+  readonly buckets: readonly BucketKind[];
+  readonly operations: readonly string[];
+  readonly changes: readonly string[];
+  readonly faults: readonly string[];
+  /** Divides the interval between two events of a kind. */
+  readonly pace: number;
+  /** Whether faults may destroy every acknowledged copy of a write. */
+  readonly allowsDataLoss: boolean;
+}
+
+export const gcTunings = {
+  default: {},
+  /** Collects some tombstones during a run, but only after the last retry of their write. */
+  frequent: { intervalMs: 2_000, retryMs: 500, restMs: 10_000, looseAgainMs: 300 },
+  /** Collects tombstones while requests are in flight, which only consistent keys tolerate. */
+  eager: {
+    intervalMs: 500,
+    retryMs: 300,
+    surveyMs: 250,
+    skewMs: 200,
+    restMs: 1_000,
+    answerMs: 1_500,
+    looseAgainMs: 200,
+  },
+} as const;
+
+/** Under these faults the model still requires progress. */
+const mildFaults = ["outage", "pause", "request-delay", "disk-reserve", "clock-skew", "dc-outage"];
+/** These operations use an ordinary bucket of their own. */
+const ordinaryOnly = ["contexts", "equal-results", "call-order", "session", "last-write"];
+const hourMs = 3_600_000;
+
+export function chooseSituation(options: RunOptions): Situation {
+  const { seed, without = [] } = options;
+  // Each choice has its own random stream, so that overriding one does not change the others.
+  const stream = (name: string): Random => randomStream(seed, `situation ${name}`);
+  const pick = <T>(name: string, choices: readonly T[]): T =>
+    choices[stream(name).below(choices.length)]!;
+  const subset = (names: readonly string[], percent: number): string[] =>
+    names.filter((name) => stream(name).below(100) < percent);
+  const override = (all: readonly string[], chosen: readonly string[]): string[] =>
+    all.filter(
+      (name) => (chosen.includes(name) || options.with?.includes(name)) && !without.includes(name),
+    );
+
+  const isConsistent = options.consistent ?? pick("consistent", [true, false, false, false]);
+  const kinds = bucketKinds.filter(
+    (kind) => !isConsistent || ["consistent", "redis"].includes(kind),
+  );
+  const buckets = [...new Set([pick("bucket", kinds), ...subset(kinds, 25)])] as BucketKind[];
+  const operations = override(operationNames, [
+    pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
+    ...subset(operationNames, pick("operations", [10, 25, 50])),
+  ]).filter((name) => !isConsistent || !ordinaryOnly.includes(name));
+  const changes = override(changeNames, subset(changeNames, pick("changes", [0, 15, 30, 30, 60])));
+  const mild = [pick("mild fault", mildFaults), ...subset(mildFaults, 15)];
+  const some = [...mild, ...subset(faultNames, 12)];
+  const faults = override(
+    faultNames,
+    pick("faults", [[], mild, mild, mild, some, some, subset(faultNames, 50)]),
+  );
+
+  const nodes = options.nodes ?? pick("nodes", [1, 1, 2, 2, 3, 3, 3, 3, 4, 4, 5, 6, 7, 8]);
+  const n = pick("n", [1, 2, 3, 3, 3, 3, 4, 5]);
+  const dcs = pick("dcs", [1, 1, 1, 2, 2, 3]);
+  const firstDc = stream("first dc").below(dataCentres.length);
+  const gc = pick<Situation["gc"]>("gc", ["default", isConsistent ? "eager" : "frequent"]);
+  const quorum = (n >> 1) + 1;
+  return {
+    cluster: {
+      seed,
+      nodes,
+      n,
+      r: quorum,
+      w: quorum,
+      dcOf: (id: NodeId) => dataCentres[(firstDc + ((id - 1) % dcs)) % dataCentres.length]!,
+      partitions: pick("partitions", [2, 2, 4, 8]),
+      diskMsMax: pick("disk", [1, 5, 20]),
+      memtableBytes: pick("memtable", [8 << 10, 16 << 10, 64 << 10]),
+      durability: pick("durability", ["sync", "sync", "sync", "os"] as const),
+      selfHealing: pick("healing", [true, false, false]),
+      gcTuning: gcTunings[gc],
+    },
+    seconds: options.seconds ?? pick("seconds", [6, 8, 12]),
+    idleDays: options.idleDays ?? (gc === "default" && stream("idle").below(100) === 0 ? 1 : 0),
+    clients: options.clients ?? pick("clients", [2, 2, 3]),
+    clientClockMs: faults.includes("clock-skew")
+      ? pick("client clock", [0, 0, -3_000, 8_000, -hourMs, hourMs])
+      : 0,
+    newKeyPercent: pick("new keys", [2, 10, 50, 90]),
+    ttlPercent: pick("ttl", [0, 0, 25]),
+    gc,
+    buckets,
+    operations,
+    changes,
+    faults,
+    pace: pick("pace", [1, 2, 3]),
+    allowsDataLoss: stream("data loss").below(20) === 0,
+  };
+}
+
+export function describeSituation({ cluster, buckets, gc, ...rest }: Situation): string {
+  const { nodes, n, partitions, durability, dcOf = () => "" } = cluster;
+  const dcs = Array.from({ length: nodes }, (_, i) => dcOf(i + 1));
+  return [
+    `nodes in ${dcs.join(" ")}, n=${n}, ${partitions} partitions, durability ${durability}, ${gc} GC`,
+    `buckets: ${buckets.join(" ")}; clients' clock: ${rest.clientClockMs} ms`,
+    `operations: ${rest.operations.join(" ")}`,
+    `changes: ${rest.changes.join(" ")}`,
+    `faults: ${rest.faults.join(" ")}${rest.allowsDataLoss ? "; data loss allowed" : ""}`,
+  ].join("\n");
+}
