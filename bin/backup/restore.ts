@@ -5,11 +5,11 @@ import type { Client, ExportOptions } from "../../src/client/api.ts";
 import { runAuditedJob } from "../../src/client/audited-job.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
-import { quote } from "../cli/bytes.ts";
+import { describeKey, quote } from "../cli/bytes.ts";
 import { CommandError, exitCodes } from "../cli/exit.ts";
 import { withBulkClient } from "../cluster/connection.ts";
 import { confirm, isPromptVisible } from "../cluster/membership.ts";
-import { ClusterWriter } from "../data/cluster-writer.ts";
+import { ClusterWriter, consistentValues } from "../data/cluster-writer.ts";
 import { usableHome } from "../data/consistent-buckets.ts";
 import type { BackupReader } from "./file-reader.ts";
 import { attemptMs, type BackupJob } from "./job.ts";
@@ -26,7 +26,9 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
       const hint = "start or remove the nodes that are down, or wait longer with --wait 10m";
       throw new CommandError("CLUSTER_DEGRADED", `cannot restore: ${problem}`, { hint });
     }
-    const buckets = planBuckets(job, manifest.buckets, await client.buckets(), status.n);
+    const existing = await client.buckets();
+    const buckets = planBuckets(job, manifest.buckets, existing, status.n);
+    await checkSiblingsFit(job, reader, manifest.buckets, existing);
     if (!(await confirmOverwrite(job, client))) return undefined;
     const counts = await runAuditedJob(client, {
       name: "backup-restore",
@@ -86,6 +88,39 @@ function planBuckets(
     }
   }
   return missing;
+}
+
+/**
+ * Refuses siblings for a bucket that has become consistent since the backup. It reads the file again
+ * only if the cluster has such a bucket. The manifest omits the buckets that were never created.
+ */
+async function checkSiblingsFit(
+  job: BackupJob,
+  reader: BackupReader,
+  saved: readonly BucketRecord[],
+  existing: readonly BucketRecord[],
+): Promise<void> {
+  const converted = new Map<string, BucketRecord>();
+  for (const bucket of existing) {
+    if (bucket.consistent && job.selectedBuckets?.has(bucket.name) !== false)
+      converted.set(bucket.name, bucket);
+  }
+  for (const { name, consistent } of saved) if (consistent) converted.delete(name);
+  if (converted.size === 0) return;
+  let checked = 0;
+  for await (const entries of reader.entryBatches()) {
+    for (const entry of entries) {
+      const bucket = converted.get(entry.bucket ?? "");
+      if (bucket === undefined || consistentValues(entry, bucket).length < 2) continue;
+      const subject = describeKey(entry.key, bucket.name);
+      const message = `${subject} has siblings in the backup, but the bucket is now consistent`;
+      const remedy = 'run "kvctl bucket drop NAME" first, or select other buckets with --bucket';
+      const hint = `${remedy}; nothing was changed`;
+      throw new CommandError("BUCKET_EXISTS", message, { exit: exitCodes.conflict, hint });
+    }
+    checked += entries.length;
+    job.reportProgress("verified", checked, "keys");
+  }
 }
 
 function formatSettings({ r, w, ttlMs, consistent, home }: BucketRecord): string {

@@ -70,6 +70,7 @@ async function exportEntries(invocation: Invocation): Promise<void> {
       await output.write(directory.buckets.map(bucketSettingsLine).join(""));
     const entries = scanNodeEntries(invocation, directory);
     await printLines(output, entries, (entry) => formatter.formatLine(toExportEntry(entry)));
+    if (!options["allBuckets"]) formatter.warnOfOmittedConsistency(directory.buckets);
   };
   await readDirectory(invocation, exportEngine, exportNode);
   formatter.warnOfOmittedFields();
@@ -118,7 +119,9 @@ async function exportCluster(invocation: Invocation): Promise<void> {
       .finally(() => progress.finish());
     if (output.isClosed) return;
     formatter.warnOfOmittedFields();
-    if (!allBuckets) await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
+    if (allBuckets) return;
+    if (settings !== undefined) formatter.warnOfOmittedConsistency([settings]);
+    await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
   };
   // Nodes on release 0.1.0 cannot coordinate --all-buckets. Routing mode "any" contacts only the
   // nodes listed in -e, which lets the user choose an upgraded coordinator.

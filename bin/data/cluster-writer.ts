@@ -191,12 +191,35 @@ export class ClusterWriter {
   /** Passes no context, which would make the write conditional. */
   async #writeConsistent(bucket: Bucket, entry: EntryLine, settings: BucketRecord): Promise<void> {
     const { isBlind, ttlMs, signal } = this.#options;
-    const siblings = liveSiblings(entry, settings, ttlMs, Date.now());
+    const siblings = consistentValues(entry, settings, ttlMs);
+    if (siblings.length > 1) {
+      const problem =
+        "it has siblings that differ, and a consistent bucket holds one value per key";
+      const remedy = "keep one value in the input, or use an ordinary bucket";
+      throw new ClusterError("INVALID_ARGUMENT", `${problem}; ${remedy}`);
+    }
     if (siblings.length > 0)
       return repeatIfUnknown(() => bucket.putSiblings(entry.key, siblings, { signal }));
     if (!isBlind) await repeatIfUnknown(() => bucket.delete(entry.key, { signal }));
     this.#counts.expired += 1;
   }
+}
+
+/**
+ * Returns the values that a read of the entry would show now. Equal siblings are one value, which
+ * expires with the last of them. A consistent bucket can store the result if it has one value at most.
+ */
+export function consistentValues(
+  entry: EntryLine,
+  bucket: BucketRecord,
+  ttlOptionMs?: number,
+): Sibling[] {
+  const siblings = liveSiblings(entry, bucket, ttlOptionMs, Date.now());
+  if (siblings.length < 2) return siblings;
+  const value = Buffer.from(siblings[0]!.value);
+  if (!siblings.every((sibling) => value.equals(Buffer.from(sibling.value)))) return siblings;
+  const expiryOf = ({ expiresAt = Number.POSITIVE_INFINITY }: Sibling): number => expiresAt;
+  return [siblings.reduce((a, b) => (expiryOf(a) > expiryOf(b) ? a : b))];
 }
 
 /** Returns the imported values that are still readable at time `now`, oldest first. */

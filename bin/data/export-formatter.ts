@@ -1,7 +1,7 @@
 /** Formats exported entries as NDJSON or TSV, and warns about fields that TSV omits. */
 
 import type { BucketRecord, ExportedSibling } from "../../src/index.ts";
-import { type Encoding, escapeBytes, parseEncoding } from "../cli/bytes.ts";
+import { type Encoding, escapeBytes, parseEncoding, quote } from "../cli/bytes.ts";
 import type { Invocation, Options } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { type Output, warn } from "../cli/output.ts";
@@ -52,6 +52,18 @@ export class ExportFormatter {
     if (only.expiresAt !== undefined || hasBucketTtl) this.#omittedExpiryCount += 1;
     if (bucket !== "") this.#omittedBucketNameCount += 1;
     return formatEntry(key, only.value, this.#lineOptions);
+  }
+
+  /** Without a settings line, `import` would create each of these buckets as an ordinary one. */
+  warnOfOmittedConsistency(exported: readonly BucketRecord[]): void {
+    for (const { name, consistent, home } of exported) {
+      if (!consistent) continue;
+      const problem = `bucket ${quote(name)} is consistent, with home ${quote(home ?? "")}, but only --all-buckets exports that setting`;
+      const remedy =
+        'before you import into a new bucket, run "kvctl bucket create NAME --consistent"';
+      const message = `${problem}; ${remedy}`;
+      warn(this.#output, { code: "CONSISTENCY_OMITTED", message, buckets: [name] });
+    }
   }
 
   warnOfOmittedFields(): void {

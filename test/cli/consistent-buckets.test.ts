@@ -88,6 +88,91 @@ test("an import creates the bucket, and repeats a write whose outcome is unknown
   await expectCopy(target, "west");
 });
 
+test("an import stores equal siblings as one value with their last expiry time", async () => {
+  const target = await startTarget("equal-siblings");
+  await target.client.createBucket("locks", { consistent: true });
+  const importLines = (...lines: object[]) => {
+    const file = join(scratch(), "lines.ndjson");
+    writeFileSync(file, lines.map((line) => `${JSON.stringify(line)}\n`).join(""));
+    return target.kvctl("import", file, "--bucket", "locks");
+  };
+  const imported = await importLines(
+    { key: "later", values: ["a", "a"], expiresAt: [expiresAt + 1, expiresAt] },
+    { key: "never", valuesBase64: ["Yg==", "Yg=="], expiresAt: [null, expiresAt] },
+    { key: "expired", values: ["c", "old", "c"], expiresAt: [expiresAt, 1, expiresAt] },
+  );
+  expect(imported).toMatchObject({ code: 0 });
+  expect(await target.locks.getMany(["later", "never", "expired"])).toMatchObject([
+    { values: ["a"], expiries: [expiresAt + 1] },
+    { values: ["b"], expiries: [Number.POSITIVE_INFINITY] },
+    { values: ["c"], expiries: [expiresAt] },
+  ]);
+  expect(await importLines({ key: "later", values: ["a", "b"] })).toMatchObject({
+    code: 2,
+    stderr: expect.stringMatching(/key "later".*siblings that differ/),
+  });
+});
+
+test.each(["created", "implicit"])(
+  "a restore of siblings into a now consistent bucket is refused before any write: %s bucket",
+  async (kind) => {
+    const target = await startTarget(`converted-${kind}`);
+    const { client, locks: bucket, kvctl } = target;
+    if (kind === "created") await client.createBucket("locks");
+    const keys = Array.from({ length: 300 }, (_, index) => `key ${index}`);
+    await bucket.setMany(keys.map((key) => [key, "saved"]));
+    await client.set("other", "saved");
+    const backUpWithSiblings = async (...values: string[]): Promise<string> => {
+      const { context } = await bucket.get("siblings");
+      const siblings = values.map((value) => ({ value }));
+      await bucket.putSiblings("siblings", siblings, { context });
+      const file = world.path(`${kind}-${values.join("")}.backup`);
+      expect(await kvctl("backup", "create", file)).toMatchObject({ code: 0 });
+      return file;
+    };
+    const [different, equal] = [
+      await backUpWithSiblings("a", "b"),
+      await backUpWithSiblings("a", "a"),
+    ];
+    await client.dropBucket("locks");
+    await client.createBucket("locks", { consistent: true });
+    await client.set("other", "newer");
+
+    expect(await kvctl("backup", "restore", different)).toMatchObject({
+      code: 4,
+      stderr: expect.stringMatching(/key "siblings" in bucket "locks".*now consistent/),
+    });
+    expect((await bucket.getMany(keys)).flatMap(({ values }) => values)).toEqual([]);
+    expect((await client.get("other")).value).toBe("newer");
+
+    expect(await kvctl("backup", "restore", different, "--bucket", "")).toMatchObject({ code: 0 });
+    expect((await client.get("other")).value).toBe("saved");
+    expect(await kvctl("backup", "restore", equal)).toMatchObject({ code: 0 });
+    expect(await bucket.get("siblings")).toMatchObject({ values: ["a"] });
+  },
+);
+
+test("an export warns if it omits that a bucket is consistent", async () => {
+  const target = await startTarget("exported", { dc: "east" });
+  await target.client.createBucket("locks", { consistent: true });
+  await target.client.createBucket("ordinary");
+  await target.locks.set("name", "bob");
+  const warningsOf = async (...args: string[]) => {
+    const { code, stderr } = await kvctlInProcess([...args, "--json"]);
+    expect(code).toBe(0);
+    return stderr.split("\n").filter((line) => line.includes("CONSISTENCY_OMITTED"));
+  };
+  const expected = [expect.stringMatching(/locks.*east.*bucket create NAME --consistent/)];
+  const online = ["-e", target.node.address, "export"];
+  expect(await warningsOf(...online, "--bucket", "locks")).toEqual(expected);
+  expect(await warningsOf(...online, "--bucket", "ordinary")).toEqual([]);
+  expect(await warningsOf(...online, "--all-buckets")).toEqual([]);
+  await target.node.close();
+  const offline = ["--db", world.path("exported"), "export"];
+  expect(await warningsOf(...offline)).toEqual(expected);
+  expect(await warningsOf(...offline, "--all-buckets")).toEqual([]);
+});
+
 test("a cluster restored from a checkpoint issues no version of the lost writes", async () => {
   const made = await source.kvctl("checkpoint", "monday", "--json");
   const [, checkpoint = ""] = /"path": ?"([^"]+)"/.exec(made.stdout) ?? [];
