@@ -11,7 +11,7 @@ import { setBounded } from "../core/base/bounded-map.ts";
 import type { Key } from "../core/base/key.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import type { Update } from "../core/updates/update.ts";
-import { isBallot } from "../core/versions/ballots.ts";
+import { isConsistentContext } from "../core/versions/ballots.ts";
 import { type CausalContext, includesContext } from "../core/versions/versions.ts";
 import { hasWatermark } from "../core/versions/watermark-context.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
@@ -110,6 +110,7 @@ export class ClusterSession implements ReadWriter {
 
   #includesSeenWrites(hexKey: string, found: Found): boolean {
     const received = decodeUnverifiedContext(found.context.bytes);
+    // Reads of a consistent key are linearizable, so a session neither checks nor tracks them.
     if (isConsistentContext(received)) return true;
     return this.#seenContexts(hexKey).every((seen) => includesContext(received, seen));
   }
@@ -137,11 +138,6 @@ export class ClusterSession implements ReadWriter {
       throw new ClusterError("CONTEXT_INVALID", message, { cause });
     }
   }
-}
-
-/** Reads of a consistent key are linearizable, so a session neither tracks nor checks them. */
-function isConsistentContext({ vector, dots }: CausalContext): boolean {
-  return vector.length === 0 && dots.length === 1 && isBallot(dots[0]!.actor);
 }
 
 function isQuorumFailure(error: unknown): boolean {

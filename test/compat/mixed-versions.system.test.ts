@@ -199,6 +199,13 @@ test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and 
   };
   await incrementEachKey([old, current]);
 
+  // The 0.3.0 node must accept the context that the current node gives a 0.2.0 client.
+  const oldest = await owned(libraries["0.2.0"].connect(current.address, options));
+  const { context } = await oldest.bucket("locks").get(keys[0]);
+  await newClient
+    .bucket("locks")
+    .put(keys[0], String(count), { context: Context.parse(`${context}`) });
+
   await old.close();
   const upgraded = await world.start("leaders-1", { ...settings, listen: old.address });
   await pollStatus().toMatchObject({ clusterProtocol: protocolVersionMax, missingLinks: [] });

@@ -41,7 +41,10 @@ export interface BatchOutcome {
 }
 
 /** A write with this context requires that the key is still absent. */
-const absentContext: CausalContext = { ...emptyContext, dots: [{ actor: noBallot, counter: 1 }] };
+const absentContext: CausalContext = {
+  ...emptyContext,
+  dots: [{ actor: noBallot, counter: 1 }],
+};
 
 /** True if the leader wrote the record in this term, so that no owner has a newer one. */
 export function isSettled(stored: Versions, ballot: Ballot): boolean {

@@ -23,6 +23,11 @@ export interface ContextPayload {
   readonly context: CausalContext;
   /** The preferred coordinator for the next put, or 0 for none. */
   readonly fastest: NodeId;
+  /**
+   * Selects layout version 2, which clients before 0.4.0 decode as an empty context, so that their
+   * sessions do not compare it. Needs cluster protocol 4.
+   */
+  readonly isOpaque?: boolean | undefined;
 }
 
 /** The cluster and key for which a signed context is valid. */
@@ -39,7 +44,8 @@ export interface MacKey {
 
 export type ContextVerification = ({ readonly kind: "context" } & ContextPayload) | Failed;
 
-const version = 1;
+const plainVersion = 1;
+const opaqueVersion = 2;
 const headerBytes = 10;
 const macBytes = 8;
 /** A signed context keeps the newest 8 operation IDs, plus any retried IDs among the newest 64. */
@@ -67,10 +73,10 @@ export function signContext(
 ): Uint8Array {
   const signed = encodeAndSign(trimOperations(payload), scope, macKeys[0]);
   if (signed.length <= contextBytesMax) return signed;
-  const { context, fastest } = payload;
+  const { context } = payload;
   const vector = context.vector.map(({ actor, counter }) => ({ actor, counter, time: 0 }));
   const minimal = { vector, dots: context.dots, operations: [] };
-  return encodeAndSign({ context: minimal, fastest }, scope, macKeys[0]);
+  return encodeAndSign({ ...payload, context: minimal }, scope, macKeys[0]);
 }
 
 /**
@@ -83,18 +89,18 @@ function trimOperations(payload: ContextPayload): ContextPayload {
   const kept = operations.filter(
     ({ retried }, rank) => rank < (retried ? retriedOperationsMax : operationsMax),
   );
-  return { context: { vector, dots, operations: kept }, fastest: payload.fastest };
+  return { ...payload, context: { vector, dots, operations: kept } };
 }
 
 function encodeAndSign(
-  { context, fastest }: ContextPayload,
+  { context, fastest, isOpaque }: ContextPayload,
   scope: ContextScope,
   newest: MacKey,
 ): Uint8Array {
   const { key } = scope;
   cacheClusterId(scope.clusterId);
   writer.at = 0;
-  writer.u8(version);
+  writer.u8(isOpaque ? opaqueVersion : plainVersion);
   writer.u8(newest.number & 0xff);
   writer.u32(clusterTag);
   writer.u32(key.low);
@@ -120,7 +126,7 @@ export function verifyContext(
     const message = `context is ${length} bytes, limit ${contextBytesMax}; ${readAgainAdvice}`;
     return failed("CONTEXT_TOO_LARGE", message);
   }
-  if (length < headerBytes + macBytes || signed[0] !== version) {
+  if (!hasKnownLayout(signed)) {
     return invalidContext(`context of ${length} bytes is truncated or has an unknown version`);
   }
   const reader = new WireReader(signed);
@@ -144,7 +150,9 @@ export function verifyContext(
     return invalidContext("the context's signature does not match");
   const payload = decodePayload(signed);
   if (payload === undefined) return invalidContext("the context is malformed");
-  return { kind: "context", context: payload.context, fastest: payload.fastest };
+  const { context, fastest } = payload;
+  if (signed[0] === opaqueVersion) return { kind: "context", context, fastest, isOpaque: true };
+  return { kind: "context", context, fastest };
 }
 
 /** Decodes a signed context without verifying it. Returns an empty context if it is malformed. */
@@ -152,8 +160,13 @@ export function decodeUnverifiedContext(signed: Uint8Array): CausalContext {
   return decodePayload(signed)?.context ?? emptyContext;
 }
 
+function hasKnownLayout(signed: Uint8Array): boolean {
+  if (signed.length < headerBytes + macBytes) return false;
+  return signed[0] === plainVersion || signed[0] === opaqueVersion;
+}
+
 function decodePayload(signed: Uint8Array): ContextPayload | undefined {
-  if (signed.length < headerBytes + macBytes || signed[0] !== version) return undefined;
+  if (!hasKnownLayout(signed)) return undefined;
   return tryDecode(signed, readPayload);
 }
 

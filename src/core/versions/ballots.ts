@@ -41,6 +41,11 @@ export function isBallot(actor: Actor): boolean {
   return actor.charCodeAt(0) === hexF && actor.charCodeAt(1) === hexF;
 }
 
+/** The causal context of a consistent key holds only its version. */
+export function isConsistentContext({ vector, dots }: Omit<StampedRecord, "siblings">): boolean {
+  return vector.length === 0 && dots.length === 1 && isBallot(dots[0]!.actor);
+}
+
 /** Returns the node's first ballot above `promised`. */
 export function ballotAbove(promised: Ballot, epoch: number, node: NodeId): Ballot {
   return ballotOf(Math.max(termOf(promised) + 1, epoch * termsPerEpoch), node);

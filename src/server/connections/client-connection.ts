@@ -65,6 +65,10 @@ export class ClientConnection {
     this.#outbox = new Outbox({ socket, flusher, frame });
   }
 
+  get protocolVersion(): number {
+    return this.#deps.socket.version;
+  }
+
   get inFlightCount(): number {
     return this.#inFlightRequests.size;
   }

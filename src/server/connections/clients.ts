@@ -212,6 +212,7 @@ class WebSocketRequest implements ClientRequest {
   readonly receivedAt: number;
   readonly writeAges: WriteAgeEstimator;
   readonly concealsNextKey = false;
+  readonly knowsConsistentBuckets: boolean;
   readonly #connection: ClientConnection;
   readonly #id: RequestId;
   /** Undefined for a joining node, which is not a client. */
@@ -230,6 +231,7 @@ class WebSocketRequest implements ClientRequest {
     this.command = withImpliedWatermark(command);
     this.context = signedContext;
     this.writeAges = writeAges;
+    this.knowsConsistentBuckets = connection.protocolVersion >= 3;
     this.#connection = connection;
     this.#id = request;
     this.#stats = caller.principal.role === "newcomer" ? undefined : stats[opOf(command)];

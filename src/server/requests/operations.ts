@@ -332,6 +332,7 @@ export class Operations {
       receivedAt: performance.now(),
       writeAges: undefined,
       concealsNextKey: true,
+      knowsConsistentBuckets: true,
       answer,
     });
   }

@@ -25,8 +25,10 @@ import {
 } from "../../core/commands.ts";
 import { contextFor } from "../../core/consistent/register.ts";
 import type { BatchedRequest } from "../../core/events.ts";
+import type { ContextPayload } from "../../core/protocol/signed-context.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import type { RingState } from "../../core/ring/ring-state.ts";
+import { clusterProtocolOf, type RingState } from "../../core/ring/ring-state.ts";
+import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { contextOf, emptyContext } from "../../core/versions/versions.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
 import { ClusterError } from "../../errors.ts";
@@ -63,6 +65,8 @@ export interface ClientRequest {
   readonly writeAges: WriteAgeEstimator | undefined;
   /** True if the caller does not see the `next` key of a scan, which may be outside its scope. */
   readonly concealsNextKey: boolean;
+  /** False for a client before protocol 3, which takes a consistent bucket for an ordinary one. */
+  readonly knowsConsistentBuckets: boolean;
   /** Receives the result, whose causal context is removed and passed signed, in `context`. */
   answer(result: Result, context: Uint8Array | undefined): void;
 }
@@ -249,6 +253,9 @@ export class RequestService {
     put.fastest = verified?.fastest ?? 0;
     // A set with a context is an ordinary put.
     if (verified !== undefined) put.readFirst = undefined;
+    // An empty context, as from a scan, covers no value. Without a condition it would replace any.
+    if (context?.length === 0 && consistentBucketsOf(this.node.ring()).has(put.key.bucket))
+      put.context = contextFor(undefined);
     return put;
   }
 
@@ -256,11 +263,21 @@ export class RequestService {
     const { command } = request;
     if (result.kind === "failed" && result.code === "NOT_READY" && isWrite(command))
       request.writeAges?.recordRefusal(command.operation, performance.now());
-    if (hasContext(result) && "key" in command)
-      request.answer(withoutContext(result), this.node.contextKeys.seal(result, command.key));
-    else if (result.kind === "page" && "wantsContexts" in command && command.wantsContexts)
+    if (hasContext(result) && "key" in command) {
+      const payload = request.knowsConsistentBuckets ? result : this.#payloadForOlderClient(result);
+      request.answer(withoutContext(result), this.node.contextKeys.seal(payload, command.key));
+    } else if (result.kind === "page" && "wantsContexts" in command && command.wantsContexts)
       request.answer(this.#withContexts(result, command.bucket), undefined);
-    else request.answer(result, undefined);
+    else request.answer(request.knowsConsistentBuckets ? result : withOlderCode(result), undefined);
+  }
+
+  /**
+   * An older client's session requires each context to include those that it has seen. The context
+   * of a consistent key holds only the newest version, so the session must not decode it.
+   */
+  #payloadForOlderClient({ context, fastest }: ContextPayload): ContextPayload {
+    const isOpaque = isConsistentContext(context) && clusterProtocolOf(this.node.ring()) >= 4;
+    return { context, fastest, isOpaque };
   }
 
   /** Gives each entry the context that a get with the same versions would return. */
@@ -292,6 +309,12 @@ function withoutContext(result: ResultWithContext): Result {
   }
   const { values, degraded, written, expiries } = result;
   return { kind, values, context, fastest, degraded, written, expiries, version, trace };
+}
+
+/** An older client reports PRECONDITION_FAILED as INTERNAL. After CONFLICT, it reads the key again. */
+function withOlderCode(result: Result): Result {
+  const isRefused = result.kind === "failed" && result.code === "PRECONDITION_FAILED";
+  return isRefused ? { ...result, code: "CONFLICT" } : result;
 }
 
 function startingError(): ClusterError {

@@ -127,6 +127,15 @@ test("only the two newest signing keys are accepted", () => {
   expect(codeOf(signed, {}, [macKey(10), macKey(9)])).toBe("CONTEXT_INVALID");
 });
 
+test("an opaque context has its own version, which the signature covers", () => {
+  const opaque = { ...payload, isOpaque: true };
+  const signed = signContext(opaque, scope, keys);
+  expect(signed[0]).toBe(2);
+  expect(verifyContext(signed, scope, keys)).toEqual({ kind: "context", ...opaque });
+  expect(decodeUnverifiedContext(signed)).toEqual(payload.context);
+  expect(codeOf(signed.with(0, 1))).toBe("CONTEXT_INVALID");
+});
+
 test("a signing key number can exceed 255", () => {
   const signed = signContext(payload, scope, [macKey(300)]);
   expect(codeOf(signed, {}, [macKey(301), macKey(300)])).toBe("context");

@@ -1,0 +1,97 @@
+/** Released clients on a consistent bucket. Those before 0.3.0 take it for an ordinary bucket. */
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { type Bucket, Context, connect } from "../../src/index.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
+import { Build } from "./build.mjs";
+import { buildReleased, releasedVersions, releases } from "./released.mjs";
+
+const fixture = new NodeFixture();
+afterAll(() => fixture.close());
+
+const options = { timeoutMs: 60_000 };
+const textOf = (values: Uint8Array[]) => values.map((value) => Buffer.from(value)).join();
+const read = async (bucket: Bucket, key: string) => textOf((await bucket.get(key)).values);
+
+describe.each(releasedVersions)("a client of %s", async (version) => {
+  const library = await new Build(buildReleased(version)).import();
+  const knowsConditions = releases[version].protocol >= 3;
+  const refusal = { code: knowsConditions ? "PRECONDITION_FAILED" : "CONFLICT", applied: "no" };
+  let address: string;
+  let current: Bucket;
+
+  beforeAll(async () => {
+    ({ address } = await fixture.start(version, { n: 1, partitions: 2 }));
+    const client = await connect(address, options);
+    await client.createBucket("locks", { consistent: true });
+    current = client.bucket("locks");
+    return () => client.close();
+  });
+
+  async function connectReleased(): Promise<Bucket> {
+    const client = await library.connect(address, options);
+    onTestFinished(() => client.close());
+    return client.bucket("locks");
+  }
+
+  test("reads its own and later writes in a session", async () => {
+    const bucket = await connectReleased();
+    const session = bucket.session();
+    expect(await read(session, "session")).toBe("");
+    await session.put("session", "first");
+    expect(await read(session, "session")).toBe("first");
+    await session.update("session", () => "second");
+    await current.set("session", "third");
+    expect(await read(bucket.session(session.token), "session")).toBe("third");
+    await session.delete("session");
+    expect(await read(session, "session")).toBe("");
+  });
+
+  test("gets a code that it knows for a stale context, and can pass a context on", async () => {
+    const bucket = await connectReleased();
+    const { context } = await bucket.put("stale", "first");
+    await current.put("stale", "second", { context: Context.parse(String(context)) });
+    await expect(bucket.put("stale", "third", { context })).rejects.toMatchObject(refusal);
+    await expect(bucket.delete("stale", { context })).rejects.toMatchObject(refusal);
+    expect(await read(bucket, "stale")).toBe("second");
+  });
+
+  test("writes with the empty context of a scan only if the key is absent", async () => {
+    const bucket = await connectReleased();
+    await current.set("scanned", "old");
+    const contexts: Context[] = [];
+    for await (const [, found] of bucket.scan({ prefix: "scanned" })) contexts.push(found.context);
+    expect(contexts.map(String)).toEqual([""]);
+    const [context] = contexts;
+    await current.set("scanned", "newer");
+    await expect(bucket.put("scanned", "stale", { context })).rejects.toMatchObject(refusal);
+    await expect(bucket.delete("scanned", { context })).rejects.toMatchObject(refusal);
+    expect(await read(bucket, "scanned")).toBe("newer");
+    await bucket.put("absent", "created", { context });
+    expect(await read(bucket, "absent")).toBe("created");
+  });
+
+  // Release 0.1.0 retries no refused write.
+  if (version === "0.1.0") return;
+
+  test("retries the updates and deletes that race on one key", async () => {
+    const buckets = [await connectReleased(), await connectReleased(), await connectReleased()];
+    const repeatOnEach = (operation: (bucket: Bucket) => Promise<unknown>) =>
+      Promise.all(
+        buckets.map(async (bucket) => {
+          for (let round = 0; round < 10; round++) await operation(bucket);
+        }),
+      );
+    await repeatOnEach((bucket) =>
+      bucket.update("race", (values) => String(Number(textOf(values)) + 1)),
+    );
+    expect(await read(current, "race")).toBe("30");
+    await repeatOnEach(async (bucket) => {
+      await bucket.set("race", "value");
+      await bucket.delete("race");
+    });
+    expect(await read(current, "race")).toBe("");
+    await current.set("race", "value");
+    expect(await buckets[0]!.clear({ prefix: "race" })).toBe(1);
+    expect(await read(current, "race")).toBe("");
+  });
+});
