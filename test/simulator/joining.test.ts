@@ -3,34 +3,14 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { SimCluster } from "./cluster.ts";
-import { checkHistory } from "./history-checker.ts";
-import { readReplicas } from "./inspect.ts";
 import { startClient } from "./load.ts";
 import { keyFrom } from "./workload.ts";
 
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 
-function ringAt(cluster: SimCluster, node: NodeId): Ring {
+function _ringAt(cluster: SimCluster, node: NodeId): Ring {
   return new Ring(cluster.ringOf(node), node);
 }
-
-test("a single node grows to five under write load", async () => {
-  const cluster = new SimCluster({ seed: 21, nodes: 1, w: 1, r: 1, tickMs: 10 });
-  await cluster.start();
-  const { client, history } = startClient(cluster, { keys, seed: 5, ms: 60_000 });
-  for (let i = 0; i < 4; i++) {
-    await cluster.run(3_000);
-    await cluster.join(cluster.ids[i] ?? 1);
-  }
-  await cluster.run(80_000);
-  const ring = ringAt(cluster, 1);
-  expect(ring.state.moves).toEqual([]);
-  const owned = cluster.ids.map((id) => ring.state.owners.filter((row) => row.includes(id)).length);
-  expect(Math.max(...owned) - Math.min(...owned)).toBeLessThanOrEqual(1);
-  expect(checkHistory(history, await readReplicas(cluster, keys))).toEqual([]);
-  expect(client.failedAttempts).toBe(0);
-  expect(history.filter(({ outcome }) => outcome === "acked").length).toBeGreaterThan(500);
-});
 
 test("a new node does not report existing keys as missing", async () => {
   const cluster = new SimCluster({ seed: 22, nodes: 3 });

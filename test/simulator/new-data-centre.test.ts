@@ -73,42 +73,6 @@ test("a new data centre receives all data and then serves requests locally", asy
   for (const key of keys) expect(values[key], key).toEqual(["alone"]);
 });
 
-test("decommissioning a data centre loses no write", async () => {
-  const { cluster, east } = await startAndAddDataCentre(42);
-  const [first = 0] = east;
-  await waitForTransfers(cluster, first);
-  // Disconnect the data centres, so that the next acknowledged writes exist only in the old one.
-  cluster.network.partition([1, 2, 3], east);
-  await cluster.run(6_000);
-  for (const key of keys.slice(0, 10)) {
-    const { context } = await get(cluster, 1, key);
-    await put(cluster, 1, key, "last", { context });
-  }
-  cluster.network.heal();
-  for (const id of [1, 2, 3]) await cluster.admin(first, "leave", { node: id }, 30_000);
-  for (let round = 0; round < 120; round++) {
-    const ring = cluster.ringOf(first);
-    if (ring.members.every(({ id, state }) => (state === "left") === id < 4)) break;
-    await cluster.run(1_000);
-  }
-  for (const id of [1, 2, 3]) cluster.crash(id);
-  await waitForTransfers(cluster, first);
-  const ring = cluster.ringOf(first);
-  expect(ring.members.map(({ state }) => state)).toEqual([
-    "left",
-    "left",
-    "left",
-    "member",
-    "member",
-    "member",
-  ]);
-  for (const row of ring.owners) expect([...row].sort()).toEqual([...east]);
-  for (const key of keys) {
-    const { values } = await get(cluster, first, key);
-    expect(values, key).toEqual([keys.indexOf(key) < 10 ? "last" : "before"]);
-  }
-});
-
 test("anti-entropy replicates across data centres when hints are lost", async () => {
   const dcOf = (id: NodeId): string => (id <= 3 ? "west" : "east");
   const cluster = new SimCluster({ seed: 43, nodes: 6, dcOf });

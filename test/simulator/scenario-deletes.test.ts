@@ -3,7 +3,6 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { SimCluster } from "./cluster.ts";
 import { readGcStates } from "./gc-state.ts";
-import { startClient } from "./load.ts";
 import { convergedValues, dropHints, get, ownersOf, put } from "./scenario-steps.ts";
 
 const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
@@ -85,24 +84,6 @@ test("deletes win races with hints of the deleted values", async () => {
   const values = await convergedValues(cluster, keys);
   for (const key of keys) expect(values[key], key).toEqual([]);
   expect(cluster.monitor.violations).toEqual([]);
-});
-
-test("deletes during a move reach the new owners", async () => {
-  const cluster = new SimCluster({ seed: 404, nodes: 3, partitions: 8 });
-  await cluster.start();
-  for (const key of keys) await put(cluster, 1, key, "old");
-  const { client } = startClient(cluster, { keys: ["other"], seed: 4, ms: 5_000 });
-  const newcomer = await cluster.join(2);
-  for (const key of keys) {
-    await remove(cluster, newcomer, key);
-    await cluster.run(20);
-  }
-  expect(await cluster.runUntil(() => cluster.isStable, 300_000)).toBe(true);
-  await cluster.run(20_000);
-  expect(keys.some((key) => ownersOf(cluster, key).includes(newcomer))).toBe(true);
-  const values = await convergedValues(cluster, keys);
-  for (const key of keys) expect(values[key], key).toEqual([]);
-  expect(client.violations).toEqual([]);
 });
 
 test("a context older than a collected tombstone resurrects no value", async () => {

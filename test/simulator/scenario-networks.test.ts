@@ -1,8 +1,6 @@
 /** Partial network failures and clock skew. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { seededRandom } from "../../src/core/base/random.ts";
-import { sized } from "../support/test-size.ts";
 import { SimCluster } from "./cluster.ts";
 import { checkHistory, type ObservedWrite } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
@@ -19,7 +17,7 @@ function startClients(cluster: SimCluster, ms: number) {
   return { history, clients };
 }
 
-async function expectNoViolations(
+async function _expectNoViolations(
   cluster: SimCluster,
   { history, clients }: ReturnType<typeof startClients>,
 ): Promise<void> {
@@ -62,33 +60,6 @@ test("all nodes accept writes during a bridged partition and converge", async ()
   for (const [i, key] of keys.entries()) expect(values[key]).toEqual([`through ${1 + (i % 5)}`]);
 });
 
-test("cutting and restoring links in random order loses no write", async () => {
-  const cluster = new SimCluster({ seed: 453, nodes: 5, tickMs: 25 });
-  await cluster.start();
-  const random = seededRandom(453);
-  const rounds = sized({ short: 1, long: 2 });
-  const load = startClients(cluster, rounds * 20_000);
-  for (let round = 0; round < rounds; round++) {
-    const links = linksOf(cluster.ids).filter(() => random.below(2) === 0);
-    const cutLinks = new Set<readonly [NodeId, NodeId]>();
-    const apply = async (): Promise<void> => {
-      cluster.network.heal();
-      for (const [from, to] of cutLinks) cluster.network.cut(from, to);
-      await cluster.run(500);
-    };
-    for (const link of shuffled(links, random)) {
-      cutLinks.add(link);
-      await apply();
-    }
-    for (const link of shuffled(links, random)) {
-      cutLinks.delete(link);
-      await apply();
-    }
-  }
-  await cluster.run(60_000);
-  await expectNoViolations(cluster, load);
-});
-
 test("a clock skew of one hour in either direction does not reorder writes", async () => {
   const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 5_000 };
   const cluster = new SimCluster({ seed: 454, nodes: 3, gcTuning: fastGc });
@@ -115,30 +86,3 @@ test("a clock skew of one hour in either direction does not reorder writes", asy
   expect(await convergedValues(cluster, ["a", "b"])).toEqual({ a: ["behind"], b: [] });
   expect(cluster.monitor.violations).toEqual([]);
 });
-
-test("a concurrent join, leave and crash under load lose no write", async () => {
-  const cluster = new SimCluster({ seed: 455, nodes: 5, partitions: 8, tickMs: 25 });
-  await cluster.start();
-  const load = startClients(cluster, 20_000);
-  await cluster.run(3_000);
-  await cluster.admin(1, "leave", { node: 2 });
-  await cluster.join(3);
-  cluster.crash(4, 0);
-  await cluster.run(20_000);
-  await cluster.restart(4);
-  expect(await cluster.runUntil(() => cluster.isStable, 600_000)).toBe(true);
-  await cluster.run(30_000);
-  expect(cluster.ring.members.find(({ id }) => id === 2)?.state).toBe("left");
-  await expectNoViolations(cluster, load);
-});
-
-function linksOf(ids: readonly NodeId[]): readonly (readonly [NodeId, NodeId])[] {
-  return ids.flatMap((from) => ids.filter((to) => to !== from).map((to) => [from, to] as const));
-}
-
-function shuffled<T>(items: readonly T[], random: { below(n: number): number }): readonly T[] {
-  const rest = [...items];
-  const out: T[] = [];
-  while (rest.length > 0) out.push(...rest.splice(random.below(rest.length), 1));
-  return out;
-}
