@@ -1,6 +1,6 @@
 /**
- * `npm run sim -- --seed S [--seeds 10] [--nodes 5] [--seconds 60] [--until-event N]` compiles and
- * runs the cluster simulator. `--v8=FLAG` passes a flag to V8. `--same` checks determinism: the
+ * `npm run sim -- --seed S [--seeds 10] [--jobs 2] [--until-event N]` compiles and runs the cluster
+ * simulator; test/simulator/main.ts lists its flags. `--v8=FLAG` passes a flag to V8. `--same` checks determinism: the
  * trace must be identical across V8 optimisation settings and available Node versions.
  */
 import { execFile } from "node:child_process";

@@ -58,7 +58,7 @@ export interface Situation {
 export const gcTunings = {
   default: {},
   /** Collects some tombstones during a run, but only after the last retry of their write. */
-  frequent: { intervalMs: 2_000, retryMs: 500, restMs: 10_000, looseAgainMs: 300 },
+  frequent: { intervalMs: 2_000, retryMs: 500, restMs: 6_000, looseAgainMs: 300 },
   /** Collects tombstones while requests are in flight, which only consistent keys tolerate. */
   eager: {
     intervalMs: 500,

@@ -24,10 +24,10 @@ export interface Failure extends Attempt {
 /**
  * Without a fault, no call fails, also during a membership change or with a wrong clock. With a
  * majority of owners up, calls succeed once the fault is detected. A full disk fails only writes,
- * with DISK_FULL.
+ * with an error that names DISK_FULL.
  */
 export function isExcused(failure: Failure, conditions: Conditions): boolean {
-  const { start, end, access, via, timeoutMs, code } = failure;
+  const { start, end, access, via, timeoutMs, code, message } = failure;
   const from = start - settleMs;
   const unavailable = conditions.during(["unavailable"], from, end);
   if (via?.every((id) => unavailable.some(({ node }) => node === id))) return true;
@@ -39,5 +39,5 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   if (has("disturbed") || has("delayed") || has("paused")) return true;
   if (has("down") && conditions.during(["no-majority", "rebuilding"], from, end).length > 0)
     return true;
-  return has("full") && access === "write" && code === "DISK_FULL";
+  return has("full") && access === "write" && `${code} ${message}`.includes("DISK_FULL");
 }

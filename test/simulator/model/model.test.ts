@@ -1,0 +1,81 @@
+/** The model accepts the histories that the guarantees allow, and reports the others. */
+import { describe, expect, test } from "vitest";
+import { SimCluster } from "../cluster.ts";
+import { type Condition, Conditions } from "./conditions.ts";
+import { type BucketKind, type KeyCall, ModelBucket, ModelKey } from "./history.ts";
+import { checkKey } from "./key-rules.ts";
+import { isExcused } from "./progress.ts";
+
+type Step = Partial<KeyCall> & Pick<KeyCall, "kind">;
+
+/** Conditions in which `held` lasted for the whole history. */
+function conditionsWith(...held: Condition[]): Conditions {
+  const conditions = new Conditions(new SimCluster({ seed: 1, nodes: 1 }), () => false);
+  for (const condition of held) conditions.add(condition, -60_000);
+  return conditions;
+}
+
+/** Each step takes 10 ms, and starts 10 s after the one before. */
+function check(kind: BucketKind, steps: Step[], held: Condition[] = [], firstAmount = 1): string {
+  const key = new ModelKey("k", "decimal", firstAmount);
+  for (const [i, step] of steps.entries()) {
+    const times = { start: i * 10_000, end: i * 10_000 + 10, timeoutMs: 5_000 };
+    key.calls.push({ operation: step.kind, outcome: "ok", ...times, ...step });
+  }
+  const context = { conditions: conditionsWith(...held), keepsWrites: true, keepsTombstones: true };
+  return checkKey(new ModelBucket("b", kind), key, context).join();
+}
+
+const set = (amount: number, rest = {}): Step => ({ kind: "set", amount, ...rest });
+const increment = (amount: number, rest = {}): Step => ({ kind: "increment", amount, ...rest });
+const list = (...values: number[]): Step => ({ kind: "list", values });
+const final = (...values: number[]): Step => ({ ...list(...values), isFinal: true });
+
+describe.each(["siblings", "consistent"] as const)("in a %s bucket", (kind) => {
+  const first = increment(4, { values: [5] });
+  test.each([
+    ["", [set(1), first, list(5)]],
+    ["", [set(1), set(4, { outcome: "unknown" }), list(1), list(4)]],
+    ["is missing", [set(1), first, list(1)]],
+    ["applied 2 times", [set(1), first, list(9)]],
+    ["failed or had not begun", [set(1, { outcome: "failed" }), list(1)]],
+    ["overwritten write is visible", [set(1), set(4), list(5)]],
+    ["overwritten write is visible", [set(1), { kind: "delete" }, list(1)]],
+    ["expired value is visible", [set(1, { ttlMs: 100 }), list(1)]],
+    ["listing lacks a key", [set(1), { kind: "list", isListed: false }]],
+    ["listing has an absent key", [set(1), { kind: "clear" }, { kind: "list", isListed: true }]],
+  ] as [string, Step[]][])("history %# gives %j", (problem, steps) => {
+    if (problem === "") expect(check(kind, steps)).toBe("");
+    else expect(check(kind, steps)).toContain(problem);
+  });
+
+  test("a value of the dropped bucket must not return", () => {
+    expect(check(kind, [final(1)], [], 4)).toContain("dropped bucket");
+  });
+});
+
+test("under faults only an ordinary read may be stale, and only until the replicas converge", () => {
+  expect(check("siblings", [set(1), list()], ["disturbed"])).toBe("");
+  expect(check("siblings", [set(1), final()], ["disturbed"])).toContain("is missing");
+  expect(check("consistent", [set(1), list()], ["disturbed"])).toContain("is missing");
+});
+
+test("two increments of a consistent key must not miss each other", () => {
+  const both = [1, 4].map((by) => increment(by, { start: 0, end: 10, values: [by] }));
+  expect(check("siblings", both)).toBe("");
+  expect(check("consistent", both)).toContain("not linearizable");
+});
+
+test.each([
+  [[], "write", "WRITE_TIMEOUT", false],
+  [["moving", "wrong-clock"], "write", "WRITE_TIMEOUT", false],
+  [["down"], "write", "WRITE_TIMEOUT", false],
+  [["down", "no-majority"], "read", "READ_TIMEOUT", true],
+  [["disturbed"], "read", "READ_TIMEOUT", true],
+  [["full"], "write", "DISK_FULL", true],
+  [["full"], "write", "WRITE_TIMEOUT", false],
+  [["full"], "delete", "DISK_FULL", false],
+] as const)("under %j, a %s that fails with %s is excused: %s", (held, access, code, expected) => {
+  const call = { operation: "call", timeoutMs: 5_000, via: undefined, start: 0, end: 10 };
+  expect(isExcused({ ...call, access, code, message: "" }, conditionsWith(...held))).toBe(expected);
+});
