@@ -6,9 +6,18 @@ import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import ts from "typescript";
 import { describe, expect, test } from "vitest";
-import { identifiersIn, readSources, root, type Source, trackedFiles } from "./support/sources.ts";
+import {
+  identifiersIn,
+  readSources,
+  repositoryFiles,
+  root,
+  type Source,
+} from "./support/sources.ts";
 
 const sources = readSources();
+const texts = repositoryFiles()
+  .filter((path) => path !== "package-lock.json" && !path.endsWith(".png"))
+  .map((path) => ({ path, text: readFileSync(join(root, path), "utf8") }));
 const engine = sources.filter(({ path }) => path.startsWith("native-free-engine/"));
 const shipped = sources.filter(({ path }) => /^(bin|src|native-free-engine)\//.test(path));
 
@@ -270,6 +279,32 @@ describe("names and comments", () => {
   });
 });
 
+describe("test files", () => {
+  const tests = sources.filter(({ path }) => path.endsWith(".test.ts"));
+  const pathsOf = (some: readonly Source[]) => some.map(({ path }) => path);
+
+  test("only system tests spawn programs", () => {
+    const spawners = /(kvctl-process|blocking-spawn|released)\.mjs$|serve-process\.ts$/;
+    const spawning = tests.filter(
+      ({ imports, packages }) =>
+        packages.includes("node:child_process") || imports.some((path) => spawners.test(path)),
+    );
+    // The simulator compares its trace with that of a second Node process.
+    const allowed = /\.system\.test\.ts$|^test\/simulator\/sim\./;
+    expect(pathsOf(spawning).filter((path) => !allowed.test(path))).toEqual([]);
+  });
+
+  test("a blocking spawn has the timeout of blocking-spawn.mjs", () => {
+    const unbounded = /^import \{[^}]*Sync\b[^}]*\} from "node:child_process"/m;
+    expect(pathsOf(tests.filter(({ text }) => unbounded.test(text)))).toEqual([]);
+  });
+
+  test("no test is retried or sets its own timeout", () => {
+    const option = /^ *(test|describe)\b.*", \{.*\b(retry|timeout): \d|^\}, [\d_]+\);$/m;
+    expect(pathsOf(tests.filter(({ text }) => option.test(text)))).toEqual([]);
+  });
+});
+
 describe("leftovers", () => {
   test("no focused tests or to-do markers remain", () => {
     const marks = new RegExp(
@@ -278,7 +313,7 @@ describe("leftovers", () => {
     expect(offendingLines(marks)).toEqual([]);
   });
 
-  test("no tracked file names a machine, its folders or its package registry", () => {
+  test("no file names a machine, its folders or its package registry", () => {
     const places = new RegExp(
       ["/wo" + "rk/", "/ro" + "ot/", "/ho" + "me/", "/Us" + "ers/"].join("|"),
     );
@@ -316,14 +351,15 @@ function offendingNames(banned: readonly string[], among: readonly Source[]): st
   );
 }
 
-/** Searches every file that Git tracks, and returns the lines that match `pattern`. */
+/** Searches every file of the repository, and returns the lines that match `pattern`. */
 function offendingLines(pattern: RegExp): string[] {
-  return (trackedFiles() ?? [])
-    .filter((path) => path !== "package-lock.json" && !path.endsWith(".png"))
-    .flatMap((path) => {
-      const lines = readFileSync(join(root, path), "utf8").split("\n");
-      return lines.flatMap((line, index) => (pattern.test(line) ? [`${path}:${index + 1}`] : []));
-    });
+  return texts
+    .filter(({ text }) => pattern.test(text))
+    .flatMap(({ path, text }) =>
+      text
+        .split("\n")
+        .flatMap((line, index) => (pattern.test(line) ? [`${path}:${index + 1}`] : [])),
+    );
 }
 
 function isInside(path: string, folder: string): boolean {

@@ -5,7 +5,8 @@
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { defineConfig, type Plugin } from "vitest/config";
-import { BaseSequencer, type TestSpecification } from "vitest/node";
+import { BaseSequencer, type ProjectConfig, type TestSpecification } from "vitest/node";
+import { tierTimeouts } from "./support/timeouts.mjs";
 
 /** Test files that spawn programs. Each runs in its own process. */
 const system = ["test/**/*.system.test.ts"];
@@ -58,56 +59,62 @@ const plainExports: Plugin = {
   },
 };
 
-/** Makes the engine class report its instances to the leak check, without a hook in the product. */
-const trackEngines: Plugin = {
-  name: "track-engines",
+/** The classes that the leak check tracks: their module, name and wrapper in leaks.ts. */
+const trackedClasses = [
+  ["/native-free-engine/engine.ts", "LsmEngine", "trackEngines"],
+  ["/src/client/client.ts", "ClusterClient", "trackClients"],
+] as const;
+
+/** Makes classes report their instances to the leak check, without a hook in the product. */
+const trackInstances: Plugin = {
+  name: "track-instances",
   transform(code, id) {
-    if (!id.endsWith("/native-free-engine/engine.ts")) return undefined;
+    const tracked = trackedClasses.find(([module]) => id.endsWith(module));
+    if (tracked === undefined) return undefined;
+    const [, name, wrapper] = tracked;
     const footer = `
-      import { trackEngines } from "../test/support/leaks.ts";
-      LsmEngine = trackEngines(LsmEngine);`;
+      import { ${wrapper} } from "/test/support/leaks.ts";
+      ${name} = ${wrapper}(${name});`;
     return { code: code + footer, map: null };
   },
 };
 
-/** Makes a project use the root's worker limit, which `--maxWorkers` can override. */
-const rootWorkerLimit = { maxWorkers: 0 };
+function project(name: string, tier: keyof typeof tierTimeouts, files: ProjectConfig) {
+  const { testMs, waitMs } = tierTimeouts[tier];
+  const test = {
+    name,
+    env: { TEST_TIER: tier, TEST_SHARES_WORKER: files.isolate === false ? "1" : "0" },
+    testTimeout: testMs,
+    hookTimeout: testMs,
+    expect: { poll: { timeout: waitMs } },
+    // Use the root's worker limit, which `--maxWorkers` can override.
+    maxWorkers: 0,
+    ...files,
+  };
+  return { extends: true as const, test };
+}
 
 export default defineConfig({
   root: fileURLToPath(new URL("..", import.meta.url)),
-  plugins: [trackEngines, plainExports],
+  plugins: [trackInstances, plainExports],
   test: {
     globalSetup: ["test/support/build-first.ts"],
     setupFiles: ["test/support/setup.ts"],
     pool: "forks",
     // Use up to two workers per core, because many tests mostly wait for child processes.
     maxWorkers: Math.min(4, availableParallelism() * 2),
-    // Timeouts only catch hangs. They allow for a machine that is five times slower than usual.
-    testTimeout: 300_000,
-    hookTimeout: 300_000,
     dangerouslyIgnoreUnhandledErrors: false,
     // Compiles each source file once for all projects and for later runs.
     experimental: { fsModuleCache: true },
     sequence: { sequencer: SlowFirst },
     projects: [
-      {
-        extends: true,
-        test: { name: "system", include: system, ...rootWorkerLimit },
-      },
-      {
-        extends: true,
-        test: { name: "isolated", include: isolated, ...rootWorkerLimit },
-      },
-      {
-        extends: true,
-        test: {
-          name: "shared",
-          include: ["test/**/*.test.ts"],
-          exclude: [...system, ...isolated],
-          isolate: false,
-          ...rootWorkerLimit,
-        },
-      },
+      project("system", "system", { include: system }),
+      project("isolated", "default", { include: isolated }),
+      project("shared", "default", {
+        include: ["test/**/*.test.ts"],
+        exclude: [...system, ...isolated],
+        isolate: false,
+      }),
     ],
   },
 });

@@ -8,5 +8,11 @@ import { join } from "node:path";
 
 const vitest = join("node_modules", "vitest", "vitest.mjs");
 const args = [vitest, "run", "--config", "test/vitest.config.ts", "test/simulator/sweep.test.ts"];
-const env = { ...process.env, SWEEP: "all", SEED: process.argv[2] ?? "1" };
+// The full sweep may take an hour, which is 120 test timeouts.
+const env = {
+  ...process.env,
+  SWEEP: "all",
+  SEED: process.argv[2] ?? "1",
+  TEST_TIMEOUT_FACTOR: "120",
+};
 process.exitCode = spawnSync(process.execPath, args, { env, stdio: "inherit" }).status ?? 1;

@@ -7,6 +7,7 @@ import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createVitest } from "vitest/node";
+import { scaled } from "../support/timeouts.mjs";
 import { applyPatch } from "./patches.mjs";
 
 // Run the tests at full size, as `npm run test:long` does.
@@ -25,11 +26,16 @@ const copiedPaths = [
 /** Time after which a test counts as hung. The tests normally take a few seconds. */
 const hangTimeoutMs = 20_000;
 
-const standaloneConfig = `/** Runs tests on the mutated sources without a build. */
-export default {
-  test: { include: ["test/**/*.test.ts"], pool: "forks", maxWorkers: 1, testTimeout: 60_000 },
+/** Runs tests on the mutated sources without a build. */
+const testConfig = {
+  include: ["test/**/*.test.ts"],
+  pool: "forks",
+  maxWorkers: 1,
+  testTimeout: scaled(60_000),
+  hookTimeout: scaled(60_000),
+  expect: { poll: { timeout: scaled(10_000) } },
 };
-`;
+const standaloneConfig = `export default ${JSON.stringify({ test: testConfig })};\n`;
 
 export class MutantRunner {
   #root;
@@ -104,10 +110,7 @@ export class MutantRunner {
       watch: false,
       cache: false,
       reporters: [{}],
-      include: ["test/**/*.test.ts"],
-      pool: "forks",
-      maxWorkers: 1,
-      testTimeout: 60_000,
+      ...testConfig,
       bail: 1,
     });
     return this.#vitest;

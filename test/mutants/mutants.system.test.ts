@@ -5,7 +5,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { root } from "../support/sources.ts";
+import { root } from "../support/root.ts";
 import { applyPatch, readPatches } from "./patches.mjs";
 
 const patches = readPatches();

@@ -3,10 +3,10 @@
  * (`Promise`), the test file and test that must fail (`Killer`, `Title`), and its group (`Set`).
  * The optional line `It hangs.` means that the test hangs instead of failing.
  */
-import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { spawnSync } from "../support/blocking-spawn.mjs";
 
 const folder = fileURLToPath(new URL(".", import.meta.url));
 

@@ -2,10 +2,10 @@
  * Vitest global setup: rebuilds dist if a source file is newer, so that any test file can run
  * alone. Skips type checking for speed.
  */
-import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { execFileSync } from "./blocking-spawn.mjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const built = join(root, "dist", "native-free-engine", "index.js");

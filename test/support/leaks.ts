@@ -1,6 +1,6 @@
 /**
- * Tracks the engines and child processes that a test file opens, so that setup.ts can fail the file
- * if one is left open. A node is tracked by its engine, which it closes when it shuts down.
+ * Tracks the engines, clients and child processes that a test file opens, so that setup.ts can fail
+ * the file if one is left open. A node is tracked by its engine, which it closes when it shuts down.
  *
  * Campaigns load this module without Vitest, so it must not import Vitest.
  */
@@ -9,9 +9,15 @@ import { subscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import type { EngineComponents } from "../../native-free-engine/components.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
+import { scaled } from "./timeouts.mjs";
+
+interface Closable {
+  close(): Promise<void>;
+}
 
 /** Each resource maps to an error that has the stack of the call that opened it. */
 const engines = new Map<object, Error>();
+const clients = new Map<Closable, Error>();
 const children = new Map<ChildProcess, Error>();
 
 subscribe("child_process", (message) => {
@@ -34,6 +40,21 @@ export function trackEngines(Engine: typeof LsmEngine): typeof LsmEngine {
   };
 }
 
+/** Returns a subclass that tracks its instances, as a substitute for `ClusterClient`. */
+export function trackClients(Client: new (...args: unknown[]) => Closable): typeof Client {
+  return class ClusterClient extends Client {
+    constructor(...args: unknown[]) {
+      super(...args);
+      clients.set(this, leakError("a client is still open"));
+    }
+
+    override close(): Promise<void> {
+      clients.delete(this);
+      return super.close();
+    }
+  };
+}
+
 /**
  * Declares that a test crashes `engine` and will not close it. The engine must use a test clock, so
  * that it leaves no timer running.
@@ -43,9 +64,13 @@ export function abandon<T extends object>(engine: T): T {
   return engine;
 }
 
-/** Throws one error for each place that leaked since the last check. Kills leaked processes. */
+/**
+ * Throws one error for each place that leaked since the last check. Closes leaked clients, which
+ * would keep reconnecting during later files, and kills leaked processes.
+ */
 export async function checkLeaks(): Promise<void> {
-  const leaks = [...engines.values()];
+  const leaks = [...engines.values(), ...clients.values()];
+  for (const client of clients.keys()) await client.close();
   for (const [child, error] of children) {
     if (await hasExited(child)) continue;
     leaks.push(error);
@@ -60,7 +85,7 @@ export async function checkLeaks(): Promise<void> {
 /** Allows time for a process that is already exiting, and more if the test has signalled it. */
 async function hasExited(child: ChildProcess): Promise<boolean> {
   if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return true;
-  const signal = AbortSignal.timeout(child.killed ? 30_000 : 1_000);
+  const signal = AbortSignal.timeout(scaled(child.killed ? 10_000 : 1_000));
   return once(child, "exit", { signal }).then(Boolean, () => false);
 }
 

@@ -4,12 +4,12 @@
  */
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { closeSync, mkdirSync, openSync, readdirSync, readlinkSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import * as engine from "../../dist/native-free-engine/index.js";
 import { EverwriteLevel } from "../../dist/native-free-engine/level.js";
 import * as everwrite from "../../dist/src/index.js";
+import { execFileSync } from "./blocking-spawn.mjs";
 
 const nodeConfig = { data: "n1", listen: "127.0.0.1:0", n: 1, partitions: 2, memtableBytes: 65536 };
 const value = "v".repeat(20_000);

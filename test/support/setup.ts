@@ -1,5 +1,5 @@
 /** Runs before each test file. */
-import { aroundAll, expect } from "vitest";
+import { aroundAll, expect, vi } from "vitest";
 // The equality tester is in a separate module, so that it is registered only once when test files
 // share a worker.
 import "./byte-equality.ts";
@@ -13,8 +13,15 @@ aroundAll(async (runFile) => {
 // Node 20 parses the certificates in NODE_EXTRA_CA_CERTS whenever a process starts, which is slow.
 // Clear the variable, except for tests that run npm.
 const testPath = expect.getState().testPath ?? "";
-const runsNpm = /\/(package|mixed-versions|lock)\.system\.test\.ts$/.test(testPath);
+const runsNpm = /\/package\.system\.test\.ts$/.test(testPath);
 if (!runsNpm) process.env["NODE_EXTRA_CA_CERTS"] = "";
 
 // Tests of file permissions need a known umask. An earlier file in a shared worker may change it.
 process.umask(0o022);
+
+// Fake timers would also capture the timers of whatever earlier files left in the worker.
+if (process.env["TEST_SHARES_WORKER"] === "1") {
+  vi.useFakeTimers = () => {
+    throw new Error("cannot fake time in a shared worker; rename the file to *.isolated.test.ts");
+  };
+}

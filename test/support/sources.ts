@@ -1,6 +1,5 @@
 /** Parses the repository's source files and their imports for architecture tests. */
-import { execFileSync } from "node:child_process";
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join, normalize } from "node:path/posix";
 import ts from "typescript";
 import { root } from "./root.ts";
@@ -27,13 +26,9 @@ export interface Source {
 const allFolders = ["bin", "bench", "examples", "src", "native-free-engine", "test"];
 
 export function readSources(folders: readonly string[] = allFolders): Source[] {
-  const paths = folders.flatMap((folder) => {
-    const directory = join(root, folder);
-    if (!existsSync(directory)) return [];
-    return readdirSync(directory, { recursive: true, encoding: "utf8" })
-      .filter((name) => /\.(tsx?|mjs)$/.test(name) && !name.includes("node_modules"))
-      .map((name) => `${folder}/${name.replaceAll("\\", "/")}`);
-  });
+  const paths = repositoryFiles().filter(
+    (path) => /\.(tsx?|mjs)$/.test(path) && folders.includes(path.split("/", 1).join()),
+  );
   return paths.sort().map(readSource);
 }
 
@@ -108,19 +103,17 @@ function describeIdentifier(node: ts.Identifier): string {
   return node.text;
 }
 
-/**
- * Returns all files that git tracks or does not ignore, relative to the repository root. Returns
- * undefined outside a git checkout.
- */
-export function trackedFiles(): string[] | undefined {
-  try {
-    const listed = execFileSync("git", ["ls-files", "-co", "--exclude-standard", "-z"], {
-      cwd: root,
-      encoding: "utf8",
-      stdio: ["ignore", "pipe", "ignore"],
-    });
-    return listed.split("\0").filter((path) => path !== "" && existsSync(join(root, path)));
-  } catch {
-    return undefined;
-  }
+/** The build output, caches and results that .gitignore names, and the .git file of a worktree. */
+const ignored = /(^|\/)node_modules\/|^bench\/results\/|\.(tgz|cpuprofile)$|^\.git$/;
+
+/** Returns the repository's files, relative to its root. Needs no git, so it works in an archive. */
+export function repositoryFiles(): string[] {
+  const nested = [...allFolders, "docs", ".ci"].flatMap((folder) =>
+    readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).map(
+      (name) => `${folder}/${name.replaceAll("\\", "/")}`,
+    ),
+  );
+  return [...readdirSync(root), ...nested].filter(
+    (path) => !ignored.test(path) && statSync(join(root, path)).isFile(),
+  );
 }

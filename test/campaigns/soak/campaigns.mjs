@@ -105,10 +105,10 @@ export const campaigns = [
     first: 1000,
     task: (seed) => ({
       command: [...unit, "test/engine/kill.system.test.ts"],
-      environment: { KILLS: "100", SEED: String(seed) },
+      environment: { KILLS: "100", SEED: String(seed), TEST_TIMEOUT_FACTOR: "5" },
       units: 100,
       next: seed + 1,
-      repeat: `KILLS=100 SEED=${seed} npm run unit -- test/engine/kill.system.test.ts`,
+      repeat: `KILLS=100 TEST_TIMEOUT_FACTOR=5 SEED=${seed} npm run unit -- test/engine/kill.system.test.ts`,
     }),
     count: (_output, code) => (code === 0 ? 100 : 0),
   },

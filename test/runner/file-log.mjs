@@ -1,0 +1,85 @@
+/**
+ * Logs the start and the result of each test file as it happens. Vitest's JSON report is written at
+ * the end, so a run that is killed would have none.
+ */
+import { appendFileSync, existsSync, readFileSync } from "node:fs";
+import { relative } from "node:path";
+
+/** A Vitest reporter that appends JSON lines to the file named in TEST_FILE_LOG. */
+// biome-ignore lint/style/noDefaultExport: Vitest loads a reporter from the default export.
+export default class FileLogReporter {
+  #path = process.env.TEST_FILE_LOG;
+
+  onTestRunStart(specifications) {
+    for (const specification of specifications) this.#append(specification, {});
+  }
+
+  onTestModuleQueued(module) {
+    this.#append(module, { startedAt: Date.now() });
+  }
+
+  onTestModuleEnd(module) {
+    const [passed, failed, skipped] = ["passed", "failed", "skipped"].map(
+      (state) => [...module.children.allTests(state)].length,
+    );
+    // A file also fails if it cannot load, a hook throws or it leaks.
+    const failedMin = module.state() === "failed" ? 1 : 0;
+    const counts = { passed, failed: Math.max(failed, failedMin), skipped };
+    this.#append(module, { endedAt: Date.now(), ...counts });
+  }
+
+  #append({ moduleId, project }, fields) {
+    const file = relative(project.config.root, moduleId);
+    appendFileSync(this.#path, `${JSON.stringify({ file, ...fields })}\n`);
+  }
+}
+
+/**
+ * Returns the test counts of a run and the lines that describe its files. A file that did not
+ * finish counts as one failed test.
+ */
+export function summarizeFileLog(path) {
+  const files = readFileLog(path);
+  const finished = files.filter(({ endedAt }) => endedAt !== undefined);
+  const unfinished = files.filter(({ endedAt }) => endedAt === undefined);
+  const running = unfinished.filter(({ startedAt }) => startedAt !== undefined);
+  const waiting = unfinished.filter(({ startedAt }) => startedAt === undefined);
+  const sum = (field) => finished.reduce((total, one) => total + one[field], 0);
+  const nameOf = ({ file }) => file;
+  const having = (field) => finished.filter((one) => one[field] > 0).map(nameOf);
+  return {
+    passed: sum("passed"),
+    failed: sum("failed") + unfinished.length,
+    skipped: sum("skipped"),
+    details: [
+      ...section("slowest files", slowestOf(finished)),
+      ...section("files with skipped tests", having("skipped")),
+      ...section("files that did not start", waiting.map(nameOf)),
+      ...section("failed files", having("failed")),
+      ...section("unfinished files", running.map(nameOf)),
+    ],
+  };
+}
+
+function readFileLog(path) {
+  const files = new Map();
+  // The last element is empty, or a line that the kill interrupted.
+  const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n").slice(0, -1) : [];
+  for (const entry of lines.map((line) => JSON.parse(line))) {
+    files.set(entry.file, { ...files.get(entry.file), ...entry });
+  }
+  return [...files.values()];
+}
+
+/** The time of a file includes its imports. */
+function slowestOf(finished) {
+  return finished
+    .map(({ file, endedAt, startedAt = endedAt }) => ({ file, ms: endedAt - startedAt }))
+    .sort((a, b) => b.ms - a.ms)
+    .slice(0, 20)
+    .map(({ file, ms }) => `${(ms / 1000).toFixed(1).padStart(6)} s  ${file}`);
+}
+
+function section(title, lines) {
+  return lines.length === 0 ? [] : [`${title}:`, ...lines.map((line) => `  ${line}`)];
+}
