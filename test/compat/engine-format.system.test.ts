@@ -9,7 +9,7 @@ import { connect, type Engine, openEngine, restoreNode } from "../../src/index.t
 import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { Build } from "./build.mjs";
-import { buildReleased, releasedVersions, releases } from "./released.mjs";
+import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
 
 const world = new NodeFixture();
 afterAll(() => world.close());
@@ -38,7 +38,7 @@ async function owned<T extends { close(): Promise<void> }>(opening: Promise<T>):
 const hasFormat2 = (version: string) => releases[version].protocol >= 3;
 
 describe.each(releasedVersions)("release %s", async (version) => {
-  const build = new Build(buildReleased(version));
+  const build = new Build(releasedCheckout(version));
   const library = await build.import();
   const engineLibrary = await build.import("./engine");
 
@@ -140,7 +140,7 @@ describe.each(releasedVersions)("release %s", async (version) => {
     const restart = { join: [old.address], memtableBytes: 65_536 };
     let node = await world.start(name, restart);
     const client = await owned(connect(node.address, { timeoutMs: 30_000, valueEncoding: "utf8" }));
-    const pollStatus = () => expect.poll(() => client.admin("status"), { timeout: 120_000 });
+    const pollStatus = () => expect.poll(() => client.admin("status"));
     await node.joined;
     await pollStatus().toMatchObject({ transfers: 0 });
     const entries = largeEntries(30);
@@ -159,7 +159,7 @@ describe.each(releasedVersions)("release %s", async (version) => {
     expect(blobFiles(data)).toEqual([]);
     const rolledBack = await startOld(data, { listen: node.address });
     await expect
-      .poll(() => client.get(entries[0]![0], { r: 2 }), { timeout: 120_000 })
+      .poll(() => client.get(entries[0]![0], { r: 2 }))
       .toMatchObject({ values: [entries[0]![1]] });
     await rolledBack.close();
 
@@ -167,9 +167,7 @@ describe.each(releasedVersions)("release %s", async (version) => {
     await old.close();
     const last = await world.start(oldName, { listen: old.address, partitions: 2 });
     await pollStatus().toMatchObject({ clusterProtocol: protocolVersionMax, missingLinks: [] });
-    await expect
-      .poll(() => write().then(() => blobFiles(data)), { timeout: 120_000 })
-      .not.toEqual([]);
+    await expect.poll(() => write().then(() => blobFiles(data))).not.toEqual([]);
     await client.admin("checkpoint", { name: "upgraded" });
     await Promise.all([node.close(), last.close()]);
     await expect(startOld(data, {})).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });

@@ -80,7 +80,7 @@ describe.each(releasedVersions)("data of release %s", (version) => {
       await start(2);
       const client = await connect(address);
       await expect
-        .poll(() => client.admin("status"), { timeout: 120_000 })
+        .poll(() => client.admin("status"))
         .toMatchObject({ hintsPending: 2, nodes: [{ live: true }, { live: true }, { hints: 2 }] });
       const { replicas } = (await client.admin("versions", {
         bucket: "",

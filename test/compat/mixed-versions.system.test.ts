@@ -7,12 +7,13 @@ import { Context, connect } from "../../src/index.ts";
 import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { RespClient } from "../server/redis/resp-client.mjs";
+import { timeouts } from "../support/timeouts.mjs";
 import { incrementWith } from "./increment.mjs";
 import { freePorts } from "./ports.mjs";
-import { buildReleased, releasedVersions, releases } from "./released.mjs";
+import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
 
 const importRelease = (version) =>
-  import(pathToFileURL(join(buildReleased(version), "dist/src/index.js")).href);
+  import(pathToFileURL(join(releasedCheckout(version), "dist/src/index.js")).href);
 const libraries = {};
 for (const version of releasedVersions) libraries[version] = await importRelease(version);
 const released = libraries["0.1.0"];
@@ -48,7 +49,7 @@ test("a cluster switches protocol when its last 0.1.0 node is upgraded", async (
         const direct = await second.client({ routing: "any" });
         expect(await direct.admin("status").finally(() => direct.close())).toMatchObject(expected);
       },
-      { timeout: 120_000, interval: 100 },
+      { timeout: timeouts.waitMs, interval: 100 },
     );
   await statusIs({
     clusterProtocol: 1,
@@ -59,7 +60,7 @@ test("a cluster switches protocol when its last 0.1.0 node is upgraded", async (
   const upgraded = await world.start("n1", { listen: old.address, partitions: 4 });
   await statusIs({ clusterProtocol: protocolVersionMax, transfers: 0 });
   expect((await client.get("session")).expiries[0]).toBeLessThan(Date.now() + 630_000);
-  await vi.waitFor(createConsistent, 30_000);
+  await vi.waitFor(createConsistent, timeouts.waitMs);
   const oldClient = await owned(released.connect(old.address));
   expect(Buffer.from((await oldClient.get("session")).value).toString()).toBe("2");
 
@@ -111,7 +112,10 @@ test("data of 0.1.0 moves to new addresses once no 0.1.0 node runs", async () =>
   await Promise.all([a, b].map((listen, i) => world.start(`m${i + 1}`, { listen, join: [a, b] })));
   const client = await owned(connect(b, { timeoutMs: 30_000 }));
   const expected = { protocol: protocolVersionMax, members: [{ address: a }, { address: b }] };
-  await vi.waitFor(async () => expect(await client.admin("ring")).toMatchObject(expected), 60_000);
+  await vi.waitFor(
+    async () => expect(await client.admin("ring")).toMatchObject(expected),
+    timeouts.waitMs,
+  );
   expect(Buffer.from((await client.get("key")).value).toString()).toBe("value");
 });
 
@@ -130,9 +134,7 @@ test.each(releasedVersions.slice(1))(
       transfers: 0,
       nodes: [{ version }, { version: releaseVersion }],
     };
-    await expect
-      .poll(() => oldClient.admin("status"), { timeout: 120_000 })
-      .toMatchObject(expected);
+    await expect.poll(() => oldClient.admin("status")).toMatchObject(expected);
 
     await oldClient.createBucket("counters", { resolver: "counter" });
     for (const [index, [writer, reader, writerContext]] of [
@@ -153,9 +155,7 @@ test.each(releasedVersions.slice(1))(
 
     await current.close();
     await startReleased(`${version}-2`, { listen: current.address }, library);
-    await expect
-      .poll(() => newClient.get("name", { r: 2 }), { timeout: 120_000 })
-      .toMatchObject({ values: ["next"] });
+    await expect.poll(() => newClient.get("name", { r: 2 })).toMatchObject({ values: ["next"] });
     expect(await newClient.bucket("counters").increment("hits")).toBe(3);
     const keys = [];
     for await (const key of newClient.keys({ keyEncoding: "utf8" })) keys.push(key);
@@ -172,7 +172,7 @@ test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and 
   const options = { timeoutMs: 30_000, routing: "any", valueEncoding: "utf8" };
   const oldClient = await owned(library.connect(current.address, options));
   const newClient = await owned(connect(old.address, options));
-  const pollStatus = () => expect.poll(() => oldClient.admin("status"), { timeout: 120_000 });
+  const pollStatus = () => expect.poll(() => oldClient.admin("status"));
   await pollStatus().toMatchObject({ clusterProtocol: 3, transfers: 0 });
   await newClient.createBucket("locks", { consistent: true });
 
@@ -233,7 +233,7 @@ test("a bucket name that starts with U+FEFF stays separate after an upgrade with
   const second = await startReleased("bom-2", { join: [first.address] }, library);
   const restart = { listen: second.address, join: [first.address] };
   const client = await owned(connect(first.address, { timeoutMs: 30_000, valueEncoding: "utf8" }));
-  const pollStatus = () => expect.poll(() => client.admin("status"), { timeout: 60_000 });
+  const pollStatus = () => expect.poll(() => client.admin("status"));
   const scanValues = async (bucket) => {
     const values = [];
     for await (const [, found] of client.bucket(bucket).scan()) values.push(...found.values);
@@ -248,9 +248,7 @@ test("a bucket name that starts with U+FEFF stays separate after an upgrade with
   const receiver = await startReleased("bom-2", restart, library);
   const direct = await owned(receiver.client({ routing: "any" }));
   const stats = () => direct.admin("stats");
-  await expect
-    .poll(stats, { timeout: 60_000 })
-    .toMatchObject({ sent: { "hints-reply": expect.any(Number) } });
+  await expect.poll(stats).toMatchObject({ sent: { "hints-reply": expect.any(Number) } });
 
   await Promise.all([first.close(), receiver.close()]);
   await Promise.all([world.start("bom-1", start), world.start("bom-2", restart)]);

@@ -4,14 +4,15 @@ import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { decodeUnverifiedContext } from "../../src/core/protocol/signed-context.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
-import { buildReleased, releasedVersions } from "./released.mjs";
+import { timeouts } from "../support/timeouts.mjs";
+import { releasedCheckout, releasedVersions } from "./released.mjs";
 
 const fixture = new NodeFixture();
 afterAll(() => fixture.close());
 
 test.each(releasedVersions)("a session of %s uses its keys after GC", async (version) => {
   const released = await import(
-    pathToFileURL(join(buildReleased(version), "dist/src/index.js")).href
+    pathToFileURL(join(releasedCheckout(version), "dist/src/index.js")).href
   );
   const tuning = { "cleanup.intervalMs": 50, "cleanup.restMs": 50, "cleanup.surveyMs": 50 };
   const node = await fixture.start(version, { n: 1, partitions: 2, tuning });
@@ -28,7 +29,7 @@ test.each(releasedVersions)("a session of %s uses its keys after GC", async (ver
       for (const { context } of await current.getMany(keys))
         expect(decodeUnverifiedContext(context.bytes).vector).toEqual([]);
     },
-    { timeout: 60_000 },
+    { timeout: timeouts.waitMs },
   );
   const valuesOf = async (key: string) =>
     (await session.get(key)).values.map((value: Uint8Array) => Buffer.from(value).toString());

@@ -1,8 +1,9 @@
 /** Builds releases from the Git history, so that tests can run them alongside the current code. */
-import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { execFileSync } from "../support/blocking-spawn.mjs";
+import { scaled } from "../support/timeouts.mjs";
 
 /** Each release's commit and newest protocol version, oldest release first. */
 export const releases = {
@@ -21,17 +22,12 @@ const repository = join(import.meta.dirname, "../..");
  * Concurrent callers build in separate directories, and the first finished build is kept.
  */
 export function buildReleased(version = releasedVersions[0]) {
-  if (!releasedVersions.includes(version)) {
-    throw new Error(`unknown release ${version}; choose from ${releasedVersions.join(", ")}`);
-  }
-  const { commit } = releases[version];
-  const name = `everwrite-released-${commit.slice(0, 12)}-${process.getuid?.() ?? "user"}`;
-  const checkout = join(tmpdir(), name);
+  const checkout = checkoutOf(version);
   if (isBuilt(checkout)) return checkout;
-  const archive = archiveRelease(commit);
+  const archive = archiveRelease(releases[version].commit);
   const staging = mkdtempSync(`${checkout}-`);
   try {
-    const options = { cwd: staging, stdio: "pipe" };
+    const options = { cwd: staging, stdio: "pipe", timeout: scaled(300_000) };
     execFileSync("tar", ["-xf", "-"], { ...options, input: archive });
     const flags = ["--include=dev", "--ignore-scripts", "--prefer-offline", "--no-audit"];
     execFileSync("npm", ["ci", ...flags], { ...options, shell: process.platform === "win32" });
@@ -41,6 +37,22 @@ export function buildReleased(version = releasedVersions[0]) {
     rmSync(staging, { recursive: true, force: true });
   }
   return checkout;
+}
+
+/** Returns the checkout of a release without building it, because a build would block a test. */
+export function releasedCheckout(version = releasedVersions[0]) {
+  const checkout = checkoutOf(version);
+  if (isBuilt(checkout)) return checkout;
+  throw new Error(`release ${version} is not built; run \`npm run build-releases\``);
+}
+
+function checkoutOf(version) {
+  if (!releasedVersions.includes(version)) {
+    throw new Error(`unknown release ${version}; choose from ${releasedVersions.join(", ")}`);
+  }
+  const { commit } = releases[version];
+  const name = `everwrite-released-${commit.slice(0, 12)}-${process.getuid?.() ?? "user"}`;
+  return join(tmpdir(), name);
 }
 
 function isBuilt(checkout) {

@@ -2,7 +2,7 @@
  * Tests that the directory lock admits only one writer across threads, processes, containers, Node
  * versions and releases.
  */
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import cluster from "node:cluster";
 import { once } from "node:events";
 import fs from "node:fs";
@@ -17,9 +17,11 @@ import type { LockRecord } from "../../../native-free-engine/env/lock-record.ts"
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { lockDirectory } from "../../../native-free-engine/env/node-lock.ts";
 import { copyFiles, findNonRegularFile } from "../../../src/server/storage/checkpoint-files.ts";
-import { buildReleased } from "../../compat/released.mjs";
+import { releasedCheckout } from "../../compat/released.mjs";
+import { spawnSync } from "../../support/blocking-spawn.mjs";
 // @ts-expect-error: a script without type declarations.
 import { cachedNode, lockTestVersions } from "../../support/nodes.mjs";
+import { timeouts } from "../../support/timeouts.mjs";
 import { errorWithCode } from "../disk-fixture.ts";
 
 const root = join(import.meta.dirname, "../../..");
@@ -268,7 +270,7 @@ describe.runIf(hasContainers)("between containers", () => {
     const gate = join(scratch, "gate");
     expect(await holder.open()).toBe("OK");
     const exited = holder.end(`${JSON.stringify(["exit", gate])}\n`);
-    await vi.waitUntil(() => fs.existsSync(gate), 10_000);
+    await vi.waitUntil(() => fs.existsSync(gate), timeouts.waitMs);
     expect(await contender.open()).toBe("LOCKED");
     fs.unlinkSync(gate);
     await exited;
@@ -317,7 +319,7 @@ describe.runIf(hasContainers)("between containers", () => {
     const gate = join(scratch, "gate");
     await child.send("pauseBeforeRename", gate);
     const opening = child.open();
-    await vi.waitUntil(() => fs.existsSync(gate), { timeout: 60_000 });
+    await vi.waitUntil(() => fs.existsSync(gate), { timeout: timeouts.waitMs });
     await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
     fs.unlinkSync(gate);
     expect(await opening).toBe("OK");
@@ -404,7 +406,7 @@ function start(options: { version?: string; isReleased?: boolean; container?: st
   const { version, isReleased, container } = options;
   const node = version === undefined ? process.execPath : cachedNode(version);
   if (!fs.existsSync(node)) throw new Error(`${node} is missing; run \`npm run install-nodes\``);
-  const args = [childScript, engineUrl(isReleased ? buildReleased() : root)];
+  const args = [childScript, engineUrl(isReleased ? releasedCheckout() : root)];
   const shell = ["sh", "-c", `hostname ${container} && exec "$@"`, "sh"];
   const child =
     container === undefined
