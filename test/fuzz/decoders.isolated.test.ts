@@ -9,7 +9,7 @@ import { startWatchdog } from "./watchdog.ts";
 const totalInputs = Number(process.env["FUZZ_INPUTS"] ?? sized({ short: 40_000, long: 2_000_000 }));
 
 describe("decoder accepts mutated input or rejects it with a documented error", () => {
-  test.each(decoders)("$name", { timeout: 300_000 }, async (decoder) => {
+  test.each(decoders)("$name", async (decoder) => {
     const inputs = inputCountOf(decoder, totalInputs);
     const watchdog = startWatchdog(
       `npm run campaign -- fuzz --decoder ${decoder.name} --seed ${seed}`,

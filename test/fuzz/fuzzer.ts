@@ -1,6 +1,6 @@
 /**
  * The fuzz loop. A decoder must accept each mutated input or reject it with a documented error. The
- * time limit is 250 ms, and the memory limit is 16 MiB plus four times the input size. An input
+ * CPU time limit is 500 ms, and the memory limit is 16 MiB plus four times the input size. An input
  * depends only on the seed and the input's index, so it can be replayed alone.
  */
 import { getHeapStatistics } from "node:v8";
@@ -44,13 +44,12 @@ export interface FuzzStats {
 }
 
 /**
- * Time limit for decoding one input. The slowest inputs take 10 ms on an idle machine, while a
- * decoder with quadratic run time takes seconds.
+ * Time limit for decoding one input. The slowest take under 100 ms before the JIT has compiled the
+ * decoder, while a decoder with quadratic run time takes seconds.
  */
-const inputMsMax = 250;
+const inputMsMax = 500;
 /** Memory growth allowed for any input, to cover fixed-size buffers and JIT compilation. */
 const memoryAllowanceBytes = 16 << 20;
-const measurementsMax = 8;
 
 export async function fuzz(decoder: FuzzTarget, options: FuzzOptions): Promise<FuzzStats> {
   const generate = await decoder.prepare();
@@ -77,6 +76,7 @@ async function runCases(
     watchdog?.touch(input);
     const fuzzCase = generate(randomOf(seed, input));
     const before = memoryBytes();
+    const cpuBefore = process.cpuUsage();
     const start = performance.now();
     try {
       if (await fuzzCase.check()) accepted += 1;
@@ -86,16 +86,15 @@ async function runCases(
         cause,
       });
     }
-    let ms = performance.now() - start;
-    let grown = memoryBytes() - before - 4 * fuzzCase.bytes;
+    // Wall time includes waiting for a CPU, and CPU time includes the threads of GC and the JIT.
+    const { user, system } = process.cpuUsage(cpuBefore);
+    const ms = Math.min(performance.now() - start, (user + system) / 1000);
+    const grown = memoryBytes() - before - 4 * fuzzCase.bytes;
     if (ms > inputMsMax || grown > memoryAllowanceBytes) {
-      ({ ms, grown } = await remeasure(fuzzCase, { ms, grown }));
       const cost = ms > inputMsMax ? `${ms.toFixed(0)} ms` : `${grown} bytes more than allowed`;
-      if (ms > inputMsMax || grown > memoryAllowanceBytes) {
-        throw new Error(
-          `${replayCommand(decoder, seed, input)}: took ${cost}: ${formatInput(fuzzCase)}`,
-        );
-      }
+      throw new Error(
+        `${replayCommand(decoder, seed, input)}: took ${cost}: ${formatInput(fuzzCase)}`,
+      );
     }
     slowestMs = Math.max(slowestMs, ms);
     grownBytesMax = Math.max(grownBytesMax, grown);
@@ -116,30 +115,6 @@ async function rerunWithStack(fuzzCase: FuzzCase, first: unknown): Promise<unkno
 
 function replayCommand({ name }: FuzzTarget, seed: number, input: number): string {
   return `npm run campaign -- fuzz --decoder ${name} --seed ${seed} --input ${input}`;
-}
-
-/**
- * Reruns a case and returns the lowest CPU time and memory growth measured. Taking the minimum
- * filters out noise from a busy machine or JIT compilation.
- */
-async function remeasure(
-  fuzzCase: FuzzCase,
-  first: { readonly ms: number; readonly grown: number },
-): Promise<{ ms: number; grown: number }> {
-  let { ms, grown } = first;
-  for (
-    let tries = 1;
-    tries < measurementsMax && (ms > inputMsMax || grown > memoryAllowanceBytes);
-    tries++
-  ) {
-    const before = memoryBytes();
-    const start = process.cpuUsage();
-    await fuzzCase.check();
-    const { user, system } = process.cpuUsage(start);
-    ms = Math.min(ms, (user + system) / 1000);
-    grown = Math.min(grown, memoryBytes() - before - 4 * fuzzCase.bytes);
-  }
-  return { ms, grown };
 }
 
 function memoryBytes(): number {

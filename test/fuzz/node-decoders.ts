@@ -50,7 +50,9 @@ const settings = {
 };
 
 /** Mutates either the configuration file or one environment variable. */
-function settingsCases(): CaseGenerator {
+async function settingsCases(): Promise<CaseGenerator> {
+  // The first check loads the schema library.
+  await checkConfig({ data: "n1" });
   const text = JSON.stringify(settings);
   const fields = Object.keys(settings);
   return (random) => {

@@ -14,7 +14,7 @@ export interface ClientWorkersDeps {
 }
 
 /** Timeout of a call, including retries. */
-export const callTimeoutMs = 3_000;
+const callTimeoutMs = 3_000;
 const pauseMs = { low: 5, high: 40 };
 
 export class ClientWorkers {
@@ -32,7 +32,7 @@ export class ClientWorkers {
   }: ClientWorkersDeps): Promise<ClientWorkers> {
     const workers = new ClientWorkers(history);
     for (const [i, routing] of (["aware", "any"] as const).entries()) {
-      const client = await cluster.connect({ routing, timeoutMs: callTimeoutMs });
+      const client = await cluster.connect(routing);
       teardown.add("closing a client", () => {
         workers.#isStopped = true;
         client.close().catch(() => undefined);

@@ -155,18 +155,13 @@ export class NemesisCluster {
   }
 
   /**
-   * Connects a client to the cluster. Makes up to 10 attempts, because the first TLS handshakes can
-   * time out on a busy machine.
+   * Connects a client to the cluster. The long timeout is for the first TLS handshakes; each call
+   * must pass its own.
    */
-  async connect(options: { readonly routing: "aware" | "any"; readonly timeoutMs: number }) {
+  connect(routing: "aware" | "any") {
     const tls = this.#certificates?.client;
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await this.#options.api.connect(this.addresses, { ...options, ...(tls && { tls }) });
-      } catch (error) {
-        if (attempt === 10) throw error;
-      }
-    }
+    const options = { routing, timeoutMs: 60_000, ...(tls && { tls }) };
+    return this.#options.api.connect(this.addresses, options);
   }
 
   /**

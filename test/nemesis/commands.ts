@@ -1,5 +1,5 @@
 /** Runs system commands synchronously. */
-import { execFileSync } from "node:child_process";
+import { execFileSync } from "../support/blocking-spawn.mjs";
 
 export function runSystemCommand(program: string, ...args: readonly string[]): string {
   return execFileSync(program, args, { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });

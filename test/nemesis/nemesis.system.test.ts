@@ -28,7 +28,7 @@ test("five nodes under faults lose no acknowledged write and converge", async ()
   // The thresholds are low so that the test passes on a busy machine.
   expect(outcome.writes.acked).toBeGreaterThan(sized({ short: 5, long: 20 }));
   expect(Object.keys(outcome.strikes).length).toBeGreaterThan(sized({ short: 1, long: 3 }));
-}, 300_000);
+});
 
 /**
  * Copies the built package to a temporary directory. Nodes restart throughout the run, so they need

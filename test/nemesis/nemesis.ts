@@ -12,7 +12,7 @@ import { waitFor } from "../support/wait-for.mjs";
 import { allFaults } from "./all-faults.ts";
 import { type Capability, type ProbeResult, probeCapabilities } from "./capabilities.ts";
 import { checkFinalState } from "./checker.ts";
-import { ClientWorkers, callTimeoutMs, wait } from "./client-workers.ts";
+import { ClientWorkers, wait } from "./client-workers.ts";
 import { isConverged, NemesisCluster, type PackageApi, replicaCount } from "./cluster.ts";
 import type { FaultContext, NemesisFault } from "./fault.ts";
 import { collectFinalState, healAndConverge } from "./final-phase.ts";
@@ -193,7 +193,7 @@ class NemesisRun {
       const areReady = (): boolean => nodes.every(({ isReady }) => isReady);
       await waitFor("nodes to become ready", areReady, { timeoutMs: startMsMax });
     }
-    const client = await cluster.connect({ routing: "any", timeoutMs: callTimeoutMs });
+    const client = await cluster.connect("any");
     teardown.add("closing a client", () => void client.close().catch(() => undefined));
     await cluster.waitForStatus(client, {
       timeoutMs: startMsMax,

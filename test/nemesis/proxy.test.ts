@@ -3,7 +3,7 @@
  * deterministic.
  */
 import { connect, createServer, type Socket } from "node:net";
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, expect, test } from "vitest";
 import { seededRandom } from "../../src/core/base/random.ts";
 import { LinkTable, perfectQuality } from "./links.ts";
 import { NodeProxy } from "./proxy.ts";
@@ -65,23 +65,23 @@ test("cut link buffers data and delivers it in order after healing", async () =>
   const { links, heard: received, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
-  await vi.waitFor(() => expect(seen.text).toBe("A"));
+  await expect.poll(() => seen.text).toBe("A");
   links.cut([toServer]);
   for (const text of "bcd") socket.write(text);
   await waitForDelivery();
   expect(received.join("")).toBe("a");
   links.heal([toServer], { reset: false });
-  await vi.waitFor(() => expect(seen.text).toBe("ABCD"));
+  await expect.poll(() => seen.text).toBe("ABCD");
 });
 
 test("one-way cut does not block the opposite direction", async () => {
   const { links, heard: received, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
-  await vi.waitFor(() => expect(seen.text).toBe("A"));
+  await expect.poll(() => seen.text).toBe("A");
   links.cut([toClient]);
   socket.write("b");
-  await vi.waitFor(() => expect(received.join("")).toBe("ab"));
+  await expect.poll(() => received.join("")).toBe("ab");
   expect(seen.text).toBe("A");
   links.heal([toClient], { reset: true });
 });
@@ -94,41 +94,41 @@ test("new connection over a cut link gets no reply until the link heals", async 
   await waitForDelivery();
   expect(seen.text).toBe("");
   links.heal([toServer], { reset: false });
-  await vi.waitFor(() => expect(seen.text).toBe("A"));
+  await expect.poll(() => seen.text).toBe("A");
 });
 
 test("healing with reset closes existing connections", async () => {
   const { links, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
-  await vi.waitFor(() => expect(seen.text).toBe("A"));
+  await expect.poll(() => seen.text).toBe("A");
   links.cut([toServer]);
   links.heal([toServer], { reset: true });
-  await vi.waitFor(() => expect(seen.isClosed).toBe(true));
+  await expect.poll(() => seen.isClosed).toBe(true);
 });
 
 test("half-open connection stays open and discards data", async () => {
   const { links, heard: received, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
-  await vi.waitFor(() => expect(seen.text).toBe("A"));
+  await expect.poll(() => seen.text).toBe("A");
   expect(links.blackhole(toServer)).toBe(1);
   socket.write("b");
   await waitForDelivery();
   expect([received.join(""), seen.isClosed]).toEqual(["a", false]);
   const other = dialNow();
   other.socket.write("c");
-  await vi.waitFor(() => expect(other.seen.text).toBe("C"));
+  await expect.poll(() => other.seen.text).toBe("C");
 });
 
 test("corruption flips one bit, and jitter preserves order", async () => {
   const { links, heard: received, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
-  await vi.waitFor(() => expect(seen.text).toBe("A"));
+  await expect.poll(() => seen.text).toBe("A");
   links.setQuality([toServer], { ...perfectQuality, corruptOneIn: 1 });
   socket.write("a");
-  await vi.waitFor(() => expect(received).toHaveLength(2));
+  await expect.poll(() => received).toHaveLength(2);
   const flipped = (received[1] ?? "").charCodeAt(0) ^ "a".charCodeAt(0);
   expect(Math.log2(flipped) % 1).toBe(0);
   links.setQuality([toServer], {
@@ -142,7 +142,7 @@ test("corruption flips one bit, and jitter preserves order", async () => {
     socket.write(String(i));
     await waitForDelivery();
   }
-  await vi.waitFor(() => expect(received.join("")).toBe("0123456789"));
+  await expect.poll(() => received.join("")).toBe("0123456789");
 });
 
 test("disabling one fault does not change the schedule of the others", () => {

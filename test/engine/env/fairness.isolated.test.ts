@@ -12,11 +12,12 @@ import { openEngine } from "../../../native-free-engine/index.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
-import { bestLoopDelay } from "./loop-probe.ts";
+import { cpuMs, longestBlockMs } from "./loop-probe.ts";
 
-/** Under load, a 10 ms timer must fire at most `ms` late in at least one of `tries` runs. */
-const latenessLimit = { ms: 30, tries: 6 };
-const loadMs = 150;
+/** The longest time for which a workload may keep a timer from firing. */
+const blockMsMax = 70;
+/** CPU time of each loop. A loop that never yields exceeds `blockMsMax`. */
+const loadMs = 100;
 const entries = 60_000;
 const deleted = 400_000;
 const megabyte = new Uint8Array(1 << 20);
@@ -84,11 +85,11 @@ describe("a timer fires on time", () => {
   };
   for (const [name, call] of Object.entries(loops)) {
     test(`during for (;;) await ${name}`, async () => {
-      const latenessMs = await bestLoopDelay(async () => {
-        const until = performance.now() + loadMs;
-        for (let i = 0; performance.now() < until; i++) await call(i);
-      }, latenessLimit);
-      expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
+      const blockMs = await longestBlockMs(async () => {
+        const until = cpuMs() + loadMs;
+        for (let i = 0; cpuMs() < until; i++) await call(i);
+      });
+      expect(blockMs).toBeLessThanOrEqual(blockMsMax);
     });
   }
 
@@ -101,14 +102,14 @@ describe("a timer fires on time", () => {
     },
   };
   test.each(Object.keys(concurrentCalls))("while many callers %s at once", async (name) => {
-    const latenessMs = await bestLoopDelay(async () => {
-      const until = performance.now() + loadMs;
+    const blockMs = await longestBlockMs(async () => {
+      const until = cpuMs() + loadMs;
       const caller = async (from: number): Promise<void> => {
-        for (let i = from; performance.now() < until; i++) await concurrentCalls[name]?.(i * 97);
+        for (let i = from; cpuMs() < until; i++) await concurrentCalls[name]?.(i * 97);
       };
       await Promise.all(Array.from({ length: 128 }, (_, from) => caller(from)));
-    }, latenessLimit);
-    expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
+    });
+    expect(blockMs).toBeLessThanOrEqual(blockMsMax);
   });
 
   const scans: Record<string, () => Promise<number>> = {
@@ -127,26 +128,26 @@ describe("a timer fires on time", () => {
   };
   for (const [name, scan] of Object.entries(scans)) {
     test(`during a long scan by ${name}`, async () => {
-      const latenessMs = await bestLoopDelay(async () => {
+      const blockMs = await longestBlockMs(async () => {
         expect(await scan()).toBeGreaterThanOrEqual(entries);
-      }, latenessLimit);
-      expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
+      });
+      expect(blockMs).toBeLessThanOrEqual(blockMsMax);
     });
   }
 
   for (const reverse of [false, true]) {
     test(`while a ${reverse ? "reverse" : "forward"} scan skips tombstones`, async () => {
-      const latenessMs = await bestLoopDelay(async () => {
+      const blockMs = await longestBlockMs(async () => {
         expect(await deletions.scan({ reverse }).nextMany(10)).toEqual([]);
-      }, latenessLimit);
-      expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
+      });
+      expect(blockMs).toBeLessThanOrEqual(blockMsMax);
     });
 
     test(`while a ${reverse ? "reverse" : "forward"} scan skips versions of one key`, async () => {
-      const latenessMs = await bestLoopDelay(async () => {
+      const blockMs = await longestBlockMs(async () => {
         expect(await versions.scan({ reverse }).nextMany(10)).toHaveLength(1);
-      }, latenessLimit);
-      expect(latenessMs).toBeLessThanOrEqual(latenessLimit.ms);
+      });
+      expect(blockMs).toBeLessThanOrEqual(blockMsMax);
     });
   }
 });

@@ -1,54 +1,56 @@
 /**
- * Measures event-loop delay under a workload. On Linux, time spent waiting for a CPU is subtracted,
- * so that a busy machine does not fail the test. The measurement can also be retried. Retries hide
- * no bugs, because a workload that blocks the event loop fails every attempt.
+ * Measures for how long a workload occupies the event loop without letting a timer fire. It leaves
+ * out two delays that the workload does not control: waiting for a CPU, and garbage collection.
  */
 import { readFileSync } from "node:fs";
+import { PerformanceObserver } from "node:perf_hooks";
+import { setImmediate } from "node:timers/promises";
 
-const probeIntervalMs = 10;
-
-/**
- * Runs `load` to completion and returns the worst timer delay in ms. If `load` never yields, its
- * whole run counts as delay.
- */
-export async function maxLoopDelay(load: () => Promise<void>): Promise<number> {
-  let worst = 0;
-  let running = true;
-  let due = performance.now() + probeIntervalMs;
-  let waited = runQueueWaitMs();
-  const late = (): number => performance.now() - due - (runQueueWaitMs() - waited);
-  const tick = (): void => {
-    worst = Math.max(worst, late());
-    due = performance.now() + probeIntervalMs;
-    waited = runQueueWaitMs();
-    if (running) setTimeout(tick, probeIntervalMs);
-  };
-  setTimeout(tick, probeIntervalMs);
-  await load();
-  running = false;
-  return Math.max(worst, late());
+interface Sample {
+  readonly at: number;
+  readonly cpuMs: number;
 }
 
-/** Total time this thread waited for a CPU, from Linux schedstat. Returns 0 on other systems. */
-function runQueueWaitMs(): number {
+/**
+ * Runs `load` to completion and returns the longest time in ms between two runs of a 1 ms timer. If
+ * `load` never yields, that is its whole run.
+ */
+export async function longestBlockMs(load: () => Promise<void>): Promise<number> {
+  const pauses: PerformanceEntry[] = [];
+  const observer = new PerformanceObserver((list) => pauses.push(...list.getEntries()));
+  observer.observe({ type: "gc" });
+  const samples = [sample()];
+  const timer = setInterval(() => samples.push(sample()), 1);
   try {
-    return Number(readFileSync("/proc/thread-self/schedstat", "utf8").split(" ")[1]) / 1e6;
-  } catch {
-    return 0;
+    await load();
+    samples.push(sample());
+    // Node reports a collection in a later turn.
+    await setImmediate();
+    pauses.push(...observer.takeRecords());
+  } finally {
+    clearInterval(timer);
+    observer.disconnect();
   }
+  const blocks = samples.slice(1).map((end, i) => {
+    const start = samples[i]!;
+    const pausedMs = pauses
+      .filter(({ startTime }) => startTime >= start.at && startTime < end.at)
+      .reduce((sum, { duration }) => sum + duration, 0);
+    return Math.min(end.at - start.at, end.cpuMs - start.cpuMs) - pausedMs;
+  });
+  return Math.max(...blocks);
 }
 
-/**
- * Measures the event-loop delay up to `bound.tries` times and returns the lowest result. Stops
- * early once a result is at most `bound.ms`.
- */
-export async function bestLoopDelay(
-  load: () => Promise<void>,
-  bound: { readonly ms: number; readonly tries: number },
-): Promise<number> {
-  let best = Number.POSITIVE_INFINITY;
-  for (let left = bound.tries; left > 0 && best > bound.ms; left--) {
-    best = Math.min(best, await maxLoopDelay(load));
+function sample(): Sample {
+  return { at: performance.now(), cpuMs: cpuMs() };
+}
+
+/** The CPU time of this thread on Linux, and of the whole process elsewhere. */
+export function cpuMs(): number {
+  try {
+    return Number(readFileSync("/proc/thread-self/schedstat", "utf8").split(" ")[0]) / 1e6;
+  } catch {
+    const { user, system } = process.cpuUsage();
+    return (user + system) / 1000;
   }
-  return best;
 }

@@ -127,7 +127,7 @@ describe("three nodes", () => {
       }
     };
     const loops = Promise.all(keys.flatMap((key) => [count(stopping, key), count(staying, key)]));
-    await expect.poll(() => answered, { timeout: 60_000 }).toBeGreaterThan(200);
+    await expect.poll(() => answered).toBeGreaterThan(200);
     await fixture.nodes[0]!.close();
     isStopped = true;
     await loops;

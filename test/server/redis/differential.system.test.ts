@@ -1,9 +1,10 @@
 /** Sends the same commands to Everwrite and to Redis 7.0, and compares the replies. */
-import { spawnSync } from "node:child_process";
+import "./long-deadline.ts";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { keyCommands } from "../../../src/core/redis/commands/table.ts";
 import { commandGroups } from "../../../src/server/redis/commands/table.ts";
 import { unsupportedCommands } from "../../../src/server/redis/commands/unsupported.ts";
+import { spawnSync } from "../../support/blocking-spawn.mjs";
 import { closedAddress } from "../../support/closed-address.ts";
 import { TestProcess } from "../../support/kvctl-process.mjs";
 import { randomFrom, seed } from "../../support/random.ts";
@@ -55,7 +56,6 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     args.push("--hash-max-listpack-value", "10000");
     server = new TestProcess(["redis-server", ...args], { cwd: fixture.directory });
     await Promise.all([server.prints("Ready to accept"), fixture.startCluster()]);
-    await fixture.startScriptThreads();
     [real, ours] = [await RespClient.connect(`redis://${address}`), await fixture.redis()];
   });
 
@@ -89,8 +89,7 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     await compare([["SELECT", "0"], ["FLUSHALL"], ["SCRIPT", "FLUSH"]]);
   }
 
-  // A pipelined command can time out on a busy machine. A wrong reply repeats in each attempt.
-  describe.each([2, 3])("in RESP%i", { retry: 2 }, (resp) => {
+  describe.each([2, 3])("in RESP%i", (resp) => {
     test(`${commandCount} random commands get the same replies`, async () => {
       await start(resp);
       const generator = new RandomCommands(randomFrom(seed + resp));
@@ -168,7 +167,7 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     ]);
     const remaining = () =>
       Promise.all([real, ours].map((one) => one.call("EXISTS", "short", "list")));
-    await expect.poll(remaining, { timeout: 30_000 }).toEqual([0, 0]);
+    await expect.poll(remaining).toEqual([0, 0]);
     const lines =
       "KEYS *; DBSIZE; WATCH short; MULTI; INCR short; TTL short; EXEC; SADD list a; TTL list";
     await compare(lines.split("; ").map((line) => line.split(" ")));

@@ -1,4 +1,5 @@
 /** Runs unmodified Redis clients and libraries against three nodes. */
+import "./long-deadline.ts";
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { RedisStore } from "connect-redis";
@@ -14,7 +15,7 @@ import { RedisFixture } from "./redis-fixture.ts";
 const fixture = new RedisFixture();
 const range = (count: number) => Array.from({ length: count }, (_, i) => i);
 
-beforeAll(async () => (await fixture.startCluster()).startScriptThreads());
+beforeAll(async () => void (await fixture.startCluster()));
 afterAll(() => fixture.close());
 
 function ioredis(node: number): Redis {

@@ -1,6 +1,9 @@
 /** Tests the isolation and the limits of Lua scripts. The comparison with Redis tests results. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import "./long-deadline.ts";
+import { Worker } from "node:worker_threads";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { ScriptCache } from "../../../src/server/redis/script-cache.ts";
+import type { ScriptRequest } from "../../../src/server/redis/script-jobs.ts";
 import { error, RedisFixture } from "./redis-fixture.ts";
 import type { RespClient } from "./resp-client.mjs";
 
@@ -10,10 +13,26 @@ const writeFirst = "redis.call('set', KEYS[1], 'written')";
 
 beforeAll(async () => {
   await fixture.startCluster();
-  await fixture.startScriptThreads();
   client = await fixture.redis();
 });
 afterAll(() => fixture.close());
+
+/**
+ * Holds back the next last attempt of a script, so that its thread stays occupied for as long as the
+ * test needs. Resolves with a function that sends the request to the thread.
+ */
+function holdLastAttempt(): Promise<() => void> {
+  const { postMessage } = Worker.prototype;
+  const spy = vi.spyOn(Worker.prototype, "postMessage");
+  return new Promise((resolve) => {
+    spy.mockImplementation(function (this: Worker, request: ScriptRequest, ...rest) {
+      const send = () => postMessage.call(this, request, ...rest);
+      if (!request.isLastAttempt) return send();
+      spy.mockRestore();
+      resolve(send);
+    });
+  });
+}
 
 test("a script loaded through one node runs for keys that other nodes lead", async () => {
   const sha1 = await client.call("SCRIPT", "LOAD", "return redis.call('incrby', KEYS[1], ARGV[1])");
@@ -71,18 +90,16 @@ test("a script cannot change what later scripts see", async () => {
 
 test("scripts on other keys finish while an endless script runs", async () => {
   const own = await fixture.redis();
-  const run = (i: number) =>
-    client.call("EVAL", "return redis.call('exists', KEYS[1])", 1, `k${i}`);
-  const race = async () => {
-    const endless = own.call("EVAL", "while true do end", 1, "endless");
-    // Some of these keys have the same leader. The second round starts after the endless script.
-    const round = () => Promise.all(Array.from({ length: 20 }, (_, i) => run(i)));
-    const first = await Promise.race([endless, round().then(round)]);
-    expect(await endless).toEqual(error(/time limit/));
-    return first;
-  };
-  // On a busy machine, the rounds can outlast the time limit.
-  await expect.poll(race, { timeout: 120_000 }).toEqual(Array(20).fill(0));
+  const lastAttempt = holdLastAttempt();
+  const endless = own.call("EVAL", "while true do end", 1, "endless");
+  const release = await lastAttempt;
+  // Some of these keys have the same leader as the endless script.
+  const others = Array.from({ length: 40 }, (_, i) =>
+    client.call("EVAL", "return redis.call('exists', KEYS[1])", 1, `k${i}`),
+  );
+  expect(await Promise.all(others)).toEqual(Array(40).fill(0));
+  release();
+  expect(await endless).toEqual(error(/time limit/));
 });
 
 test("a script that outlasts its first attempt applies once, in order", async () => {
