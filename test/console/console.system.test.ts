@@ -5,10 +5,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { encodeValue } from "../../src/core/base/collections.ts";
 import { type Client, connect } from "../../src/index.ts";
 import { spawnKvctl } from "../support/kvctl-process.mjs";
+import { timeouts } from "../support/timeouts.mjs";
 import { launchBrowser, shouldSkipBrowserTests } from "./browser.ts";
 
 const grants = {
@@ -89,7 +90,7 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     for (const index of [0, 1, 2]) await serve(index);
     client = await connect(nodes[0]!.url.host, { token: tokenOf("admin"), timeoutMs: 60_000 });
     page = await browser.newPage({ reducedMotion: "reduce" });
-    page.setDefaultTimeout(120_000);
+    page.setDefaultTimeout(timeouts.waitMs);
     page.on("dialog", (dialog) => void dialog.accept());
     page.on("pageerror", (error) => pageErrors.push(error.message));
     page.on("console", (message) => {
@@ -196,6 +197,23 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await click("Save");
     await see("Open the existing key");
     expect((await names.get("ada", { valueEncoding: "utf8" })).value).toBe("fourth");
+  });
+
+  test("creates a key conditionally in a consistent bucket that it has not polled yet", async () => {
+    await open("keys");
+    // The page learns of a new bucket from the next status. Keep it from receiving one.
+    await page.route("**/v1/status", (route) => route.abort());
+    onTestFinished(() => page.unrouteAll());
+    await see("Showing stale data");
+    await client.createBucket("fresh", { consistent: true });
+    await client.bucket("fresh").set("ada", "first");
+    await open("new?bucket=fresh&prefix=ada");
+    const [request] = await Promise.all([
+      page.waitForRequest((one) => one.url().includes("/v1/kv/?")),
+      click("Save"),
+    ]);
+    expect([request.method(), request.headers()["if-none-match"]]).toEqual(["PUT", "*"]);
+    await see("Open the existing key");
   });
 
   test("shows the total of a counter", async () => {
@@ -308,7 +326,7 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
       await fetch(new URL("/v1/kv/absent", nodes[0]!.url), { method: "HEAD", headers });
       return field("p99").locator(".figure").textContent();
     };
-    await expect.poll(latencyAfterRead, { timeout: 120_000 }).toMatch(/\d ms/);
+    await expect.poll(latencyAfterRead).toMatch(/\d ms/);
   });
 
   test("shows earlier requests after a reload, and every column at 390 px", async () => {

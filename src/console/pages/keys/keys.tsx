@@ -68,9 +68,7 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
           />
         </section>
         <div class="stack" key={JSON.stringify([bucket, key, detailVersion])}>
-          {page === "new" && (
-            <NewKey route={route} isConsistent={isConsistent} onCreated={reloadList} />
-          )}
+          {page === "new" && <NewKey route={route} onCreated={reloadList} />}
           {page === "keys" && key === "" && (
             <div class="card">
               <Empty title="No key selected">Select a key to see its value and its owners.</Empty>

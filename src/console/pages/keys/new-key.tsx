@@ -1,21 +1,24 @@
 /** Creates a key. It refuses to overwrite an existing one. */
 import { useState } from "preact/hooks";
 import { Field } from "../../components/controls.tsx";
-import { readKey, writeKey } from "../../model/api.ts";
+import { fetchRing, readKey, writeKey } from "../../model/api.ts";
 import { type Bytes, formatKey, parseKey } from "../../model/bytes.ts";
 import { navigate, type Route } from "../../model/route.ts";
 import { Editor } from "./editor.tsx";
 
 interface NewKeyProps {
   readonly route: Route;
-  readonly isConsistent: boolean;
   onCreated(): void;
 }
 
-export function NewKey({ route, isConsistent, onCreated }: NewKeyProps) {
+export function NewKey({ route, onCreated }: NewKeyProps) {
   const [key, setKey] = useState(route.prefix);
   const target = { ...route, page: "keys", key: formatKey(parseKey(key)) };
   const create = async (value: Bytes, ttlMs: number | undefined) => {
+    // The polled ring may be older than the bucket.
+    const { buckets } = await fetchRing();
+    const isConsistent =
+      buckets.find(({ name }) => name === route.bucket)?.consistency !== undefined;
     const replaced = isConsistent ? "absent" : await readKey(target);
     if (replaced !== "absent" && replaced.values.length > 0)
       throw new Error("This key already exists. Open it to edit its value.");
