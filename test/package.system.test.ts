@@ -2,7 +2,6 @@
  * Packs the package, installs it in an empty directory without development or optional
  * dependencies, and loads it with `import` and `require` under `--no-addons`.
  */
-import { execFileSync, spawnSync } from "node:child_process";
 import {
   cpSync,
   existsSync,
@@ -17,6 +16,7 @@ import {
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { execFileSync, spawnSync } from "./support/blocking-spawn.mjs";
 import { readSources, root } from "./support/sources.ts";
 import { isLongRun } from "./support/test-size.ts";
 

@@ -2,7 +2,7 @@
  * Tests how the package interacts with process-wide state: the working directory, buffers, file
  * descriptors, preloaded modules and standard streams.
  */
-import { execFile, execFileSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import {
   closeSync,
   constants,
@@ -19,7 +19,9 @@ import { promisify } from "node:util";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { connect } from "../src/index.ts";
 import { LogSink } from "../src/server/logging/log-sink.ts";
+import { execFileSync } from "./support/blocking-spawn.mjs";
 import { spawnKvctl } from "./support/kvctl-process.mjs";
+import { timeouts } from "./support/timeouts.mjs";
 
 const script = join(import.meta.dirname, "support/process-state.mjs");
 let cwd: string;
@@ -31,7 +33,7 @@ afterEach(() => rmSync(cwd, { recursive: true, force: true }));
 
 async function run(command: string): Promise<string> {
   const args = ["-c", command, process.execPath, script];
-  return (await promisify(execFile)("sh", args, { cwd, timeout: 240_000 })).stdout;
+  return (await promisify(execFile)("sh", args, { cwd, timeout: timeouts.waitMs })).stdout;
 }
 
 /** Returns a file descriptor on which writes fail or block, depending on `kind`. */

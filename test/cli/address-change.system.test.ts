@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { freePorts } from "../compat/ports.mjs";
 import { serve } from "../support/kvctl-process.mjs";
+import { timeouts } from "../support/timeouts.mjs";
 import { kvctlInProcess } from "./run-kvctl.ts";
 import { startCluster } from "./serve-process.ts";
 
@@ -24,7 +25,7 @@ test("killed nodes all restart at new addresses, and warn about a changed rack",
   const expected = { nodes: addresses.map((address, i) => ({ id: i + 1, address })) };
   await vi.waitFor(
     async () => expect(JSON.parse(await run("status", "--json"))).toMatchObject(expected),
-    60_000,
+    timeouts.waitMs,
   );
   expect(await run("get", "key")).toContain("value");
   const warnings = nodes[0].stderr.match(/.*node\.setting-ignored.*/g);

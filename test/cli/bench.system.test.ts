@@ -63,10 +63,10 @@ describe("kvctl bench cluster", () => {
     const args = ["cluster", "faults", "--faults", "killed", "--dir", directory];
     const child = spawn(process.execPath, [kvctlPath, "bench", ...args], { stdio: "ignore" });
     const ended = new Promise((resolve) => child.on("close", resolve));
-    await expect.poll(() => countNodeProcesses(directory), { timeout: 120_000 }).toBeGreaterThan(0);
+    await expect.poll(() => countNodeProcesses(directory)).toBeGreaterThan(0);
     child.kill("SIGINT");
     expect(await ended).toBe(130);
-    await expect.poll(() => countNodeProcesses(directory), { timeout: 120_000 }).toBe(0);
+    await expect.poll(() => countNodeProcesses(directory)).toBe(0);
     expect(readdirSync(directory)).toEqual([]);
   });
 
@@ -113,17 +113,13 @@ test.runIf(isLongRun)("bench micro reports engine throughput and removes its fil
   expect(readdirSync(directory)).toEqual([]);
 });
 
-test.runIf(isLongRun)(
-  "bench scale measures every row and removes its data",
-  async () => {
-    const directory = scratch();
-    const small = ["--sizes", "0.001", "--seconds", "2", "--rows", "all"];
-    const ran = await kvctl(["bench", "scale", ...small, "--dir", directory]);
-    expect(ran.code).toBe(0);
-    expect(ran.stdout).toMatch(/^list a prefix of 10 keys: server CPU in gets +[\d.,]+ gets/m);
-    expect(ran.stdout).toMatch(/^rebuild: sampled keys on the new node +500 /m);
-    expect(ran.stdout).toMatch(/^backup restore: rate +[\d.]+ MB\/s/m);
-    expect(readdirSync(directory)).toEqual([]);
-  },
-  180_000,
-);
+test.runIf(isLongRun)("bench scale measures every row and removes its data", async () => {
+  const directory = scratch();
+  const small = ["--sizes", "0.001", "--seconds", "2", "--rows", "all"];
+  const ran = await kvctl(["bench", "scale", ...small, "--dir", directory]);
+  expect(ran.code).toBe(0);
+  expect(ran.stdout).toMatch(/^list a prefix of 10 keys: server CPU in gets +[\d.,]+ gets/m);
+  expect(ran.stdout).toMatch(/^rebuild: sampled keys on the new node +500 /m);
+  expect(ran.stdout).toMatch(/^backup restore: rate +[\d.]+ MB\/s/m);
+  expect(readdirSync(directory)).toEqual([]);
+});

@@ -49,4 +49,4 @@ test("one command line covers bootstrap, crashes, a wiped founder and a fourth n
   const reader = await connect(a.address, { valueEncoding: "utf8" });
   expect((await reader.get("key").finally(() => reader.close())).values).toEqual(["value"]);
   expect(nodes.flatMap(({ output }) => output.match(/cluster\.founded/g) ?? [])).toHaveLength(1);
-}, 180_000);
+});

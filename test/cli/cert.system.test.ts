@@ -2,7 +2,6 @@
  * Checks that node:crypto can parse the generated certificates, and that they work in real TLS
  * handshakes.
  */
-import { execFileSync, spawnSync } from "node:child_process";
 import { createPublicKey, X509Certificate } from "node:crypto";
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
@@ -17,6 +16,7 @@ import {
   validFor,
 } from "../../bin/certificates/authority.ts";
 import type { CertificatePair } from "../../bin/certificates/certificate.ts";
+import { execFileSync, spawnSync } from "../support/blocking-spawn.mjs";
 import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 
 const dayMs = 86_400_000;

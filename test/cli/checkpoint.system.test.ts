@@ -3,10 +3,11 @@ import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { serve } from "../support/kvctl-process.mjs";
+import { timeouts } from "../support/timeouts.mjs";
 import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
 
-const waitOptions = { timeout: 120_000, interval: 200 };
+const waitOptions = { timeout: timeouts.waitMs, interval: 200 };
 
 let cluster: TestCluster;
 

@@ -34,7 +34,7 @@ describe("kvctl demo", () => {
       "compared",
     ]);
     expect(readdirSync(temporary)).toEqual([]);
-  }, 300_000);
+  });
 
   test("SIGINT exits 130 and removes the data directories", async () => {
     const temporary = scratch();
@@ -55,27 +55,23 @@ describe("kvctl demo", () => {
     child.kill("SIGINT");
     expect(await new Promise((resolve) => child.on("close", resolve))).toBe(130);
     expect(existsSync(join(temporary, directory))).toBe(false);
-  }, 300_000);
+  });
 
-  test.runIf(isLongRun)(
-    "--keep preserves the data directories",
-    async () => {
-      const temporary = scratch();
-      const args = ["demo", "--records", "100", "--nodes", "4", "--keep"];
-      const result = await kvctl(args, { env: { TMPDIR: temporary } });
-      expect(result.code, result.stdout + result.stderr).toBe(0);
-      expect(result.stdout).toContain("each on exactly 3 nodes");
-      const [directory = ""] = readdirSync(temporary);
-      const counts = ["n1", "n2", "n3", "n4"].map(async (name) => {
-        const db = join(temporary, directory, name);
-        return Number((await kvctl(["--db", db, "scan", "--count"])).stdout);
-      });
-      const copies = (await Promise.all(counts)).reduce((sum, count) => sum + count, 0);
-      // The demo writes 151 keys (100 cities, 50 new records and a counter), each with three replicas.
-      expect(copies).toBe(3 * 151);
-    },
-    300_000,
-  );
+  test.runIf(isLongRun)("--keep preserves the data directories", async () => {
+    const temporary = scratch();
+    const args = ["demo", "--records", "100", "--nodes", "4", "--keep"];
+    const result = await kvctl(args, { env: { TMPDIR: temporary } });
+    expect(result.code, result.stdout + result.stderr).toBe(0);
+    expect(result.stdout).toContain("each on exactly 3 nodes");
+    const [directory = ""] = readdirSync(temporary);
+    const counts = ["n1", "n2", "n3", "n4"].map(async (name) => {
+      const db = join(temporary, directory, name);
+      return Number((await kvctl(["--db", db, "scan", "--count"])).stdout);
+    });
+    const copies = (await Promise.all(counts)).reduce((sum, count) => sum + count, 0);
+    // The demo writes 151 keys (100 cities, 50 new records and a counter), each with three replicas.
+    expect(copies).toBe(3 * 151);
+  });
 
   test("rejects too few nodes and a non-numeric record count", async () => {
     const result = await kvctl(["demo", "--nodes", "2"]);

@@ -339,7 +339,7 @@ describe("with nodes down", () => {
     await nodes[2]?.end("SIGKILL");
     expect((await run("put", "away", "1")).code).toBe(0);
     expect(await run("get", "away")).toMatchObject({ code: 0, stdout: "1" });
-    await expect.poll(async () => (await run("status")).code, { timeout: 120_000 }).toBe(9);
+    await expect.poll(async () => (await run("status")).code).toBe(9);
     expect(await run("status", "--wait", "1s")).toMatchObject({ code: 9 });
     // --wait retries an unreachable endpoint until the deadline.
     const startedAt = performance.now();
@@ -387,9 +387,7 @@ describe("with nodes down", () => {
     };
     // Retry until the put fails with a quorum error. It fails with a timeout until the failure
     // detector marks the second node as down.
-    await expect
-      .poll(() => suggestedFlags("put", "k", "v", "--strict"), { timeout: 60_000 })
-      .toEqual(["--r", "--w"]);
+    await expect.poll(() => suggestedFlags("put", "k", "v", "--strict")).toEqual(["--r", "--w"]);
     expect(await suggestedFlags("get", "k", "--strict")).toEqual(["--r"]);
     expect(await suggestedFlags("scan", "--timeout", "3s")).toEqual([]);
   });

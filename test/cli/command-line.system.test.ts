@@ -1,10 +1,10 @@
 /** Tests keys and values that look like options, and arguments that are not UTF-8. */
-import { spawnSync } from "node:child_process";
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { globalOptions } from "../../bin/cli/command.ts";
 import { commands } from "../../bin/program.ts";
+import { spawnSync } from "../support/blocking-spawn.mjs";
 import { sized } from "../support/test-size.ts";
 import { kvctl, kvctlInProcess, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 import { startCluster } from "./serve-process.ts";

@@ -42,10 +42,10 @@ test("a restarted node receives its hints, and Ctrl-C deletes the temporary data
   expect(await dev.nextError()).toMatchObject({ code: "USAGE" });
   expect(await dev.nextResult()).toEqual({ id: 3, address: endpoints[2], running: false });
   await client.put("hinted", "v");
-  await expect.poll(hints, { timeout: 60_000 }).toBeGreaterThan(0);
+  await expect.poll(hints).toBeGreaterThan(0);
   dev.stdin.write("start 3\n");
   expect(await dev.nextResult()).toMatchObject({ id: 3, running: true });
-  await expect.poll(hints, { timeout: 60_000 }).toBe(0);
+  await expect.poll(hints).toBe(0);
 
   expect(await dev.end("SIGINT")).toBe(130);
   expect(readdirSync(temp)).toEqual([]);

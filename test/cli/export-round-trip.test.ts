@@ -431,4 +431,4 @@ test("--all-buckets reports a bucket with an unreachable r, and the remedy works
   const exported = await run("export", "--all-buckets");
   expect(exported.code, exported.stderr).toBe(0);
   expect(exported.stdout).toContain("order:1");
-}, 120_000);
+});

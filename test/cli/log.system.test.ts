@@ -31,7 +31,7 @@ function pollLog(pattern: RegExp) {
       .slice(0, -1)
       .map((line) => JSON.parse(line) as { event: string })
       .filter(({ event }) => pattern.test(event));
-  return expect.poll(read, { timeout: 30_000 });
+  return expect.poll(read);
 }
 
 test("a backup, a restore and a bucket drop log their start and outcome", async () => {

@@ -52,7 +52,7 @@ test("a staged join appears in plan and is committed by plan ID", async () => {
   const done = await run("commit", "--plan", id);
   expect(done).toMatchObject({ code: 0 });
   expect(done.stdout).toMatch(/^committed in epoch \d+; transferring 16 replicas/);
-  await expect.poll(async () => (await status()).transfers, { timeout: 120_000 }).toBe(0);
+  await expect.poll(async () => (await status()).transfers).toBe(0);
   expect((await run("transfers")).stdout).toBe("no transfers in progress\n");
   const ring = await run("ring");
   expect(ring.stdout).toContain(
@@ -95,7 +95,7 @@ test("a node exits 0 after leaving the cluster", async () => {
   expect(left.stderr).toContain(`node 3 (${node.address}) leaves`);
   expect(await ended).toBe(0);
   expect(node.stderr).toContain("node 3 has left the cluster");
-}, 300_000);
+});
 
 test("ring force previews removals, requires --yes and fails if a majority is live", async () => {
   const { run, nodes } = cluster;

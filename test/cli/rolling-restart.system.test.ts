@@ -5,6 +5,7 @@ import { DrillLoad } from "../campaigns/checked-load.mjs";
 import { probe } from "../server/metrics/scrape.ts";
 import { serve } from "../support/kvctl-process.mjs";
 import { sized } from "../support/test-size.ts";
+import { timeouts } from "../support/timeouts.mjs";
 import { startCluster } from "./serve-process.ts";
 
 test("a rolling restart that waits only for /readyz fails no request", async () => {
@@ -23,7 +24,10 @@ test("a rolling restart that waits only for /readyz fails no request", async () 
     for (const [i, node] of nodes.entries()) {
       expect(await node.end("SIGTERM")).toBe(0);
       nodes[i] = await serve(["--data", cluster.directories[i]!, "--listen", node.address]);
-      await vi.waitUntil(async () => (await probe(node, "/readyz")) === "200 ok\n", 60_000);
+      await vi.waitUntil(
+        async () => (await probe(node, "/readyz")) === "200 ok\n",
+        timeouts.waitMs,
+      );
     }
   }
   await load.progress(2);
@@ -31,4 +35,4 @@ test("a rolling restart that waits only for /readyz fails no request", async () 
   expect(load.failures).toEqual([]);
   // Half of the first keys are never deleted.
   expect(await load.verify(client)).toBeGreaterThanOrEqual(50);
-}, 300_000);
+});

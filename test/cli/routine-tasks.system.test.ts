@@ -44,11 +44,8 @@ test("a drop also deletes a value that an expired last write hid", async () => {
   await client.createBucket("latest", { resolver: "lww" });
   const bucket = client.bucket("latest");
   await bucket.put("k", "old");
-  await expect
-    .poll(() => bucket.put("k", "new", { ttlMs: 1 }).then(() => bucket.has("k")), {
-      timeout: 30_000,
-    })
-    .toBe(false);
+  await bucket.put("k", "new", { ttlMs: 1 });
+  await expect.poll(() => bucket.has("k")).toBe(false);
   await client.dropBucket("latest");
   expect(await bucket.has("k")).toBe(false);
 });

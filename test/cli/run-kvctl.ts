@@ -11,6 +11,7 @@ import { onTestFinished, vi } from "vitest";
 import { runProgram } from "../../bin/program.ts";
 import { root } from "../support/root.ts";
 import { isLongRun } from "../support/test-size.ts";
+import { timeouts } from "../support/timeouts.mjs";
 
 export interface KvctlResult {
   readonly code: number | null;
@@ -37,7 +38,7 @@ export function kvctl(args: readonly string[], options: RunOptions = {}): Promis
     env: { ...process.env, ...options.env },
   });
   // Kill a hung process before the test times out.
-  const killTimer = setTimeout(() => child.kill("SIGKILL"), 110_000);
+  const killTimer = setTimeout(() => child.kill("SIGKILL"), timeouts.waitMs);
   child.stdin.on("error", () => {});
   child.stdin.end(options.input ?? "");
   const out: Buffer[] = [];

@@ -10,7 +10,7 @@ import { startCluster } from "./serve-process.ts";
 const filesIn = (directory: string, suffix: string) =>
   readdirSync(directory).filter((name) => name.endsWith(suffix));
 
-test("nodes repair flipped bits and missing files", { timeout: 180_000 }, async () => {
+test("nodes repair flipped bits and missing files", async () => {
   const { nodes, directories, run, close } = await startCluster(3);
   onTestFinished(close);
   const restart = async (i: number): Promise<void> => {

@@ -62,4 +62,4 @@ test("a plaintext cluster turns on TLS, renews a certificate and revokes another
   // The join needs the vote of node 2, which has reconnected with its renewed certificate.
   expect(await joinWith("db4")).toMatchObject({ id: 4 });
   expect(await run("get", "greeting")).toBe("hello");
-}, 120_000);
+});

@@ -142,7 +142,7 @@ describe("TTL", () => {
     await short.put("kept", "2", { ttlMs: Number.POSITIVE_INFINITY });
     expect(text((await short.get("usual")).value)).toBe("1");
     const readDefaultTtlKey = async () => (await short.get("usual")).value;
-    await expect.poll(readDefaultTtlKey, { timeout: 10_000 }).toBeUndefined();
+    await expect.poll(readDefaultTtlKey).toBeUndefined();
     expect(text((await short.get("kept")).value)).toBe("2");
     const keys: string[] = [];
     for await (const [key] of short.scan()) keys.push(text(key));

@@ -1,43 +1,16 @@
-/** Tests the client on a real three-node cluster, through node failures and restarts. */
-import { mkdtempSync, rmSync } from "node:fs";
 import { Socket } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import { type RunningNode, startNode } from "../../src/server/server.ts";
+import type { RunningNode } from "../../src/server/server.ts";
+import { startCluster, waitUntilSettled } from "../server/cluster-fixture.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
 import { text } from "./fake-node.ts";
 
-let base = "";
+const fixture = new NodeFixture();
 let nodes: RunningNode[] = [];
 let aware: Client;
 let any: Client;
-
-async function start(name: string, seeds: readonly string[] = []): Promise<RunningNode> {
-  return startNode({
-    data: join(base, name),
-    listen: "127.0.0.1:0",
-    durability: "os",
-    memtableBytes: 1 << 20,
-    cacheBytes: 1 << 20,
-    ...(seeds.length === 0 ? {} : { join: seeds }),
-    ...(name === "n1" ? { partitions: 16 } : {}),
-  });
-}
-
-interface Status {
-  readonly nodes: readonly { readonly live: boolean }[];
-  readonly transfers: number;
-}
-
-async function waitUntilStable(client: Client): Promise<void> {
-  const isStable = async (): Promise<boolean> => {
-    const status = (await client.admin("status")) as Status;
-    return status.nodes.filter(({ live }) => live).length === 3 && status.transfers === 0;
-  };
-  await vi.waitUntil(isStable, { timeout: 120_000, interval: 20 });
-}
 
 /** Destroys a node's inbound sockets to simulate a crash, and returns their number. */
 function destroyInboundSockets({ address }: RunningNode): number {
@@ -51,20 +24,15 @@ function destroyInboundSockets({ address }: RunningNode): number {
 }
 
 beforeAll(async () => {
-  base = mkdtempSync(join(tmpdir(), "everwrite-client-"));
-  const first = await start("n1");
-  nodes = [first];
-  for (const name of ["n2", "n3"]) nodes.push(await start(name, [first.address]));
+  nodes = await startCluster(fixture);
   const addresses = nodes.map(({ address }) => address);
   aware = await connect(addresses);
   any = await connect(addresses, { routing: "any" });
-  await waitUntilStable(aware);
 });
 
 afterAll(async () => {
   await Promise.all([aware?.close(), any?.close()]);
-  await Promise.all(nodes.map((node) => node.close().catch(() => undefined)));
-  rmSync(base, { recursive: true, force: true });
+  await fixture.close();
 });
 
 test("both routing modes read the same data, and a scan yields each key once", async () => {
@@ -124,17 +92,17 @@ test("all calls succeed while one node crashes", async () => {
   const workers = Array.from({ length: 8 }, (_, i) =>
     worker(i % 2 === 0 ? aware : any, `lane ${i}`),
   );
-  await expect.poll(() => done.length, { timeout: 20_000 }).toBeGreaterThan(40);
+  await expect.poll(() => done.length).toBeGreaterThan(40);
   // Destroy the sockets before close() can announce the shutdown to clients, so that in-flight
   // requests are lost as in a crash.
   expect(destroyInboundSockets(third)).toBeGreaterThan(1);
   await third.close();
   const closedAt = done.length;
-  await expect.poll(() => done.length, { timeout: 120_000 }).toBeGreaterThan(closedAt + 80);
+  await expect.poll(() => done.length).toBeGreaterThan(closedAt + 80);
   shouldStop = true;
   await Promise.all(workers);
-  nodes[2] = await start("n3");
-  await waitUntilStable(aware);
+  nodes[2] = await fixture.start("n3");
+  await waitUntilSettled(nodes);
 });
 
 test("calls fail with NO_ENDPOINT while all nodes are down and succeed after a restart", async () => {
@@ -151,9 +119,9 @@ test("calls fail with NO_ENDPOINT while all nodes are down and succeed after a r
   // Use r = 1 because the first node to restart cannot form a quorum of two.
   const early = aware.get("before", { r: 1, timeoutMs: 30_000 });
   nodes = [];
-  for (const name of ["n1", "n2", "n3"]) nodes.push(await start(name));
+  for (const name of ["n1", "n2", "n3"]) nodes.push(await fixture.start(name));
   expect(text((await early).value)).toBe("1");
-  await waitUntilStable(aware);
+  await waitUntilSettled(nodes);
   for (const client of [aware, any]) {
     const { context } = await client.get("after");
     await client.put("after", "3", { context });

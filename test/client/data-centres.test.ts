@@ -125,7 +125,7 @@ describe("a client", () => {
     for (const { link } of all.slice(2)) link.heal();
     await until(allConnected(all), 5_000);
     const back = { west: 0, east: keys.length };
-    await expect.poll(() => requestsPerDc(client, all), { timeout: 120_000 }).toEqual(back);
+    await expect.poll(() => requestsPerDc(client, all)).toEqual(back);
   });
 
   test("retries in another data centre after QUORUM_UNAVAILABLE", async () => {

@@ -10,6 +10,7 @@ import {
   pnCounter,
   resolvers,
 } from "../../src/index.ts";
+import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 
 const fixture = new NodeFixture();
@@ -31,13 +32,10 @@ async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
 }
 
 beforeAll(async () => {
-  const first = await fixture.start("n1");
-  for (const name of ["n2", "n3"]) await fixture.start(name, { join: [first.address] });
+  const [first] = await startCluster(fixture);
   const options = { valueEncoding: "json", timeoutMs: 60_000 } as const;
   client = await connect(`everwrite://${first.address}`, options);
   await client.createBucket("latest", { resolver: resolvers.lww });
-  const isSettled = async () => (await client.admin("status")).transfers === 0;
-  await vi.waitUntil(isSettled, { timeout: 120_000, interval: 50 });
   other = await first.client({ ...options, requestsMax: 16 });
   unhedged = await connect(first.address, { ...options, routing: "any" });
 });

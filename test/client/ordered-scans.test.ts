@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { connect } from "../../src/client/client.ts";
 import type { Client, RunningNode } from "../../src/index.ts";
+import { startCluster } from "../server/cluster-fixture.ts";
 import { ringOf } from "../server/network-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { FakeNode, refusal } from "./fake-node.ts";
@@ -22,11 +23,7 @@ async function collect(items) {
 }
 
 beforeAll(async () => {
-  nodes = [await fixture.start("a", { partitions: 16 })];
-  for (const name of ["b", "c", "d"]) {
-    nodes.push(await fixture.start(name, { join: [nodes[0].address] }));
-    await nodes.at(-1).joined;
-  }
+  nodes = await startCluster(fixture, 4);
   client = await fixture.connect(nodes[0]);
 });
 afterAll(() => fixture.close());

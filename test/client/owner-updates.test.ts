@@ -1,6 +1,7 @@
 /** Tests counters, `modify` and consistent buckets on a real three-node cluster. */
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Client, connect, DELETE, type NamedBucket, pnCounter } from "../../src/index.ts";
+import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 
 const fixture = new NodeFixture();
@@ -18,12 +19,8 @@ const codeOf = (call) =>
   );
 
 beforeAll(async () => {
-  nodes.push(await fixture.start("n1"));
-  for (const name of ["n2", "n3"])
-    nodes.push(await fixture.start(name, { join: [nodes[0].address] }));
+  nodes.push(...(await startCluster(fixture)));
   client = await connect(nodes[0].address, clientOptions);
-  const isSettled = async () => (await client.admin("status")).transfers === 0;
-  await vi.waitUntil(isSettled, { timeout: 120_000, interval: 50 });
   await client.createBucket("names", { consistent: true });
   names = client.bucket("names");
   while (clients.length < 50) clients.push(await connect(nodes[0].address, clientOptions));

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import ts from "typescript";
 import { expect, test } from "vitest";
-import { root } from "../support/sources.ts";
+import { root } from "../support/root.ts";
 
 test("value and key types follow the encodings", () => {
   const path = join(import.meta.dirname, "api-types.ts");

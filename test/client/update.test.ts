@@ -1,8 +1,9 @@
 /** Tests `update`, `increment` and `putSiblings` on a real three-node cluster. */
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { Incrementer } from "../../src/client/increment.ts";
 import { UpdateQueue } from "../../src/client/update-queue.ts";
 import { type Client, fromSiblings, pnCounter, resolvers } from "../../src/index.ts";
+import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { text } from "./fake-node.ts";
 
@@ -16,13 +17,10 @@ const addOne = (writer) => (values) =>
   pnCounter.encode(pnCounter.add(fromSiblings(pnCounter, values), { by: 1, writer }));
 
 beforeAll(async () => {
-  const first = await fixture.start("n1");
-  for (const name of ["n2", "n3"]) await fixture.start(name, { join: [first.address] });
+  const [first] = await startCluster(fixture);
   client = await fixture.connect(first);
   await client.createBucket("counters", { resolver: "counter" });
   await client.createBucket("sessions", { resolver: "lww", ttlMs: 3_600_000 });
-  const isSettled = async () => (await client.admin("status")).transfers === 0;
-  await vi.waitUntil(isSettled, { timeout: 120_000, interval: 50 });
   while (clients.length < 80) clients.push(await fixture.connect(first));
 });
 

@@ -7,6 +7,7 @@ import { appendFileSync } from "node:fs";
 import type { CrashOptions, MemoryDisk } from "../support/memory-disk/disk.ts";
 import { randomFrom } from "../support/random.ts";
 import { sized } from "../support/test-size.ts";
+import { timeouts } from "../support/timeouts.mjs";
 
 /** A clone of the disk before an operation, with caller-defined state in `extra`. */
 export interface CrashPoint<T> {
@@ -151,8 +152,7 @@ export function requiredStates(states: number): number {
  */
 export const scale = Math.max(1, Number(process.env["CRASH_SCALE"] ?? 1));
 
-/** Timeout of one crash test, sized for a busy machine. */
-export const crashTestTimeoutMs = 300_000 * scale;
+export const crashTestTimeoutMs = timeouts.testMs * scale;
 
 /** Random seed of the first generated script. Set with CRASH_SEED. */
 export const firstSeed = Number(process.env["CRASH_SEED"] ?? 1);

@@ -1,6 +1,6 @@
 /** Generates the reference pages for commands and errors from the output of kvctl. */
-import { execFileSync } from "node:child_process";
 import { join } from "node:path";
+import { execFileSync } from "../support/blocking-spawn.mjs";
 import { code, codeBlock, linksTo, page, table } from "./markdown.mjs";
 
 const exitCodes = {

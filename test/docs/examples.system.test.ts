@@ -8,12 +8,15 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Client, type RunningNode, startNode } from "../../src/index.ts";
 import { root } from "../support/root.ts";
+import { timeouts } from "../support/timeouts.mjs";
 
 const programOf = (example: string) => join(root, "examples", example, "app.mjs");
 
 test.each(["job-queue", "shopping-cart"])("%s prints its documented output", async (example) => {
   const program = programOf(example);
-  const { stdout } = await promisify(execFile)(process.execPath, [program], { timeout: 120_000 });
+  const { stdout } = await promisify(execFile)(process.execPath, [program], {
+    timeout: timeouts.waitMs,
+  });
   expect(stdout.match(/.+/g)).toEqual(readFileSync(program, "utf8").match(/(?<=\/\/ => ).+/g));
 });
 

@@ -1,12 +1,14 @@
 /** Runs the README's curl commands and the Python example. Outside CI, skips a missing program. */
-import { execFile, spawnSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type RunningNode, startNode } from "../../src/index.ts";
+import { spawnSync } from "../support/blocking-spawn.mjs";
 import { root } from "../support/root.ts";
+import { timeouts } from "../support/timeouts.mjs";
 
 let data: string;
 let node: RunningNode;
@@ -27,7 +29,7 @@ const documentedLines = (source: string) => source.match(/(?<=# => ).+/g) ?? [];
 
 async function outputLines(program: string, ...args: string[]) {
   const env = { ...process.env, no_proxy: "127.0.0.1" };
-  const { stdout } = await promisify(execFile)(program, args, { env, timeout: 60_000 });
+  const { stdout } = await promisify(execFile)(program, args, { env, timeout: timeouts.waitMs });
   return stdout.match(/.+/g);
 }
 

@@ -16,6 +16,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type NodeConfig, type RunningNode, startNode } from "../../src/index.ts";
 import { cachedNode, oldestSupportedVersion } from "../support/nodes.mjs";
+import { timeouts } from "../support/timeouts.mjs";
 import { kvctl } from "./cli.mjs";
 import { anchor } from "./markdown.mjs";
 
@@ -114,7 +115,7 @@ describe("JavaScript examples", () => {
     const { stdout } = await promisify(execFile)(binary, ["app.mjs"], {
       cwd,
       env: {},
-      timeout: 60_000,
+      timeout: timeouts.waitMs,
     });
     expect(stdout.match(/.+/g)).toEqual(source.match(/(?<=\/\/ => ).+/g));
   });

@@ -8,7 +8,7 @@ const script = fileURLToPath(new URL("../campaigns/power-cut.mjs", import.meta.u
 const seconds = 35;
 const cycles = String(sized({ short: 5, long: 100 }));
 
-test("no synced write is lost when the power is cut", { timeout: 120_000 }, async (context) => {
+test("no synced write is lost when the power is cut", async (context) => {
   const { code, output } = await run([script, "--cycles", cycles, "--seconds", String(seconds)]);
   const skipped = /^power-cut: skipped: (.*)$/m.exec(output);
   if (skipped !== null) context.skip(`power cuts are unsupported here: ${skipped[1]}`);

@@ -2,13 +2,13 @@
  * Runs the package from bundles. Rolldown is configured to produce the output of esbuild and
  * webpack that breaks packages. `npm run campaign -- runtimes` runs the real bundlers.
  */
-import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { build } from "rolldown";
 import { expect, onTestFinished, test } from "vitest";
+import { spawnSync } from "../support/blocking-spawn.mjs";
 import { root } from "../support/root.ts";
 import { sized } from "../support/test-size.ts";
 

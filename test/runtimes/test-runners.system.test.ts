@@ -1,11 +1,11 @@
 /** Quick checks of fake timer and Jest support. The `runtimes` campaign runs the full matrix. */
-import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { errorMessage } from "../../native-free-engine/errors.ts";
 import { messageOf } from "../../src/errors.ts";
+import { spawnSync } from "../support/blocking-spawn.mjs";
 import { readSources, root } from "../support/sources.ts";
 
 const library = readSources(["src", "native-free-engine"]).filter(
@@ -14,7 +14,7 @@ const library = readSources(["src", "native-free-engine"]).filter(
 
 function runNode(...args: readonly string[]): string {
   const env = { ...process.env, FAKE_TIMERS: "before" };
-  const options = { cwd: root, env, encoding: "utf8", timeout: 240_000 } as const;
+  const options = { cwd: root, env, encoding: "utf8" } as const;
   const { status, stdout, stderr } = spawnSync(process.execPath, args, options);
   expect(status, stdout + stderr).toBe(0);
   return stdout;

@@ -69,5 +69,5 @@ test.each([
   } finally {
     attacker.kill("SIGKILL");
   }
-  await expect.poll(openSocketCount, { timeout: 120_000 }).toBeLessThanOrEqual(before + 1);
+  await expect.poll(openSocketCount).toBeLessThanOrEqual(before + 1);
 });

@@ -2,12 +2,14 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
+import type { Status } from "../../src/index.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 import { text } from "../client/fake-node.ts";
 import { WanProxy } from "../support/wan-proxy.ts";
+import { waitUntilSettled } from "./cluster-fixture.ts";
 import { openPort } from "./network-fixture.ts";
 
 const oneWayMs = 40;
@@ -53,13 +55,6 @@ async function start(number: number): Promise<void> {
   );
 }
 
-interface Status {
-  readonly nodes: readonly { readonly live: boolean }[];
-  readonly transfers: number;
-  readonly rebuilding: number;
-  readonly hintsPending: number;
-}
-
 const statusOf = async (client: Client): Promise<Status> =>
   (await client.admin("status")) as Status;
 
@@ -92,12 +87,8 @@ beforeAll(async () => {
   for (const number of dcByNode.keys()) await start(number + 1);
   west = await clientOf("west");
   east = await clientOf("east");
-  const isSettled = async (): Promise<boolean> => {
-    const { nodes: all, transfers, rebuilding } = await statusOf(west);
-    return all.filter(({ live }) => live).length === 6 && transfers === 0 && rebuilding === 0;
-  };
-  await vi.waitUntil(isSettled, { timeout: 120_000, interval: 50 });
-}, 300_000);
+  await waitUntilSettled(nodes);
+});
 
 afterAll(async () => {
   await Promise.all([west?.close(), east?.close()]);
@@ -135,11 +126,11 @@ test("both data centres accept writes during a partition and converge afterwards
       const found = await client.getMany(keys);
       return found.map(({ values: all }) => all.map(text).sort().join("+"));
     };
-    await expect.poll(values, { timeout: 120_000 }).toEqual(keys.map(() => "east+west"));
+    await expect.poll(values).toEqual(keys.map(() => "east+west"));
   }
   const hints = async (): Promise<number> => (await statusOf(west)).hintsPending;
-  await expect.poll(hints, { timeout: 120_000 }).toBe(0);
-}, 300_000);
+  await expect.poll(hints).toBe(0);
+});
 
 test("one data centre serves full quorums while the other is down", async () => {
   await east.close();

@@ -1,7 +1,8 @@
 /** Deletes and overwrites of keys whose only owner is down, through each interface. */
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client, RunningNode } from "../../src/index.ts";
 import { kvctlInProcess } from "../cli/run-kvctl.ts";
+import { startCluster } from "./cluster-fixture.ts";
 import { send } from "./http/http-client.ts";
 import { NodeFixture } from "./node-fixture.ts";
 
@@ -13,12 +14,9 @@ const unreachable: string[] = [];
 const reachable: string[] = [];
 
 beforeAll(async () => {
-  node = await fixture.start("a", { n: 1 });
-  const owner = await fixture.start("b", { join: [node.address] });
-  await owner.joined;
+  const [first, owner] = await startCluster(fixture, [{ n: 1 }, {}]);
+  node = first;
   client = await fixture.connect(node);
-  const isSettled = async () => (await client.admin("status")).transfers === 0;
-  await vi.waitUntil(isSettled, { timeout: 60_000, interval: 50 });
   const keys = Array.from({ length: 60 }, (_, i) => `k${i}`);
   await client.setMany(keys.map((key) => [key, "old"]));
   await owner.close();

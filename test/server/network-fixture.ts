@@ -11,6 +11,7 @@ import type {
 } from "../../src/server/listener/listener.ts";
 import { listen } from "../../src/server/listener/listener.ts";
 import { formatAddress } from "../../src/transport/address.ts";
+import { timeouts } from "../support/timeouts.mjs";
 
 export const clusterId = "0123456789abcdef0123456789abcdef";
 
@@ -53,7 +54,7 @@ export function ringOf(
   };
 }
 
-export async function until(isTrue: () => boolean, timeout = 10_000): Promise<void> {
+export async function until(isTrue: () => boolean, timeout = timeouts.waitMs): Promise<void> {
   await expect.poll(isTrue, { timeout, interval: 5 }).toBe(true);
 }
 

@@ -8,6 +8,7 @@ import { sendSeedRequest } from "../../src/server/membership/seed-request.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
 import { closedAddress } from "../support/closed-address.ts";
+import { startCluster } from "./cluster-fixture.ts";
 import { until } from "./network-fixture.ts";
 import { NodeFixture } from "./node-fixture.ts";
 
@@ -25,23 +26,8 @@ afterEach(() => fixture.close());
 const start = (name: string, overrides?: Partial<NodeConfig>) => fixture.start(name, overrides);
 const connect = (node: RunningNode) => fixture.connect(node);
 
-async function startThreeNodes(): Promise<readonly [RunningNode, RunningNode, RunningNode]> {
-  const first = await start("n1");
-  const second = await start("n2", { join: [first.address] });
-  const third = await start("n3", { join: [second.address, first.address] });
-  const client = await connect(first);
-  await pollUntil(async () => {
-    const status = (await client.admin("status")) as {
-      nodes: { live: boolean }[];
-      transfers: number;
-    };
-    return status.nodes.filter(({ live }) => live).length === 3 && status.transfers === 0;
-  });
-  return [first, second, third];
-}
-
 async function pollUntil(isTrue: () => Promise<boolean>): Promise<void> {
-  await expect.poll(isTrue, { timeout: 120_000, interval: 20 }).toBe(true);
+  await expect.poll(isTrue, { interval: 20 }).toBe(true);
 }
 
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
@@ -154,7 +140,7 @@ test("a node stops with LOG_FAILED and fails the write when fsync fails", async 
 
 describe("three nodes", () => {
   test("form one cluster and read each other's writes", async () => {
-    const nodes = await startThreeNodes();
+    const nodes = await startCluster(fixture);
     expect(new Set(nodes.map(({ clusterId }) => clusterId)).size).toBe(1);
     expect(nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
     const [a, b, c] = [await connect(nodes[0]), await connect(nodes[1]), await connect(nodes[2])];
@@ -167,7 +153,7 @@ describe("three nodes", () => {
   });
 
   test("keep serving with one node down, which catches up after its restart", async () => {
-    const [first, second, third] = await startThreeNodes();
+    const [first, second, third] = await startCluster(fixture);
     const client = await connect(first);
     await client.put("before", "1");
     await third.close();
@@ -189,7 +175,7 @@ describe("three nodes", () => {
   });
 
   test("serve after a full stop when only two restart", async () => {
-    const nodes = await startThreeNodes();
+    const nodes = await startCluster(fixture);
     await (await connect(nodes[0])).put("key", "value");
     await Promise.all(nodes.map((node) => node.close()));
     const [second] = [await start("n2"), await start("n3")];

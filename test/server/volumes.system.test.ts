@@ -1,5 +1,5 @@
 /** Runs nodes and the engine as a non-root user on tmpfs volumes in a private mount namespace. */
-import { execFile, spawn, spawnSync } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { chmodSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,6 +7,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { spawnSync } from "../support/blocking-spawn.mjs";
 
 const user = 1234;
 const canMount =

@@ -39,5 +39,4 @@ test.each(ringChanges.map((change, i) => [change.name, change, seed + i] as cons
       expect({ wasKilled, found }, why).toEqual({ wasKilled: true, found: [] });
     }
   },
-  600_000,
 );

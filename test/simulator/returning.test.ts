@@ -125,4 +125,4 @@ test("a rolled-back node returns no deleted value if its first messages are lost
   await cluster.run(3_000);
   expect(answers).toBeGreaterThan(900);
   expect(resurrected).toEqual([]);
-}, 300_000);
+});

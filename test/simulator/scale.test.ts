@@ -124,7 +124,7 @@ test("request cost and gossip per node do not grow with cluster size", async () 
     });
     expect(Math.abs(large / small - 1), `bytes of a ${kind}`).toBeLessThan(0.05);
   }
-}, 300_000);
+});
 
 test("no node of ten takes over 1.5 times its share of a failed node's load", async () => {
   const requests = sized({ short: 1_500, long: 3_000 });

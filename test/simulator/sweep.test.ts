@@ -38,7 +38,7 @@ test("a corrupt block is repaired or reported, and never replicated or returned"
   expect(violations, `SEED=${seed}`).toEqual([]);
   expect(refused).toBeGreaterThan(0);
   expect(reported).toBeGreaterThan(0);
-}, 3_600_000);
+});
 
 test("a node repairs a corrupt block of a blob file", async () => {
   const sweep = await CorruptionSweep.prepare(seed, { hasBlobs: true });
@@ -50,4 +50,4 @@ test("a node repairs a corrupt block of a blob file", async () => {
     const result = await sweep.checkFault(fault);
     expect(result, `SEED=${seed}`).toMatchObject({ isRefused: false, violations: [] });
   }
-}, 3_600_000);
+});

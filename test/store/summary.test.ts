@@ -6,6 +6,7 @@ import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { encodeRecordKey, kindData, metaKey, selfTarget } from "../../src/store/keyspace.ts";
 import { Store, type StoreOptions } from "../../src/store/store.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
+import { timeouts } from "../support/timeouts.mjs";
 import {
   change,
   closeStore,
@@ -219,7 +220,7 @@ async function waitForSweep(store: Store, key: Key): Promise<void> {
   await vi.waitFor(
     async () =>
       expect(await runWork(store, { kind: "occupied", partition })).toMatchObject({ ready: true }),
-    { interval: 1 },
+    { interval: 1, timeout: timeouts.waitMs },
   );
 }
 
@@ -264,7 +265,8 @@ test("the startup scan limits its rate, and serves requests and urgent partition
       resume = resolve;
     });
   };
-  const waitForPause = () => vi.waitFor(() => expect(resume).toBeDefined(), { interval: 1 });
+  const waitForPause = () =>
+    vi.waitFor(() => expect(resume).toBeDefined(), { interval: 1, timeout: timeouts.waitMs });
   const opened = await open(first.disk, { sleep, clock: { ...clock, elapsed: () => elapsedMs } });
   const isReady = async (partition: number) => {
     const outcome = await runWork(opened.store, {

@@ -90,7 +90,7 @@ function dialClient(
 }
 
 async function until(isTrue: () => boolean): Promise<void> {
-  await expect.poll(isTrue, { timeout: 120_000, interval: 5 }).toBe(true);
+  await expect.poll(isTrue, { interval: 5 }).toBe(true);
 }
 
 /**

@@ -189,6 +189,6 @@ describe("a mutant is killed:", () => {
         return;
       }
       expect.fail(`the mutant survived ${runsMax} runs`);
-    }, 600_000);
+    });
   }
 });

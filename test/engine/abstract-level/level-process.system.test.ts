@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
 import { describe, expect, test } from "vitest";
+import { timeouts } from "../../support/timeouts.mjs";
 import { createLevelDirectory, openLevel } from "./fixture.ts";
 
 const moduleUrl = new URL("../../../dist/native-free-engine/level.js", import.meta.url).href;
@@ -29,7 +30,7 @@ async function runInChild(
       ...["--no-addons", "--unhandled-rejections=strict", ...flags],
       ...["--input-type=module", "--eval", source],
     ],
-    { stdio: ["ignore", "pipe", "pipe"], timeout: 120_000 },
+    { stdio: ["ignore", "pipe", "pipe"], timeout: timeouts.waitMs },
   );
   let output = "";
   child.stdout?.on("data", (chunk) => (output += chunk));

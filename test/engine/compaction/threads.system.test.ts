@@ -29,6 +29,7 @@ import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { ioError, isEngineError } from "../../../native-free-engine/errors.ts";
 import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import { useFakeTimers } from "../../support/fake-timers.ts";
+import { scaled } from "../../support/timeouts.mjs";
 import { compactionJob, flushJob, put } from "../job-fixture.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
@@ -357,7 +358,7 @@ describe("a process", () => {
     let output = "";
     child.stdout.on("data", (data) => (output += data));
     child.stderr.on("data", (data) => (output += data));
-    const killTimer = setTimeout(() => child.kill("SIGKILL"), 20_000);
+    const killTimer = setTimeout(() => child.kill("SIGKILL"), scaled(20_000));
     return new Promise<{ code: number | null; output: string }>((resolve) => {
       child.on("close", (code) => {
         clearTimeout(killTimer);

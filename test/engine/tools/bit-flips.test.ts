@@ -132,7 +132,7 @@ for (const sweep of sweeps) {
       const flipped = await flipAll(sample, kind, modes);
       expect(flipped.findings).toEqual([]);
       expect(flipped.flips).toBeGreaterThan(kind === "current" ? 40 : 1000 / stride);
-    }, 300_000);
+    });
   }
 }
 

@@ -40,7 +40,7 @@ for (const { kinds, ...shape } of samples) {
       expect(result.cuts).toBeGreaterThan(
         kind === "current" ? 20 : (kind === "blob" ? 500 : 1000) / stride,
       );
-    }, 300_000);
+    });
   }
 }
 

@@ -1,6 +1,5 @@
 /** Tests rotation, persistence and propagation of the keys that sign causal contexts. */
 import { beforeEach, describe, expect, test, vi } from "vitest";
-import type { Status } from "../../../src/core/admin/status.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
 import type { MacKeys } from "../../../src/server/auth/context-keys.ts";
@@ -8,6 +7,7 @@ import { ContextKeys } from "../../../src/server/auth/context-keys.ts";
 import { newMacKey } from "../../../src/server/membership/identity.ts";
 import { useFakeTimers } from "../../support/fake-timers.ts";
 import { AuthFixture } from "../auth-fixture.ts";
+import { startCluster } from "../cluster-fixture.ts";
 import { clusterId } from "../network-fixture.ts";
 
 const key = keyOf("", Uint8Array.of(107));
@@ -127,25 +127,17 @@ describe("between nodes", () => {
     const cluster = new AuthFixture();
     try {
       const peerSecretFile = cluster.secret();
-      const first = await cluster.start("a", { peerSecretFile });
-      const join = [first.address];
-      const second = await cluster.start("b", { join, peerSecretFile });
-      const third = await cluster.start("c", { join, peerSecretFile });
+      const [first, second, third] = await startCluster(cluster, Array(3).fill({ peerSecretFile }));
       const client = await cluster.connect(first);
-      const isStable = async (): Promise<boolean> => {
-        const { nodes, transfers } = (await client.admin("status")) as Status;
-        return nodes.every(({ live }) => live) && nodes.length === 3 && transfers === 0;
-      };
-      await expect.poll(isStable, { timeout: 120_000 }).toBe(true);
       const { context: before } = await client.put("key", "1", { w: 3 });
       await third.close();
       expect(await client.admin("rotate-context-key")).toEqual({ number: 2 });
-      const restarted = await cluster.start("c", { peerSecretFile });
+      const restarted = await cluster.start("n3", { peerSecretFile });
       // Poll for the new key number, because a node starts signing with a rotated key only after 5
       // s.
       const signingKeyNumber = async (): Promise<number | undefined> =>
         keyNumberOf(Buffer.from(String((await client.get("key")).context), "base64url"));
-      await expect.poll(signingKeyNumber, { timeout: 120_000 }).toBe(2);
+      await expect.poll(signingKeyNumber).toBe(2);
       const { context: after } = await client.get("key");
       for (const node of [second, restarted]) {
         const other = await cluster.connect(node);

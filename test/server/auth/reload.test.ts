@@ -12,6 +12,7 @@ import { silentLog } from "../../../src/server/logging/log.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { encodeHello, joiningHello } from "../../../src/transport/handshake.ts";
 import { AuthFixture } from "../auth-fixture.ts";
+import { waitUntilSettled } from "../cluster-fixture.ts";
 
 let cluster: AuthFixture;
 
@@ -142,7 +143,7 @@ test("the peer secret can be rotated one node at a time without downtime", async
     const status = (await client.admin("status")) as { nodes: { live: boolean }[] };
     return status.nodes.filter((node) => node.live).length;
   };
-  await expect.poll(live, { timeout: 120_000 }).toBe(2);
+  await expect.poll(live).toBe(2);
   const steps = [
     [first, "sa", `${old}\n${next}`],
     [second, "sb", `${next}\n${old}`],
@@ -153,7 +154,7 @@ test("the peer secret can be rotated one node at a time without downtime", async
     cluster.secret(name, content);
     touch(cluster.path(name));
     node.reload();
-    await expect.poll(live, { timeout: 120_000 }).toBe(2);
+    await expect.poll(live).toBe(2);
     expect((await client.put("key", content, { w: 2 })).acks).toBe(2);
   }
 });
@@ -190,13 +191,13 @@ test("a removed secret is invalid for new and existing connections", () => {
 
 test("peers stay connected after the last admin token is revoked", async () => {
   const token = cluster.token("eve", "write");
-  cluster.token("ada", "admin");
+  const adminToken = cluster.token("ada", "admin");
   const tokenFile = cluster.writeTokens();
   const first = await cluster.start("a", { tokenFile });
   const second = await cluster.start("b", { join: [first.address], tokenFile });
   const client = await cluster.connect(first, { token });
   const write = async (): Promise<number> => (await client.put("key", "value", { w: 2 })).acks;
-  await expect.poll(() => write().catch(() => 0), { timeout: 120_000 }).toBe(2);
+  await waitUntilSettled([first, second], { token: adminToken });
   cluster.revoke("ada");
   touch(tokenFile);
   for (const node of [first, second]) node.reload();

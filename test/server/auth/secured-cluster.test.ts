@@ -31,7 +31,7 @@ async function waitForLiveNodes(client: Client, nodes: number): Promise<void> {
     const status = (await client.admin("status")) as { nodes: { live: boolean }[] };
     return status.nodes.filter((node) => node.live).length;
   };
-  await expect.poll(live, { timeout: 120_000 }).toBe(nodes);
+  await expect.poll(live).toBe(nodes);
 }
 
 describe("a cluster over TLS", () => {

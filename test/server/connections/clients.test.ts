@@ -298,7 +298,7 @@ describe("a client that does not read its responses", () => {
       for (; node.submitted.length > 0; count++)
         node.requests.reply(node.submitted.shift()!.id, big);
       return isDone();
-    }, 60_000);
+    });
     return count;
   }
 

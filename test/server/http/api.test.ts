@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client, RunningNode } from "../../../src/index.ts";
+import { startCluster } from "../cluster-fixture.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { send } from "./http-client.ts";
 
@@ -11,10 +12,7 @@ let b: RunningNode;
 let client: Client;
 
 beforeAll(async () => {
-  a = await fixture.start("a");
-  b = await fixture.start("b", { join: [a.address] });
-  await b.joined;
-  await (await fixture.start("c", { join: [a.address] })).joined;
+  [a, b] = await startCluster(fixture);
   client = await fixture.connect(a);
 });
 afterAll(() => fixture.close());

@@ -1,5 +1,5 @@
 /** Runs the manual's nginx configuration in front of a node. Only its two addresses are changed. */
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -9,7 +9,9 @@ import { userInfo } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import type { Client } from "../../../src/index.ts";
+import { spawnSync } from "../../support/blocking-spawn.mjs";
 import { root } from "../../support/root.ts";
+import { timeouts } from "../../support/timeouts.mjs";
 import { NodeFixture } from "../node-fixture.ts";
 import { send } from "./http-client.ts";
 
@@ -51,7 +53,10 @@ describe.skipIf(skipNginx)("behind nginx", () => {
     const nginx = spawn("nginx", args, { stdio: ["ignore", "ignore", "inherit"] });
     await once(nginx, "spawn");
     running.push(nginx);
-    await vi.waitFor(() => send({ address }, "GET /db/"), { timeout: 20_000, interval: 20 });
+    await vi.waitFor(() => send({ address }, "GET /db/"), {
+      timeout: timeouts.waitMs,
+      interval: 20,
+    });
     return { address };
   }
 

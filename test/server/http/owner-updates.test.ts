@@ -1,7 +1,7 @@
 /** Counters and conditional requests over HTTP, on a three-node cluster. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { RunningNode } from "../../../src/index.ts";
-import { waitFor } from "../../support/wait-for.mjs";
+import { startCluster } from "../cluster-fixture.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { send } from "./http-client.ts";
 
@@ -26,16 +26,7 @@ async function metricSum(name: string): Promise<number> {
 }
 
 beforeAll(async () => {
-  nodes.push(await fixture.start("a"));
-  for (const name of ["b", "c"]) {
-    nodes.push(await fixture.start(name, { join: [nodes[0]!.address] }));
-    await nodes.at(-1)!.joined;
-  }
-  // During a join, the nodes may disagree on a key's first owner.
-  await waitFor("the joins to finish", async () => {
-    const statuses = await Promise.all(nodes.map((node) => send(node, "GET /v1/status")));
-    return statuses.every(({ json }) => json.transfers === 0 && json.nodes.length === 3);
-  });
+  nodes.push(...(await startCluster(fixture)));
   const created = await callJson("PUT /v1/buckets/c", { consistent: true });
   expect(created.status).toBe(200);
 });

@@ -1,6 +1,7 @@
 /** Writes that reach a key's sibling limit, on a three-node cluster. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client, RunningNode } from "../../../src/index.ts";
+import { startCluster } from "../cluster-fixture.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { send } from "./http-client.ts";
 
@@ -12,10 +13,7 @@ let b: RunningNode;
 let client: Client;
 
 beforeAll(async () => {
-  a = await fixture.start("a", memtable);
-  b = await fixture.start("b", { ...memtable, join: [a.address] });
-  await b.joined;
-  await (await fixture.start("c", { ...memtable, join: [a.address] })).joined;
+  [a, b] = await startCluster(fixture, [memtable, memtable, memtable]);
   client = await fixture.connect(a);
   await client.createBucket("latest", { resolver: "lww" });
 });

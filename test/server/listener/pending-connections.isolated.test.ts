@@ -5,6 +5,7 @@ import { AuthBackoff } from "../../../src/server/auth/authenticator.ts";
 import { PendingConnections } from "../../../src/server/listener/pending-connections.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { useFakeTimers } from "../../support/fake-timers.ts";
+import { timeouts } from "../../support/timeouts.mjs";
 import { AuthFixture } from "../auth-fixture.ts";
 
 describe("pending connections", () => {
@@ -112,7 +113,7 @@ describe("a node with unauthenticated connections", () => {
       // Connect a real client from the same address as the stalled handshakes. Retry, because the
       // node evicts a pending connection only once it is 500 ms old.
       const late = await vi.waitFor(() => cluster.connect(node, { token, tls }), {
-        timeout: 120_000,
+        timeout: timeouts.waitMs,
         interval: 100,
       });
       expect((await late.get("key")).values).toHaveLength(1);

@@ -3,9 +3,11 @@ import { cpSync } from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../src/index.ts";
 import { freePorts } from "../../compat/ports.mjs";
+import { timeouts } from "../../support/timeouts.mjs";
+import { startCluster } from "../cluster-fixture.ts";
 import { NodeFixture } from "../node-fixture.ts";
 
-const eventually = (check) => vi.waitFor(check, { timeout: 60_000, interval: 25 });
+const eventually = (check) => vi.waitFor(check, { timeout: timeouts.waitMs, interval: 25 });
 
 async function withClient(node, use) {
   const client = await node.client({ routing: "any" });
@@ -23,28 +25,24 @@ async function expectRingToList(nodes) {
   }
 }
 
-const expectValue = (client, r) =>
-  eventually(async () => {
-    const { value } = await client.get("key", { r, strict: true });
-    expect(Buffer.from(value).toString()).toBe("value");
-  });
+/** Waits until `r` replicas are reachable, then reads once. */
+async function expectValue(client, r) {
+  const liveCount = async () =>
+    (await client.admin("status")).nodes.filter(({ live }) => live).length;
+  await expect.poll(liveCount).toBeGreaterThanOrEqual(r);
+  const { value } = await client.get("key", { r, strict: true });
+  expect(Buffer.from(value).toString()).toBe("value");
+}
 
-/** Starts nodes named "1", "2" and so on, which all hold one key. */
-async function startCluster(size) {
+/** Starts nodes named "n1", "n2" and so on, which all hold one key. */
+async function startWithKey(size) {
   const fixture = new NodeFixture();
   onTestFinished(() => fixture.close());
   const ports = await freePorts(12);
   const newAddress = () => `127.0.0.1:${ports.pop()}`;
   const start = (name, more = {}) =>
     fixture.start(name, { listen: newAddress(), partitions: 4, n: size, ...more });
-  const nodes = [await start("1")];
-  for (let id = 2; id <= size; id++) nodes.push(await start(`${id}`, { join: [nodes[0].address] }));
-  for (const node of nodes) {
-    await eventually(async () => {
-      const { owners } = await withClient(node, (client) => client.admin("ring"));
-      expect(owners.flat()).toHaveLength(4 * size);
-    });
-  }
+  const nodes = await startCluster({ start }, size);
   await withClient(nodes[0], (client) => client.put("key", "value", { w: size }));
   const copy = (from, to) =>
     cpSync(fixture.path(from), fixture.path(to), {
@@ -61,34 +59,34 @@ const runningAt = ({ address }) => ({
 });
 
 test("a one-node cluster moves, remembers its address and refuses a copy", async () => {
-  const { nodes, start, copy } = await startCluster(1);
+  const { nodes, start, copy } = await startWithKey(1);
   await closeAll(nodes);
-  const moved = await start("1");
+  const moved = await start("n1");
   await expectRingToList([moved]);
   await moved.close();
-  copy("1", "copy");
-  const restarted = await start("1", { listen: undefined });
+  copy("n1", "copy");
+  const restarted = await start("n1", { listen: undefined });
   expect(restarted.address).toBe(moved.address);
   await expect(start("copy")).rejects.toMatchObject(runningAt(moved));
   await withClient(restarted, (client) => expectValue(client, 1));
 });
 
 test("a client follows nodes that move one at a time without seeds", async () => {
-  const { nodes, start } = await startCluster(3);
+  const { nodes, start } = await startWithKey(3);
   const client = await connect(nodes[0].address);
   onTestFinished(() => client.close());
   for (const [i, node] of nodes.entries()) {
     await node.close();
-    nodes[i] = await start(`${node.id}`);
+    nodes[i] = await start(`n${node.id}`);
     await expectRingToList(nodes);
     await expectValue(client, 3);
   }
 });
 
 test("nodes rotate their addresses, and serve requests before the ring can change", async () => {
-  const { nodes, start } = await startCluster(3);
+  const { nodes, start } = await startWithKey(3);
   await closeAll(nodes);
-  const rotate = (id) => start(`${id}`, { listen: nodes[id % 3].address });
+  const rotate = (id) => start(`n${id}`, { listen: nodes[id % 3].address });
   // Neither change can be committed while the ring lists node 3 at the new address of node 2.
   const moved = await Promise.all([1, 2].map(rotate));
   for (const node of moved) await withClient(node, (client) => expectValue(client, 2));
@@ -96,21 +94,21 @@ test("nodes rotate their addresses, and serve requests before the ring can chang
 });
 
 test("a member that was down while the majority moved reconnects without seeds", async () => {
-  const { nodes, start } = await startCluster(3);
+  const { nodes, start } = await startWithKey(3);
   await closeAll(nodes);
-  const first = await start("1");
-  const second = await start("2", { join: [first.address] });
+  const first = await start("n1");
+  const second = await start("n2", { join: [first.address] });
   await expectRingToList([first, second]);
-  const third = await start("3", { listen: nodes[2].address });
+  const third = await start("n3", { listen: nodes[2].address });
   await expectRingToList([first, second, third]);
   await withClient(third, (client) => expectValue(client, 3));
 });
 
 test("a copy of a member that has moved is refused at any address", async () => {
-  const { nodes, start, copy } = await startCluster(2);
+  const { nodes, start, copy } = await startWithKey(2);
   await nodes[1].close();
-  copy("2", "copy");
-  const moved = await start("2");
+  copy("n2", "copy");
+  const moved = await start("n2");
   await expectRingToList([nodes[0], moved]);
   await expect(start("copy")).rejects.toMatchObject(runningAt(moved));
   // At an unchanged address the startup check may time out. The copy then stops after it starts.
@@ -120,11 +118,11 @@ test("a copy of a member that has moved is refused at any address", async () => 
 });
 
 test("one of two copies that started in isolation stops when a peer returns", async () => {
-  const { nodes, start, copy } = await startCluster(2);
+  const { nodes, start, copy } = await startWithKey(2);
   await closeAll(nodes);
-  copy("2", "copy");
-  const copies = [await start("2"), await start("copy")];
-  const peer = await start("1", { listen: nodes[0].address });
+  copy("n2", "copy");
+  const copies = [await start("n2"), await start("copy")];
+  const peer = await start("n1", { listen: nodes[0].address });
   const stopped = await Promise.race(copies.map((node) => node.died.then(() => node)));
   const survivor = copies.find((node) => node !== stopped);
   expect(await stopped.died).toMatchObject(runningAt(survivor));

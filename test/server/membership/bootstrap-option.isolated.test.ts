@@ -59,28 +59,24 @@ test("nodes with reordered and aliased seeds form one fully replicated cluster",
   await client.put("key", "value", { w: 3, strict: true });
 });
 
-test.each(["kept", "wiped"])(
-  "bootstrap resumes after crashes, with the disk %s",
-  async (disk) => {
-    const { cluster, join, start } = await prepare();
-    crashes.set(join[0]!, "after").set(join[2]!, "before");
-    const onReady = vi.fn();
-    const others = [start(0).catch(() => start(0)), start(1)].map((node) => node.finally(onReady));
-    await expect(start(2)).rejects.toThrow("injected crash");
-    expect(onReady).not.toHaveBeenCalled();
-    if (disk === "wiped") rmSync(joinPath(cluster.base, "n2"), { recursive: true });
-    const nodes = await Promise.all([...others, start(2)]);
-    expect(nodes.map(({ id }) => id)).toEqual([1, 2, disk === "wiped" ? 4 : 3]);
-    expect(new Set(nodes.map(({ clusterId }) => clusterId)).size).toBe(1);
-  },
-  90_000,
-);
+test.each(["kept", "wiped"])("bootstrap resumes after crashes, with the disk %s", async (disk) => {
+  const { cluster, join, start } = await prepare();
+  crashes.set(join[0]!, "after").set(join[2]!, "before");
+  const onReady = vi.fn();
+  const others = [start(0).catch(() => start(0)), start(1)].map((node) => node.finally(onReady));
+  await expect(start(2)).rejects.toThrow("injected crash");
+  expect(onReady).not.toHaveBeenCalled();
+  if (disk === "wiped") rmSync(joinPath(cluster.base, "n2"), { recursive: true });
+  const nodes = await Promise.all([...others, start(2)]);
+  expect(nodes.map(({ id }) => id)).toEqual([1, 2, disk === "wiped" ? 4 : 3]);
+  expect(new Set(nodes.map(({ clusterId }) => clusterId)).size).toBe(1);
+});
 
 test("a node without the peer secret does not count, and the others keep waiting", async () => {
   const { start } = await prepare();
   const others = [start(0), start(1)];
   const attempt = () => start(2, { peerSecretFile: undefined, joinMsMax: 0 }).catch(String);
-  await expect.poll(attempt, { timeout: 30_000 }).toContain("PEER_AUTH_FAILED");
+  await expect.poll(attempt).toContain("PEER_AUTH_FAILED");
   expect((await Promise.all([...others, start(2)])).map(({ id }) => id)).toEqual([1, 2, 3]);
 });
 

@@ -7,6 +7,7 @@ import { isNewSingleNodeCluster } from "../../../src/server/membership/duplicate
 import type { RunningNode } from "../../../src/server/server.ts";
 import { closedAddress } from "../../support/closed-address.ts";
 import { sized } from "../../support/test-size.ts";
+import { startCluster } from "../cluster-fixture.ts";
 import { NodeFixture } from "../node-fixture.ts";
 
 const unreachable = await closedAddress();
@@ -38,19 +39,13 @@ async function waitForStatus(
 ): Promise<void> {
   const check = async (): Promise<boolean> =>
     isTrue((await client.admin("status")) as ClusterStatus);
-  await expect.poll(check, { timeout: 120_000, interval: 50 }).toBe(true);
+  await expect.poll(check, { interval: 50 }).toBe(true);
 }
 
 /** Starts `size` nodes, waits for rebalancing, and connects a client to the first. */
-async function startCluster(size: number, overrides: Partial<NodeConfig> = {}) {
-  const first = await start("n1", overrides);
-  const nodes = [first];
-  for (let i = 2; i <= size; i++) nodes.push(await start(`n${i}`, { join: [first.address] }));
-  const client = await connect(first);
-  await waitForStatus(client, ({ nodes: seen, transfers, rebuilding }) => {
-    return seen.filter(({ live }) => live).length === size && transfers === 0 && rebuilding === 0;
-  });
-  return { first, nodes, client };
+async function startAndConnect(size: number, overrides: Partial<NodeConfig> = {}) {
+  const nodes = await startCluster(fixture, [overrides, ...Array(size - 1).fill({})]);
+  return { first: nodes[0]!, nodes, client: await connect(nodes[0]!) };
 }
 
 const keys = Array.from({ length: 60 }, (_, i) => `key ${i}`);
@@ -68,7 +63,7 @@ async function expectAll(client: Client, value: string): Promise<void> {
 
 describe("an empty directory at a member's address", () => {
   test("replaces the dead member under a new ID and rebuilds its data", async () => {
-    const { first, nodes, client } = await startCluster(3);
+    const { first, nodes, client } = await startAndConnect(3);
     await write(client, "kept");
     const third = nodes[2]!;
     const { address } = third;
@@ -88,18 +83,18 @@ describe("an empty directory at a member's address", () => {
     const old = await start("old", { listen: address });
     await old.left;
     expect(old.state).toBe("left");
-  }, 300_000);
+  });
 
   test("is refused while that member is live", async () => {
-    const { first, nodes } = await startCluster(2);
+    const { first, nodes } = await startAndConnect(2);
     const { address } = nodes[1]!;
     const elsewhere = { advertise: address, join: [first.address], joinMsMax: 1_000 };
     await expect(start("n3", elsewhere)).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
-  }, 300_000);
+  });
 });
 
 test("a wiped first node that creates a duplicate cluster stops itself", async () => {
-  const { first, nodes, client } = await startCluster(3);
+  const { first, nodes, client } = await startAndConnect(3);
   const { address, clusterId } = first;
   await write(client, "kept");
   await first.close();
@@ -114,7 +109,7 @@ test("a wiped first node that creates a duplicate cluster stops itself", async (
   await expect(start("n1 again", { listen: address })).rejects.toMatchObject(expectedError);
   const restarted = await start("n1 third", { listen: address, join: [nodes[1]!.address] });
   expect(restarted.clusterId).toBe(clusterId);
-}, 300_000);
+});
 
 test("only a new single-node cluster is treated as a duplicate", () => {
   const one = { id: 1, address: "a:1", dc: "", rack: "", weight: 1, state: "member" } as const;
@@ -129,7 +124,7 @@ test("only a new single-node cluster is treated as a duplicate", () => {
 
 describe("a node with a staged join", () => {
   test("serves no requests until its plan is committed", async () => {
-    const { first, client } = await startCluster(1);
+    const { first, client } = await startAndConnect(1);
     await write(client, "kept");
     const second = await start("n2", { join: [first.address], stage: true });
     expect([second.id, second.state]).toEqual([2, "joining"]);
@@ -146,10 +141,10 @@ describe("a node with a staged join", () => {
     await second.joined;
     await waitForStatus(client, ({ transfers }) => transfers === 0);
     await expectAll(await connect(second), "kept");
-  }, 300_000);
+  });
 
   test("stops when the plan is aborted, even if it was down at the time", async () => {
-    const { first, client } = await startCluster(1);
+    const { first, client } = await startAndConnect(1);
     const waiting = await start("n2", { join: [first.address], stage: true });
     await client.admin("abort");
     expect(await waiting.died).toMatchObject({ code: "JOIN_ABORTED" });
@@ -160,7 +155,7 @@ describe("a node with a staged join", () => {
     const restarted = await start("n3", { listen: address });
     expect(restarted.state).toBe("joining");
     expect(await restarted.died).toMatchObject({ code: "JOIN_ABORTED" });
-  }, 300_000);
+  });
 });
 
 test("a cluster of one grows to two, and then three, without a failed write", async () => {
@@ -185,20 +180,20 @@ test("a cluster of one grows to two, and then three, without a failed write", as
   isDone = true;
   await Promise.all(callers);
   expect(failures).toEqual([]);
-}, 300_000);
+});
 
 test("leaving resolves `left` and loses no data", async () => {
-  const { nodes, client } = await startCluster(4);
+  const { nodes, client } = await startAndConnect(4);
   await write(client, "kept");
   await client.admin("leave", { node: nodes[3]!.address });
   await nodes[3]!.left;
   await nodes[3]!.close();
   await expectAll(client, "kept");
   await waitForStatus(client, ({ nodes: seen }) => seen.map(({ id }) => id).join() === "1,2,3");
-}, 300_000);
+});
 
 test("a two-node cluster recovers from a lost node with ring force and a replacement", async () => {
-  const { first, nodes, client } = await startCluster(2, { r: 1, w: 1 });
+  const { first, nodes, client } = await startAndConnect(2, { r: 1, w: 1 });
   await write(client, "kept");
   const { address } = nodes[1]!;
   await nodes[1]!.close();
@@ -212,4 +207,4 @@ test("a two-node cluster recovers from a lost node with ring force and a replace
   expect(replacement.id).toBe(3);
   await waitForStatus(client, ({ transfers, rebuilding }) => transfers + rebuilding === 0);
   await expectAll(await connect(replacement), "kept");
-}, 300_000);
+});

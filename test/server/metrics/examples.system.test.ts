@@ -1,8 +1,8 @@
 /** Checks a node's metrics, examples/monitoring/ and the manual against each other and promtool. */
-import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { spawnSync } from "../../support/blocking-spawn.mjs";
 import { root } from "../../support/root.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { scrapeText } from "./scrape.ts";

@@ -14,7 +14,7 @@ beforeEach(() => {
 });
 afterEach(() => fixture.close());
 
-const eventually = (node: RunningNode) => expect.poll(() => scrape(node), { timeout: 30_000 });
+const eventually = (node: RunningNode) => expect.poll(() => scrape(node));
 
 /** Returns the non-zero request counts, by "protocol op code". */
 async function requestCounts(node: RunningNode): Promise<Record<string, number>> {
@@ -132,4 +132,4 @@ test("metrics follow an outage and its repair, and the last live node stays read
   const restarted = await fixture.start("b", { join: [a.address] });
   await eventually(a).toMatchObject({ ...healthy, hints_delivered_total: 5 });
   expect(await requestCounts(restarted)).toEqual({});
-}, 90_000);
+});

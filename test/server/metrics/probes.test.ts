@@ -83,16 +83,16 @@ test.runIf(process.platform === "linux")(
     const join = [seed.address];
     const before = await start("b", "127.0.0.12", { join });
     const client = await fixture.connect(seed);
-    await expect.poll(async () => (await scrape(before))["transfers"], { timeout: 30_000 }).toBe(0);
+    await expect.poll(async () => (await scrape(before))["transfers"]).toBe(0);
     await before.close();
 
     await start("b", "127.0.0.13", { join });
     const node = { address: `127.0.0.13:${port}` };
     const unreachable = async () => (await scrape(node))['members{live="false"}'];
-    await expect.poll(unreachable, { timeout: 30_000 }).toBe(1);
+    await expect.poll(unreachable).toBe(1);
     expect(await probe(node, "/readyz")).toMatch(/^503 .*connecting to its peers/);
     records.set("b.test", "127.0.0.13");
-    await expect.poll(() => probe(node, "/readyz"), { timeout: 30_000 }).toBe(ok);
+    await expect.poll(() => probe(node, "/readyz")).toBe(ok);
     expect(await client.put("key", "value", { w: 2, strict: true })).toMatchObject({ acks: 2 });
   },
 );

@@ -14,12 +14,13 @@ import {
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { openEngine } from "../../../native-free-engine/index.ts";
 import type { Client } from "../../../src/client/api.ts";
 import { connect } from "../../../src/client/client.ts";
 import { type RunningNode, startNode } from "../../../src/server/server.ts";
 import { restoreNode } from "../../../src/server/storage/restore.ts";
+import { startCluster, waitUntilSettled } from "../cluster-fixture.ts";
 
 let base = "";
 const nodes = new Map<string, RunningNode>();
@@ -56,31 +57,8 @@ async function stop(...names: readonly string[]): Promise<void> {
   }
 }
 
-async function startThree(): Promise<readonly RunningNode[]> {
-  const first = await start("n1");
-  const others = [];
-  for (const name of ["n2", "n3"]) others.push(await start(name, { join: [first.address] }));
-  await waitForConvergence(first, 3);
-  return [first, ...others];
-}
-
-interface Status {
-  readonly nodes: readonly { readonly live: boolean }[];
-  readonly transfers: number;
-  readonly rebuilding: number;
-  readonly rootsAgree: boolean;
-}
-
-async function waitForConvergence(node: RunningNode, live: number): Promise<void> {
-  await withClient(node, async (client) => {
-    const hasConverged = async (): Promise<boolean> => {
-      const status = (await client.admin("status")) as Status;
-      const { transfers, rebuilding, rootsAgree } = status;
-      if (status.nodes.filter((one) => one.live).length !== live) return false;
-      return transfers + rebuilding === 0 && rootsAgree;
-    };
-    await vi.waitUntil(hasConverged, { timeout: 120_000, interval: 50 });
-  });
+function waitForConvergence(): Promise<void> {
+  return waitUntilSettled([...nodes.values()], { condition: ({ rootsAgree }) => rootsAgree });
 }
 
 async function withClient<T>(node: RunningNode, use: (client: Client) => Promise<T>): Promise<T> {
@@ -109,12 +87,8 @@ async function checkpoint(
   );
 }
 
-/** Reads with r = 3, and retries until restarted nodes have connected to their peers. */
 async function readFromAll(client: Client, key: string): Promise<string | undefined> {
-  const found = await vi.waitUntil(() => client.get(key, { r: 3 }).catch(() => undefined), {
-    timeout: 120_000,
-    interval: 50,
-  });
+  const found = await client.get(key, { r: 3 });
   return found.value === undefined ? undefined : Buffer.from(found.value).toString();
 }
 
@@ -137,7 +111,7 @@ function checkpointPathOf({ nodes: report }: CheckpointReport, node: number): st
 
 describe("a checkpoint", () => {
   test("taken under load contains all acknowledged writes on every node", async () => {
-    const [first] = await startThree();
+    const [first] = await startCluster({ start });
     if (first === undefined) throw new Error("no node");
     const report = await withClient(first, async (client) => {
       let acknowledged = 0;
@@ -147,7 +121,7 @@ describe("a checkpoint", () => {
           acknowledged = i;
         }
       })();
-      await vi.waitUntil(() => acknowledged > 50, { timeout: 120_000 });
+      await expect.poll(() => acknowledged).toBeGreaterThan(50);
       const before = acknowledged;
       const copies = await checkpoint(first, "monday");
       await written;
@@ -203,7 +177,7 @@ describe("a checkpoint", () => {
 });
 
 test("a restored node catches up on writes and deletes since its checkpoint", async () => {
-  const [first, , third] = await startThree();
+  const [first, , third] = await startCluster({ start });
   if (first === undefined || third === undefined) throw new Error("no nodes");
   const report = await withClient(first, async (client) => {
     for (let i = 0; i < 20; i++) await client.put(`key ${i}`, "old", { w: 3 });
@@ -223,7 +197,7 @@ test("a restored node catches up on writes and deletes since its checkpoint", as
   });
   expect(restored).toMatchObject({ id: 3, address, clusterId: first.clusterId });
   await start("n3", { listen: address });
-  await waitForConvergence(first, 3);
+  await waitForConvergence();
   await withClient(first, async (client) => {
     for (let i = 0; i < 10; i++) expect(await readFromAll(client, `key ${i}`)).toBeUndefined();
     for (let i = 10; i < 20; i++) expect(await readFromAll(client, `key ${i}`)).toBe("new");
@@ -234,7 +208,7 @@ test("a restored node catches up on writes and deletes since its checkpoint", as
 });
 
 test("a cluster restores at new addresses and rejects old nodes and contexts", async () => {
-  const three = await startThree();
+  const three = await startCluster({ start });
   const [first] = three;
   if (first === undefined) throw new Error("no node");
   const report = await withClient(first, async (client) => {
@@ -271,7 +245,7 @@ test("a cluster restores at new addresses and rejects old nodes and contexts", a
     code: "IDENTITY_MISMATCH",
   });
   await start("r3", { listen: addresses.get(3) });
-  await waitForConvergence(one, 3);
+  await waitForConvergence();
   await withClient(one, async (client) => {
     for (let i = 0; i < 20; i++) expect(await readFromAll(client, `key ${i}`)).toBe("then");
     await expect(client.put("key 0", "x", { context: token })).rejects.toMatchObject({

@@ -1,6 +1,9 @@
 /** Tests nodes whose disk another program fills, or whose directory it deletes. */
 import fs from "node:fs";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import type { RunningNode } from "../../../src/server/server.ts";
+import { startCluster } from "../cluster-fixture.ts";
+import { scrape } from "../metrics/scrape.ts";
 import { NodeFixture } from "../node-fixture.ts";
 
 let fixture: NodeFixture;
@@ -26,17 +29,21 @@ function fillDisk(): () => void {
 
 const refused = { code: "DISK_FULL", applied: "no" };
 
+/** Each node refuses writes until its own next check of the free space. */
+async function waitForFreeSpace(nodes: readonly RunningNode[]): Promise<void> {
+  for (const node of nodes) await expect.poll(() => scrape(node)).toMatchObject({ disk_full: 0 });
+}
+
 test.each([1, 3])("a put that all %i replicas refuse fails with DISK_FULL", async (count) => {
-  const first = await fixture.start("n1");
-  for (let i = 2; i <= count; i++)
-    await (await fixture.start(`n${i}`, { join: [first.address] })).joined;
-  const client = await fixture.connect(first);
+  const nodes = await startCluster(fixture, count);
+  const client = await fixture.connect(nodes[0]!);
   await client.put("old", "value");
   const freeSpace = fillDisk();
   await expect(client.put("new", "value")).rejects.toMatchObject(refused);
   expect((await client.get("old")).values).toHaveLength(1);
   freeSpace();
-  await vi.waitFor(() => client.put("later", "value"), { timeout: 60_000 });
+  await waitForFreeSpace(nodes);
+  await client.put("later", "value");
   expect((await client.get("new")).values).toEqual([]);
 });
 
@@ -45,11 +52,13 @@ test("a node starts on a full disk, serves reads and resumes writes", async () =
   await (await fixture.connect(before)).put("old", "value");
   await before.close();
   const freeSpace = fillDisk();
-  const client = await fixture.connect(await fixture.start("n1"));
+  const node = await fixture.start("n1");
+  const client = await fixture.connect(node);
   expect((await client.get("old")).values).toHaveLength(1);
   await expect(client.put("new", "value")).rejects.toMatchObject(refused);
   freeSpace();
-  await vi.waitFor(() => client.put("later", "value"), { timeout: 60_000 });
+  await waitForFreeSpace([node]);
+  await client.put("later", "value");
 });
 
 test("an idle node stops with the reason after its directory is deleted", async () => {
