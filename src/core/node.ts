@@ -248,6 +248,7 @@ export class Node implements EffectSink {
       hasForgottenVotes: () => !this.#epochs.recovery.isDone,
       expectForcedGeneration: (generation) => this.#epochs.recovery.expectGeneration(generation),
       transfers: () => this.#rebalancer.transfers.report(),
+      promises: this.#consistentKeys.promises,
       transferLimit: this.#rebalancer.transfers,
       gcReport: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),

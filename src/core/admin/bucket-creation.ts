@@ -8,6 +8,9 @@
  *
  * Fewer members than a write quorum may be unreachable, because every acknowledged write is then on
  * a member that answered. Any voter can run steps 2 and 3, and does so if the creator has failed.
+ *
+ * Step 2 also raises the home's ballots above those of the other data centres. Their tombstones from
+ * an earlier bucket of this name would otherwise replace new writes.
  */
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
@@ -17,7 +20,9 @@ import type { BucketUpdate } from "../ring/bucket-changes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { beginCreation, endCreation } from "../ring/pending-buckets.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
+import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
 import type { Surveys } from "./survey.ts";
 
 export interface BucketCreationDeps extends NodeContext {
@@ -37,6 +42,8 @@ interface Creation {
 
 /** Receives the reason why the bucket cannot become consistent, if there is one. */
 type CheckCallback = (refusal: Failed | undefined) => void;
+
+type Answers = ReadonlyMap<NodeId, { readonly hasValue: boolean; readonly promised?: Ballot }>;
 
 const tuning = {
   /** A frozen member counts as unreachable after this time. */
@@ -144,23 +151,39 @@ export class BucketCreations {
     const members = state.members.filter(
       (one) => one.state === "member" || one.state === "leaving",
     );
-    const ask = (place: "hints" | "data", nodes: readonly NodeId[], next: typeof askForData) => {
-      const question = { ask: "bucket-value", bucket, epoch, place } as const;
-      const onAnswers = (answers: ReadonlyMap<NodeId, { readonly hasValue: boolean }>): void => {
+    const ask = (
+      place: "hints" | "data",
+      nodes: readonly NodeId[],
+      fence: Ballot | undefined,
+      next: typeof askForData,
+    ) => {
+      const question = { ask: "bucket-value", bucket, epoch, place, fence } as const;
+      const onAnswers = (answers: Answers): void => {
         const holder = nodes.find((node) => answers.get(node)?.hasValue);
         const silent = members.map(({ id }) => id).filter((node) => !answers.has(node));
         if (holder !== undefined) done(notEmptyError(bucket, holder, place));
         else if (silent.length >= w) done(unreachableError(bucket, silent, w));
-        else next([...answers.keys()]);
+        else next(answers);
       };
       if (!surveys.ask(this.#now, question, tuning.surveyMs, onAnswers, nodes))
         done(failed("OVERLOADED", "too many admin commands are running; try again later"));
     };
-    const askForData = (nodes: readonly NodeId[]): void =>
-      ask("data", nodes, () => done(undefined));
+    const askForData = (answers: Answers): void =>
+      ask("data", [...answers.keys()], fenceFor(ring(), bucket, answers), () => done(undefined));
     const ids = members.map(({ id }) => id);
-    ask("hints", ids, askForData);
+    ask("hints", ids, undefined, askForData);
   }
+}
+
+/**
+ * Returns the highest ballot outside the bucket's home, unless the next epoch's ballots exceed it anyway.
+ * They usually do, except after a restore.
+ */
+function fenceFor(ring: RingView, bucket: string, answers: Answers): Ballot | undefined {
+  const home = findBucket(ring.state, bucket)?.consistency?.home;
+  const others = [...answers].filter(([node]) => ring.dcOf(node) !== home);
+  const highest = highestBallot(others.map(([, { promised }]) => promised ?? noBallot));
+  return highest < ballotAbove(noBallot, ring.state.epoch + 1, 0) ? undefined : highest;
 }
 
 function notEmptyError(bucket: string, node: NodeId, place: "hints" | "data"): Failed {

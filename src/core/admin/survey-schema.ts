@@ -8,9 +8,11 @@ import type { RepairTotals } from "../anti-entropy/exchange.ts";
 import { isScrubAction, type ScrubAction, type ScrubReport } from "../base/damage.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { expiresAtMax, keyBytesMax } from "../base/limits.ts";
+import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
-import { validateBucketName } from "../ring/buckets.ts";
+import { findBucket, validateBucketName } from "../ring/buckets.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
+import type { Ballot } from "../versions/ballots.ts";
 import type { ActivityQuestion, ActivityReport } from "./activity.ts";
 import { type BucketsQuestion, type BucketsReport, reportBuckets } from "./bucket-listing.ts";
 import {
@@ -46,6 +48,7 @@ export interface AnswerDeps extends ReportDeps {
    */
   expectForcedGeneration(generation: number): void;
   gcReport(): GcReport;
+  readonly promises: Pick<Promises, "highest" | "raiseAllAbove">;
   /** Runs anti-entropy on the partitions with all live replicas. */
   repair(done: (outcome: RepairTotals) => void, partitions: readonly Partition[]): void;
   /** Replies once this node has the epoch. */
@@ -65,10 +68,18 @@ interface QuestionTypes {
   scrub: [{ readonly action: ScrubAction }, ScrubReport];
   buckets: [BucketsQuestion, BucketsReport];
   "bucket-sizes": [BucketSizesQuestion, BucketSizesReport];
-  /** Looks for an unexpired value of a bucket that became pending in `epoch`. */
+  /**
+   * Looks for an unexpired value of a bucket that became pending in `epoch`. A node in the bucket's home
+   * first promises a ballot above `fence`. `promised` is the node's highest ballot.
+   */
   "bucket-value": [
-    { readonly bucket: string; readonly epoch: number; readonly place: "hints" | "data" },
-    { readonly hasValue: boolean },
+    {
+      readonly bucket: string;
+      readonly epoch: number;
+      readonly place: "hints" | "data";
+      readonly fence?: Ballot | undefined;
+    },
+    { readonly hasValue: boolean; readonly promised?: Ballot },
   ];
   activity: [ActivityQuestion, ActivityReport];
   /** `compact` starts a full compaction before the report. */
@@ -162,17 +173,31 @@ export const questions: {
       isListOf(value["buckets"], isBucketSize),
   },
   "bucket-value": {
-    isValid: ({ bucket, epoch, place }) =>
-      isBucket(bucket) && isNonNegativeNumber(epoch) && (place === "hints" || place === "data"),
-    answer: (deps, { bucket, epoch, place }, reply) =>
+    isValid: ({ bucket, epoch, place, fence }) =>
+      isOptionalBallot(fence) &&
+      isBucket(bucket) &&
+      isNonNegativeNumber(epoch) &&
+      (place === "hints" || place === "data"),
+    answer: (deps, { bucket, epoch, place, fence }, reply) =>
       // With an older ring, this node could accept a write after it has answered.
       deps.replyAtEpoch(epoch, (reached) => {
         if (reached.epoch < epoch) return reply(null);
-        const partitions = deps.ring().heldPartitions();
+        const { promises, effects, self } = deps;
+        const ring = deps.ring();
+        const partitions = ring.heldPartitions();
         const now = deps.wallTime(deps.now());
-        deps.effects.store({ kind: "find-value", bucket, place, partitions, now }, reply);
+        const findValue = (): void =>
+          effects.store({ kind: "find-value", bucket, place, partitions, now }, (outcome) =>
+            reply({ ...outcome, promised: promises.highest }),
+          );
+        const isHome = findBucket(ring.state, bucket)?.consistency?.home === ring.dcOf(self);
+        if (fence !== undefined && isHome) promises.raiseAllAbove(fence, findValue);
+        else findValue();
       }),
-    isAnswer: (value) => isObject(value) && typeof value["hasValue"] === "boolean",
+    isAnswer: (value) =>
+      isObject(value) &&
+      typeof value["hasValue"] === "boolean" &&
+      isOptionalBallot(value["promised"]),
   },
   activity: {
     isValid: ({ lastMs }) => lastMs === undefined || isNonNegativeNumber(lastMs),
@@ -383,4 +408,8 @@ function isListOf(value: unknown, isItem: (item: unknown) => boolean): boolean {
 
 function isNonNegativeNumber(value: unknown): value is number {
   return typeof value === "number" && value >= 0;
+}
+
+function isOptionalBallot(value: unknown): boolean {
+  return value === undefined || (typeof value === "string" && /^ff[0-9a-f]{14}$/.test(value));
 }

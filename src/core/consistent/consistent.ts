@@ -80,6 +80,10 @@ export class ConsistentKeys {
     return this.#elections.leaderCount;
   }
 
+  get promises(): Pick<Promises, "highest" | "raiseAllAbove"> {
+    return this.#promises;
+  }
+
   submit(task: KeyTask): void {
     this.#leader.submit(task);
   }

@@ -5,7 +5,13 @@ import type { NodeContext } from "../node-context.ts";
 import { tryDecode } from "../protocol/reader.ts";
 import { encodeVersioned } from "../protocol/writer.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import { type Ballot, ballotAfterRestore, highestBallot, noBallot } from "../versions/ballots.ts";
+import {
+  type Ballot,
+  ballotAfterRestore,
+  fenceAbove,
+  highestBallot,
+  noBallot,
+} from "../versions/ballots.ts";
 
 export const promisesRecordName = "ballots";
 const recordVersion = 1;
@@ -52,6 +58,18 @@ export class Promises {
     if (this.#promised !== undefined && ballot > this.of(partition))
       this.#promised[partition] = ballot;
     return (this.#saved[partition] ?? noBallot) >= ballot;
+  }
+
+  get highest(): Ballot {
+    return highestBallot(this.#promised ?? []);
+  }
+
+  /** Promises a ballot above this one in every partition, and calls `done` after the save. */
+  raiseAllAbove(ballot: Ballot, done: () => void): void {
+    const fence = fenceAbove(ballot);
+    const areSaved = (this.#promised ?? []).map((_, partition) => this.raise(partition, fence));
+    if (areSaved.includes(false)) this.save(done);
+    else done();
   }
 
   /** Saves all promises. Calls that arrive during a save share the next one. */

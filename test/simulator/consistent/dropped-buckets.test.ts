@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { PutCommand } from "../../../src/core/commands.ts";
+import { promisesAfterRestore, promisesRecordName } from "../../../src/core/consistent/promises.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { SimCluster } from "../cluster.ts";
 import { versionsAt } from "../inspect.ts";
@@ -101,6 +102,33 @@ test("a new consistent bucket is empty although its home missed the drop", async
   const page = await cluster.runRequest(1, { kind: "range", ...query, deadlineMs: 4_000 });
   expect(page).toMatchObject({ kind: "page", entries: [] });
   expect(await read(cluster, 1)).toEqual([]);
+});
+
+test("after a restore, a bucket's old tombstone does not replace a write in its new home", async () => {
+  const dcOf = (id: NodeId): string => (id <= 2 ? "east" : "west");
+  const cluster = new SimCluster({ seed: 1, nodes: 4, partitions: 4, dcOf });
+  await cluster.start();
+  // The nodes in the east are restored a minute later, so their ballots are higher.
+  for (const id of cluster.ids) {
+    const restoredAt = cluster.timeline.now - (dcOf(id) === "east" ? 0 : 60_000);
+    const bytes = promisesAfterRestore(undefined, cluster.ring, restoredAt);
+    cluster.storeOf(id).run({ kind: "save-meta", name: promisesRecordName, bytes }, () => {});
+  }
+  await cluster.run(100);
+  for (const id of cluster.ids) cluster.crash(id);
+  for (const id of cluster.ids) await cluster.restart(id);
+  await cluster.run(3_000);
+  cluster.intercept = (from, to, message) =>
+    dcOf(from) !== dcOf(to) && (message.kind === "write" || "entries" in message);
+  await cluster.admin(1, "bucket-create", { name: "locks", consistent: true, home: "east" });
+  await overwrite(cluster, 1, "dropped");
+  await overwrite(cluster, 1);
+  await cluster.admin(1, "bucket-drop", { name: "locks" });
+  await cluster.admin(1, "bucket-create", { name: "locks", consistent: true, home: "west" });
+  await overwrite(cluster, 3, "new");
+  cluster.intercept = () => false;
+  await cluster.admin(3, "repair", {});
+  expect(await read(cluster, 3)).toEqual(["new"]);
 });
 
 test("a read that waits at the leader during a drop supersedes no later write", async () => {
