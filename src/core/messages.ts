@@ -258,7 +258,13 @@ export type TransferMessage =
       readonly partitions: readonly Partition[];
     }
   /** Lists the partitions for which the sender has all the data, as of `epoch`. */
-  | { readonly kind: "filled"; readonly epoch: number; readonly partitions: readonly Partition[] };
+  | {
+      readonly kind: "filled";
+      readonly epoch: number;
+      readonly partitions: readonly Partition[];
+      /** Complete replicas that are not in `partitions`, because their move sync is unfinished. */
+      readonly syncing?: readonly Partition[];
+    };
 
 /** The token of a key and the hash of its versions. */
 export interface KeyDigest {
@@ -403,7 +409,12 @@ export type GcMessage =
   /** Announces that every owner has all writes up to `watermark`, so GC may proceed. */
   | { readonly kind: "floor"; readonly partition: Partition; readonly watermark: WatermarkUpdate }
   /** The sender's GC round per partition. A receiver that is ahead replies with its watermark. */
-  | { readonly kind: "rounds"; readonly rounds: readonly PartitionRound[] };
+  | {
+      readonly kind: "rounds";
+      readonly rounds: readonly PartitionRound[];
+      /** The sender is waiting for the receiver's rounds. */
+      readonly wantsReply?: true;
+    };
 
 /** Messages of a tombstone GC round (tombstone-gc/round.ts). Replies echo `attempt`. */
 type GcRoundBody =

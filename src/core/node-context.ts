@@ -85,6 +85,8 @@ export interface PendingRebuild {
 /** A rebuild that cannot copy from some live owner, until that owner has promised a new ballot. */
 export interface UnfencedRebuild {
   readonly partition: Partition;
+  /** The owners to fence besides those in the local data centre. */
+  readonly sources: readonly NodeId[];
   recordFence(peer: NodeId, now: Millis): void;
 }
 

@@ -185,6 +185,9 @@ export class Node implements EffectSink {
       propose,
       bytesPerSecond: options.transferBytesPerSecond,
       handOver: (pair, done) => this.#antiEntropy.handOver(pair, done),
+      isReadyToOwn: (partition) =>
+        replicaState.isSynced(partition) && this.#tombstoneGc.watermarks.isCurrent(partition),
+      hasNoRequests: () => this.#coordinator.isDrained,
       hasNoHints: () => this.#handoff.hasNoHints,
       replicaState,
       ...context,
@@ -424,7 +427,10 @@ export class Node implements EffectSink {
       const problem = `the request needs a newer protocol version than node ${this.#self} uses`;
       answer(failed("NOT_READY", `${problem}; retry when every member is upgraded`));
     } else if (command.kind === "admin") this.#admin.request(now, command, by, answer);
-    else this.#coordinator.request(now, command, answer);
+    else if (this.#rebalancer.isRetiring) {
+      const problem = `node ${this.#self} has handed over its data and is leaving`;
+      answer(failed("NOT_READY", `${problem}; retry on another node`));
+    } else this.#coordinator.request(now, command, answer);
   }
 
   #receive(now: Millis, from: NodeId, message: Message, epoch: number): void {
@@ -598,7 +604,8 @@ export class Node implements EffectSink {
   }
 
   #installRing(state: RingState, now: Millis): void {
-    const before = new Set(this.#ring.heldPartitions());
+    const previous = this.#ring;
+    const before = new Set(previous.heldPartitions());
     this.#ring = new Ring(state, this.#self);
     // Mark new members as live now, so that the next write can already use them as replicas.
     this.#gossip.registerPeers(now);
@@ -609,7 +616,7 @@ export class Node implements EffectSink {
     this.notice({ kind: "epoch", epoch: state.epoch });
     this.#replicaState.ringChanged(now);
     this.#coordinator.deliverDeferred(now);
-    this.#consistentKeys.onRingChanged(now);
+    this.#consistentKeys.onRingChanged(now, previous);
   }
 
   /** Assigns a new version vector actor ID. Required after gaining or losing a partition's data. */

@@ -45,6 +45,7 @@ test("isolating a node at the end of its leave loses no acknowledged write", asy
       strict: false,
     };
     const outcome = await cluster.runRequest(4, command);
+    await cluster.run(1_000);
     leftWhileIsolated += Number(stateOf(cluster) === "left");
     cluster.network.heal();
     expect(await cluster.runUntil(() => stateOf(cluster) === "left")).toBe(true);

@@ -9,13 +9,15 @@ import { md5Hex } from "../base/md5.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { applyChanges } from "../ring/membership-changes.ts";
+import { moveSyncOf } from "../ring/move-rule.ts";
 import { findRackConflicts, type Owners } from "../ring/planner.ts";
 import { normalizeRing } from "../ring/reassign.ts";
-import type { RingView } from "../ring/ring.ts";
+import { Ring, type RingView } from "../ring/ring.ts";
 import {
   countPartitionsByNode,
   currentMemberIds,
   type Member,
+  type Move,
   type RingState,
   type StagedChange,
   withoutCertificates,
@@ -185,6 +187,13 @@ function collectWarnings(input: PlanInput, next: RingState, target: Owners): rea
     const count = staying.filter((member) => member.dc === dc).length;
     if (count >= next.n) continue;
     warnings.push(`data centre ${dc} has ${count} of the ${next.n} nodes needed for n = ${next.n}`);
+  }
+  const ring = new Ring(next, 0);
+  const awaitsUpgrade = ({ partition, to }: Move): boolean =>
+    to.some((node) => moveSyncOf(ring, partition, node)?.awaitsUpgrade);
+  if (ring.activeMoves.some(awaitsUpgrade)) {
+    const problem = "a consistent bucket moves to another data centre, which needs protocol 4";
+    warnings.push(`${problem}; the moves wait until every node is upgraded`);
   }
   const rackConflicts = findRackConflicts(next.members, target).length;
   if (rackConflicts > 0)

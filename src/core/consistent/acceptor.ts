@@ -57,10 +57,13 @@ export class Acceptor {
     const writes: RequestOf<"write">[] = [];
     for (const request of requests) {
       const { partition } = request;
-      if (!promises.isLoaded || this.#isDraining || !ring().holds(partition))
+      const isReady = promises.isLoaded && !this.#isDraining && ring().holds(partition);
+      // A former owner may still have writes in flight.
+      if (request.kind === "claim" && partition < ring().partitions) {
+        const status = isReady ? "ok" : "not-ready";
+        stepDown(now, partition, from, (later) => send(later, [this.#reply(request, status)]));
+      } else if (!isReady || request.kind === "claim")
         replies.push(this.#reply(request, "not-ready"));
-      else if (request.kind === "claim")
-        stepDown(now, partition, from, (later) => send(later, [this.#reply(request, "ok")]));
       else if (!promises.raise(partition, request.ballot)) unsaved.push(request);
       else if (request.kind === "promise" || this.#isFenced(request))
         replies.push(this.#checkedReply(request));

@@ -5,6 +5,7 @@ import type { BallotReply, MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView, UnfencedRebuild } from "../node-context.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
+import type { RingView } from "../ring/ring.ts";
 import { Acceptor } from "./acceptor.ts";
 import { Elections } from "./elections.ts";
 import { Leader, type LeaderDeps } from "./leader.ts";
@@ -111,7 +112,8 @@ export class ConsistentKeys {
     this.#rounds.flush(now);
   }
 
-  onRingChanged(now: Millis): void {
+  onRingChanged(now: Millis, previous: RingView): void {
+    this.#elections.onRingChanged(now, previous);
     this.#rounds.checkAll(now);
   }
 

@@ -3,13 +3,17 @@
  * neither failure detection nor clocks.
  *
  * 1. `claim`: the owners report their promises. A leader among them first finishes its writes, whose
- *    outcome it could not learn after it is fenced.
+ *    outcome it may not learn after it is fenced. The claim therefore also goes to the other nodes
+ *    that may lead: recent owners, and a data centre that is moving its buckets to this one.
  * 2. `promise`: a majority promises a higher ballot. Only then does the leader read or write, so an
  *    owner that loses its disk can learn from the others every ballot that it has served.
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
+import { isSameSet } from "../ring/check-ring.ts";
+import { predecessorsOf } from "../ring/move-rule.ts";
+import type { RingView } from "../ring/ring.ts";
 import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
 import type { Dot } from "../versions/versions.ts";
 import type { Promises } from "./promises.ts";
@@ -29,8 +33,13 @@ const tuning = {
   claimMs: 1_000,
   /** How long a leader may delay its reply to a claim. */
   stepDownMs: 600,
-  /** A new leader ignores claims for this long, so that rivals each serve some requests. */
+  /**
+   * A new leader ignores claims for this long, or for two of its round trips, so that rivals
+   * each serve some requests.
+   */
   termMsMin: 100,
+  /** How long after a change of owners the earlier owners get claims. */
+  formerOwnersMs: 10_000,
   /** The mean delay before a node that lost an election, or stepped down, tries again. */
   backoffMs: 50,
 } as const;
@@ -39,14 +48,15 @@ const tuning = {
 export class Term {
   readonly ballot: Ballot;
   readonly epoch: number;
-  readonly startedAt: Millis;
+  /** Until this time, the leader delays its reply to a claim. */
+  readonly protectedUntil: Millis;
   isEnded = false;
   #sequence = 0;
 
-  constructor(ballot: Ballot, epoch: number, now: Millis) {
+  constructor(ballot: Ballot, epoch: number, protectedUntil: Millis) {
     this.ballot = ballot;
     this.epoch = epoch;
-    this.startedAt = now;
+    this.protectedUntil = protectedUntil;
   }
 
   nextDot(): Dot {
@@ -57,7 +67,8 @@ export class Term {
 class Leadership {
   term: Term | undefined;
   /** Identifies the running election. */
-  election: object | undefined;
+  election: { phase: "claim" | "promise" } | undefined;
+  formerOwners: { readonly nodes: readonly NodeId[]; readonly until: Millis } | undefined;
   notBefore: Millis = 0;
   writesInFlight = 0;
 }
@@ -95,8 +106,9 @@ export class Elections {
     const state = this.#stateOf(partition);
     if (state.election !== undefined || now < state.notBefore) return;
     const { rounds, ring, self, effects, probes } = this.#deps;
-    const election = {};
+    const election: Leadership["election"] = { phase: "claim" };
     const deadlineAt = now + tuning.electionMs;
+    const formerOwners = now < (state.formerOwners?.until ?? 0) ? state.formerOwners!.nodes : [];
     state.election = election;
     const lose = (at: Millis): void => {
       if (state.election === election) this.#backOff(at, state);
@@ -111,22 +123,37 @@ export class Elections {
         onEnd: (later, round, isMet) => {
           if (!isMet || round.isFenced || state.election !== election) return lose(later);
           state.election = undefined;
-          state.term = new Term(ballot, epoch, later);
+          state.term = new Term(
+            ballot,
+            epoch,
+            later + Math.max(tuning.termMsMin, 2 * (later - at)),
+          );
           effects.notice({ kind: "elected", partition });
           this.#deps.onElected();
         },
       });
     rounds.start(now, {
       request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
+      others: [...predecessorsOf(ring(), partition), ...formerOwners],
       deadlineAt,
       isDone: (at, round) => round.hasMajority(ring()) && hasAllReplies(at, round, probes),
       onEnd: (at, round, isMet) => {
         if (!isMet || state.election !== election) return lose(at);
         const { epoch } = ring().state;
         const promised = highestBallot([promisedIn(round), this.#deps.promises.of(partition)]);
+        election.phase = "promise";
         promise(at, ballotAbove(promised, epoch, self), epoch);
       },
     });
+  }
+
+  onRingChanged(now: Millis, previous: RingView): void {
+    const ring = this.#deps.ring();
+    for (const partition of ring.heldPartitions()) {
+      const nodes = previous.owners(partition);
+      if (!isSameSet(nodes, ring.owners(partition)))
+        this.#stateOf(partition).formerOwners = { nodes, until: now + tuning.formerOwnersMs };
+    }
   }
 
   /** Handles a claim. Of two candidates, the earlier in the partition's owners continues. */
@@ -135,7 +162,7 @@ export class Elections {
     const { self, ring } = this.#deps;
     const owners = ring().owners(partition);
     const rank = owners.indexOf(claimant);
-    if (state.election !== undefined && rank >= 0 && rank < owners.indexOf(self))
+    if (state.election?.phase === "claim" && rank >= 0 && rank < owners.indexOf(self))
       this.#backOff(now, state);
     const claim = { state, claimant, deadlineAt: now + tuning.stepDownMs, done };
     if (!this.#tryAnswer(now, claim)) this.#claims.push(claim);
@@ -158,9 +185,7 @@ export class Elections {
     const { term, election } = state;
     const isOwnClaim = claimant === this.#deps.self;
     const isOverdue = now >= deadlineAt;
-    const isNew =
-      election !== undefined ||
-      (term?.isEnded === false && now - term.startedAt < tuning.termMsMin);
+    const isNew = election !== undefined || (term?.isEnded === false && now < term.protectedUntil);
     if (isNew && !isOwnClaim && !isOverdue) return false;
     if (term !== undefined) term.isEnded = true;
     if (!isOwnClaim) this.#backOff(now, state);

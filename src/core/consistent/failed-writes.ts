@@ -31,9 +31,13 @@ export function isRefusedByAll({ votes, startedAt }: Round): boolean {
 
 /** Returns the error for the requests that changed the key. */
 export function writeFailureOf(round: Round): Failed {
-  const problem = `the write did not reach a majority of the key's owners${describeFailures(round)}`;
-  if (isRefusedByAll(round)) return diskFullFailure(problem, "no");
-  const uncertain = `${problem}; it may still be applied`;
+  if (!isRefusedByAll(round)) return uncertainWriteFailureOf(round);
+  return diskFullFailure(describeMissedMajority(round), "no");
+}
+
+/** Like `writeFailureOf`, for a write that some owner may have stored. */
+export function uncertainWriteFailureOf(round: Round): Failed {
+  const uncertain = `${describeMissedMajority(round)}; it may still be applied`;
   return isShortOfSpace(round)
     ? diskFullFailure(uncertain, "maybe")
     : failed("WRITE_TIMEOUT", uncertain, { applied: "maybe" });
@@ -52,6 +56,10 @@ function diskFullFailure(problem: string, applied: Failed["applied"]): Failed {
 
 function isDiskFull({ reply }: Vote): boolean {
   return reply?.failure === "DISK_FULL";
+}
+
+function describeMissedMajority(round: Round): string {
+  return `the write did not reach a majority of the key's owners${describeFailures(round)}`;
 }
 
 function describeFailures({ votes }: Round): string {

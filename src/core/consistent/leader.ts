@@ -6,8 +6,12 @@
  * 2. Apply the batch (register.ts). Redis scripts run in a thread, while the key's queue waits.
  * 3. Write the new record to a majority. If nothing must be written, a majority must still confirm
  *    the ballot, because another leader may have written the key.
+ *
+ * A fence can interrupt step 3, as during a move. The leader then resumes the write in its next term,
+ * unless another leader has changed the key meanwhile.
  */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
@@ -21,7 +25,8 @@ import {
 } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { findBucket } from "../ring/buckets.ts";
-import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
+import { consistentBucketsOf, homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
+import { quorumsOf } from "../ring/move-rule.ts";
 import { highestBallotIn, stampOf } from "../versions/ballots.ts";
 import { digestOf } from "../versions/digest.ts";
 import { merge, type Versions } from "../versions/versions.ts";
@@ -31,6 +36,7 @@ import {
   isShortOfSpace,
   mayBeRefusedByAll,
   restampFailureOf,
+  uncertainWriteFailureOf,
   writeFailureOf,
 } from "./failed-writes.ts";
 import type { Promises } from "./promises.ts";
@@ -39,6 +45,7 @@ import {
   type BatchOptions,
   type BatchOutcome,
   isSettled,
+  mayResumeWrite,
   redisJobOf,
   redisUpdateOf,
 } from "./register.ts";
@@ -64,7 +71,20 @@ interface Batch {
   readonly queue: KeyQueue;
   readonly partition: Partition;
   readonly term: Term;
+  readonly home: string | undefined;
+  /** An earlier write of these tasks may still take effect. */
+  readonly isResumed?: true;
   tasks: KeyTask[];
+}
+
+/** A write that missed its majority. Its tasks have no result yet. */
+interface InterruptedWrite {
+  readonly tasks: KeyTask[];
+  readonly outcome: BatchOutcome;
+  readonly versions: Versions;
+  readonly gcRound: number;
+  /** The result of the tasks that changed the key, if the write cannot be resumed. */
+  readonly failure: Failed;
 }
 
 type Stored = Extract<StoreOutcome, { kind: "versions" }>;
@@ -81,6 +101,7 @@ export class Leader {
   #parked: KeyQueue[] = [];
   /** The keys whose latest write in the term is missing from the local store. */
   readonly #staleKeys = new WeakMap<Term, Set<string>>();
+  readonly #interrupted = new Map<KeyQueue, InterruptedWrite>();
 
   constructor(deps: LeaderDeps) {
     this.#deps = deps;
@@ -124,15 +145,21 @@ export class Leader {
   }
 
   #takeBatch(now: Millis, queue: KeyQueue): Batch | undefined {
-    if (this.#queues.release(queue)) return undefined;
     const { elections } = this.#deps;
-    const partition = this.#deps.ring().partitionOf(queue.key);
+    const ring = this.#deps.ring();
+    if (this.#interrupted.get(queue)?.tasks.every(({ isAnswered }) => isAnswered))
+      this.#interrupted.delete(queue);
+    const isResuming = this.#interrupted.has(queue);
+    if (!isResuming && this.#queues.release(queue)) return undefined;
+    const partition = ring.partitionOf(queue.key);
+    const home = consistentBucketsOf(ring.state).get(queue.key.bucket)?.home;
     // A restamp would supersede the ordinary writes that followed the drop.
-    const isDropped = !consistentBucketsOf(this.#deps.ring().state).has(queue.key.bucket);
-    const refusal = isDropped ? bucketDropped(queue.key.bucket) : this.#refusalFor(partition);
+    const refusal =
+      home === undefined ? bucketDropped(queue.key.bucket) : this.#refusalFor(partition, home);
     const term = elections.termOf(partition);
     if (refusal !== undefined) this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, refusal);
-    else if (term !== undefined) return { queue, partition, term, tasks: takeTasks(queue) };
+    else if (term !== undefined)
+      return { queue, partition, term, home, tasks: isResuming ? [] : takeTasks(queue) };
     else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
       elections.campaign(now, partition);
@@ -151,7 +178,7 @@ export class Leader {
     });
   }
 
-  #refusalFor(partition: Partition): Failed | undefined {
+  #refusalFor(partition: Partition, home: string): Failed | undefined {
     const { self, liveness, isComplete } = this.#deps;
     const ring = this.#deps.ring();
     if (!ring.owners(partition).includes(self) || !isComplete(partition))
@@ -159,13 +186,18 @@ export class Leader {
     // The other owners' replies would come from a newer epoch, and not count.
     if (this.#deps.isRingOutdated() && ring.localOwners(partition).length > 1)
       return failed("NOT_READY", `node ${self} cannot save the latest ring; check its disk`);
-    if (hasJointMajority(ring, partition, (node) => liveness.isLive(node))) return undefined;
-    const down = ring.replicas(partition).filter((node) => !liveness.isLive(node));
-    const problem = "a consistent bucket needs a majority of the key's owners";
-    return failed(
-      "QUORUM_UNAVAILABLE",
-      `${problem} (down: ${down.map((node) => `node ${node}`).join(", ")})`,
-    );
+    if (!homeOwnersOf(ring, partition, home).includes(self))
+      return failed("NOT_READY", `another data centre than node ${self}'s serves the key; retry`);
+    const isLive = (node: NodeId): boolean => liveness.isLive(node);
+    const { owners, pending } = quorumsOf(ring, partition);
+    if (hasJointMajority({ owners, pending }, isLive)) return undefined;
+    const downOf = (nodes: readonly NodeId[]): string =>
+      nodes.flatMap((node) => (isLive(node) ? [] : `node ${node}`)).join(", ");
+    const problem = "a consistent bucket needs a majority of the key's";
+    const message = hasJointMajority({ owners, pending: [] }, isLive)
+      ? `${problem} pending owners during a move (down: ${downOf(pending.flat())}); start them, or cancel the move with "kvctl abort"`
+      : `${problem} owners (down: ${downOf(owners)})`;
+    return failed("QUORUM_UNAVAILABLE", message);
   }
 
   #isLeading({ partition, term }: Batch): boolean {
@@ -190,7 +222,7 @@ export class Leader {
         key: queue.key,
         digest,
       },
-      deadlineAt: latestDeadlineOf(batch.tasks),
+      deadlineAt: latestDeadlineOf(this.#interrupted.get(queue)?.tasks ?? batch.tasks),
       asksMajorityFirst: true,
       isDone: (at, round) => {
         for (const vote of round.votes) {
@@ -238,6 +270,11 @@ export class Leader {
       bucketTtlMs: findBucket(ring.state, batch.queue.key.bucket)?.ttlMs ?? 0,
       acks: majorityOf(ring.localOwners(batch.partition)),
     };
+    const interrupted = this.#interrupted.get(batch.queue);
+    if (interrupted !== undefined) {
+      this.#resumeWrite(now, batch, stored, options, interrupted);
+      return undefined;
+    }
     if (commands[0] === undefined || redisUpdateOf(commands[0]) === undefined)
       return this.#commit(now, batch, stored, options);
     const job = redisJobOf(versions, commands, options, random.below(2 ** 32));
@@ -250,6 +287,36 @@ export class Leader {
       if (outcome !== undefined) this.#confirm(later, [[batch, outcome]]);
     });
     return undefined;
+  }
+
+  /** Writes the interrupted record under this term's ballot. `stored` is the merge of a majority. */
+  #resumeWrite(
+    now: Millis,
+    batch: Batch,
+    stored: Stored,
+    options: BatchOptions,
+    { tasks, outcome, versions, gcRound }: InterruptedWrite,
+  ): void {
+    // A later GC round may have removed another leader's tombstone.
+    if (stored.round !== gcRound || !mayResumeWrite(versions, stored.versions)) {
+      this.#abandonWrite(now, batch.queue);
+      this.#schedule(batch.queue);
+      return;
+    }
+    this.#interrupted.delete(batch.queue);
+    const { record } = applyBatch(merge(stored.versions, versions), [], options);
+    assert(record !== undefined, "a record of an earlier term is restamped");
+    this.#write(now, { ...batch, tasks, isResumed: true }, outcome, record, gcRound);
+  }
+
+  /** Fails the tasks of an interrupted write that changed the key, and queues the others again. */
+  #abandonWrite(now: Millis, queue: KeyQueue): void {
+    const interrupted = this.#interrupted.get(queue);
+    if (interrupted === undefined) return;
+    this.#interrupted.delete(queue);
+    const { tasks, failure } = interrupted;
+    for (const task of tasks) if (task.mayBeApplied) task.finish(now, failure);
+    queue.tasks = [...tasks.filter(({ mayBeApplied }) => !mayBeApplied), ...queue.tasks];
   }
 
   /** Returns the batch's outcome if it needs no write, and otherwise starts the write. */
@@ -290,6 +357,7 @@ export class Leader {
         versions,
         round: gcRound,
       },
+      home: batch.home,
       deadlineAt: latestDeadlineOf(tasks),
       isDone: (at, round) => {
         if (mayBeRefusedByAll(at, round, (node) => liveness.isLive(node))) return undefined;
@@ -303,6 +371,14 @@ export class Leader {
           this.#trackLocalWrite(batch, round.voteOf(self)?.reply?.status === "ok");
           this.#copyToOtherDataCentres(batch, versions, gcRound);
           this.#succeed(at, batch, outcome);
+        } else if (
+          round.isFenced &&
+          at < round.spec.deadlineAt &&
+          outcome.hasChanged.includes(true)
+        ) {
+          const failure = uncertainWriteFailureOf(round);
+          this.#interrupted.set(queue, { tasks, outcome, versions, gcRound, failure });
+          this.#parked.push(queue);
         } else this.#onWriteFailed(at, batch, round);
         elections.onWriteEnded(at, partition);
       },
@@ -311,7 +387,7 @@ export class Leader {
 
   /** Confirms the ballot for batches of one partition that only read. */
   #confirm(now: Millis, group: readonly [Batch, BatchOutcome][]): void {
-    const { rounds } = this.#deps;
+    const { rounds, ring } = this.#deps;
     const { partition, term } = group[0]![0];
     rounds.start(now, {
       request: { kind: "promise", id: rounds.nextId(), partition, ballot: term.ballot },
@@ -320,7 +396,7 @@ export class Leader {
       onEnd: (at, round, isMet) => {
         if (round.isFenced) term.isEnded = true;
         for (const [batch, outcome] of group) {
-          if (isMet) this.#succeed(at, batch, outcome);
+          if (isMet && term.epoch === ring().state.epoch) this.#succeed(at, batch, outcome);
           else this.#retry(batch);
         }
       },
@@ -361,7 +437,7 @@ export class Leader {
       this.#fail(now, batch, restampFailureOf(round));
       return;
     }
-    const failure = writeFailureOf(round);
+    const failure = batch.isResumed ? uncertainWriteFailureOf(round) : writeFailureOf(round);
     // A delete may fit in the reserved space without the writes that followed it.
     const isRetried = (task: KeyTask): boolean =>
       failure.applied === "no" && isDelete(task) && task !== changed.at(-1);
@@ -393,6 +469,7 @@ export class Leader {
   }
 
   #fail(now: Millis, { queue, tasks }: Pick<Batch, "queue" | "tasks">, failure: Failed): void {
+    this.#abandonWrite(now, queue);
     for (const task of tasks) task.finish(now, failure);
     this.#schedule(queue);
   }

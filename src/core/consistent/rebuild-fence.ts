@@ -2,7 +2,8 @@
  * Fences a partition before this node rebuilds it. The node may have acknowledged a write and then
  * lost it. That acknowledgement could still complete a majority with an owner that the rebuild has
  * already copied. So the owners first promise a ballot above every leader's, and the rebuild counts
- * only what it copies afterwards. A new owner learns the promises in the same way.
+ * only what it copies afterwards. A move sync uses the same fence, from which a pending owner also
+ * learns the promises.
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { NodeContext, UnfencedRebuild } from "../node-context.ts";
@@ -38,12 +39,13 @@ export class RebuildFence {
   }
 
   #claim(now: Millis, rebuild: UnfencedRebuild): void {
-    const { rounds, probes, ring } = this.#deps;
+    const { rounds, probes, ring, self } = this.#deps;
     const { partition } = rebuild;
     const { epoch } = ring().state;
     this.#running.add(partition);
     rounds.start(now, {
       request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
+      others: [self, ...rebuild.sources],
       deadlineAt: now + attemptMs,
       isDone: (at, round) =>
         (this.#meetsEveryMajority(round) && hasAllReplies(at, round, probes)) || undefined,
@@ -58,11 +60,10 @@ export class RebuildFence {
   #meetsEveryMajority(round: Round): boolean {
     const ring = this.#deps.ring();
     const owners = ring.localOwners(round.spec.request.partition);
-    const replies = owners
-      .filter((node) => node !== ring.self)
-      .map((node) => round.replyOf(ring, node));
-    const complete = replies.filter((reply) => reply?.status === "ok" && reply.isComplete);
-    return complete.length >= owners.length / 2 || replies.every((reply) => reply?.status === "ok");
+    const replied = owners.filter((node) => round.replyOf(ring, node)?.status === "ok");
+    const complete = replied.filter((node) => round.replyOf(ring, node)?.isComplete);
+    const hasAllOthers = owners.every((node) => node === ring.self || replied.includes(node));
+    return complete.length >= owners.length / 2 || hasAllOthers;
   }
 
   #promise(now: Millis, rebuild: UnfencedRebuild, ballot: Ballot, epoch: number): void {
@@ -76,6 +77,7 @@ export class RebuildFence {
     };
     rounds.start(now, {
       request: { kind: "promise", id: rounds.nextId(), partition, ballot },
+      others: [self, ...rebuild.sources],
       deadlineAt: now + attemptMs,
       isDone: (_, { votes }) =>
         votes.every(({ node, reply }) => reply !== undefined || !liveness.isLive(node)) ||

@@ -53,6 +53,19 @@ export function isSettled(stored: Versions, ballot: Ballot): boolean {
   );
 }
 
+/**
+ * True if no later leader has changed the key since `written` was sent. `stored` is the highest record
+ * of a majority. It may be older than `written`, or hold the same value under a later stamp.
+ */
+export function mayResumeWrite(written: Versions, stored: Versions): boolean {
+  const [own, found] = [stampOf(written), stampOf(stored)];
+  if (own === undefined) return false;
+  if (found === undefined || formatVersion(found) <= formatVersion(own)) return true;
+  const [value, storedValue] = [written.siblings.at(-1), stored.siblings.at(-1)];
+  if (value === undefined || storedValue === undefined) return false;
+  return formatVersion(value.dot) === formatVersion(storedValue.dot);
+}
+
 export function redisUpdateOf(command: OwnerCommand): RedisUpdate | undefined {
   return command.kind === "update" && command.update.kind === "redis" ? command.update : undefined;
 }

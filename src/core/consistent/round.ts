@@ -1,7 +1,8 @@
-/** One request to the owners of a partition in this data centre, and the replies so far. */
+/** One request to the owners of a partition, and the replies so far. */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
+import { bucketQuorumsOf, type Quorums, quorumsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
 
 export interface Vote {
@@ -15,6 +16,13 @@ export interface Vote {
 export interface RoundSpec {
   readonly request: BallotRequest;
   readonly deadlineAt: Millis;
+  /**
+   * The home of a write's bucket. If the serving data centre changes before the round ends, the write
+   * needs a majority there. Other rounds are void in a later epoch.
+   */
+  readonly home?: string | undefined;
+  /** Nodes that get the request too, but count towards no majority. */
+  readonly others?: readonly NodeId[];
   /** Asks only the fastest majority, unless it is slow. With three owners, that halves the messages. */
   readonly asksMajorityFirst?: true;
   /** Decides whether the round is over. Default: `hasMajority`. */
@@ -27,10 +35,23 @@ export class Round {
   readonly spec: RoundSpec;
   readonly startedAt: Millis;
   readonly votes: Vote[] = [];
+  #quorums: { readonly ring: RingView; readonly value: Quorums } | undefined;
 
   constructor(spec: RoundSpec, now: Millis) {
     this.spec = spec;
     this.startedAt = now;
+  }
+
+  quorumsIn(ring: RingView): Quorums {
+    if (this.#quorums?.ring !== ring) {
+      const { home, request } = this.spec;
+      const value =
+        home === undefined
+          ? quorumsOf(ring, request.partition)
+          : bucketQuorumsOf(ring, request.partition, home);
+      this.#quorums = { ring, value };
+    }
+    return this.#quorums.value;
   }
 
   voteOf(node: NodeId): Vote | undefined {
@@ -53,7 +74,7 @@ export class Round {
    * earlier writes before the move ends.
    */
   hasMajority(ring: RingView): boolean {
-    return hasJointMajority(ring, this.spec.request.partition, (node, mustBeComplete) => {
+    return hasJointMajority(this.quorumsIn(ring), (node, mustBeComplete) => {
       const reply = this.replyOf(ring, node);
       return reply?.status === "ok" && (reply.isComplete || !mustBeComplete);
     });
@@ -65,18 +86,13 @@ export class Round {
 }
 
 export function hasJointMajority(
-  ring: RingView,
-  partition: number,
+  { owners, pending }: Quorums,
   counts: (node: NodeId, mustBeComplete: boolean) => boolean,
 ): boolean {
-  const isMajority = (owners: readonly NodeId[], mustBeComplete: boolean): boolean => {
+  const isMajority = (group: readonly NodeId[], mustBeComplete: boolean): boolean => {
     let count = 0;
-    for (const node of owners) if (counts(node, mustBeComplete)) count += 1;
-    return count >= majorityOf(owners);
+    for (const node of group) if (counts(node, mustBeComplete)) count += 1;
+    return count >= majorityOf(group);
   };
-  const pending = ring.localPendingOwners(partition);
-  return (
-    isMajority(ring.localOwners(partition), true) &&
-    (pending === undefined || isMajority(pending, false))
-  );
+  return isMajority(owners, true) && pending.every((group) => isMajority(group, false));
 }

@@ -100,7 +100,7 @@ export class Rounds {
         (status !== "fenced" && status !== "failed" && this.#deps.liveness.isLive(node))
       );
     };
-    const isOpen = isMet === undefined || hasJointMajority(ring, spec.request.partition, mayAccept);
+    const isOpen = isMet === undefined || hasJointMajority(round.quorumsIn(ring), mayAccept);
     if (!isMet && isOpen && now < spec.deadlineAt) return;
     this.#running.take(spec.request.id);
     spec.onEnd(now, round, isMet === true);
@@ -109,11 +109,10 @@ export class Rounds {
   #sendToNewOwners(now: Millis, round: Round): void {
     const ring = this.#deps.ring();
     const { self, liveness } = this.#deps;
-    const { request, asksMajorityFirst } = round.spec;
-    const owners = ring.localOwners(request.partition);
-    const pending = ring.localPendingOwners(request.partition);
-    let asked = pending === undefined ? owners : unionOf(owners, pending);
-    if (asksMajorityFirst && pending === undefined) {
+    const { request, asksMajorityFirst, others } = round.spec;
+    const { owners, pending } = round.quorumsIn(ring);
+    let asked = pending.reduce(unionOf, others ? [...owners, ...others] : owners);
+    if (asksMajorityFirst && pending.length === 0) {
       if (now - round.startedAt < askAllAfterMs)
         asked = liveByLatency(owners, self, liveness).slice(0, majorityOf(owners));
       else

@@ -50,6 +50,8 @@ const tags = {
   redisReplies: 33,
   clock: 35,
   caller: 37,
+  syncing: 41,
+  wantsReply: 43,
   contexts: 51,
 } as const;
 
@@ -102,6 +104,9 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     if (writeTransferLeaves(scratch, message)) writeField(writer, tags.transferLeaves, scratch);
   }
   writeClockFields(writer, message);
+  if (message.kind === "filled" && message.syncing !== undefined)
+    writeNumbers(writer, tags.syncing, [message.syncing.length, ...message.syncing]);
+  if (message.kind === "rounds" && message.wantsReply) writeNumbers(writer, tags.wantsReply, []);
   if (isListing(command) && command.wantsContexts) writeNumbers(writer, tags.contexts, []);
 }
 
@@ -303,6 +308,10 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
     mutable(message.command).sent = { at, deadlineAt, arrivedAt: at, caller, isAwaited: false };
   } else if (tag === tags.clock || tag === tags.caller) {
     return readClockField(reader, tag, message);
+  } else if (tag === tags.syncing && message.kind === "filled") {
+    mutable(message).syncing = reader.varints();
+  } else if (tag === tags.wantsReply && message.kind === "rounds") {
+    mutable(message).wantsReply = true;
   } else if (tag === tags.transferLeaves) {
     return readTransferLeaves(reader, message);
   } else return tag === tags.watermark && readWatermark(reader, message);

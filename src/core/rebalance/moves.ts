@@ -1,16 +1,17 @@
 /**
- * Completes partition moves. The live voter with the lowest ID polls the pending owners. When their
- * replicas are complete, it proposes an epoch that makes them owners and activates the next moves.
+ * Completes partition moves. The live voter with the lowest ID polls the pending owners. When they
+ * have synced (ring/move-rule.ts), it proposes an epoch that makes them owners and activates the next moves.
  * A duplicate proposal from another node has no effect. One epoch completes a batch of moves.
  *
  * If a leaving node's partition is moving to a node that stays down, the move gets another target.
  * A leaving node is marked as left once it owns nothing and has handed over all its data.
  */
 
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { CompletenessView, NodeContext, Propose } from "../node-context.ts";
 import { finishLeaves, finishMoves } from "../ring/membership-changes.ts";
+import { moveSyncOf } from "../ring/move-rule.ts";
 import {
   idleLeavingNodes,
   leaveTargetsFor,
@@ -33,6 +34,8 @@ const tuning = {
 
 export interface MoveCoordinatorDeps extends NodeContext, CompletenessView {
   readonly propose: Propose;
+  /** True if the pending owner has reported a complete replica and a finished move sync. */
+  isReadyToOwn(now: Millis, node: NodeId, partition: Partition): boolean;
 }
 
 export class MoveCoordinator {
@@ -142,16 +145,18 @@ export class MoveCoordinator {
   }
 
   /**
-   * Returns the move's target owners that have not reported a complete replica. A current owner
-   * that is down does not block the move, unless the move reduces the number of owners. This is
-   * safe because the new owner has synced with every live owner.
+   * Returns the move's target owners that are not ready. A current owner that is down does not block
+   * the move, unless it must sync. This is safe because the new owner has synced with every live owner.
    */
   #blockingNodes(now: Millis, { partition, to }: Move): readonly NodeId[] {
-    const { isComplete, liveness } = this.#deps;
-    const owners = this.#deps.ring().owners(partition);
-    const isExempt = (node: NodeId): boolean =>
-      to.length >= owners.length && owners.includes(node) && !liveness.isLive(node);
-    return to.filter((node) => !isComplete(now, node, partition) && !isExempt(node));
+    const { isReadyToOwn, liveness } = this.#deps;
+    const ring = this.#deps.ring();
+    return to.filter((node) => {
+      const sync = moveSyncOf(ring, partition, node);
+      if (sync?.awaitsUpgrade) return true;
+      const isExempt = !sync && ring.owners(partition).includes(node) && !liveness.isLive(node);
+      return !isExempt && !isReadyToOwn(now, node, partition);
+    });
   }
 
   #warnIfStuck(now: Millis): void {

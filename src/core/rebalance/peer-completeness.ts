@@ -10,18 +10,25 @@ import type { RingState } from "../ring/ring-state.ts";
 
 export interface PeerCompletenessDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
+  /** True if the local replica has finished its move sync, and can serve requests. */
+  isReadyToOwn(partition: Partition): boolean;
   /** True if this node has handed over all data of a partition that it no longer holds. */
   isHandedOver(partition: Partition): boolean;
 }
 
 type CompletenessMessage = MessageOf<"filled-ask" | "filled">;
 
+interface Report {
+  readonly at: Millis;
+  readonly isReadyToOwn: boolean;
+}
+
 const reportTtlMs = 3_000;
 
 export class PeerCompleteness {
   readonly #deps: PeerCompletenessDeps;
-  /** Per peer and partition, when the peer last reported that its replica has all the data. */
-  readonly #reportedAt = new Map<NodeId, Map<Partition, Millis>>();
+  /** Per peer and partition, the peer's last report that its replica has all the data. */
+  readonly #reports = new Map<NodeId, Map<Partition, Report>>();
   #lastRingState: RingState | undefined;
 
   constructor(deps: PeerCompletenessDeps) {
@@ -34,24 +41,51 @@ export class PeerCompleteness {
     this.#deps.effects.send(node, { kind: "filled-ask", epoch, partitions });
   }
 
-  receive(now: Millis, from: NodeId, { kind, epoch, partitions }: CompletenessMessage): void {
+  receive(now: Millis, from: NodeId, message: CompletenessMessage): void {
     const { state } = this.#deps.ring();
-    if (kind === "filled-ask") {
+    const { epoch, partitions } = message;
+    if (message.kind === "filled-ask") {
       const complete = partitions.filter((partition) => this.#isLocallyComplete(partition));
-      this.#deps.effects.send(from, { kind: "filled", epoch: state.epoch, partitions: complete });
+      const syncing = complete.filter((partition) => !this.#isLocallyReady(partition));
+      this.#deps.effects.send(from, {
+        kind: "filled",
+        epoch: state.epoch,
+        partitions: complete.filter((partition) => !syncing.includes(partition)),
+        ...(syncing.length > 0 && { syncing }),
+      });
     } else if (epoch === state.epoch) {
       this.#clearOnRingChange();
-      const reportedAt = this.#reportedAt.get(from) ?? new Map<Partition, Millis>();
-      for (const partition of partitions) reportedAt.set(partition, now);
-      this.#reportedAt.set(from, reportedAt);
+      const reports = this.#reports.get(from) ?? new Map<Partition, Report>();
+      for (const partition of partitions) reports.set(partition, { at: now, isReadyToOwn: true });
+      for (const partition of message.syncing ?? [])
+        reports.set(partition, { at: now, isReadyToOwn: false });
+      this.#reports.set(from, reports);
     }
   }
 
   isComplete(now: Millis, node: NodeId, partition: Partition): boolean {
     if (node === this.#deps.self) return this.#isLocallyComplete(partition);
+    return this.#reportOf(now, node, partition) !== undefined;
+  }
+
+  /** Like `isComplete`, but a pending owner must also have finished its move sync. */
+  isReadyToOwn(now: Millis, node: NodeId, partition: Partition): boolean {
+    if (node !== this.#deps.self)
+      return this.#reportOf(now, node, partition)?.isReadyToOwn === true;
+    return this.#isLocallyComplete(partition) && this.#isLocallyReady(partition);
+  }
+
+  #reportOf(now: Millis, node: NodeId, partition: Partition): Report | undefined {
     this.#clearOnRingChange();
-    const at = this.#reportedAt.get(node)?.get(partition);
-    return at !== undefined && now - at < reportTtlMs;
+    const report = this.#reports.get(node)?.get(partition);
+    return report !== undefined && now - report.at < reportTtlMs ? report : undefined;
+  }
+
+  #isLocallyReady(partition: Partition): boolean {
+    const ring = this.#deps.ring();
+    return (
+      !ring.pendingOwners(partition)?.includes(ring.self) || this.#deps.isReadyToOwn(partition)
+    );
   }
 
   #isLocallyComplete(partition: Partition): boolean {
@@ -65,7 +99,7 @@ export class PeerCompleteness {
     const { state } = this.#deps.ring();
     if (state === this.#lastRingState) return;
     this.#lastRingState = state;
-    this.#reportedAt.clear();
+    this.#reports.clear();
   }
 }
 

@@ -12,7 +12,7 @@ import {
   formerOwnerDefaults,
 } from "./former-owner-cleanup.ts";
 import { MoveCoordinator } from "./moves.ts";
-import { PeerCompleteness } from "./peer-completeness.ts";
+import { PeerCompleteness, type PeerCompletenessDeps } from "./peer-completeness.ts";
 import { Transfers, transferDefaults } from "./transfers.ts";
 
 export interface RebalancerDeps extends NodeContext {
@@ -22,11 +22,20 @@ export interface RebalancerDeps extends NodeContext {
   readonly bytesPerSecond?: number | undefined;
   /** Copies a partition that this node no longer owns to a current owner. */
   readonly handOver: FormerOwnerCleanupDeps["handOver"];
+  readonly isReadyToOwn: PeerCompletenessDeps["isReadyToOwn"];
   /** True if this node has no hinted writes left to deliver. */
   hasNoHints(): boolean;
+  /** True if this node has finished every request that it coordinates. */
+  hasNoRequests(): boolean;
 }
 
 export class Rebalancer {
+  readonly #deps: RebalancerDeps;
+  /**
+   * True once this leaving node has handed everything over. It then refuses new requests, because
+   * its peers will ignore it as soon as it has left.
+   */
+  isRetiring = false;
   readonly transfers: Transfers;
   readonly completeness: PeerCompleteness;
   readonly formerOwnerCleanup: FormerOwnerCleanup;
@@ -39,11 +48,15 @@ export class Rebalancer {
 
   constructor(deps: RebalancerDeps) {
     const { propose, handOver, hasNoHints, replicaState, bytesPerSecond = 0, ...context } = deps;
+    this.#deps = deps;
     const tuning = { ...transferDefaults, bytesPerSecond };
     this.transfers = new Transfers({ replicaState, tuning, ...context });
     this.completeness = new PeerCompleteness({
       replicaState,
-      isHandedOver: (partition) => hasNoHints() && this.formerOwnerCleanup.isHandedOver(partition),
+      isHandedOver: (partition) =>
+        hasNoHints() &&
+        this.formerOwnerCleanup.isHandedOver(partition) &&
+        (deps.ring().selfState !== "leaving" || (this.isRetiring && deps.hasNoRequests())),
       ...context,
     });
     const queries: CompletenessView = {
@@ -56,7 +69,12 @@ export class Rebalancer {
       ...context,
       ...queries,
     });
-    this.#moves = new MoveCoordinator({ propose, ...context, ...queries });
+    this.#moves = new MoveCoordinator({
+      propose,
+      ...context,
+      ...queries,
+      isReadyToOwn: (now, node, partition) => this.completeness.isReadyToOwn(now, node, partition),
+    });
     this.rebuildView = {
       of: (partition) => replicaState.of(partition),
       pendingRebuilds: () => this.transfers.streamedRebuilds(),
@@ -75,5 +93,15 @@ export class Rebalancer {
     this.#moves.tick(now);
     this.transfers.tick(now);
     this.formerOwnerCleanup.tick(now);
+    this.isRetiring = this.#hasHandedEverythingOver();
+  }
+
+  #hasHandedEverythingOver(): boolean {
+    const ring = this.#deps.ring();
+    if (ring.selfState !== "leaving" || ring.heldPartitions().length > 0) return false;
+    if (this.isRetiring) return true;
+    const isHandedOver = (_: unknown, partition: number): boolean =>
+      this.formerOwnerCleanup.isHandedOver(partition);
+    return this.#deps.hasNoHints() && ring.state.owners.every(isHandedOver);
   }
 }

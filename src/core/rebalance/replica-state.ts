@@ -13,6 +13,9 @@
  * Majorities are counted within the data centre, as quorums are. Writes from other data centres
  * arrive asynchronously. With consistent buckets, a local owner must be fenced before its exchange
  * (consistent/rebuild-fence.ts).
+ *
+ * The sync that a move requires (ring/move-rule.ts) uses the same fence and exchanges. A complete
+ * replica keeps serving during that sync.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -26,7 +29,13 @@ import type {
   UnfencedRebuild,
 } from "../node-context.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
-import { Ring, type RingView } from "../ring/ring.ts";
+import {
+  type MoveSync,
+  moveSyncOf,
+  mustRebuildAfterRemoval,
+  type OwnerGroup,
+} from "../ring/move-rule.ts";
+import { Ring } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { CatchUp } from "./catch-up.ts";
 import { groupByNode } from "./peer-completeness.ts";
@@ -78,7 +87,10 @@ export class ReplicaState implements ReplicaStateView {
   #lastRingState: RingState | undefined;
   /** Per partition, 1 if the local replica is complete. Undefined until loaded from disk. */
   #completeFlags: Uint8Array | undefined;
+  /** The replicas that are incomplete, or have an unfinished move sync. */
   readonly #rebuilds = new Map<Partition, RebuildProgress>();
+  /** Not saved, so a restarted node syncs again. */
+  readonly #moveSyncs = new Map<Partition, MoveSync & { isDone: boolean }>();
   readonly #partitionsLostBeforeLoad = new Set<Partition>();
   readonly #catchUp: CatchUp;
   #isDirty = false;
@@ -109,6 +121,12 @@ export class ReplicaState implements ReplicaStateView {
     return this.#catchUp.isDone ? "current" : "catching-up";
   }
 
+  /** True if the replica is complete, and has everything that the partition's move requires. */
+  isSynced(partition: Partition): boolean {
+    if (this.#lastRingState !== this.#deps.ring().state) return false;
+    return this.#isComplete(partition) && this.#moveSyncs.get(partition)?.isDone !== false;
+  }
+
   /** Returns the number of rebuilding replicas, for this node's heartbeat. */
   rebuildingCount(): number {
     // All replicas count as rebuilding until their saved state is loaded from disk.
@@ -116,10 +134,12 @@ export class ReplicaState implements ReplicaStateView {
       return Math.max(1, this.#deps.ring().heldPartitions().length);
     // Report at least 1 while a ring change is unprocessed, because the change may add rebuilds.
     const isRingProcessed = this.#lastRingState === this.#deps.ring().state;
-    return isRingProcessed ? this.#rebuilds.size : Math.max(1, this.#rebuilds.size);
+    let count = 0;
+    for (const partition of this.#rebuilds.keys()) if (!this.#isComplete(partition)) count += 1;
+    return isRingProcessed ? count : Math.max(1, count);
   }
 
-  /** Yields each incomplete replica and the peers left to sync with, local data centre first. */
+  /** Yields each replica that must sync, and its remaining peers, local data centre first. */
   *pendingRebuilds(): IterableIterator<PendingRebuild> {
     for (const [partition, progress] of this.#rebuilds) {
       const missing = (): readonly NodeId[] => this.#peersToSync(partition, progress);
@@ -140,10 +160,11 @@ export class ReplicaState implements ReplicaStateView {
     for (const [partition, progress] of this.#rebuilds) {
       const isWaiting = (peer: NodeId): boolean =>
         liveness.isLive(peer) && !this.#isFenced(partition, progress, peer);
-      if (!this.#otherOwners(partition).some(isWaiting)) continue;
+      if (!this.#sourcesOf(partition).some(isWaiting)) continue;
       const { fencedAt } = progress;
       yield {
         partition,
+        sources: this.#moveSourcesOf(partition).flat(),
         recordFence: (peer, now) => fencedAt.set(peer, fencedAt.get(peer) ?? now),
       };
     }
@@ -158,7 +179,9 @@ export class ReplicaState implements ReplicaStateView {
   ): boolean {
     const ring = this.#deps.ring();
     const needsFence =
-      consistentBucketsOf(ring.state).size > 0 && ring.localOwners(partition).includes(peer);
+      consistentBucketsOf(ring.state).size > 0 &&
+      (ring.localOwners(partition).includes(peer) ||
+        this.#moveSourcesOf(partition).some((group) => group.includes(peer)));
     return !needsFence || (fencedAt.get(peer) ?? Number.POSITIVE_INFINITY) <= at;
   }
 
@@ -170,7 +193,7 @@ export class ReplicaState implements ReplicaStateView {
       (!syncedPeers.has(peer) || (completeSince.has(peer) && !syncedCompletePeers.has(peer))) &&
       (this.#deps.members.epochOf(peer) ?? 0) >= epoch &&
       this.#isFenced(partition, progress, peer);
-    const missing = this.#otherOwners(partition).filter(isDue);
+    const missing = this.#sourcesOf(partition).filter(isDue);
     const isNear = (peer: NodeId): boolean =>
       ring.dcOf(peer) === dc && this.#deps.liveness.isLive(peer);
     const near = missing.filter(isNear);
@@ -185,7 +208,7 @@ export class ReplicaState implements ReplicaStateView {
     progress.syncedPeers.add(peer);
     if (begunAt >= (progress.completeSince.get(peer) ?? Number.POSITIVE_INFINITY))
       progress.syncedCompletePeers.add(peer);
-    if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
+    this.#checkProgress(partition, progress);
   }
 
   /**
@@ -207,6 +230,7 @@ export class ReplicaState implements ReplicaStateView {
     this.#completeFlags[partition] = 0;
     this.#isDirty = true;
     this.#rebuilds.delete(partition);
+    this.#updateMoveSync(partition, { mayContinue: false });
     // Do not rebuild a partition that the node no longer holds.
     if (this.#deps.ring().holds(partition)) this.#startRebuild(now, partition);
     this.#save(now);
@@ -227,7 +251,7 @@ export class ReplicaState implements ReplicaStateView {
       this.#queryPeerCompleteness(now);
       for (const [partition, progress] of this.#rebuilds) {
         this.#updateCompletePeers(now, partition, progress);
-        if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
+        this.#checkProgress(partition, progress);
       }
     }
     this.#checkHintsReceived(now);
@@ -272,17 +296,28 @@ export class ReplicaState implements ReplicaStateView {
       const wasHeldThroughout =
         epochGap <= 1 ||
         (epochGap === 2 && isOwner && wasStableOwner(before, partition, ring.self));
-      const mayLackWrites = previous !== undefined && losesMajority(previous, ring, partition);
+      const mayLackWrites = previous && mustRebuildAfterRemoval(previous, ring, partition);
       if (!wasHeldThroughout || !ring.holds(partition) || mayLackWrites) {
         complete[partition] = 0;
         this.#rebuilds.delete(partition);
       }
+      const mayContinue = epochGap <= 1 && !mayLackWrites;
+      this.#updateMoveSync(partition, { mayContinue });
       if (ring.holds(partition)) this.#startRebuild(since, partition);
     }
   }
 
+  /** Starts the sync again if the move has changed: writes may have bypassed this node meanwhile. */
+  #updateMoveSync(partition: Partition, { mayContinue }: { mayContinue: boolean }): void {
+    const sync = moveSyncOf(this.#deps.ring(), partition, this.#deps.self);
+    if (mayContinue && sync?.id === this.#moveSyncs.get(partition)?.id) return;
+    if (sync !== undefined || this.#isComplete(partition)) this.#rebuilds.delete(partition);
+    if (sync === undefined) this.#moveSyncs.delete(partition);
+    else this.#moveSyncs.set(partition, { ...sync, isDone: false });
+  }
+
   #startRebuild(since: Millis, partition: Partition): void {
-    if (this.#completeFlags?.[partition] === 1) return;
+    if (this.#isComplete(partition) && this.#moveSourcesOf(partition).length === 0) return;
     const known = this.#rebuilds.get(partition);
     const { epoch } = this.#deps.ring().state;
     const progress: RebuildProgress = known ?? {
@@ -293,16 +328,25 @@ export class ReplicaState implements ReplicaStateView {
       syncedCompletePeers: new Set(),
       fencedAt: new Map(),
     };
-    if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
-    else if (known === undefined) {
-      this.#rebuilds.set(partition, progress);
-      this.#logState(partition);
+    this.#rebuilds.set(partition, progress);
+    this.#checkProgress(partition, progress);
+    if (known === undefined && !this.#isComplete(partition)) this.#logState(partition);
+  }
+
+  #checkProgress(partition: Partition, progress: RebuildProgress): void {
+    if (!this.#isComplete(partition)) {
+      if (!this.#canFinishRebuild(partition, progress)) return;
+      this.#finishRebuild(partition);
     }
+    const sources = this.#moveSourcesOf(partition);
+    if (!sources.every((group) => this.#hasSyncedWith(group, progress))) return;
+    const sync = this.#moveSyncs.get(partition);
+    if (sync !== undefined && sources.length > 0) sync.isDone = true;
+    this.#rebuilds.delete(partition);
   }
 
   #finishRebuild(partition: Partition): void {
     if (this.#completeFlags !== undefined) this.#completeFlags[partition] = 1;
-    this.#rebuilds.delete(partition);
     this.#hasUnsavedCompletions = true;
     this.#logState(partition);
   }
@@ -339,6 +383,20 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   /**
+   * True if a move has synced with the group's live owners, and with enough complete ones. Consistent
+   * buckets need a majority: after a removal, a write may be on only half of the owners.
+   */
+  #hasSyncedWith(group: OwnerGroup, progress: RebuildProgress): boolean {
+    const { self, liveness, ring } = this.#deps;
+    const unsynced = group.filter((peer) => peer !== self && !progress.syncedPeers.has(peer));
+    if (unsynced.length === 0) return true;
+    if (unsynced.some((peer) => liveness.isLive(peer))) return false;
+    const complete = group.filter((one) => one === self || progress.syncedCompletePeers.has(one));
+    const isConsistent = consistentBucketsOf(ring().state).size > 0;
+    return complete.length >= (isConsistent ? majorityOf(group) : group.length / 2);
+  }
+
+  /**
    * Asks live owners whether their replicas are complete. A rebuild needs the answer only while
    * some owner is down, because otherwise it syncs with all owners.
    */
@@ -363,6 +421,24 @@ export class ReplicaState implements ReplicaStateView {
       if (!this.#deps.members.isComplete(now, peer, partition)) completeSince.delete(peer);
       else if (!completeSince.has(peer)) completeSince.set(peer, now);
     }
+  }
+
+  #isComplete(partition: Partition): boolean {
+    return this.#completeFlags?.[partition] === 1;
+  }
+
+  /** Returns the sources of a move sync that is unfinished and can run. */
+  #moveSourcesOf(partition: Partition): readonly OwnerGroup[] {
+    const sync = this.#moveSyncs.get(partition);
+    return sync === undefined || sync.isDone || sync.awaitsUpgrade ? [] : sync.sources;
+  }
+
+  /** A rebuild copies from all other owners, and a move sync only from its sources. */
+  #sourcesOf(partition: Partition): readonly NodeId[] {
+    const others = this.#otherOwners(partition);
+    if (!this.#isComplete(partition)) return others;
+    const sources = this.#moveSourcesOf(partition).flat();
+    return others.filter((peer) => sources.includes(peer));
   }
 
   #otherOwners(partition: Partition): readonly NodeId[] {
@@ -404,17 +480,4 @@ function wasStableOwner(ring: RingState | undefined, partition: Partition, self:
   const move = ring?.moves.find((one) => one.partition === partition);
   const isOwner = ring?.owners[partition]?.includes(self) ?? false;
   return isOwner && (move === undefined || move.to.includes(self));
-}
-
-/**
- * True if the partition has just lost, or begun to lose, so many local owners that a majority of the
- * rest may lack an acknowledged write of a consistent key. The rest must then sync first.
- */
-function losesMajority(before: RingView, after: RingView, partition: Partition): boolean {
-  const targetOf = (ring: RingView) =>
-    ring.localPendingOwners(partition) ?? ring.localOwners(partition);
-  const [owners, target] = [before.localOwners(partition), targetOf(after)];
-  const isLocal = owners.every((node) => before.dcOf(node) === before.dcOf(before.self));
-  const isNew = target.length < targetOf(before).length;
-  return isLocal && isNew && majorityOf(owners) + majorityOf(target) <= owners.length;
 }

@@ -36,6 +36,7 @@ import {
 import { PlacementCache } from "./placement-cache.ts";
 import { PendingPut } from "./put.ts";
 import { PendingRange } from "./range.ts";
+import { lacksReplica } from "./read-replies.ts";
 import { ReadRotation } from "./read-rotation.ts";
 import { PendingRelay, type RelayedWrite } from "./relay.ts";
 import { PendingScan } from "./scan.ts";
@@ -141,12 +142,14 @@ export class Coordinator {
    * Defers a reply to a strict-quorum request if the replica has a newer ring (a higher epoch), and
    * returns true if so. The partition may have moved in that ring, and quorums of its old and new
    * owners need not intersect. The replica cannot make this check: it does not know whether a
-   * request is strict, and other requests must succeed even with an outdated ring.
+   * request is strict, and other requests must succeed even with an outdated ring. For those, only a
+   * read reply without a complete replica is deferred, because it may be from a former owner.
    */
   deferIfNewerEpoch(reply: ReplicaReply): boolean {
     if (reply.epoch <= this.#deps.ring().state.epoch) return false;
     const pending = this.#pendingRequests.get(reply.message.request);
-    if (pending?.isStrict !== true || pending.isAnswered) return false;
+    if (pending === undefined || pending.isAnswered) return false;
+    if (!pending.isStrict && !lacksReplica(reply.message)) return false;
     this.#deferredReplies.push(reply);
     return true;
   }

@@ -30,6 +30,7 @@ import {
   emptyDigest,
   isDegradedRead,
   isDigestResolved,
+  lacksReplica,
   mergedDigestOf,
   mergeReplies,
   needsReadRepair,
@@ -119,7 +120,8 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "read-reply" || this.isDone || this.#restartIfMoved(now)) return;
+    if (message.kind !== "read-reply" || this.isDone) return;
+    if ((this.isStrict || lacksReplica(message)) && this.#restartIfMoved(now)) return;
     const read = this.#reads.find(({ node }) => node === from);
     if (read === undefined || read.state === "answered") return;
     if (message.failure === undefined && read.wantsFull && message.versions === undefined) return;
@@ -133,7 +135,7 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
       if (now - this.#answeredAt >= repairWaitMs) this.end();
       return now + repairWaitMs;
     }
-    if (this.#restartIfMoved(now)) return now;
+    if (this.isStrict && this.#restartIfMoved(now)) return now;
     const deadlineAt = this.startedAt + this.command.deadlineMs;
     this.#checkTimeouts(now);
     if (!this.isAnswered && now >= deadlineAt) this.#onDeadline(now);
@@ -164,9 +166,9 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
     while (this.#nextCandidateIndex < nodes.length) this.#queryNext(now, true);
   }
 
-  /** Restarts a strict read if the key's owners have changed. Returns true if it restarted. */
+  /** Restarts the read if the key's owners have changed. Returns true if it restarted. */
   #restartIfMoved(now: Millis): boolean {
-    if (!this.isStrict || this.isAnswered || this.#ring === undefined) return false;
+    if (this.isAnswered || this.#ring === undefined) return false;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(this.command.key);
     if (hasSameQuorums(this.#ring, ring, partition)) return false;

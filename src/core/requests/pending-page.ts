@@ -1,14 +1,38 @@
 /**
  * Coordinates one page of a listing. It queries owners until each partition of the page has a quorum
- * of replies. Fallback nodes are not queried, because they have only hints.
+ * of replies. Fallback nodes are not queried, because they have only hints. The page starts again if
+ * the owners change.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { isSameSet } from "../ring/check-ring.ts";
+import { homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { MergedPage, ReplicaPage } from "./merge-pages.ts";
 import { PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
+
+export interface ListingQuorum {
+  readonly owners: readonly NodeId[];
+  readonly size: number;
+}
+
+/**
+ * An ordinary bucket is listed from r local owners. A consistent one needs a majority in its `home`,
+ * because the other data centres may lack acknowledged writes.
+ */
+export function listingQuorumOf(
+  ring: RingView,
+  partition: Partition,
+  r: number,
+  home: string | undefined,
+): ListingQuorum {
+  const owners =
+    home === undefined ? ring.localOwners(partition) : homeOwnersOf(ring, partition, home);
+  return { owners, size: home === undefined ? Math.min(r, owners.length) : majorityOf(owners) };
+}
 
 /** An owner, and the partitions of the page that it owns. */
 export interface PageSource {
@@ -45,17 +69,20 @@ const requestsPerReplicaMax = 3;
 export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends PendingCommand<C> {
   readonly #queries: Query[] = [];
   #plan: PagePlan = { sources: [], quorums: [] };
+  /** The ring of the plan. */
+  #ring: RingView | undefined;
 
   protected abstract plan(): PagePlan;
   protected abstract requestFor(source: PageSource): ReplicaMessage;
   /** Returns undefined if the message is not a reply to `requestFor`. */
-  protected abstract replyOf(message: ReplicaMessage): PageReply | undefined;
+  protected abstract replyOf(message: ReplicaMessage, source: PageSource): PageReply | undefined;
   protected abstract merge(pages: readonly ReplicaPage[], wallTime: Millis): MergedPage;
   /** May end a request that still lacks a quorum, before its deadline. */
   protected earlyFailure?(replies: readonly PageReply[], waitedMs: Millis): Failed | undefined;
 
   start(now: Millis): Millis {
     this.startedAt = now;
+    this.#ring = this.deps.ring();
     this.#plan = this.plan();
     const missing = [...this.#plan.quorums];
     for (const { partitions } of this.#plan.sources) subtract(missing, partitions);
@@ -67,12 +94,13 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
     const query = this.#queries.find(({ node }) => node === from);
     if (this.isDone || query === undefined || query.reply !== undefined) return;
-    query.reply = this.replyOf(message);
+    query.reply = this.replyOf(message, query);
     this.#checkQuorum(now);
   }
 
   onTimer(now: Millis): Millis {
     const { deadlineMs } = this.command;
+    if (this.#restartIfMoved(now)) return now;
     for (const query of this.#queries) this.#checkTimeout(now, query);
     this.#checkQuorum(now);
     if (!this.isDone && now - this.startedAt >= deadlineMs)
@@ -83,6 +111,30 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   protected override reply(result: Result): void {
     super.reply(result);
     this.end();
+  }
+
+  #restartIfMoved(now: Millis): boolean {
+    const [before, ring] = [this.#ring, this.deps.ring()];
+    const deadlineMs = Math.floor(this.startedAt + this.command.deadlineMs - now);
+    if (before === ring || deadlineMs <= 0) return false;
+    const isSame = (owners: readonly NodeId[], partition: Partition): boolean =>
+      isSameSet(owners, ring.owners(partition));
+    if (before?.state.owners.every(isSame)) {
+      this.#ring = ring;
+      return false;
+    }
+    this.replaceWith(now, { ...this.command, deadlineMs }, this.answer);
+    return true;
+  }
+
+  /** True if an owner refused a partition that it may have given up in a ring that is on its way. */
+  get #mayHaveMoved(): boolean {
+    const hasRefused = ({ reply }: Query): boolean => (reply?.excluded.length ?? 0) > 0;
+    return (
+      this.#ring !== undefined &&
+      this.#ring.activeMoves.length > 0 &&
+      this.#queries.some(hasRefused)
+    );
   }
 
   #checkTimeout(now: Millis, query: Query): void {
@@ -115,7 +167,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     );
     const failure = this.earlyFailure?.(replies, now - this.startedAt);
     if (failure !== undefined) this.reply(failure);
-    else if (!isWaiting) this.#failQuorum("QUORUM_UNAVAILABLE", "answered", missing);
+    else if (!isWaiting && !this.#mayHaveMoved)
+      this.#failQuorum("QUORUM_UNAVAILABLE", "answered", missing);
   }
 
   /** Queries owners until the replies that are expected would complete every quorum. */

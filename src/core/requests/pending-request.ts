@@ -150,7 +150,5 @@ export function requestDefaultsOf(
   const record = findBucket(node.ring().state, bucket);
   if (record === undefined) return { r, w, ttlMs: 0, resolver: "siblings" };
   const { ttlMs, resolver } = record;
-  // Scans of a consistent bucket read a majority, so that they see every acknowledged write.
-  if (record.consistency) return { r: (node.ring().state.n >> 1) + 1, w, ttlMs, resolver };
   return { r: record.r || r, w: record.w || w, ttlMs, resolver };
 }

@@ -123,7 +123,7 @@ export function hasSameQuorums(a: RingView, b: RingView, partition: Partition): 
 }
 
 /**
- * Updates a strict write to use the owners in `ring`. Acks from former owners no longer count
+ * Updates a write to use the owners in `ring`. Acks from former owners no longer count
  * towards the quorum. Returns the writes for the new owners, which the caller must send.
  */
 export function updateOwners(placement: WritePlacement, ring: RingView): readonly ReplicaWrite[] {

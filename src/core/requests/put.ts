@@ -215,7 +215,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const replicas = this.#replicas;
     if (replicas === undefined || this.isDone) return;
     if (!this.isAnswered) {
-      if (this.isStrict) replicas.reroute();
+      if (this.isStrict || replicas.isMoving) replicas.reroute();
       const verdict = replicas.quorumStatus();
       if (verdict === "met") this.#succeed(now, replicas);
       else if (verdict === "impossible") this.#failWithoutQuorum(replicas);

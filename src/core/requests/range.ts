@@ -12,7 +12,13 @@ import type { CommandOf } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
-import { type PagePlan, type PageReply, type PageSource, PendingPage } from "./pending-page.ts";
+import {
+  listingQuorumOf,
+  type PagePlan,
+  type PageReply,
+  type PageSource,
+  PendingPage,
+} from "./pending-page.ts";
 import { requestDefaultsOf } from "./pending-request.ts";
 import { liveByLatency } from "./placement.ts";
 
@@ -23,11 +29,12 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
   protected plan(): PagePlan {
     const ring = this.deps.ring();
     const { r } = requestDefaultsOf(this.deps, this.command.bucket);
+    const home = consistentBucketsOf(ring.state).get(this.command.bucket)?.home;
     const owned = new Map<NodeId, Partition[]>();
     const quorums: number[] = [];
     for (let partition = 0; partition < ring.partitions; partition++) {
-      const owners = ring.localOwners(partition);
-      quorums.push(Math.min(r, owners.length));
+      const { owners, size } = listingQuorumOf(ring, partition, r, home);
+      quorums.push(size);
       for (const node of owners) owned.get(node)?.push(partition) ?? owned.set(node, [partition]);
     }
     const nodes = liveByLatency([...owned.keys()], ring.self, this.deps.liveness);

@@ -1,7 +1,7 @@
 /** Decides which read replies count towards the quorum and which replicas are stale. */
 
 import type { Actor, Hash, Millis, NodeId } from "../base/ids.ts";
-import type { ReplicaStatus } from "../messages.ts";
+import type { ReplicaMessage, ReplicaStatus } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import { merge, noVersions, siblingAt, type Versions } from "../versions/versions.ts";
 
@@ -26,6 +26,11 @@ export interface ReplicaRead {
 }
 
 export const emptyDigest = digestOf(noVersions);
+
+/** True for a read reply from a node that is rebuilding the partition, or does not hold it. */
+export function lacksReplica(message: ReplicaMessage): boolean {
+  return message.kind === "read-reply" && message.replicaState === "rebuilding";
+}
 
 /**
  * How a reply counts towards the read quorum.

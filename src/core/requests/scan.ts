@@ -8,9 +8,16 @@ import type { ReplicaMessage } from "../messages.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
 import { compareKeys, type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
-import { type PagePlan, type PageReply, PendingPage } from "./pending-page.ts";
+import {
+  type ListingQuorum,
+  listingQuorumOf,
+  type PagePlan,
+  type PageReply,
+  type PageSource,
+  PendingPage,
+} from "./pending-page.ts";
 import { requestDefaultsOf } from "./pending-request.ts";
-import { readCandidatesOf } from "./placement.ts";
+import { liveByLatency } from "./placement.ts";
 
 export type ScanCommand = CommandOf<"scan"> & {
   /** If set, the scan ignores `bucket` and covers all buckets. Never sent over the network. */
@@ -20,18 +27,15 @@ export type ScanCommand = CommandOf<"scan"> & {
 };
 
 export class PendingScan extends PendingPage<ScanCommand> {
+  /** A scan has one partition, so the plan is indexed by quorum instead. */
   protected plan(): PagePlan {
-    const { liveness } = this.deps;
-    const { partition, allOwners } = this.command;
-    const ring = this.deps.ring();
-    const nodes = allOwners
-      ? ring.owners(partition).filter((node) => liveness.isLive(node))
-      : readCandidatesOf({ ring, partition, liveness, strict: true }).nodes;
-    const quorums: number[] = [];
-    quorums[partition] = allOwners
-      ? ring.owners(partition).length
-      : Math.min(this.#readQuorum(), ring.localOwners(partition).length);
-    return { sources: nodes.map((node) => ({ node, partitions: [partition] })), quorums };
+    const quorums = this.#quorums();
+    const owners = [...new Set(quorums.flatMap((quorum) => quorum.owners))];
+    const sources = liveByLatency(owners, this.deps.self, this.deps.liveness).map((node) => ({
+      node,
+      partitions: quorums.flatMap((quorum, index) => (quorum.owners.includes(node) ? index : [])),
+    }));
+    return { sources, quorums: quorums.map(({ size }) => size) };
   }
 
   protected requestFor(): ReplicaMessage {
@@ -45,13 +49,13 @@ export class PendingScan extends PendingPage<ScanCommand> {
     return { ...request, limit: filter.bucket || filter.prefix.length > 0 ? pageKeysMax : limit };
   }
 
-  protected replyOf(message: ReplicaMessage): PageReply | undefined {
+  protected replyOf(message: ReplicaMessage, { partitions }: PageSource): PageReply | undefined {
     if (message.kind !== "list-reply") return undefined;
     const { failure, replicaState } = message;
     return {
       page: failure === undefined ? message : undefined,
       failure,
-      excluded: replicaState === "rebuilding" ? [this.command.partition] : [],
+      excluded: replicaState === "rebuilding" ? partitions : [],
       isStarting: failure === "NOT_READY",
     };
   }
@@ -74,11 +78,23 @@ export class PendingScan extends PendingPage<ScanCommand> {
     return { bucket: allBuckets ? undefined : bucket, prefix, keysOnly };
   }
 
-  /** Returns the read quorum. A scan of all buckets needs the largest r of any bucket. */
-  #readQuorum(): number {
-    const { r } = requestDefaultsOf(this.deps, this.command.bucket);
-    if (!this.command.allBuckets) return r;
-    const { buckets, n } = this.deps.ring().state;
-    return Math.max(r, ...buckets.map((bucket) => (bucket.consistency ? (n >> 1) + 1 : bucket.r)));
+  /**
+   * A scan of all buckets needs the largest r of any bucket, and a majority in each home. A listing
+   * of the bucket names stays local, so that it works while another data centre is down.
+   */
+  #quorums(): readonly ListingQuorum[] {
+    const { partition, bucket, allBuckets, allOwners, keysOnly } = this.command;
+    const ring = this.deps.ring();
+    const owners = ring.owners(partition);
+    if (allOwners) return [{ owners, size: owners.length }];
+    const { r } = requestDefaultsOf(this.deps, bucket);
+    const consistent = consistentBucketsOf(ring.state);
+    if (!allBuckets) return [listingQuorumOf(ring, partition, r, consistent.get(bucket)?.home)];
+    const largestR = Math.max(r, ...ring.state.buckets.map((record) => record.r));
+    const homes = new Set([...consistent.values()].map(({ home }) => home));
+    const isNeeded = (home: string): boolean => !keysOnly || home === ring.dcOf(ring.self);
+    return [undefined, ...[...homes].filter(isNeeded)].map((home) =>
+      listingQuorumOf(ring, partition, largestR, home),
+    );
   }
 }

@@ -29,6 +29,8 @@ export interface WritePayload {
   readonly round: number;
 }
 
+/** Resend interval for a pending owner, which may still be starting or lack the new ring. */
+const resendMs = 200;
 const noHints: readonly NodeId[] = [];
 const emptyTally: QuorumTally = { need: 0, asked: 0, acked: 0, failed: 0 };
 
@@ -55,6 +57,7 @@ export class WriteReplicas {
   /** True once a local hint was stored, or may have been. */
   mayHaveStoredHint = false;
   #sentAt: Millis = 0;
+  #resentAt: Millis = 0;
   #pendingHintCount = 0;
   /** If true, failed writes become local hints instead of going to fallback nodes. */
   #areFallbacksStopped = false;
@@ -74,7 +77,13 @@ export class WriteReplicas {
     return evaluateJointQuorum(current, tallyOf(placement, pendingOwnersBit, w));
   }
 
-  /** After a ring change, sends a strict write to the new owners and requires a quorum of them. */
+  /** True if the partition was moving when the write was placed. */
+  get isMoving(): boolean {
+    const { ring, partition } = this.#options.placement.options;
+    return ring.pendingOwners(partition) !== undefined;
+  }
+
+  /** After a ring change, sends the write to the new owners and requires a quorum of them. */
   reroute(): void {
     const ring = this.#deps.ring();
     if (ring === this.#ring || this.payload === undefined) return;
@@ -105,6 +114,7 @@ export class WriteReplicas {
     const { writes, localHintTargets } = this.#options.placement;
     this.payload = payload;
     this.#sentAt = now;
+    this.#resentAt = now;
     // Share one message object between owners, so that it is encoded once.
     const plain = this.#messageFor(noHints, payload);
     for (const write of writes) {
@@ -122,7 +132,8 @@ export class WriteReplicas {
     if (write === undefined || write.state === "acked") return;
     this.#options.trace?.add(now, from, refusal ?? "durable");
     if (refusal === undefined) write.state = "acked";
-    else this.markFailed(write);
+    // During a move, either node may be an epoch behind. A resend or a reroute then follows.
+    else if (refusal !== "not-owner" || !this.isMoving) this.markFailed(write);
   }
 
   /** Sends the write to a fallback node for each down or slow replica. Late acks still count. */
@@ -130,6 +141,7 @@ export class WriteReplicas {
     if (this.payload === undefined) return;
     const { liveness } = this.#deps;
     const isSlow = now - this.#sentAt >= slowAfterMs;
+    if (now - this.#resentAt >= resendMs) this.#resendToNewOwners(now, this.payload);
     for (const write of [...this.#options.placement.writes]) {
       if (write.state !== "waiting" || write === this.localWrite) continue;
       if (!liveness.isLive(write.node)) {
@@ -181,6 +193,17 @@ export class WriteReplicas {
       if (write.state !== "waiting" || write === this.localWrite) continue;
       this.#deps.liveness.recordTimeout(write.node, now);
       this.markFailed(write);
+    }
+  }
+
+  #resendToNewOwners(now: Millis, payload: WritePayload): void {
+    const { writes, options } = this.#options.placement;
+    const owners = options.ring.localOwners(options.partition);
+    this.#resentAt = now;
+    for (const write of writes) {
+      const isNewOwner = write.isReplica && !owners.includes(write.node);
+      if (isNewOwner && write.state === "waiting" && write !== this.localWrite)
+        this.#send(write, payload);
     }
   }
 

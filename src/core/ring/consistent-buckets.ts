@@ -17,16 +17,24 @@ export function consistentBucketsOf(state: RingState): ReadonlyMap<string, Consi
   return buckets;
 }
 
-/** Returns the owners in the home data centre. If it has none left, the first owner's takes over. */
+/** Returns the home data centre. If it has none of the owners, the first owner's serves instead. */
+export function servingDcOf(
+  ring: Pick<RingView, "dcOf">,
+  owners: readonly NodeId[],
+  home: string,
+): string | undefined {
+  return owners.some((node) => ring.dcOf(node) === home) ? home : ring.dcOf(owners[0] ?? 0);
+}
+
+/** Returns the owners in the serving data centre. */
 export function homeOwnersOf(
   ring: Pick<RingView, "owners" | "dcOf">,
   partition: Partition,
   home: string,
 ): readonly NodeId[] {
   const owners = ring.owners(partition);
-  const inDc = (dc: string | undefined) => owners.filter((node) => ring.dcOf(node) === dc);
-  const inHome = inDc(home);
-  return inHome.length > 0 ? inHome : inDc(ring.dcOf(owners[0] ?? 0));
+  const dc = servingDcOf(ring, owners, home);
+  return owners.filter((node) => ring.dcOf(node) === dc);
 }
 
 export function majorityOf(owners: readonly NodeId[]): number {

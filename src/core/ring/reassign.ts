@@ -13,11 +13,16 @@ export function reassignOwners(state: RingState, members: readonly Member[]): Ri
   const present = new Map(
     members.filter((member) => member.state !== "left").map(({ id, dc }) => [id, dc]),
   );
+  const dcByNode = new Map(members.map(({ id, dc }) => [id, dc]));
   const survivors = state.owners.map((row) => row.filter((node) => present.has(node)));
   const target = planOwners(members, state.n, survivors, state.moves);
   const owners = survivors.map((row, partition) => {
     if (row.length === state.owners[partition]?.length) return row;
-    return addMissingOwners(row, target[partition] ?? [], (node) => present.get(node));
+    // A data centre gains its first owner only through a move, because it may take over buckets.
+    const dcs = new Set(state.owners[partition]?.map((node) => dcByNode.get(node)));
+    const isEligible = (node: NodeId): boolean => row.length === 0 || dcs.has(dcByNode.get(node));
+    const successors = target[partition]?.filter(isEligible) ?? [];
+    return addMissingOwners(row, successors, (node) => present.get(node));
   });
   return withMovesTo(target, { ...state, members, owners, epoch: state.epoch + 1 });
 }
@@ -139,7 +144,8 @@ function withMovesTo(target: Owners, state: RingState): RingState {
 
 /**
  * Adds nodes from `target` to a partition's owners (`row`) until each data centre has its planned
- * replica count. Never removes an existing owner.
+ * replica count. Never removes an existing owner. Keeps the data centres in name order, because the
+ * first one serves the consistent buckets whose home has no owner.
  */
 function addMissingOwners(
   row: readonly NodeId[],
@@ -147,7 +153,7 @@ function addMissingOwners(
   dcOf: (node: NodeId) => string | undefined,
 ): readonly NodeId[] {
   const dcs = new Set([...target, ...row].map(dcOf));
-  return [...dcs].flatMap((dc) => {
+  return [...dcs].sort().flatMap((dc) => {
     const kept = row.filter((node) => dcOf(node) === dc);
     const dcTarget = target.filter((node) => dcOf(node) === dc);
     const added = dcTarget.filter((node) => !row.includes(node));

@@ -70,6 +70,8 @@ export class WatermarkSync {
   receive(now: Millis, from: NodeId, message: MessageOf<"floor" | "rounds">): void {
     if (message.kind === "floor") this.install(message.partition, message.watermark);
     else {
+      if (message.wantsReply && this.#isLoaded)
+        this.#announceRounds(this.#deps.ring(), from, false);
       for (const theirs of message.rounds) {
         this.reconcile(now, from, theirs);
         // Keep waiting for a peer that has a newer GC watermark until that watermark is installed.
@@ -157,7 +159,7 @@ export class WatermarkSync {
     const ring = this.#deps.ring();
     this.#updatePendingChecks(now, ring);
     if (!this.#isLoaded) return;
-    // Resend this node's GC round numbers while any owner's report is missing: it may be lost.
+    // Ask again while an owner's report is missing. It may be lost, or have arrived before the ring.
     const isRetryDue = this.#pendingChecks.size > 0 && now >= this.#reannounceAt;
     if (this.#announcedRing !== ring || isRetryDue) {
       this.#notifiedPeers.clear();
@@ -167,8 +169,12 @@ export class WatermarkSync {
     for (const { id } of ring.state.members) {
       const isPeer = id !== this.#deps.self && ring.isMember(id);
       if (!isPeer || !this.#deps.liveness.isLive(id)) this.#notifiedPeers.delete(id);
-      else if (!this.#notifiedPeers.has(id)) this.#announceRounds(ring, id);
+      else if (!this.#notifiedPeers.has(id)) this.#announceRounds(ring, id, this.#isAwaited(id));
     }
+  }
+
+  #isAwaited(peer: NodeId): boolean {
+    return [...this.#pendingChecks.values()].some(({ owners }) => owners.has(peer));
   }
 
   #updatePendingChecks(now: Millis, ring: RingView): void {
@@ -195,13 +201,14 @@ export class WatermarkSync {
     }
   }
 
-  #announceRounds(ring: RingView, peer: NodeId): void {
-    this.#notifiedPeers.add(peer);
+  #announceRounds(ring: RingView, peer: NodeId, wantsReply: boolean): void {
+    if (wantsReply || !this.#isAwaited(peer)) this.#notifiedPeers.add(peer);
     const rounds = ring
       .heldPartitions()
       .filter((partition) => ring.replicas(partition).includes(peer))
       .map((partition) => ({ partition, round: this.roundOf(partition) }));
-    if (rounds.length > 0) this.#deps.effects.send(peer, { kind: "rounds", rounds });
+    if (rounds.length === 0) return;
+    this.#deps.effects.send(peer, { kind: "rounds", rounds, ...(wantsReply && { wantsReply }) });
   }
 
   #requestWatermark(now: Millis, peer: NodeId, partition: Partition): void {

@@ -227,6 +227,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
       onRoundMismatch: () => {},
     });
     const completeness: PeerCompleteness = new PeerCompleteness({
+      isReadyToOwn: (partition) => replicaState.isSynced(partition),
       ...common,
       replicaState,
       isHandedOver: (p) => formerOwnerCleanup.isHandedOver(p),

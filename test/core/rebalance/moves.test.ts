@@ -59,6 +59,7 @@ class MoveHarness {
     };
     this.moves = new MoveCoordinator({
       ...common,
+      isReadyToOwn: common.isComplete,
       propose: (_now, change, done) => this.#propose(change, done),
     });
     this.cleanup = new FormerOwnerCleanup({

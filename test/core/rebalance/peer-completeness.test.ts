@@ -23,6 +23,7 @@ function createTracker(status: ReplicaStatus) {
   const sent: Message[] = [];
   const env = { ring: ringIn(5), isHandedOver: false };
   const tracker = new PeerCompleteness({
+    isReadyToOwn: () => true,
     ...stubContext(),
     effects: stubEffects(sent),
     replicaState: { of: () => status },

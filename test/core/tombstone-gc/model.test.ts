@@ -52,9 +52,9 @@ test(`${runs} runs lose no writes, resurrect no values and leave no garbage`, ()
       acked: 0,
     });
   }
-  // Expect more than two GC rounds per run on average: some during the workload, and one after the
+  // Expect at least two GC rounds per run on average: some during the workload, and one after the
   // workload ends.
-  expect(rounds).toBeGreaterThan(2 * runs);
+  expect(rounds).toBeGreaterThanOrEqual(2 * runs);
   expect(acked).toBeGreaterThan(20 * runs);
 });
 

@@ -1,0 +1,132 @@
+/**
+ * The rule for every change of a key's owners or of the data centre that serves it:
+ *
+ *   Every majority of the owners that serve a key includes a replica with each acknowledged write.
+ *
+ * A move keeps the rule in two ways. Until it completes, a write needs a majority of the current
+ * owners and of the pending owners (`quorumsOf`). It completes only after the pending owners have
+ * synced the earlier writes (`moveSyncOf`). A removal has no move, so a replica that could break the
+ * rule stops counting until it is rebuilt (`mustRebuildAfterRemoval`).
+ */
+import type { NodeId, Partition } from "../base/ids.ts";
+import { isSameSet } from "./check-ring.ts";
+import { consistentBucketsOf, servingDcOf } from "./consistent-buckets.ts";
+import type { RingView } from "./ring.ts";
+import { clusterProtocolOf } from "./ring-state.ts";
+
+/** The owners or pending owners of a partition in one data centre. */
+export type OwnerGroup = readonly NodeId[];
+
+/** The groups that must each give a majority. */
+export interface Quorums {
+  readonly owners: OwnerGroup;
+  readonly pending: readonly OwnerGroup[];
+}
+
+/** What one pending owner must copy before the move may complete. */
+export interface MoveSync {
+  /** Equal in two consecutive rings if a finished sync is still valid in the second. */
+  readonly id: string;
+  readonly sources: readonly OwnerGroup[];
+  /** Before protocol 4, a leader may acknowledge writes without the next serving data centre. */
+  readonly awaitsUpgrade: boolean;
+}
+
+interface DcChange {
+  readonly from: string | undefined;
+  readonly to: string | undefined;
+}
+
+const none: readonly never[] = [];
+
+/** Returns the quorums of a leader in this node's data centre, for all buckets that it serves. */
+export function quorumsOf(ring: RingView, partition: Partition): Quorums {
+  const owners = ring.localOwners(partition);
+  const next = ring.pendingOwners(partition);
+  if (next === undefined) return { owners, pending: none };
+  const local = ring.localPendingOwners(partition);
+  const remote = servingDcChangesOf(ring, partition)
+    .filter(({ from }) => from === ring.dcOf(ring.self))
+    .map(({ to }) => inDc(ring, next, to));
+  return { owners, pending: local === undefined ? remote : [local, ...remote] };
+}
+
+/** Returns the quorums of one bucket. They are in another data centre if that one serves it. */
+export function bucketQuorumsOf(ring: RingView, partition: Partition, home: string): Quorums {
+  const serving = (row: OwnerGroup): OwnerGroup => inDc(ring, row, servingDcOf(ring, row, home));
+  const next = ring.pendingOwners(partition);
+  return { owners: serving(ring.owners(partition)), pending: next ? [serving(next)] : none };
+}
+
+/** Returns the owners in other data centres whose buckets this node's data centre will serve. */
+export function predecessorsOf(ring: RingView, partition: Partition): readonly NodeId[] {
+  return servingDcChangesOf(ring, partition)
+    .filter(({ to }) => to === ring.dcOf(ring.self))
+    .flatMap(({ from }) => inDc(ring, ring.owners(partition), from));
+}
+
+/**
+ * Returns undefined if the node needs no sync. A pending owner syncs with the owners:
+ *
+ * - in its own data centre, if it is new there or the number of owners falls,
+ * - in a data centre whose consistent buckets it will serve, and
+ * - in a data centre that loses its last owner.
+ */
+export function moveSyncOf(
+  ring: RingView,
+  partition: Partition,
+  node: NodeId,
+): MoveSync | undefined {
+  const next = ring.pendingOwners(partition);
+  if (next === undefined || !next.includes(node)) return undefined;
+  const owners = ring.owners(partition);
+  const dc = ring.dcOf(node);
+  const changes = servingDcChangesOf(ring, partition).filter(({ to }) => to === dc);
+  const isSource = (other: string | undefined): boolean => {
+    const remaining = inDc(ring, next, other).length;
+    if (other !== dc) return remaining === 0 || changes.some(({ from }) => from === other);
+    return !owners.includes(node) || remaining < inDc(ring, owners, dc).length;
+  };
+  const dcs = [...new Set(owners.map((owner) => ring.dcOf(owner)))].filter(isSource);
+  if (dcs.length === 0) return undefined;
+  const sources = dcs.map((other) => inDc(ring, owners, other).toSorted());
+  const awaitsUpgrade = changes.length > 0 && clusterProtocolOf(ring.state) < 4;
+  const id = JSON.stringify([sources, inDc(ring, next, dc).toSorted(), changes, awaitsUpgrade]);
+  return { id, sources, awaitsUpgrade };
+}
+
+/**
+ * True if an owner was removed between two consecutive rings, and this node's replica could then
+ * form a majority without an acknowledged write. That is so if it became an owner without finishing
+ * its move, or if half of the former owners would be a majority of the remaining ones.
+ */
+export function mustRebuildAfterRemoval(
+  before: RingView,
+  after: RingView,
+  partition: Partition,
+): boolean {
+  const dc = after.dcOf(after.self);
+  const former = inDc(before, before.owners(partition), dc);
+  const owners = inDc(after, after.owners(partition), dc);
+  if (!owners.includes(after.self) || former.every((node) => after.isMember(node))) return false;
+  // A node that skips an epoch can see a leave complete and the leaving node go at once.
+  const next = inDc(before, before.pendingOwners(partition) ?? none, dc);
+  if (after.state.epoch === before.state.epoch + 2 && isSameSet(next, owners)) return false;
+  return !former.includes(after.self) || former.length >> 1 > owners.length >> 1;
+}
+
+/** Lists the changes of serving data centre that the partition's active move causes. */
+function servingDcChangesOf(ring: RingView, partition: Partition): readonly DcChange[] {
+  const next = ring.pendingOwners(partition);
+  if (next === undefined) return none;
+  const homes = new Set([...consistentBucketsOf(ring.state).values()].map(({ home }) => home));
+  return [...homes].sort().flatMap((home) => {
+    const from = servingDcOf(ring, ring.owners(partition), home);
+    const to = servingDcOf(ring, next, home);
+    return from === to ? [] : [{ from, to }];
+  });
+}
+
+function inDc(ring: RingView, nodes: readonly NodeId[], dc: string | undefined): OwnerGroup {
+  return nodes.filter((node) => ring.dcOf(node) === dc);
+}

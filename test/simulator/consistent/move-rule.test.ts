@@ -1,0 +1,212 @@
+/** A change of owners, or of the serving data centre, keeps every acknowledged write. */
+import { expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import { join, leave, rangeOf, scanOf, waitUntilStable } from "./owner-changes.ts";
+import { keyNamed } from "./recorder.ts";
+import { carriesRecords, get, increment, Scenario, set } from "./scenario.ts";
+
+/** Starts one node for each letter, which names its data centre. The first is the bucket's home. */
+function start(dcs: string, n = 3): Promise<Scenario> {
+  const quorum = Math.min(n, 2);
+  const dcOf = (id: NodeId): string => dcs[id - 1]!;
+  return Scenario.start({ nodes: dcs.length, n, r: quorum, w: quorum, dcOf });
+}
+
+function isRecordCopy(message: Message): boolean {
+  if (message.kind === "list-reply" || message.kind === "range-reply") return false;
+  return carriesRecords(message) || message.kind === "write" || message.kind === "write-batch";
+}
+
+/**
+ * Writes a key that the `lagging` nodes miss. They receive no records until they have fenced the
+ * partition, so periodic anti-entropy cannot hide a move that copies nothing.
+ */
+async function writeWithout(scenario: Scenario, lagging: readonly NodeId[]): Promise<void> {
+  const { cluster } = scenario;
+  const partitions = [...cluster.ring.owners.keys()];
+  const partition = partitions.find((one) => !lagging.includes(cluster.ring.owners[one]![0]!))!;
+  scenario.name = scenario.keyIn(partition);
+  const fenced = new Set<NodeId>();
+  scenario.drop((from, to, message) => {
+    if (message.kind === "ballot-requests" && cluster.ring.moves.length > 0) fenced.add(from);
+    return lagging.includes(to) && !fenced.has(to) && isRecordCopy(message);
+  });
+  expect(await scenario.call(scenario.owners[0], set(10))).toMatchObject({ outcome: "ok" });
+}
+
+/** Reads the key as soon as the moves have completed, before former owners hand over their data. */
+async function expectValueAfterMoves(scenario: Scenario, node: NodeId): Promise<void> {
+  const { cluster } = scenario;
+  expect(await cluster.pollUntil(() => cluster.ring.moves.length === 0, 20_000)).toBe(true);
+  expect(await scenario.call(node, get)).toMatchObject({ outcome: "ok", result: 10 });
+}
+
+test("shrinking from three owners to one in two steps keeps a write", async () => {
+  const scenario = await start("aaa");
+  const { cluster } = scenario;
+  await writeWithout(scenario, [1]);
+  await cluster.admin(1, "leave", { node: 3 });
+  await cluster.pollUntil(() => cluster.ring.moves.length === 0, 20_000);
+  await cluster.admin(1, "leave", { node: 2 });
+  await expectValueAfterMoves(scenario, 1);
+});
+
+test("a leave after a removal keeps a write that one of two owners has", async () => {
+  const scenario = await start("aaa");
+  const { cluster } = scenario;
+  await writeWithout(scenario, [1]);
+  cluster.destroy(3);
+  await cluster.admin(1, "remove", { node: 3 });
+  await cluster.admin(1, "leave", { node: 2 });
+  await expectValueAfterMoves(scenario, 1);
+});
+
+test("the remaining owners finish their sync while the leaving one is down", async () => {
+  const scenario = await start("aaa");
+  await writeWithout(scenario, [1]);
+  scenario.cluster.crash(3);
+  await scenario.cluster.admin(1, "leave", { node: 3 });
+  await expectValueAfterMoves(scenario, 1);
+});
+
+test("two removals from five owners do not hide a write", async () => {
+  const scenario = await start("aaaaa", 5);
+  const { cluster } = scenario;
+  await writeWithout(scenario, [1, 2]);
+  for (const node of [5, 4]) {
+    cluster.destroy(node);
+    await cluster.admin(1, "remove", { node });
+  }
+  scenario.bypass(3);
+  expect(await scenario.call(1, get)).not.toMatchObject({ outcome: "ok", result: undefined });
+  scenario.drop(() => false);
+  await waitUntilStable(cluster);
+  await expectValueAfterMoves(scenario, 1);
+});
+
+test.each([
+  { dcs: "ab", home: [1], other: [2] },
+  { dcs: "aaabbb", home: [1, 2, 3], other: [4, 5, 6] },
+])("a home that leaves hands its writes over first ($dcs)", async ({ dcs, home, other }) => {
+  const scenario = await start(dcs);
+  await writeWithout(scenario, other);
+  for (const node of home) await scenario.cluster.admin(other[0]!, "leave", { node });
+  await expectValueAfterMoves(scenario, other[0]!);
+});
+
+test.each([
+  { joiner: "the home", dc: "c" },
+  { joiner: "a data centre that sorts first", dc: "a" },
+])("a write during the join of $joiner reaches it before it serves", async ({ dc }) => {
+  const scenario = await start("cb");
+  const { cluster } = scenario;
+  await leave(cluster, 1);
+  const joiner = await cluster.join(2, { dc });
+  // The move cannot end while the ring cannot change.
+  scenario.drop((_from, _to, { kind }) => kind === "accept");
+  await cluster.run(4_000);
+  scenario.drop(
+    (_, to, message) => message.kind === "accept" || (to === joiner && isRecordCopy(message)),
+  );
+  await scenario.call(2, increment, 500);
+  scenario.drop((_, to, message) => to === joiner && "entries" in message);
+  await waitUntilStable(cluster);
+  await scenario.call(joiner, increment);
+  await scenario.call(2, increment);
+  expect(scenario.recorder.check()).toEqual([]);
+});
+
+test("a data centre that no longer serves a bucket refuses a request from an old ring", async () => {
+  const scenario = await start("ab");
+  const { cluster } = scenario;
+  await leave(cluster, 1);
+  await join(cluster, "c");
+  await cluster.join(2, { dc: "a" });
+  scenario.drop(
+    (_, to, message) => to === 3 && message.kind === "ring" && message.state.moves.length === 0,
+  );
+  await cluster.pollUntil(() => cluster.ring.moves.length === 0, 20_000);
+  await scenario.call(4, increment);
+  await scenario.call(3, increment, 1_000);
+  scenario.drop(() => false);
+  await scenario.call(4, increment);
+  await scenario.call(4, get);
+  expect(scenario.recorder.check()).toEqual([]);
+});
+
+test("the home does not leave before the cluster uses protocol 4", async () => {
+  const dcOf = (id: NodeId): string => "ab"[id - 1]!;
+  const scenario = await Scenario.start({ nodes: 2, dcOf });
+  const { cluster } = scenario;
+  await cluster.admin(2, "leave", { node: 1 });
+  const state = { ...cluster.ring, epoch: cluster.ring.epoch + 1, protocol: 3 };
+  // Without the members' reports, the protocol stays at 3.
+  scenario.drop((_from, _to, { kind }) => kind.startsWith("survey"));
+  for (const id of [1, 2])
+    cluster.inject(id, { kind: "message", from: 3 - id, message: { kind: "ring", state } });
+  await cluster.run(5_000);
+  expect(cluster.ring.moves).toHaveLength(4);
+  const plan = await cluster.admin(2, "plan", {});
+  expect(JSON.stringify(plan)).toMatch(/moves wait until every node is upgraded/);
+  scenario.drop(() => false);
+  await waitUntilStable(cluster);
+});
+
+test("a leader resumes a write that a joining owner has fenced", async () => {
+  const scenario = await start("a");
+  const { cluster, recorder, name } = scenario;
+  await scenario.call(1, increment);
+  scenario.drop((_from, _to, message) => carriesRecords(message));
+  await cluster.join(1, { dc: "a" });
+  await cluster.run(50);
+  const waiting = recorder.send(1, name, increment, 5_000);
+  await cluster.run(2_000);
+  scenario.drop(() => false);
+  expect(await scenario.settle(waiting)).toMatchObject({ outcome: "ok", result: 2 });
+  expect(await scenario.call(1, get)).toMatchObject({ result: 2 });
+});
+
+test("the error for a pending owner that is down names the remedy", async () => {
+  const scenario = await start("a");
+  const { cluster } = scenario;
+  cluster.crash(await cluster.join(1, { dc: "a" }));
+  await cluster.run(1_000);
+  await scenario.call(1, increment);
+  expect(scenario.recorder.failures[0]).toMatch(/pending owners.*down: node 2.*kvctl abort/);
+  await cluster.admin(1, "abort", {});
+  expect(await scenario.call(1, increment)).toMatchObject({ outcome: "ok", result: 1 });
+});
+
+test("a new owner serves listings although it missed the owners' GC rounds", async () => {
+  const scenario = await start("a", 1);
+  const { cluster } = scenario;
+  scenario.drop((_from, _to, { kind }) => kind === "rounds");
+  await cluster.join(1, { dc: "a" });
+  await cluster.run(500);
+  scenario.drop(() => false);
+  expect(await cluster.pollUntil(() => cluster.ring.moves.length === 0, 5_000)).toBe(true);
+  expect(await cluster.runRequest(1, rangeOf("locks"))).toMatchObject({ kind: "page" });
+});
+
+test("listings of a consistent bucket read its home, or fail", async () => {
+  const scenario = await start("ab");
+  const { cluster } = scenario;
+  await writeWithout(scenario, [2]);
+  const partition = cluster.coreOf(2).ring.partitionOf(keyNamed(scenario.name));
+  const args = JSON.stringify({ partition, limit: 10 });
+  const allBuckets = {
+    kind: "admin",
+    name: "scan-buckets",
+    arguments: args,
+    deadlineMs: 2_000,
+  } as const;
+  const listings = [rangeOf("locks"), scanOf("locks", partition), allBuckets];
+  for (const listing of listings) {
+    const result = await cluster.runRequest(2, listing);
+    expect(result?.kind === "page" && result.entries.length).toBe(1);
+  }
+  cluster.crash(1);
+  for (const listing of listings)
+    expect(await cluster.runRequest(2, listing)).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+});

@@ -1,0 +1,67 @@
+/** Without a fault, no call fails and every consistent key stays linearizable while owners change. */
+import { expect, test } from "vitest";
+import type { SimCluster } from "../cluster.ts";
+import { healthyNetwork } from "../network.ts";
+import { join, leave, problemsDuring } from "./owner-changes.ts";
+import { Scenario } from "./scenario.ts";
+
+interface Case {
+  readonly name: string;
+  /** The data centre of each node. The first is the bucket's home. */
+  readonly dcs: string;
+  readonly n: number;
+  change(cluster: SimCluster): Promise<void>;
+}
+
+const cases: readonly Case[] = [
+  { name: "1 node grows to 2", dcs: "a", n: 3, change: (cluster) => join(cluster, "a") },
+  { name: "1 node grows to 3", dcs: "a", n: 3, change: (cluster) => join(cluster, "a", "a") },
+  { name: "3 nodes grow to 5", dcs: "aaa", n: 3, change: (cluster) => join(cluster, "a", "a") },
+  {
+    name: "2 nodes join with n = 1",
+    dcs: "aa",
+    n: 1,
+    change: (cluster) => join(cluster, "a", "a"),
+  },
+  { name: "a node joins with n = 2", dcs: "aa", n: 2, change: (cluster) => join(cluster, "a") },
+  { name: "3 nodes shrink to 2", dcs: "aaa", n: 3, change: (cluster) => leave(cluster, 1) },
+  { name: "2 nodes shrink to 1", dcs: "aa", n: 3, change: (cluster) => leave(cluster, 1) },
+  {
+    name: "4 nodes shrink to 3 with n = 4",
+    dcs: "aaaa",
+    n: 4,
+    change: (cluster) => leave(cluster, 2),
+  },
+  { name: "a node leaves with n = 1", dcs: "aaa", n: 1, change: (cluster) => leave(cluster, 1) },
+  { name: "a data centre is added", dcs: "bb", n: 2, change: (cluster) => join(cluster, "a", "a") },
+  { name: "the home leaves", dcs: "aabb", n: 2, change: (cluster) => leave(cluster, 1, 2) },
+  {
+    name: "the home leaves and returns",
+    dcs: "ab",
+    n: 3,
+    change: (cluster) => leave(cluster, 1).then(() => join(cluster, "a")),
+  },
+  {
+    name: "a data centre that sorts first replaces the substitute of the home",
+    dcs: "cb",
+    n: 1,
+    change: (cluster) => leave(cluster, 1).then(() => join(cluster, "a")),
+  },
+];
+
+test.each(cases)("no call fails while $name", async ({ dcs, n, change }) => {
+  const quorum = Math.min(2, n);
+  const dcOf = (id: number): string => dcs[id - 1]!;
+  // Slow disks make the nodes install a ring at different times.
+  const options = { nodes: dcs.length, n, r: quorum, w: quorum, dcOf, diskMsMax: 20 };
+  const scenario = await Scenario.start(options);
+  expect(await problemsDuring(scenario, () => change(scenario.cluster))).toEqual([]);
+});
+
+test("no call fails while a bucket moves to a distant data centre that serves another", async () => {
+  const scenario = await Scenario.start({ dcOf: (id) => (id === 1 ? "a" : "b") });
+  const { cluster } = scenario;
+  await cluster.admin(2, "bucket-create", { name: "leases", consistent: true });
+  cluster.network.crossDcConditions = { ...healthyNetwork, delayMsMin: 60, delayMsMax: 70 };
+  expect(await problemsDuring(scenario, () => leave(cluster, 1))).toEqual([]);
+});
