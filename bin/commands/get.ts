@@ -177,9 +177,13 @@ async function printValue(output: Output, value: Uint8Array): Promise<number> {
 }
 
 async function printNumber(output: Output, values: readonly Uint8Array[], version?: string) {
-  const { numberOf } = await import("../../src/core/updates/counter.ts");
+  const { counterFailure, numberOf } = await import("../../src/core/updates/counter.ts");
   const value = numberOf(values);
-  if (value === undefined) throw wrongTypeError();
+  if (value === undefined) {
+    const { code, message } = counterFailure(values);
+    if (code !== "CONFLICT") throw wrongTypeError();
+    throw new CommandError(code, message, { exit: exitCodes.conflict });
+  }
   await output.result({ value, version }, `${value}\n`);
   return exitCodes.ok;
 }

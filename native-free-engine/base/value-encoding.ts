@@ -44,6 +44,8 @@ type ErrorClass = new (
 
 /** Converts values to and from their stored form. `key` is used only in error messages. */
 export interface ValueCodec {
+  /** True for "utf8" and "json". */
+  readonly isText?: boolean;
   encode(value: unknown, key: string | Uint8Array): string | Uint8Array;
   decode(bytes: Uint8Array, key: string | Uint8Array): unknown;
 }
@@ -99,8 +101,10 @@ export const valueEncodingRule = 'must be "view", "buffer", "utf8", "json" or { 
 export function findValueCodec(encoding: unknown, errorClass: ErrorClass): ValueCodec | undefined {
   if (encoding === "view") return viewCodec;
   if (encoding === "buffer") return bufferCodec;
-  if (encoding === "utf8") return checkedCodec(utf8Encoding, 'valueEncoding "utf8"', errorClass);
-  if (encoding === "json") return checkedCodec(jsonEncoding, 'valueEncoding "json"', errorClass);
+  if (encoding === "utf8")
+    return { ...checkedCodec(utf8Encoding, 'valueEncoding "utf8"', errorClass), isText: true };
+  if (encoding === "json")
+    return { ...checkedCodec(jsonEncoding, 'valueEncoding "json"', errorClass), isText: true };
   if (!isCustomEncoding(encoding)) return undefined;
   const { encode, decode } = checkedCodec(encoding, "the custom valueEncoding", errorClass);
   // Scans return unaligned views, but a custom decoder may create a typed array over its input.

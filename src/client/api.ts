@@ -481,9 +481,10 @@ export interface Bucket<V = Uint8Array> {
    * key is deleted; if it returns undefined, the call rejects with INVALID_ARGUMENT. `fn` may be
    * async, but must not await another write of the same key.
    *
-   * In a consistent bucket the change is atomic: after a version conflict, `fn` runs again on the
-   * new value. The call rejects with CONFLICT if conflicts last until its timeout. In an ordinary
-   * bucket, concurrent clients can leave siblings, which cause CONFLICT unless a resolver applies.
+   * If another client changes the key first, `fn` runs again on the new value. The call rejects with
+   * CONFLICT if that lasts until its timeout. In an ordinary bucket, calls on both sides of a
+   * partition leave siblings. Even equal ones cause CONFLICT, unless a resolver applies. `fn` sees
+   * a counter as a decimal integer.
    */
   modify(
     key: BytesInput,
@@ -524,7 +525,8 @@ export interface Bucket<V = Uint8Array> {
   increment(key: BytesInput, by?: number, options?: IncrementOptions): Promise<number>;
   /**
    * Reads a counter or a decimal integer, whatever the `valueEncoding`. Returns undefined if the key
-   * is absent. Rejects with WRONG_TYPE for any other value.
+   * is absent. Rejects with CONFLICT for siblings that are different integers, and with WRONG_TYPE
+   * for any other value.
    */
   getNumber(key: BytesInput, options?: ReadOptions): Promise<number | undefined>;
   /** `putSiblings` with a `valueEncoding` for this call. */

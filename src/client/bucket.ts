@@ -45,6 +45,7 @@ import type {
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
 import { deleteScannedKeys } from "./clear.ts";
 import { mapConcurrently } from "./concurrency.ts";
+import { counterError } from "./increment.ts";
 import { queueIncrement } from "./increment-batch.ts";
 import {
   boundOptionNames,
@@ -64,6 +65,7 @@ import {
   toWireTtl,
 } from "./input.ts";
 import { KeyRequests, type ReadWriter } from "./key-requests.ts";
+import { valueToModify } from "./modify.ts";
 import { queueOverwrite } from "./overwrite.ts";
 import { isCustomResolver, lww, resolverNameOf } from "./resolvers.ts";
 import {
@@ -147,8 +149,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     if (values.length === 0) return undefined;
     const number = numberOf(values);
     if (number !== undefined) return number;
-    const problem = "the key's value is neither a decimal integer nor a PN-Counter";
-    throw new ClusterError("WRONG_TYPE", `${problem}; read it with get()`);
+    throw counterError(values, "WRONG_TYPE");
   }
 
   async ttl(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
@@ -180,7 +181,10 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
       return written;
     };
     const update = this.#newUpdate(this.#keyOf(key), withByteResolver(options, codec, key));
-    await update.modify(({ value }) => encodeResult(fn(value && codec.decode(value, key)), encode));
+    await update.modify((found) => {
+      const value = valueToModify(found, codec.isText === true);
+      return encodeResult(fn(value && codec.decode(value, key)), encode);
+    });
     return written && codec.decode(copyForCaller(written), key);
   }
 

@@ -9,8 +9,7 @@ import {
   performance,
   setInterval,
 } from "../../native-free-engine/base/real-timers.ts";
-import type { Failed } from "../core/base/failure.ts";
-import { isLateWriteRefusal } from "../core/requests/late-writes.ts";
+import { type Failed, isLateWriteRefusal } from "../core/base/failure.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {

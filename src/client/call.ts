@@ -172,8 +172,8 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
   const nodeMs = Math.floor(remainingMs - Math.min(replyMarginMsMax, remainingMs / 10));
   const deadlineMs = Math.min(deadlineMsMax, Math.max(deadlineMsMin, nodeMs));
   if (command.kind === "get") {
-    const { kind, key, r, strict, trace, watermark } = command;
-    return { kind, key, r, strict, deadlineMs, trace, watermark };
+    const { kind, key, r, strict, trace, watermark, atOwner } = command;
+    return { kind, key, r, strict, deadlineMs, trace, watermark, atOwner };
   }
   if (!isWrite(command)) return { ...command, deadlineMs };
   const { at, nonce, retried } = command.operation;
@@ -198,6 +198,7 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
 
 /** Updates, and all requests of consistent keys, run on the key's first live owner. */
 export function isServedByFirstOwner({ command, bucket }: Partial<CallRequest>): boolean {
+  if (command?.kind === "get" && command.atOwner) return true;
   return command?.kind === "update" || bucket?.home !== undefined;
 }
 

@@ -85,6 +85,8 @@ class IncrementBatch implements QueuedUpdate {
     return (
       this.#isWaiting &&
       session === next.session &&
+      !options.context &&
+      !next.options.context &&
       Math.max(Math.abs(by), Math.abs(next.by)) <= combinedByMax &&
       Number.isSafeInteger(this.#magnitude + Math.abs(next.by)) &&
       sharedOptions.every((name) => options[name] === next.options[name])

@@ -6,8 +6,8 @@
  */
 import { setBounded } from "../core/base/bounded-map.ts";
 import { type PnCounter, pnCounter } from "../core/crdt/pn-counter.ts";
-import { counterOf, notACounter } from "../core/updates/counter.ts";
-import { invalidArgument } from "../errors.ts";
+import { counterFailure, counterOf } from "../core/updates/counter.ts";
+import { ClusterError } from "../errors.ts";
 
 /** Maximum PN-Counter keys to remember. An evicted key gets a new writer name on its next use. */
 const countersMax = 100_000;
@@ -22,7 +22,7 @@ export class Incrementer {
   /** Merges the values of the key `name`, and adds `by` under this client's writer name. */
   add(name: string, values: readonly Uint8Array[], by: number): PnCounter {
     const current = counterOf(values);
-    if (current === undefined) throw invalidArgument(notACounter().message);
+    if (current === undefined) throw counterError(values, "INVALID_ARGUMENT");
     const last = this.#lastWrittenTotals.get(name);
     const isCurrent =
       last !== undefined && last.totals === formatWriterTotals(current, last.writer);
@@ -32,6 +32,15 @@ export class Incrementer {
     setBounded(this.#lastWrittenTotals, name, { writer, totals }, countersMax);
     return counter;
   }
+}
+
+/** Returns the error for values that hold no number. `code` applies unless they are a conflict. */
+export function counterError(
+  values: readonly Uint8Array[],
+  code: "INVALID_ARGUMENT" | "WRONG_TYPE",
+): ClusterError {
+  const failure = counterFailure(values);
+  return new ClusterError(failure.code === "CONFLICT" ? "CONFLICT" : code, failure.message);
 }
 
 function formatWriterTotals({ up, down }: PnCounter, writer: string): string {

@@ -43,8 +43,11 @@ import type { ClientDeps } from "./scan-pages.ts";
 /** The options of a write, with the internal ones that `expire` and `set` use. */
 export type WriteOptions = PutOptions & Pick<PutCommand, "writtenAt" | "readFirst">;
 
-/** The options of a read, with the internal one that sessions use. */
-export type ReadOptions = GetOptions & { readonly withWatermark?: boolean };
+/** The options of a read, with the internal ones that sessions and `modify` use. */
+export type ReadOptions = GetOptions & {
+  readonly withWatermark?: boolean;
+  readonly atOwner?: true | undefined;
+};
 
 export interface UpdateResult {
   readonly stored: Stored;
@@ -75,6 +78,11 @@ export interface ReadWriter {
 
 export function supportsUpdates(ring: RingState | undefined): boolean {
   return ring !== undefined && clusterProtocolOf(ring) >= 3;
+}
+
+/** Whether the owner of an ordinary key applies a set once, and checks the condition of `modify`. */
+export function supportsOwnerSets(ring: RingState | undefined): boolean {
+  return ring !== undefined && clusterProtocolOf(ring) >= 4;
 }
 
 export function requireUpdates(ring: RingState | undefined, feature: string): void {
@@ -193,6 +201,7 @@ export class KeyRequests implements ReadWriter {
       deadlineMs: 0,
       trace: options.trace === true,
       watermark: options.withWatermark ? "wanted" : "unwanted",
+      atOwner: options.atOwner,
     };
     return this.#request(command, options);
   }

@@ -5,15 +5,21 @@ import { type Key, toMapKey } from "../core/base/key.ts";
 import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
+import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
+import { addToDecimal, isPnCounter } from "../core/updates/counter.ts";
+import { readDigestOf } from "../core/updates/read-digest.ts";
 import type { Condition, Update as OwnerUpdate } from "../core/updates/update.ts";
+import { formatVersion, isBallot, isConsistentContext, noBallot } from "../core/versions/ballots.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { BytesInput, Found, IncrementOptions, PutOptions, Stored } from "./api.ts";
+import type { Context } from "./context.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import type { Incrementer } from "./increment.ts";
 import {
+  checkedContext,
   checkedQuorum,
   checkedSignal,
   checkedTimeout,
@@ -24,6 +30,7 @@ import {
 import {
   type ReadWriter,
   requireUpdates,
+  supportsOwnerSets,
   supportsUpdates,
   type UpdateResult,
   type WriteOptions,
@@ -66,6 +73,7 @@ export class Update {
   readonly #options: IncrementOptions;
   #remainingMs: () => number;
   #backoffCount = 0;
+  #readsAtOwner: true | undefined;
 
   constructor(deps: UpdateDeps, target: ReadWriter, key: Key, options: IncrementOptions) {
     this.name = toMapKey(key);
@@ -87,11 +95,25 @@ export class Update {
     return { name: this.name, waitMs: this.#remainingMs(), signal };
   }
 
-  /** Writes the result of `change`, and leaves any new siblings to later reads. */
+  /** Writes the result of `change` if the key is unchanged, and otherwise calls it again. */
   async modify(change: ChangeFunction): Promise<void> {
     await this.#deps.updateQueue.run(this.queueEntry(), () =>
-      this.#readThenWrite((found, value) => this.#write(value, found), change),
+      this.#readThenWrite((found, value) => this.#writeIfUnchanged(value, found), change),
     );
+  }
+
+  /** In a consistent bucket, the context is the condition. Below protocol 4, there is no other. */
+  async #writeIfUnchanged(value: Uint8Array | undefined, found: Found): Promise<Stored> {
+    if (!supportsOwnerSets(this.#deps.ring()) || isFromConsistentKey(found.context))
+      return this.#write(value, found);
+    const condition = { kind: "unchanged", digest: readDigestOf(found) } as const;
+    const expiry = value === undefined ? {} : await this.#defaultExpiry(found);
+    // Another node may disagree with the owner for long, for example about whether a value expired.
+    this.#readsAtOwner = true;
+    const { stored } = await this.#applyAtOwner(replacementOf(value, expiry, condition)).catch(
+      throwUncertainAsConflict,
+    );
+    return stored;
   }
 
   /** Writes the result of `change`, and merges any new siblings. */
@@ -105,6 +127,12 @@ export class Update {
     const ring = this.#deps.ring();
     const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
     if (initialTtlMs !== undefined) requireUpdates(ring, "initialTtlMs");
+    const { context } = this.#options;
+    if (
+      context &&
+      (this.#bucketOrSession.isConsistent || isFromConsistentKey(checkedContext(context)!))
+    )
+      return this.#incrementIfUnchanged(by);
     if (supportsUpdates(ring)) {
       const update = {
         kind: "increment",
@@ -120,6 +148,29 @@ export class Update {
       return pnCounter.encode(counter);
     });
     return pnCounter.value(counter);
+  }
+
+  /** Increments a consistent key that is still at the version of the `context` option. */
+  #incrementIfUnchanged(by: number): Promise<number> {
+    return this.#readThenWrite(async (found) => {
+      const sum = addToDecimal(found.values, by);
+      if (sum.kind === "failed") throw invalidArgument(sum.message);
+      const { initialTtlMs: ttlMs } = this.#options;
+      const isCreated = found.values.length === 0 && ttlMs !== undefined;
+      await this.#write(sum.value, found, isCreated ? { ttlMs } : undefined);
+      return sum.count;
+    });
+  }
+
+  /** In a consistent bucket, the `context` option acts as `ifVersion`. */
+  #checkContext(found: Found): void {
+    const { context } = this.#options;
+    if (!context || !isFromConsistentKey(found.context)) return;
+    const { dots } = decodeUnverifiedContext(checkedContext(context)!.bytes);
+    const dot = dots.find(({ actor }) => isBallot(actor) && actor !== noBallot);
+    if ((dot && formatVersion(dot)) === found.version) return;
+    const problem = "the key has changed since the context was read";
+    throw new ClusterError("PRECONDITION_FAILED", `${problem}; read it again`);
   }
 
   async #changeAndMerge(entry: QueuedUpdate, change: ChangeFunction): Promise<Stored> {
@@ -150,11 +201,11 @@ export class Update {
   ): Promise<Stored> {
     const ring = this.#deps.ring();
     if (condition !== undefined) requireUpdates(ring, "a conditional write");
-    if (value === undefined && (condition !== undefined || this.#mayReplaceAtOwner))
-      return (await this.#applyAtOwner({ kind: "delete", condition })).stored;
-    if (value !== undefined && (condition !== undefined || this.#bucketOrSession.isConsistent))
-      return (await this.#applyAtOwner({ kind: "set", value, condition, ...wireExpiryOf(expiry) }))
-        .stored;
+    const atOwner = async (): Promise<Stored> =>
+      (await this.#applyAtOwner(replacementOf(value, expiry, condition))).stored;
+    const isQueued =
+      value === undefined ? this.#mayReplaceAtOwner : this.#bucketOrSession.isConsistent;
+    if (condition !== undefined || isQueued) return atOwner();
     // A delete always reads first. A retry with `readFirst` may supersede nothing, and would then
     // report success without deleting.
     if (value !== undefined && this.#bucketOrSession.supportsReadFirst) {
@@ -170,7 +221,12 @@ export class Update {
         if (!isContentionError(error)) throw error;
       }
     }
-    return this.#readThenWrite((found) => this.#write(value, found, expiry));
+    // Outside the owner's queue, a concurrent increment would keep all the earlier counts.
+    return this.#readThenWrite((found) =>
+      found.values.some(isPnCounter) && supportsOwnerSets(ring)
+        ? atOwner()
+        : this.#write(value, found, expiry),
+    );
   }
 
   /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */
@@ -222,7 +278,10 @@ export class Update {
       try {
         return await this.#bucketOrSession.update(this.#key, update, options);
       } catch (error) {
-        if (!isContentionError(error) || this.#remainingMs() <= deadlineMsMin) throw error;
+        // An increment's CONFLICT is about the stored values, and would only recur.
+        const isFinal = update.kind === "increment" && isClusterError(error, "CONFLICT");
+        if (isFinal || !isContentionError(error) || this.#remainingMs() <= deadlineMsMin)
+          throw error;
       }
       await this.#backOff(startedAt);
     }
@@ -263,6 +322,7 @@ export class Update {
       const startedAt = performance.now();
       const found = await this.#read();
       const readAt = performance.now();
+      this.#checkContext(found);
       // An error from the caller's function is never retried, whatever its code.
       const changed = change && (await this.#applyChange(change, found));
       const changeMs = performance.now() - readAt;
@@ -339,7 +399,8 @@ export class Update {
 
   #read(): Promise<Found> {
     const { signal, strict, r, resolve } = this.#options;
-    const options = { signal, strict, r, resolve, timeoutMs: this.#remainingMs() };
+    const atOwner = this.#readsAtOwner;
+    const options = { signal, strict, r, resolve, atOwner, timeoutMs: this.#remainingMs() };
     return this.#bucketOrSession.get(this.#key.bytes, options);
   }
 
@@ -389,6 +450,26 @@ export class Update {
       wakeUp,
     );
   }
+}
+
+function replacementOf(
+  value: Uint8Array | undefined,
+  expiry: Expiry,
+  condition: Condition | undefined,
+): OwnerUpdate {
+  if (value === undefined) return { kind: "delete", condition };
+  return { kind: "set", value, condition, ...wireExpiryOf(expiry) };
+}
+
+function isFromConsistentKey({ bytes }: Context): boolean {
+  return isConsistentContext(decodeUnverifiedContext(bytes));
+}
+
+/** The function must not run again if an earlier attempt may have stored its result. */
+function throwUncertainAsConflict(cause: unknown): never {
+  if (!isClusterError(cause, "PRECONDITION_FAILED") || cause.applied === "no") throw cause;
+  const problem = "the key has changed, and an earlier attempt of this write may be stored";
+  throw new ClusterError("CONFLICT", `${problem}; read the key`, { applied: "maybe", cause });
 }
 
 function isContentionError(error: unknown): boolean {

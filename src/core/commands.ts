@@ -5,7 +5,7 @@ import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
 import type { RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
-import type { Update } from "./updates/update.ts";
+import { conditionOf, type Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, Entry } from "./versions/versions.ts";
 
@@ -23,6 +23,8 @@ export type Command =
        * for a client that cannot say: one before 0.3.0, or on a protocol 1 connection.
        */
       readonly watermark?: "wanted" | "unwanted" | "implied" | undefined;
+      /** The owner that applies the key's updates coordinates the read. Older nodes ignore it. */
+      readonly atOwner?: true | undefined;
     }
   | {
       readonly kind: "put";
@@ -194,7 +196,7 @@ export type CommandOf<K extends Command["kind"]> = Extract<Command, { readonly k
 export type ResultOf<K extends Result["kind"]> = Extract<Result, { readonly kind: K }>;
 export type PutCommand = CommandOf<"put">;
 export type UpdateCommand = CommandOf<"update">;
-/** The commands that wait in a queue at the key's owner. Only consistent buckets queue reads. */
+/** The commands that go to the key's first usable owner. Only consistent buckets queue reads. */
 export type OwnerCommand = CommandOf<"get" | "update">;
 export type ResultCallback = (result: Result) => void;
 
@@ -227,7 +229,7 @@ export const commandTraits = {
     // Only if it is deduplicated.
     hedge: "if-silent",
     ops: ["put", "delete", "increment", "expire"],
-    protocol: () => 3,
+    protocol: ({ update }) => (conditionOf(update)?.kind === "unchanged" ? 4 : 3),
   },
   scan: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 1 },
   range: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 3 },

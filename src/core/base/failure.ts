@@ -36,3 +36,8 @@ export interface Failed {
   /** Suggested delay before a retry, or 0 for no suggestion. */
   readonly retryAfterMs: number;
 }
+
+/** Whether the node took the write for an abandoned one. It accepts a repeat on the same connection. */
+export function isLateWriteRefusal({ code, retryAfterMs }: Failed): boolean {
+  return code === "NOT_READY" && retryAfterMs > 0;
+}

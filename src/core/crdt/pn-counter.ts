@@ -29,7 +29,7 @@ export const pnCounter: PnCounterType = {
     by < 0
       ? { up, down: addToWriter(down, writer, -by) }
       : { up: addToWriter(up, writer, by), down },
-  value: ({ up, down }) => sum(up) - sum(down),
+  value: ({ up, down }) => Number(sum(up) - sum(down)),
   merge: (a, b) => ({ up: maxPerWriter(a.up, b.up), down: maxPerWriter(a.down, b.down) }),
   encode: ({ up, down }) =>
     encodeJson({ type: "pn-counter", up: toSortedObject(up), down: toSortedObject(down) }),
@@ -56,9 +56,10 @@ function maxPerWriter(a: Counts, b: Counts): Counts {
   return counts;
 }
 
-function sum(counts: Counts): number {
-  let total = 0;
-  for (const count of counts.values()) total += count;
+/** The sums can exceed 2^53 although their difference does not. */
+function sum(counts: Counts): bigint {
+  let total = 0n;
+  for (const count of counts.values()) total += BigInt(count);
   return total;
 }
 

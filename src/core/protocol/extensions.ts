@@ -50,6 +50,7 @@ const tags = {
   redisReplies: 33,
   clock: 35,
   caller: 37,
+  atOwner: 39,
   syncing: 41,
   wantsReply: 43,
   contexts: 51,
@@ -104,6 +105,7 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
     if (writeTransferLeaves(scratch, message)) writeField(writer, tags.transferLeaves, scratch);
   }
   writeClockFields(writer, message);
+  if (command?.kind === "get" && command.atOwner) writeNumbers(writer, tags.atOwner, []);
   if (message.kind === "filled" && message.syncing !== undefined)
     writeNumbers(writer, tags.syncing, [message.syncing.length, ...message.syncing]);
   if (message.kind === "rounds" && message.wantsReply) writeNumbers(writer, tags.wantsReply, []);
@@ -197,8 +199,9 @@ function readResultField(reader: WireReader, tag: number, result: Result): boole
 
 /** Writes whether a read wants the GC watermark, or the watermark in the reply. */
 function writeWatermark(writer: WireWriter, message: Message): void {
-  if (message.kind === "request" && message.command.kind === "get") {
-    const { watermark } = message.command;
+  const command = commandOf(message);
+  if (command?.kind === "get") {
+    const { watermark } = command;
     if (watermark !== undefined)
       writeNumbers(writer, tags.watermark, [Number(watermark === "wanted")]);
   } else if (message.kind === "read" && message.wantsWatermark) {
@@ -211,10 +214,9 @@ function writeWatermark(writer: WireWriter, message: Message): void {
 }
 
 function readWatermark(reader: WireReader, message: Message): boolean {
-  if (message.kind === "request" && message.command.kind === "get") {
-    mutable(message.command).watermark = reader.u8Below(2, "watermark flag")
-      ? "wanted"
-      : "unwanted";
+  const command = commandOf(message);
+  if (command?.kind === "get") {
+    mutable(command).watermark = reader.u8Below(2, "watermark flag") ? "wanted" : "unwanted";
   } else if (message.kind === "read") {
     mutable(message).wantsWatermark = true;
   } else if (message.kind === "read-reply") {
@@ -306,6 +308,8 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
     // Releases before 0.4.0 omit the caller, and send no time to wait if it may have given up.
     const caller = deadlineAt > at ? "waiting" : "unknown";
     mutable(message.command).sent = { at, deadlineAt, arrivedAt: at, caller, isAwaited: false };
+  } else if (tag === tags.atOwner && command?.kind === "get") {
+    mutable(command).atOwner = true;
   } else if (tag === tags.clock || tag === tags.caller) {
     return readClockField(reader, tag, message);
   } else if (tag === tags.syncing && message.kind === "filled") {

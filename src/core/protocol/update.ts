@@ -10,7 +10,7 @@ import type { WireWriter } from "./writer.ts";
 
 const updateCodes = { set: 1, delete: 2, increment: 3, expire: 4, redis: 5 } as const;
 const updateKinds = kindsByCode(updateCodes);
-const conditionKinds = [undefined, "absent", "present", "version"] as const;
+const conditionKinds = [undefined, "absent", "present", "version", "unchanged"] as const;
 
 export function writeUpdate(writer: WireWriter, update: Update | RedisUpdate): void {
   writer.u8(updateCodes[update.kind]);
@@ -63,6 +63,7 @@ export function readUpdate(reader: WireReader): Update | RedisUpdate {
 
 function writeCondition(writer: WireWriter, condition: Condition | undefined): void {
   writer.u8(conditionKinds.indexOf(condition?.kind));
+  if (condition?.kind === "unchanged") writer.text(condition.digest);
   if (condition?.kind !== "version") return;
   writer.count(condition.versions.length);
   for (const version of condition.versions) writer.text(version);
@@ -70,6 +71,7 @@ function writeCondition(writer: WireWriter, condition: Condition | undefined): v
 
 function readCondition(reader: WireReader): Condition | undefined {
   const kind = conditionKinds[reader.u8Below(conditionKinds.length, "condition")];
+  if (kind === "unchanged") return { kind, digest: reader.text() };
   if (kind !== "version") return kind && { kind };
   return { kind, versions: reader.list(() => reader.text(), 1, conditionVersionsMax) };
 }

@@ -18,7 +18,7 @@ import {
 import type { ReplicaMessage } from "../messages.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import type { Consistency } from "../ring/ring-state.ts";
+import { type Consistency, clusterProtocolOf } from "../ring/ring-state.ts";
 import { ForwardReceiver, PendingForward } from "./forward.ts";
 import { PendingGet } from "./get.ts";
 import { coordinateLatePut, mayBeLate } from "./late-put.ts";
@@ -82,7 +82,10 @@ export class Coordinator {
     lateCheck: this.#lateCheck,
     now: () => this.#now,
     wallTime: () => this.#deps.wallTime(this.#now),
+    hasOwnerSets: () => clusterProtocolOf(this.#deps.ring().state) >= 4,
     run: (command, answer) => this.#routeRequest(this.#now, command, answer, true),
+    runAtOwner: (command, answer) =>
+      this.#routeToOwner(this.#now, command, undefined, answer, true),
   };
 
   constructor(deps: CoordinatorDeps) {
@@ -220,6 +223,8 @@ export class Coordinator {
     else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
     else if (command.kind === "update" || (consistency !== undefined && isKeyCommand(command)))
       this.#routeToOwner(now, command, consistency, answer, mayForward);
+    else if (command.kind === "get" && command.atOwner)
+      this.#routeToOwner(now, command, undefined, answer, mayForward);
     else if (command.kind === "put" && command.readFirst !== undefined)
       coordinateSet(this.#setDeps, command, answer);
     else this.#routeRequest(now, command, answer, mayForward);

@@ -105,8 +105,3 @@ export class LateCheck {
     return failed("NOT_READY", message, { retryAfterMs: 1 });
   }
 }
-
-/** Whether the node took the write for an abandoned one. It accepts a repeat on the same connection. */
-export function isLateWriteRefusal({ code, retryAfterMs }: Failed): boolean {
-  return code === "NOT_READY" && retryAfterMs > 0;
-}

@@ -3,7 +3,7 @@
  * updates, and replicates one put. Two owners that do so at once, in a partition, create siblings.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import type { Failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type {
@@ -14,7 +14,9 @@ import type {
   ResultOf,
   UpdateCommand,
 } from "../commands.ts";
+import { isPnCounter } from "../updates/counter.ts";
 import { CounterWriters } from "../updates/counter-writers.ts";
+import { readDigestOf } from "../updates/read-digest.ts";
 import {
   type Applied,
   applyUpdate,
@@ -23,7 +25,12 @@ import {
   type UpdateContext,
 } from "../updates/update.ts";
 import { isLaterWrite } from "../versions/last-write-wins.ts";
-import { containsOperation, joinOperations, type Operation } from "../versions/operations.ts";
+import {
+  containsOperation,
+  isNewerThanAll,
+  joinOperations,
+  type Operation,
+} from "../versions/operations.ts";
 import { type KeyQueue, KeyQueues, type KeyTask, latestDeadlineOf } from "./key-queues.ts";
 import { mayRepeatEvictedWrite } from "./late-put.ts";
 import { LateCheck } from "./late-writes.ts";
@@ -60,6 +67,12 @@ export class OrdinaryUpdates {
   }
 
   submit(task: KeyTask): void {
+    const { command } = task;
+    if (command.kind === "get") {
+      const read = { ...command, deadlineMs: this.#remainingMs([task]) };
+      this.#deps.run(read, (result) => task.finish(this.#deps.now(), result));
+      return;
+    }
     const queue = this.#queues.add(task);
     if (queue !== undefined) this.#read(queue);
   }
@@ -114,11 +127,16 @@ export class OrdinaryUpdates {
       now: wallTime(now()),
       bucketTtlMs: ttlMs,
       version: () => undefined,
+      digest: () => {
+        digest ??= readDigestOf(found);
+        return state === read ? digest : undefined;
+      },
       add: (values, by) => this.#counterWriters.add(name, isOwner, values, by),
     };
     const check = new LateCheck(this.#deps, now());
     const read = stateOf(found, resolver === "lww");
     let state = read;
+    let digest: string | undefined;
     let mustWrite = false;
     let keepsValues = true;
     const operations: Operation[] = [];
@@ -128,6 +146,8 @@ export class OrdinaryUpdates {
       const isRemembered = isDeduplicated(update);
       const known = [found.context.operations, operations];
       if (isRemembered && known.some((ids) => containsOperation(ids, operation))) {
+        const isLateCopy = sent?.caller === "first" && check.mayBeAbandoned(sent);
+        if (sent && (isLateCopy || check.isAbandoned(sent, true))) return check.refusal(sent);
         // The earlier attempt may be on fewer than w replicas.
         mustWrite = true;
         return { kind: "applied", state, count: 1 };
@@ -139,6 +159,8 @@ export class OrdinaryUpdates {
           check.mayUndoWrite(operation, sent, found) ||
           (resolver === "lww" && mayRepeatEvictedWrite(operation, sent, found, check.now)));
       if (isLate) return check.refusal(sent);
+      if (maySupersedeNewerSet(command, found))
+        return failed("CONFLICT", "the key may have been written after this set began");
       const outcome = applyUpdate(state, update, context);
       if (outcome.kind === "failed") return outcome;
       if (isRemembered) operations.push({ ...operation, retried: true });
@@ -158,7 +180,8 @@ export class OrdinaryUpdates {
     const { vector, dots, operations } = found.context;
     // Several updates get an ID of their own. The store would skip them all if one was a duplicate.
     const at = Math.floor(wallTime(now()));
-    const isAlone = tasks.length === 1;
+    // So does a duplicate: replicas that know its ID as superseded would drop the rewritten value.
+    const isAlone = tasks.length === 1 && !containsOperation(operations, operation);
     const isLww = requestDefaultsOf(this.#deps, key.bucket).resolver === "lww";
     return {
       kind: "put",
@@ -199,6 +222,12 @@ export class OrdinaryUpdates {
 function updateOf({ command }: KeyTask): UpdateCommand {
   assert(command.kind === "update", "only a consistent bucket queues reads");
   return command;
+}
+
+/** Two retried sets must not supersede each other (set.ts). Counters come from increments. */
+function maySupersedeNewerSet({ update, operation }: UpdateCommand, found: Found): boolean {
+  if (update.kind !== "set" || update.condition !== undefined || !operation.retried) return false;
+  return !isNewerThanAll(operation, found.context.operations) && !found.values.every(isPnCounter);
 }
 
 function takeTasksWithSameQuorums({ tasks }: KeyQueue): KeyTask[] {

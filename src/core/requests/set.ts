@@ -7,12 +7,23 @@
  * carries the set's ID, or the newer IDs that evicted it, so the check is safe under clock skew. It
  * also prevents two retried sets from superseding each other. A set with only one attempt, such as
  * a PUT or DELETE over HTTP, needs no check.
+ *
+ * A set that finds a PN-Counter goes through the owner's queue. A concurrent increment would
+ * otherwise write a sibling with all the earlier counts.
  */
 
-import { failed } from "../base/failure.ts";
+import { failed, isLateWriteRefusal } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
-import { copyPut, type PutCommand, type ResultCallback, type ResultOf } from "../commands.ts";
+import {
+  copyPut,
+  type PutCommand,
+  type Result,
+  type ResultCallback,
+  type ResultOf,
+  type UpdateCommand,
+} from "../commands.ts";
+import { isPnCounter } from "../updates/counter.ts";
 import { operationAheadMsMax } from "../versions/future-operations.ts";
 import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
@@ -22,6 +33,9 @@ import type { QuorumCommand } from "./validate.ts";
 /** Starts the message of a set whose read failed, because lowering `w` alone would not help. */
 export const failedReadPrefix = "the read before the write failed: ";
 
+/** A set waits this long for the owner's queue, or half of its time, and is then written directly. */
+const ownerMsMax = 2_000;
+
 export interface SetDeps {
   now(): Millis;
   wallTime(): Millis;
@@ -29,6 +43,9 @@ export interface SetDeps {
   lateCheck(): LateCheck;
   /** Starts a get or a put, without validation or load shedding. */
   run(command: QuorumCommand, answer: ResultCallback): void;
+  /** Whether every member deduplicates a set in the owner's queue. */
+  hasOwnerSets(): boolean;
+  runAtOwner(command: UpdateCommand, answer: ResultCallback): void;
 }
 
 export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCallback): void {
@@ -48,19 +65,27 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
   read((found) => {
     const { context, fastest, degraded } = found;
     const check = deps.lateCheck();
-    const mayUndo = sent !== undefined && check.mayUndoWrite(operation, sent, found);
-    if (mayUndo && !containsOperation(context.operations, operation))
+    const isNew = (): boolean => !containsOperation(context.operations, operation);
+    if (sent !== undefined && check.mayUndoWrite(operation, sent, found) && isNew())
       return answer(check.refusal(sent));
     const onWritten: ResultCallback = (result) =>
       answer(degraded && result.kind === "stored" ? { ...result, degraded } : result);
-    const write = (seen: CausalContext, coordinator: NodeId): void => {
+    const write = (seen: CausalContext, coordinator: NodeId, mayBeApplied = false): void => {
       const put = copyPut(set);
+      if (mayBeApplied) put.operation = { ...operation, retried: true };
       put.context = seen;
       put.fastest = coordinator;
       put.readFirst = undefined;
       put.deadlineMs = remainingMs();
-      deps.run(put, onWritten);
+      deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten);
     };
+    if (replacesCounter(set, found) && isNew() && deps.hasOwnerSets()) {
+      const deadlineMs = Math.max(deadlineMsMin, Math.min(ownerMsMax, remainingMs() >> 1));
+      return deps.runAtOwner(toUpdate(set, deadlineMs), (result) => {
+        if (result.kind !== "failed" || isLateWriteRefusal(result)) answer(result);
+        else write(context, fastest, result.applied !== "no");
+      });
+    }
     if (set.readFirst?.isOnlyAttempt) return write(context, fastest);
     // Tombstone GC removes operation IDs after clients stop retrying, so their absence proves
     // nothing about an older set. Replicas may also drop an ID that is far in the future.
@@ -76,4 +101,26 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       answer(failed("CONFLICT", `${problem}; read the key and put with its context`));
     }
   });
+}
+
+/** A retry that finds any other value takes the check for newer writes instead. */
+function replacesCounter(set: PutCommand, { values }: ResultOf<"found">): boolean {
+  if (set.olderSiblings?.length || !values.some(isPnCounter)) return false;
+  return !set.operation.retried || values.every(isPnCounter);
+}
+
+function toUpdate(set: PutCommand, deadlineMs: Millis): UpdateCommand {
+  const { key, value, ttlMs, expiresAt, operation, sent, w, strict, trace } = set;
+  const update: UpdateCommand["update"] =
+    value === undefined
+      ? { kind: "delete", condition: undefined }
+      : { kind: "set", value, ttlMs, expiresAt, condition: undefined };
+  const r = set.readFirst?.r;
+  return { kind: "update", key, update, operation, sent, r, w, strict, deadlineMs, trace };
+}
+
+function asUncertain(result: Result): Result {
+  return result.kind === "failed" && result.applied === "no"
+    ? { ...result, applied: "maybe" }
+    : result;
 }

@@ -13,7 +13,7 @@ export function checkOrdinaryUpdate(
   const { update } = command;
   if (update.kind === "redis") return ordinaryBucketRefusal(command.key.bucket);
   if (command.operation.retried && !isDeduplicated(update)) return repeatRefusal();
-  if (conditionOf(update) !== undefined) {
+  if ((conditionOf(update)?.kind ?? "unchanged") !== "unchanged") {
     const problem = "only a consistent bucket has compare-and-set";
     return failed(
       "INVALID_ARGUMENT",

@@ -7,10 +7,15 @@ import { setBounded } from "../base/bounded-map.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
-import { counterOf, notACounter, outOfRange } from "./counter.ts";
+import { counterFailure, counterOf, outOfRange } from "./counter.ts";
 import type { Sum } from "./update.ts";
 
 const rememberedKeysMax = 16_384;
+
+/** Whether a node chose the writer name. It consists of the node's ID, start time and a number. */
+export function isNodeWriter(name: string): boolean {
+  return /^\d+\.[\da-z]{6,}\.[\da-z]+$/.test(name);
+}
 
 export class CounterWriters {
   readonly #prefix: string;
@@ -25,7 +30,7 @@ export class CounterWriters {
   /** `isOwner` means that the values include the local replica, and so this node's older writes. */
   add(key: string, isOwner: boolean, values: readonly Uint8Array[], by: number): Sum | Failed {
     const current = counterOf(values);
-    if (current === undefined) return notACounter();
+    if (current === undefined) return counterFailure(values);
     const writer = this.#currentWriter(key, isOwner, current) ?? this.#newWriter();
     const total = ((by < 0 ? current.down : current.up).get(writer) ?? 0) + Math.abs(by);
     const count = pnCounter.value(current) + by;

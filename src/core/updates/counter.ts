@@ -7,11 +7,12 @@ import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
 import type { Sum } from "./update.ts";
 
 /** A decimal start value counts under this writer, so that concurrent conversions merge into one. */
-const initialWriter = "initial";
+export const initialWriter = "initial";
 const decimalBytesMax = 17;
 const encoder = new TextEncoder();
+const pnCounterPrefix = encoder.encode('{"type":"pn-counter"');
 
-/** Returns the number that a key's values hold, or undefined if any of them is not a counter. */
+/** Returns the number that a key's values hold. If there is none, `counterFailure` says why. */
 export function numberOf(values: readonly Uint8Array[]): number | undefined {
   const decimal = values.length === 1 ? parseDecimal(values[0]!) : undefined;
   if (decimal !== undefined) return decimal;
@@ -21,25 +22,64 @@ export function numberOf(values: readonly Uint8Array[]): number | undefined {
 
 export function addToDecimal(values: readonly Uint8Array[], by: number): Sum | Failed {
   const current = numberOf(values);
-  if (current === undefined) return notACounter();
+  if (current === undefined) return counterFailure(values);
   const count = current + by;
   if (!Number.isSafeInteger(count)) return outOfRange(by);
-  return { kind: "sum", value: encoder.encode(`${count}`), count };
+  return { kind: "sum", value: encodeDecimal(count), count };
 }
 
-/** Merges the values into one PN-Counter. Returns undefined if any of them is not a counter. */
+export function encodeDecimal(count: number): Uint8Array {
+  return encoder.encode(`${count}`);
+}
+
+/** Rejects most other values by their first bytes, without parsing them. */
+export function isPnCounter(value: Uint8Array): boolean {
+  const hasPrefix = pnCounterPrefix.every((byte, i) => value[i] === byte);
+  return hasPrefix && pnCounter.decode(value) !== undefined;
+}
+
+/**
+ * Merges the values into one PN-Counter. Returns undefined if any of them is not a counter, or if
+ * two are different decimal integers.
+ *
+ * A decimal sibling replaces the counter's start value. It comes from a set that raced with the
+ * first increment, which converted the value that the set replaced.
+ */
 export function counterOf(values: readonly Uint8Array[]): PnCounter | undefined {
   let merged: PnCounter | undefined;
+  let decimal: number | undefined;
+  const starts: number[] = [];
   for (const value of values) {
-    const by = parseDecimal(value);
-    const counter =
-      by === undefined
-        ? pnCounter.decode(value)
-        : pnCounter.add(pnCounter.empty, { by, writer: initialWriter });
+    const number = parseDecimal(value);
+    if (number !== undefined) {
+      if (decimal !== undefined && decimal !== number) return undefined;
+      decimal = number;
+      continue;
+    }
+    const counter = pnCounter.decode(value);
     if (counter === undefined) return undefined;
+    const start = (counter.up.get(initialWriter) ?? 0) - (counter.down.get(initialWriter) ?? 0);
+    if (start !== 0) starts.push(start);
     merged = merged === undefined ? counter : pnCounter.merge(merged, counter);
   }
-  return merged ?? pnCounter.empty;
+  // A merge alone would add a positive start value to a negative one.
+  const start = decimal ?? (starts.length > 1 ? Math.max(...starts) : undefined);
+  merged ??= pnCounter.empty;
+  return start === undefined ? merged : withStart(merged, start);
+}
+
+function withStart(counter: PnCounter, start: number): PnCounter {
+  const [up, down] = [new Map(counter.up), new Map(counter.down)];
+  up.delete(initialWriter);
+  down.delete(initialWriter);
+  return pnCounter.add({ up, down }, { by: start, writer: initialWriter });
+}
+
+/** Returns the error for values that hold no number: WRONG_TYPE, or CONFLICT if each holds one. */
+export function counterFailure(values: readonly Uint8Array[]): Failed {
+  if (values.some((value) => numberOf([value]) === undefined)) return notACounter();
+  const problem = `the key has ${values.length} different numbers from concurrent writes`;
+  return failed("CONFLICT", `${problem}; overwrite them with one number, or delete the key`);
 }
 
 export function notACounter(): Failed {

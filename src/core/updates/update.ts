@@ -33,8 +33,13 @@ interface Expiry {
   readonly expiresAt: Millis | undefined;
 }
 
-/** Only a consistent bucket accepts a condition. `version` holds if the value has one of them. */
+/**
+ * `version` holds if the value has one of the versions. Only a consistent bucket accepts it, `absent`
+ * and `present`.
+ */
 export type Condition =
+  /** Only in an ordinary bucket: the owner's read has this `readDigestOf`. Needs protocol 4. */
+  | { readonly kind: "unchanged"; readonly digest: string }
   | { readonly kind: "absent" | "present" }
   | { readonly kind: "version"; readonly versions: readonly string[] };
 
@@ -50,6 +55,8 @@ export interface UpdateContext {
   readonly bucketTtlMs: Millis;
   /** The version of the current value, in a consistent bucket. */
   version(): string | undefined;
+  /** The digest of the current values, in an ordinary bucket. Undefined if they are not yet stored. */
+  digest?(): string | undefined;
   /** The two kinds of bucket encode counters differently (counter.ts). */
   add(values: readonly Uint8Array[], by: number): Sum | Failed;
 }
@@ -78,7 +85,7 @@ export function applyUpdate(
   const { values } = state;
   const exists = values.length > 0;
   const condition = conditionOf(update);
-  const refusal = condition && checkCondition(condition, context.version());
+  const refusal = condition && checkCondition(condition, context);
   if (refusal !== undefined) return refusal;
   const after = (ttlMs: number): Millis => (ttlMs === 0 ? 0 : Math.ceil(context.now + ttlMs));
   switch (update.kind) {
@@ -98,7 +105,7 @@ export function applyUpdate(
     }
     case "expire":
       if (!exists) return applied(state, 0);
-      return applied({ values: withoutCopies(values), expiresAt: after(update.ttlMs) }, 1);
+      return applied({ values: withoutExtraCopies(values), expiresAt: after(update.ttlMs) }, 1);
     default:
       return unreachable(update);
   }
@@ -113,11 +120,17 @@ export function conditionOf(update: Update | RedisUpdate): Condition | undefined
  * such operation IDs. It could not also remember the results of increments.
  */
 export function isDeduplicated(update: Update | RedisUpdate): boolean {
-  return update.kind === "expire" || (update.kind === "delete" && update.condition === undefined);
+  if (update.kind === "increment" || update.kind === "redis") return false;
+  return (conditionOf(update)?.kind ?? "unchanged") === "unchanged";
 }
 
-function checkCondition(condition: Condition, version: string | undefined): Failed | undefined {
+function checkCondition(condition: Condition, context: UpdateContext): Failed | undefined {
   const refuse = (problem: string): Failed => failed("PRECONDITION_FAILED", problem);
+  if (condition.kind === "unchanged")
+    return context.digest?.() === condition.digest
+      ? undefined
+      : refuse("the key has changed since it was read");
+  const version = context.version();
   if (condition.kind === "absent")
     return version === undefined ? undefined : refuse("the key already has a value");
   if (version === undefined) return refuse("the key has no value");
@@ -134,7 +147,12 @@ function applied(state: KeyState, count: number | undefined): Applied {
   return { kind: "applied", state, count };
 }
 
-/** Keeps the newest of equal values, so that the last-write-wins winner stays last. */
-function withoutCopies(values: readonly Uint8Array[]): readonly Uint8Array[] {
-  return values.filter((one, i) => !values.some((other, j) => j > i && compare(one, other) === 0));
+/**
+ * Keeps the newest two of equal values: enough for `modify` to report the conflict, and concurrent
+ * expires cannot multiply them. The last-write-wins winner stays last.
+ */
+function withoutExtraCopies(values: readonly Uint8Array[]): readonly Uint8Array[] {
+  return values.filter(
+    (one, i) => values.filter((other, j) => j > i && compare(one, other) === 0).length < 2,
+  );
 }

@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { z } from "zod";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import { failedReadPrefix } from "../../core/requests/set.ts";
-import { notACounter, numberOf } from "../../core/updates/counter.ts";
+import { counterFailure, numberOf } from "../../core/updates/counter.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Operations, parseContext } from "../requests/operations.ts";
 import { withJsonBody } from "./json-body.ts";
@@ -46,8 +46,10 @@ export async function readKey(request: AuthenticatedRequest, query: Query): Prom
   Object.assign(headers, entityTagHeader(result.version));
   if (query.as === "number") {
     const number = numberOf(value === undefined ? values : [value]);
-    if (number === undefined)
-      return problemResponse({ code: "WRONG_TYPE", message: notACounter().message });
+    if (number === undefined) {
+      const { code, message } = counterFailure(values);
+      return problemResponse({ code: code === "CONFLICT" ? code : "WRONG_TYPE", message });
+    }
     return jsonResponse({ value: number }, headers);
   }
   if (value !== undefined) return { status: 200, headers, body: value };

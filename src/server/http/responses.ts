@@ -24,6 +24,7 @@ const statusByCode: Partial<Record<ClusterCode, number>> = {
   ROUTE_UNKNOWN: 404,
   TOO_MANY_SIBLINGS: 409,
   BUCKET_EXISTS: 409,
+  CONFLICT: 409,
   WRONG_TYPE: 409,
   PRECONDITION_FAILED: 412,
   VALUE_TOO_LARGE: 413,

@@ -1,0 +1,29 @@
+/** Chooses the value that `modify` passes to the caller's function. */
+import { pnCounter } from "../core/crdt/pn-counter.ts";
+import { counterOf, encodeDecimal, initialWriter, isPnCounter } from "../core/updates/counter.ts";
+import { isNodeWriter } from "../core/updates/counter-writers.ts";
+import { ClusterError } from "../errors.ts";
+import type { Found } from "./api.ts";
+import { mergedValues } from "./results.ts";
+
+/**
+ * A counter reads as a decimal integer. Equal siblings are a conflict here, because they may be the
+ * results of two calls that changed the same value in the same way.
+ *
+ * Unless `isText`, a PN-Counter with the application's own writer names stays encoded, because the
+ * function then decodes it with `pnCounter`.
+ */
+export function valueToModify(found: Found, isText: boolean): Uint8Array | undefined {
+  const values = mergedValues(found);
+  const counter = values.length > 0 && values.every(isPnCounter) ? counterOf(values) : undefined;
+  if (counter !== undefined) {
+    const writers = [...counter.up.keys(), ...counter.down.keys()];
+    const isFromIncrements =
+      writers.length > 0 && writers.every((name) => name === initialWriter || isNodeWriter(name));
+    if (isText || isFromIncrements) return encodeDecimal(pnCounter.value(counter));
+  }
+  if (values.length < 2) return values[0];
+  const problem = `the key has ${values.length} values from concurrent writes`;
+  const remedy = "merge them with update(), pass `resolve`, or overwrite them with set()";
+  throw new ClusterError("CONFLICT", `${problem}, and each may hold a change; ${remedy}`);
+}
