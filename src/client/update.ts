@@ -10,7 +10,12 @@ import { clusterProtocolOf } from "../core/ring/ring-state.ts";
 import { addToDecimal, isPnCounter } from "../core/updates/counter.ts";
 import { readDigestOf } from "../core/updates/read-digest.ts";
 import type { Condition, Update as OwnerUpdate } from "../core/updates/update.ts";
-import { formatVersion, isBallot, isConsistentContext, noBallot } from "../core/versions/ballots.ts";
+import {
+  formatVersion,
+  isBallot,
+  isConsistentContext,
+  noBallot,
+} from "../core/versions/ballots.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { BytesInput, Found, IncrementOptions, PutOptions, Stored } from "./api.ts";
