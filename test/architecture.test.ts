@@ -289,9 +289,7 @@ describe("test files", () => {
       ({ imports, packages }) =>
         packages.includes("node:child_process") || imports.some((path) => spawners.test(path)),
     );
-    // The simulator compares its trace with that of a second Node process.
-    const allowed = /\.system\.test\.ts$|^test\/simulator\/sim\./;
-    expect(pathsOf(spawning).filter((path) => !allowed.test(path))).toEqual([]);
+    expect(pathsOf(spawning).filter((path) => !path.endsWith(".system.test.ts"))).toEqual([]);
   });
 
   test("a blocking spawn has the timeout of blocking-spawn.mjs", () => {

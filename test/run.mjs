@@ -1,7 +1,7 @@
 /**
  * Runs a tier of tests and prints "N passed, N failed" last, also after a deadline or Ctrl-C.
  * - No flag (`npm test`): the static checks and the tests that need only Node
- * - `--system` (`npm run test:system`): the tests that spawn programs
+ * - `--system` (`npm run test:system`): the tests that spawn programs or are slow
  * - `--long` (`npm run test:long`): both tiers at full size, then the mutation tests
  */
 import { mkdtempSync, rmSync } from "node:fs";

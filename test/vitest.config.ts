@@ -8,7 +8,7 @@ import { defineConfig, type Plugin } from "vitest/config";
 import { BaseSequencer, type ProjectConfig, type TestSpecification } from "vitest/node";
 import { tierTimeouts } from "./support/timeouts.mjs";
 
-/** Test files that spawn programs. Each runs in its own process. */
+/** Test files that spawn programs or are too slow for `npm test`. Each runs in its own process. */
 const system = ["test/**/*.system.test.ts"];
 /**
  * Test files that need their own process, because they fake time, mock modules or measure the
@@ -21,7 +21,7 @@ const isolated = ["test/**/*.isolated.test.ts", "test/simulator/sim.test.ts"];
  * other tests run during the waits and no long file runs alone at the end.
  */
 const slow =
-  /\/test\/(cli|compat|console|docs|leaks|nemesis|package|process-state|runtimes|server|client\/types|engine\/(kill|power-cut))\b/;
+  /\/test\/(cli|compat|console|docs|leaks|nemesis|package|process-state|runtimes|server|crash|engine\/(kill|power-cut))\b/;
 
 class SlowFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
@@ -114,6 +114,8 @@ export default defineConfig({
         include: ["test/**/*.test.ts"],
         exclude: [...system, ...isolated],
         isolate: false,
+        // Saves about 6% of the CPU time. The other workers leave no core for parallel collection.
+        execArgv: ["--min-semi-space-size=32", "--max-semi-space-size=32", "--single-threaded-gc"],
       }),
     ],
   },

@@ -1,4 +1,4 @@
-/** Type tests of the client API. types.test.ts compiles this file; it is never run. */
+/** Type tests of the client API. types.system.test.ts compiles this file without running it. */
 import { expectTypeOf } from "vitest";
 import {
   type Bucket,

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { type Bucket, Context, connect } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { Build } from "./build.mjs";
-import { buildReleased, releasedVersions, releases } from "./released.mjs";
+import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
 
 const fixture = new NodeFixture();
 afterAll(() => fixture.close());
@@ -13,7 +13,7 @@ const textOf = (values: Uint8Array[]) => values.map((value) => Buffer.from(value
 const read = async (bucket: Bucket, key: string) => textOf((await bucket.get(key)).values);
 
 describe.each(releasedVersions)("a client of %s", async (version) => {
-  const library = await new Build(buildReleased(version)).import();
+  const library = await new Build(releasedCheckout(version)).import();
   const knowsConditions = releases[version].protocol >= 3;
   const refusal = { code: knowsConditions ? "PRECONDITION_FAILED" : "CONFLICT", applied: "no" };
   let address: string;

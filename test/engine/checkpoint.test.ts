@@ -6,6 +6,7 @@ import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
+import { sized } from "../support/test-size.ts";
 
 async function openWithData({ targetExists }: { readonly targetExists: boolean }) {
   const disk = new MemoryDisk();
@@ -32,7 +33,7 @@ for (const [target, targetExists] of [
     test(`a checkpoint into ${target} cleans up after ${fault} at any step`, async () => {
       const steps = await countCheckpointOperations({ targetExists });
       let retried = 0;
-      for (let step = 1; step <= steps; step++) {
+      for (let step = 1; step <= steps; step += sized({ short: 3, long: 1 })) {
         const { disk, clock, engine, open } = await openWithData({ targetExists });
         disk.failAt(disk.operations + step, fault);
         const failure = await engine.checkpoint("/copy").catch((error: unknown) => error);
@@ -53,7 +54,7 @@ for (const [target, targetExists] of [
         expect(copy.getSync("logged"), `step ${step}`).toBeDefined();
         await copy.close();
       }
-      expect(retried).toBeGreaterThan(8);
+      expect(retried).toBeGreaterThan(sized({ short: 2, long: 8 }));
     });
   }
 }

@@ -1,6 +1,7 @@
 /** The sibling limit applies to client writes, but never to replication. */
 import { expect, test } from "vitest";
 import { siblingsMax } from "../../src/core/base/limits.ts";
+import { sized } from "../support/test-size.ts";
 import { SimCluster } from "./cluster.ts";
 import { convergedValues, get, put } from "./scenario-steps.ts";
 
@@ -27,11 +28,11 @@ test("replicas merge more siblings than the limit after a network partition", as
   expect(await convergedValues(cluster, ["a"])).toEqual({ a: ["resolved"] });
 });
 
-test("10,000 blind puts converge to a bounded number of siblings", async () => {
+test("thousands of blind puts converge to a bounded number of siblings", async () => {
   const cluster = new SimCluster({ seed: 422, nodes: 3 });
   await cluster.start();
   const codes = new Map<string, number>();
-  for (let i = 0; i < 10_000; i++) {
+  for (let i = 0; i < sized({ short: 2_000, long: 10_000 }); i++) {
     const result = await put(cluster, 1 + (i % 3), "a", `${i}`);
     const code = result?.kind === "failed" ? result.code : String(result?.kind);
     codes.set(code, (codes.get(code) ?? 0) + 1);

@@ -22,6 +22,7 @@ import { encodeRecordKey, metaKey, selfTarget } from "../../src/store/keyspace.t
 import { Store } from "../../src/store/store.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
+import { sized } from "../support/test-size.ts";
 import { keyFrom, newActor, partitions, runWork } from "./store-fixture.ts";
 
 const keys = Array.from({ length: 300 }, (_, i) => keyFrom(`key ${i}`));
@@ -177,7 +178,7 @@ test.each(["sst", "blob"])("the quarantine of a .%s file survives any power cut"
   await first.heal();
   await first.engine.close();
   expect(images.length).toBeGreaterThan(20);
-  for (const image of images) {
+  for (const image of images.filter((_, i) => i % sized({ short: 3, long: 1 }) === 0)) {
     const { engine, healer, heal } = await open(image);
     await heal();
     expect(await countLostKeys(engine, healer)).toBeLessThanOrEqual(15);

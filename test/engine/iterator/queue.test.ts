@@ -8,6 +8,7 @@ import { TombstoneSkipper } from "../../../native-free-engine/iterator/tombstone
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
+import { sized } from "../../support/test-size.ts";
 
 const jobs = 2000;
 const stepsPerReadMax = 20;
@@ -124,7 +125,9 @@ test("a full range set evicts the least recently used ranges", () => {
   expect(set.find(bytesOf(2), 0)).toBeUndefined();
 });
 
-test.each([1, 2, 3, 4])("scans and snapshots match a model, seed %i", async (seed) => {
+const seeds = sized({ short: [1, 2], long: [1, 2, 3, 4] });
+
+test.each(seeds)("scans and snapshots match a model, seed %i", async (seed) => {
   const { engine, time, work } = await open(64 << 10);
   const random = new Xorshift32(seed);
   const below = (limit: number) => random.below(limit);

@@ -22,7 +22,7 @@ const common = ["log", "manifest", "current"];
 const samples = [
   { name: "closed", closes: true, syncs: "never", logs: true, kinds: ["table", ...common] },
   // Skip the SSTables of the "killed" sample. They are identical to those of the "closed" sample,
-  // as bit-flips.test.ts checks.
+  // as bit-flips.system.test.ts checks.
   { name: "killed", closes: false, syncs: "often", logs: true, kinds: common },
   { name: "closed, with a sync", closes: true, syncs: "once", logs: true, kinds: ["log"] },
   { name: "killed, without syncs", closes: false, syncs: "never", logs: true, kinds: ["log"] },
