@@ -21,6 +21,8 @@ export interface RebuildFenceDeps extends NodeContext {
 
 const checkIntervalMs = 100;
 const attemptMs = 3_000;
+/** A joining node may gain every partition. Fencing them all at once would delay requests. */
+const runningMax = 16;
 
 export class RebuildFence {
   readonly #deps: RebuildFenceDeps;
@@ -34,8 +36,10 @@ export class RebuildFence {
   tick(now: Millis): void {
     if (now < this.#nextCheckAt) return;
     this.#nextCheckAt = now + checkIntervalMs;
-    for (const rebuild of this.#deps.unfencedRebuilds())
+    for (const rebuild of this.#deps.unfencedRebuilds()) {
+      if (this.#running.size >= runningMax) return;
       if (!this.#running.has(rebuild.partition)) this.#claim(now, rebuild);
+    }
   }
 
   #claim(now: Millis, rebuild: UnfencedRebuild): void {

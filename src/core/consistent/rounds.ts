@@ -90,15 +90,12 @@ export class Rounds {
     const { spec } = round;
     const ring = this.#deps.ring();
     const isMet = spec.isDone === undefined ? round.hasMajority(ring) : spec.isDone(now, round);
-    const mayAccept = (node: NodeId): boolean => {
-      const vote = round.voteOf(node);
-      // A reply from a newer epoch counts only once this node has installed that ring.
-      if (vote && vote.epoch > ring.state.epoch && this.#deps.isRingOutdated()) return false;
-      const status = vote?.reply?.status;
-      return (
-        status === "ok" ||
-        (status !== "fenced" && status !== "failed" && this.#deps.liveness.isLive(node))
-      );
+    const mayAccept = (node: NodeId, isCurrentOwner: boolean): boolean => {
+      const status = round.voteOf(node)?.reply?.status;
+      if (status === "ok") return true;
+      if (status === "fenced" || status === "failed") return false;
+      // A joining node can seem down while it starts. Giving up would leave the outcome unknown.
+      return (!isCurrentOwner && spec.request.kind === "write") || this.#deps.liveness.isLive(node);
     };
     const isOpen = isMet === undefined || hasJointMajority(round.quorumsIn(ring), mayAccept);
     if (!isMet && isOpen && now < spec.deadlineAt) return;
@@ -131,10 +128,13 @@ export class Rounds {
     const { node, reply, sentAt } = vote;
     if (!liveness.isLive(node) || now - sentAt < notReadyRetryMs) return;
     if (reply === undefined && node !== self) probes.watch(now, node);
+    // Only a current owner needs a complete replica.
+    const { owners } = round.quorumsIn(this.#deps.ring());
+    const isIncomplete = reply?.status === "ok" && !reply.isComplete && owners.includes(node);
     const isDue =
       reply === undefined
         ? node !== self && now - sentAt >= resendMs
-        : reply.status === "not-ready" || (reply.status === "ok" && !reply.isComplete);
+        : reply.status === "not-ready" || isIncomplete;
     if (!isDue) return;
     vote.sentAt = now;
     this.#send(node, round.spec.request);

@@ -18,7 +18,7 @@ import {
   reassignOwners,
   redirectMoves,
 } from "../ring/reassign.ts";
-import type { Move, RingState } from "../ring/ring-state.ts";
+import { clusterProtocolOf, type Move, type RingState } from "../ring/ring-state.ts";
 import { groupByNode } from "./peer-completeness.ts";
 
 const tuning = {
@@ -151,11 +151,13 @@ export class MoveCoordinator {
   #blockingNodes(now: Millis, { partition, to }: Move): readonly NodeId[] {
     const { isReadyToOwn, liveness } = this.#deps;
     const ring = this.#deps.ring();
+    // An older release reports a complete replica although the move must wait for the upgrade.
+    const mayAwaitUpgrade = clusterProtocolOf(ring.state) < 4;
     return to.filter((node) => {
-      const sync = moveSyncOf(ring, partition, node);
-      if (sync?.awaitsUpgrade) return true;
-      const isExempt = !sync && ring.owners(partition).includes(node) && !liveness.isLive(node);
-      return !isExempt && !isReadyToOwn(now, node, partition);
+      if (isReadyToOwn(now, node, partition))
+        return mayAwaitUpgrade && moveSyncOf(ring, partition, node)?.awaitsUpgrade === true;
+      if (liveness.isLive(node) || !ring.owners(partition).includes(node)) return true;
+      return moveSyncOf(ring, partition, node) !== undefined;
     });
   }
 

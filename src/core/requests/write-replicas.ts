@@ -145,6 +145,7 @@ export class WriteReplicas {
     for (const write of [...this.#options.placement.writes]) {
       if (write.state !== "waiting" || write === this.localWrite) continue;
       if (!liveness.isLive(write.node)) {
+        if (this.#keepsWaitingFor(write)) continue;
         this.#options.trace?.add(now, write.node, "is down");
         this.markFailed(write);
       } else if (isSlow && !write.isReplaced && !this.#areFallbacksStopped) {
@@ -197,14 +198,22 @@ export class WriteReplicas {
   }
 
   #resendToNewOwners(now: Millis, payload: WritePayload): void {
-    const { writes, options } = this.#options.placement;
-    const owners = options.ring.localOwners(options.partition);
     this.#resentAt = now;
-    for (const write of writes) {
-      const isNewOwner = write.isReplica && !owners.includes(write.node);
-      if (isNewOwner && write.state === "waiting" && write !== this.localWrite)
-        this.#send(write, payload);
-    }
+    for (const write of this.#options.placement.writes)
+      if (write.state === "waiting" && this.#isForNewOwner(write)) this.#send(write, payload);
+  }
+
+  /** A joining node can seem down while it starts. Without a fallback node, the quorum needs it. */
+  #keepsWaitingFor(write: ReplicaWrite): boolean {
+    if (this.#areFallbacksStopped || !this.#isForNewOwner(write)) return false;
+    write.isReplaced ||= this.#sendToFallback([write.node]);
+    return !write.isReplaced;
+  }
+
+  #isForNewOwner(write: ReplicaWrite): boolean {
+    const { ring, partition } = this.#options.placement.options;
+    const isPeerReplica = write.isReplica && write !== this.localWrite;
+    return isPeerReplica && !ring.localOwners(partition).includes(write.node);
   }
 
   #send({ node, hintFor }: ReplicaWrite, payload: WritePayload): void {

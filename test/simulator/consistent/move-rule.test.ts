@@ -103,11 +103,11 @@ test.each([
   const { cluster } = scenario;
   await leave(cluster, 1);
   const joiner = await cluster.join(2, { dc });
-  // The move cannot end while the ring cannot change.
-  scenario.drop((_from, _to, { kind }) => kind === "accept");
+  // The move cannot end without the joiner's report.
+  scenario.drop((_from, _to, { kind }) => kind === "filled");
   await cluster.run(4_000);
   scenario.drop(
-    (_, to, message) => message.kind === "accept" || (to === joiner && isRecordCopy(message)),
+    (_, to, message) => message.kind === "filled" || (to === joiner && isRecordCopy(message)),
   );
   await scenario.call(2, increment, 500);
   scenario.drop((_, to, message) => to === joiner && "entries" in message);
@@ -123,12 +123,15 @@ test("a data centre that no longer serves a bucket refuses a request from an old
   await leave(cluster, 1);
   await join(cluster, "c");
   await cluster.join(2, { dc: "a" });
-  scenario.drop(
-    (_, to, message) => to === 3 && message.kind === "ring" && message.state.moves.length === 0,
+  // Node 3 misses the end of the move, and node 2 the copies from the new leader.
+  scenario.drop((from, to, message) =>
+    to === 3
+      ? message.kind === "ring" && message.state.moves.length === 0
+      : from === 4 && isRecordCopy(message),
   );
   await cluster.pollUntil(() => cluster.ring.moves.length === 0, 20_000);
   await scenario.call(4, increment);
-  await scenario.call(3, increment, 1_000);
+  await scenario.call(3, get, 1_000);
   scenario.drop(() => false);
   await scenario.call(4, increment);
   await scenario.call(4, get);
@@ -165,6 +168,24 @@ test("a leader resumes a write that a joining owner has fenced", async () => {
   scenario.drop(() => false);
   expect(await scenario.settle(waiting)).toMatchObject({ outcome: "ok", result: 2 });
   expect(await scenario.call(1, get)).toMatchObject({ result: 2 });
+});
+
+test("writes in flight succeed although a joining owner seems down for a moment", async () => {
+  const scenario = await start("a");
+  const { cluster, recorder } = scenario;
+  await scenario.call(1, increment);
+  const joiner = await cluster.join(1, { dc: "a" });
+  await scenario.call(1, increment);
+  scenario.drop((_from, _to, message) => isRecordCopy(message));
+  const names = [scenario.name, "plain/key"];
+  const calls = Promise.all(names.map((name) => recorder.send(1, name, increment, 5_000)));
+  await cluster.run(100);
+  cluster.inject(1, { kind: "link", peer: joiner, up: false });
+  await cluster.run(300);
+  cluster.inject(1, { kind: "link", peer: joiner, up: true });
+  scenario.drop(() => false);
+  await scenario.settle(calls);
+  expect(recorder.failures).toEqual([]);
 });
 
 test("the error for a pending owner that is down names the remedy", async () => {
