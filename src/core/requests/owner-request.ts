@@ -6,6 +6,7 @@ import { type Failed, failed, retryableCodes } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { isReadOnly, type OwnerCommand, type Result, type ResultCallback } from "../commands.ts";
+import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { homeOwnersOf } from "../ring/consistent-buckets.ts";
 import { isDeduplicated } from "../updates/update.ts";
@@ -141,6 +142,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     } else if (
       this.#route.home === undefined &&
       !this.#triedNodes.includes(self) &&
+      canStoreHints(this.deps.ring()) &&
       (failure?.code ?? "NOT_READY") === "NOT_READY"
     ) {
       // An ordinary bucket stays writeable without its owners.
