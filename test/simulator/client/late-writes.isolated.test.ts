@@ -34,17 +34,19 @@ type Write = (bucket: Bucket<number>, options: object) => Promise<unknown>;
 const abandonedWrites: Record<string, Write> = {
   increment: (bucket, options) => bucket.increment("k", 5, { ttlMs: 4_000, ...options }),
   set: (bucket, options) => bucket.set("k", 5, options),
+  put: (bucket, options) => bucket.put("k", 5, options),
   delete: (bucket, options) => bucket.delete("k", options),
   expire: (bucket, options) => bucket.expire("k", 1_000, options),
 };
 
 const cases = kinds.flatMap((kind) =>
   Object.keys(abandonedWrites)
-    .filter((method) => kind !== "lww" || method !== "increment")
+    // An lww bucket refuses increments. Outside it, a blind put only adds a sibling.
+    .filter((method) => method !== (kind === "lww" ? "increment" : "put"))
     .map((method) => [kind, method] as const),
 );
 
-describe.each(cases)("in a %s bucket, an abandoned %s", (kind, method) => {
+describe.each(cases)("in the %s bucket, an abandoned %s", (kind, method) => {
   /** The paused owner's clock is ahead, so the later write has an earlier timestamp. */
   async function expectLaterWriteToStay(
     s: BucketScenario,
