@@ -95,8 +95,8 @@ describe("modify", () => {
   test("writes with a context below protocol 4, and reports equal siblings", () =>
     runInBucket("siblings", { protocol: 3 }, async (s) => {
       const bucket = await s.via([1]);
-      s.cluster.freeze(3);
       expect(await s.settle(decrement(bucket))).toBe(-1);
+      expect(s.cluster.ring.protocol).toBe(3);
       await s.settle(bucket.put("k", -1));
       await expect(s.settle(decrement(bucket))).rejects.toMatchObject(conflict);
     }));

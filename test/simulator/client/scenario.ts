@@ -53,6 +53,9 @@ export async function runInBucket(
 ): Promise<void> {
   const scenario = new BucketScenario(kind, options);
   const { cluster, network } = scenario;
+  // Without surveys, the cluster keeps the protocol that it starts with.
+  if (options.protocol !== undefined)
+    cluster.intercept = (_from, _to, { kind }) => kind === "survey";
   await cluster.start();
   await cluster.admin(1, "bucket-create", { name: kind, ...bucketSettings[kind] });
   await cluster.run(2_000);
