@@ -5,6 +5,7 @@
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Random } from "../../src/core/base/random.ts";
+import type { CallMix } from "./client/caller.ts";
 import { operationNames } from "./client/operations.ts";
 import type { SimClusterOptions } from "./cluster-options.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
@@ -33,22 +34,16 @@ export interface RunOptions {
   readonly eventsMax?: number | undefined;
 }
 
-export interface Situation {
+export interface Situation extends CallMix {
   readonly cluster: SimClusterOptions;
   readonly seconds: number;
   readonly idleDays: number;
   readonly clients: number;
   /** How far the clients' wall clock is ahead. */
   readonly clientClockMs: number;
-  /** The percentage of calls that go to a new key, which few later calls touch. */
-  readonly newKeyPercent: number;
-  /** The percentage of writes that have a TTL. */
-  readonly ttlPercent: number;
   readonly gc: keyof typeof gcTunings;
-  readonly buckets: readonly BucketKind[];
   readonly operations: readonly string[];
   readonly changes: readonly string[];
-  readonly faults: readonly string[];
   /** Divides the interval between two events of a kind. */
   readonly pace: number;
   /** Whether faults may destroy every acknowledged copy of a write. */
@@ -138,6 +133,7 @@ export function chooseSituation(options: RunOptions): Situation {
     ttlPercent: pick("ttl", [0, 0, 25]),
     gc,
     buckets,
+    allowsOrdinary: gc !== "eager",
     operations,
     changes,
     faults,

@@ -60,7 +60,7 @@ export const adminOperations: Record<string, Operation> = {
     const drop = await model.attempt(adminAttempt(caller, name), () =>
       client.dropBucket(bucket.name),
     );
-    const mayBeOrdinary = situation.gc !== "eager" && caller.chance(60);
+    const mayBeOrdinary = situation.allowsOrdinary && caller.chance(60);
     const kind = mayBeOrdinary ? "siblings" : pickKind(caller);
     if (drop.outcome !== "ok") return createBucket(caller, name, kind);
     const keys = model.keysDeletedBy(drop, bucket).map((key) => key.afterDrop());

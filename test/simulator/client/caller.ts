@@ -4,6 +4,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import {
+  type BucketKind,
   type Encoding,
   type KeyRequest,
   type ModelBucket,
@@ -12,15 +13,26 @@ import {
 } from "../model/history.ts";
 import type { Model } from "../model/model.ts";
 import type { Attempt } from "../model/progress.ts";
-import type { Situation } from "../situation.ts";
 import type { ClientNetwork } from "./client-network.ts";
 
 export type Target = readonly [ModelBucket, ModelKey];
 
+/** The part of a run's situation that shapes its calls. */
+export interface CallMix {
+  /** The percentage of calls that go to a new key, which few later calls touch. */
+  readonly newKeyPercent: number;
+  /** The percentage of writes that have a TTL. */
+  readonly ttlPercent: number;
+  readonly buckets: readonly BucketKind[];
+  /** Whether a bucket may be ordinary when it is created again. */
+  readonly allowsOrdinary: boolean;
+  readonly faults: readonly string[];
+}
+
 export interface CallerDeps {
   readonly model: Model;
   readonly network: ClientNetwork;
-  readonly situation: Situation;
+  readonly situation: CallMix;
   readonly random: Random;
 }
 
@@ -29,7 +41,7 @@ const hotKeys = 2;
 export class Caller {
   readonly model: Model;
   readonly network: ClientNetwork;
-  readonly situation: Situation;
+  readonly situation: CallMix;
   readonly random: Random;
   readonly client: Client;
   /** The client's endpoints, if it does not follow the ring. */
