@@ -140,7 +140,10 @@ class KeyRules {
     if (mayExpire && (mayFollow || write.kind === "increment" || write.kind === "modify"))
       return true;
     // Under last-write-wins, any write hides a concurrent one.
-    return other !== write && mayFollow && (isLww || this.#overwrites(other));
+    if (other === write) return false;
+    // An integer that is written beside a counter replaces the counter's start value.
+    if (other.kind === "put" && write.kind !== "increment" && this.#isCounter) return true;
+    return mayFollow && (isLww || this.#overwrites(other));
   }
 
   /** Returns a write after which `read` must not contain `write`. */
@@ -209,6 +212,10 @@ class KeyRules {
     // A repeated attempt starts the TTL again.
     const isWrittenOnce = this.#bucket.isConsistent || this.#conditions.isHealthy(start, end);
     return isWrittenOnce && read.start > end + replicationMs + ttlMs + this.#expiryErrorMs;
+  }
+
+  get #isCounter(): boolean {
+    return !this.#bucket.isConsistent && this.#writes.some(({ kind }) => kind === "increment");
   }
 
   /** A scan can hide a key because of an unfinished delete, or an expiry by a fast clock. */

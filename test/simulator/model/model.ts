@@ -14,7 +14,7 @@ import {
   type Observation,
 } from "./history.ts";
 import { checkKey, describeCall, type RuleContext, replicationMs } from "./key-rules.ts";
-import { type Attempt, type Failure, isExcused } from "./progress.ts";
+import { type Attempt, type Failure, isDegradation, isExcused } from "./progress.ts";
 
 export type Settled<T> = { readonly start: number; readonly end: number } & (
   | { readonly outcome: "ok"; readonly result: T }
@@ -161,8 +161,9 @@ export class Model {
   }
 
   #fail(failure: Failure): void {
-    if (this.isFinal) this.violations.push(`after healing, ${describeFailure(failure)}`);
-    else this.#failures.push(failure);
+    if (!this.isFinal) this.#failures.push(failure);
+    else if (!isDegradation(failure))
+      this.violations.push(`after healing, ${describeFailure(failure)}`);
   }
 }
 

@@ -31,6 +31,8 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   const from = start - settleMs;
   const unavailable = conditions.during(["unavailable"], from, end);
   if (via?.every((id) => unavailable.some(({ node }) => node === id))) return true;
+  // A node that has restarted does not vouch for a key's absence until it has caught up.
+  if (isDegradation(failure) && conditions.during(faultConditions, 0, end).length > 0) return true;
   const faults = conditions.during(faultConditions, from, end);
   if (faults.length === 0) return timeoutMs < deadlineMsDefault;
   const isSteady = (span: Span): boolean => span.from <= from && span.to >= end;
@@ -40,4 +42,9 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   if (has("down") && conditions.during(["no-majority", "rebuilding"], from, end).length > 0)
     return true;
   return has("full") && access === "write" && `${code} ${message}`.includes("DISK_FULL");
+}
+
+/** `clear` reports a degraded delete as an error. */
+export function isDegradation({ code, message }: Failure): boolean {
+  return code === "degraded" || message.includes("too few owners of a key replied");
 }
