@@ -25,6 +25,7 @@ const usingBuild = {
 const scripts = {
   ...usingBuild,
   crash: "./crash.mjs",
+  "sim-mutants": "./sim-mutants.mjs",
   soak: "./soak/main.mjs",
   sweep: "./sweep.mjs",
 };

@@ -23,6 +23,8 @@ export interface CampaignOptions {
   readonly program: string;
   readonly jobs: number;
   readonly seedTimeoutMs: number;
+  /** Whether to start no more seeds after a failure. */
+  readonly untilFailure?: boolean;
   onReport(report: SeedReport): void;
 }
 
@@ -48,6 +50,7 @@ function runWorker(waiting: RunOptions[], campaign: CampaignOptions): Promise<vo
   };
   child.on("message", (report: SeedReport) => {
     campaign.onReport(report);
+    if (campaign.untilFailure && report.violations.length > 0) waiting.length = 0;
     next();
   });
   next();

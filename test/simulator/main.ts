@@ -20,6 +20,7 @@ const { values } = parseArgs({
     seeds: { type: "string", default: "1" },
     /** Number of processes. */
     jobs: { type: "string", default: `${availableParallelism()}` },
+    "until-failure": { type: "boolean", default: false },
     nodes: { type: "string" },
     seconds: { type: "string" },
     clients: { type: "string" },
@@ -76,6 +77,7 @@ async function main(): Promise<void> {
     program: import.meta.filename,
     jobs: Math.min(Number(values.jobs), runs.length),
     seedTimeoutMs,
+    untilFailure: values["until-failure"],
     onReport: (report) => {
       reports.push(report);
       printSeed(report);
@@ -90,7 +92,7 @@ async function main(): Promise<void> {
   print(`CPU time per seed: median ${at(0.5)} s, 90th percentile ${at(0.9)} s, maximum ${at(1)} s`);
   const failedSeeds = failed.map(({ options }) => options.seed).sort((a, b) => a - b);
   if (failed.length > 0) print(`failed seeds: ${failedSeeds.join(",")}`);
-  print(`${runs.length - failed.length} of ${runs.length} seeds passed`);
+  print(`${reports.length - failed.length} of ${reports.length} seeds passed`);
   process.exitCode = failed.length > 0 || unmet.length > 0 ? 1 : 0;
 }
 
