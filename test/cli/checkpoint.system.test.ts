@@ -6,6 +6,7 @@ import { serve } from "../support/kvctl-process.mjs";
 import { timeouts } from "../support/timeouts.mjs";
 import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
+import { scrape } from "../server/metrics/scrape.ts";
 
 const waitOptions = { timeout: timeouts.waitMs, interval: 200 };
 
@@ -20,6 +21,12 @@ afterAll(() => cluster.close());
 interface CheckpointReply {
   readonly nodes: readonly { readonly node: number; readonly path: string }[];
   readonly missing: readonly { readonly node: number; readonly code: string }[];
+}
+
+/** Waits until each of `nodes` is connected to the others. */
+async function waitForLiveNodes(nodes: readonly { readonly address: string }[]): Promise<void> {
+  const expected = { 'members{live="true"}': nodes.length };
+  for (const node of nodes) await expect.poll(() => scrape(node)).toMatchObject(expected);
 }
 
 test("a node that lost its disk is restored from a checkpoint, and catches up", async () => {
@@ -72,12 +79,10 @@ test("a rolled-back data directory is detected through peers and rebuilt", async
   await second?.end("SIGTERM");
   cpSync(data, copy, { recursive: true });
   const again = await serve(["--data", data]);
+  await waitForLiveNodes([nodes[0]!, again]);
   // Write with w=2, so that a peer learns that this node has restarted. The test then restores an
   // older copy of the node's directory, and the node needs that peer to detect the rollback.
-  await vi.waitUntil(
-    async () => (await run("put", "since", "1", "--w", "2")).code === 0,
-    waitOptions,
-  );
+  expect((await run("put", "since", "1", "--w", "2")).code).toBe(0);
   await again.end("SIGKILL");
   rmSync(data, { recursive: true });
   cpSync(copy, data, { recursive: true });

@@ -11,6 +11,7 @@ import { timeouts } from "../support/timeouts.mjs";
 import { incrementWith } from "./increment.mjs";
 import { freePorts } from "./ports.mjs";
 import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
+import { waitFor } from "../support/wait-for.mjs";
 
 const importRelease = (version) =>
   import(pathToFileURL(join(releasedCheckout(version), "dist/src/index.js")).href);
@@ -60,7 +61,13 @@ test("a cluster switches protocol when its last 0.1.0 node is upgraded", async (
   const upgraded = await world.start("n1", { listen: old.address, partitions: 4 });
   await statusIs({ clusterProtocol: protocolVersionMax, transfers: 0 });
   expect((await client.get("session")).expiries[0]).toBeLessThan(Date.now() + 630_000);
-  await vi.waitFor(createConsistent, timeouts.waitMs);
+  // The client refuses the call until it receives the new ring. Any other error fails the test.
+  const isCreated = () =>
+    createConsistent().then(
+      () => true,
+      (error) => void expect(error).toMatchObject(unsupported),
+    );
+  await waitFor("the client to learn of the upgrade", isCreated);
   const oldClient = await owned(released.connect(old.address));
   expect(Buffer.from((await oldClient.get("session")).value).toString()).toBe("2");
 

@@ -7,6 +7,7 @@ import type { RunningNode } from "../../../src/server/server.ts";
 import { useFakeTimers } from "../../support/fake-timers.ts";
 import { timeouts } from "../../support/timeouts.mjs";
 import { AuthFixture } from "../auth-fixture.ts";
+import { setTimeout as sleep } from "node:timers/promises";
 
 describe("pending connections", () => {
   let pending: PendingConnections;
@@ -110,12 +111,10 @@ describe("a node with unauthenticated connections", () => {
         await open(node, transport === "over TLS" ? hello : request);
       }
       await early.put("key", "1");
-      // Connect a real client from the same address as the stalled handshakes. Retry, because the
-      // node evicts a pending connection only once it is 500 ms old.
-      const late = await vi.waitFor(() => cluster.connect(node, { token, tls }), {
-        timeout: timeouts.waitMs,
-        interval: 100,
-      });
+      // Connect a real client from the same address as the stalled handshakes. The node evicts a
+      // pending connection only once it is 500 ms old.
+      await sleep(600);
+      const late = await cluster.connect(node, { token, tls });
       expect((await late.get("key")).values).toHaveLength(1);
       await expect
         .poll(() => sockets.filter(({ closed }) => !closed).length)
