@@ -58,6 +58,13 @@ afterAll(async () => {
   rmSync(scratch, { recursive: true, force: true });
 });
 
+test("the probe reports a loop that awaits without yielding", async () => {
+  const blockMs = await longestBlockMs(async () => {
+    for (const until = cpuMs() + 2 * loadMs; cpuMs() < until; ) await undefined;
+  });
+  expect(blockMs).toBeGreaterThan(blockMsMax);
+});
+
 describe("a timer fires on time", () => {
   const loops: Record<string, (i: number) => Promise<unknown>> = {
     "get of a key in a table": (i) => engine.get(keyOf(i % entries)),
