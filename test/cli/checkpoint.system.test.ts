@@ -2,11 +2,11 @@
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { scrape } from "../server/metrics/scrape.ts";
 import { serve } from "../support/kvctl-process.mjs";
 import { timeouts } from "../support/timeouts.mjs";
 import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
-import { scrape } from "../server/metrics/scrape.ts";
 
 const waitOptions = { timeout: timeouts.waitMs, interval: 200 };
 

@@ -8,10 +8,10 @@ import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { RespClient } from "../server/redis/resp-client.mjs";
 import { timeouts } from "../support/timeouts.mjs";
+import { waitFor } from "../support/wait-for.mjs";
 import { incrementWith } from "./increment.mjs";
 import { freePorts } from "./ports.mjs";
 import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
-import { waitFor } from "../support/wait-for.mjs";
 
 const importRelease = (version) =>
   import(pathToFileURL(join(releasedCheckout(version), "dist/src/index.js")).href);

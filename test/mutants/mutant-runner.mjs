@@ -7,7 +7,7 @@ import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createVitest } from "vitest/node";
-import { scaled } from "../support/timeouts.mjs";
+import { tierTimeouts } from "../support/timeouts.mjs";
 import { applyPatch } from "./patches.mjs";
 
 // Run the tests at full size, as `npm run test:long` does.
@@ -31,9 +31,10 @@ const testConfig = {
   include: ["test/**/*.test.ts"],
   pool: "forks",
   maxWorkers: 1,
-  testTimeout: scaled(60_000),
-  hookTimeout: scaled(60_000),
-  expect: { poll: { timeout: scaled(10_000) } },
+  env: { TEST_TIER: "mutants" },
+  testTimeout: tierTimeouts.mutants.testMs,
+  hookTimeout: tierTimeouts.mutants.testMs,
+  expect: { poll: { timeout: tierTimeouts.mutants.waitMs } },
 };
 const standaloneConfig = `export default ${JSON.stringify({ test: testConfig })};\n`;
 

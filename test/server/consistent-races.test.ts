@@ -21,7 +21,9 @@ beforeAll(async () => {
   for (const index of addresses.keys()) await startNodeAt(index);
   await waitUntilHealthy(connect, addresses);
   clients = await Promise.all(
-    Array.from({ length: 50 }, () => connect(addresses, { valueEncoding: "utf8", timeoutMs: 60_000 })),
+    Array.from({ length: 50 }, () =>
+      connect(addresses, { valueEncoding: "utf8", timeoutMs: 60_000 }),
+    ),
   );
   await clients[0]!.createBucket("races", { consistent: true });
 });

@@ -25,6 +25,8 @@ export function scaled(ms) {
 export const tierTimeouts = {
   default: { testMs: scaled(30_000), waitMs: scaled(25_000) },
   system: { testMs: scaled(120_000), waitMs: scaled(110_000) },
+  // Mutants run at full size, but without its factor: a timeout is how some of them are killed.
+  mutants: { testMs: scaled(60_000 / sizeFactor), waitMs: scaled(25_000 / sizeFactor) },
 };
 
 /** The timeouts of this process. Campaigns have no tier, and use those of system tests. */

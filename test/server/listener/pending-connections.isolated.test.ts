@@ -1,13 +1,12 @@
 /** Tests limits on unauthenticated connections, and backoff after failed authentication. */
 import { connect as connectTcp, type Socket } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { AuthBackoff } from "../../../src/server/auth/authenticator.ts";
 import { PendingConnections } from "../../../src/server/listener/pending-connections.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { useFakeTimers } from "../../support/fake-timers.ts";
-import { timeouts } from "../../support/timeouts.mjs";
 import { AuthFixture } from "../auth-fixture.ts";
-import { setTimeout as sleep } from "node:timers/promises";
 
 describe("pending connections", () => {
   let pending: PendingConnections;
