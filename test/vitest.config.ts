@@ -14,7 +14,7 @@ const system = ["test/**/*.system.test.ts"];
  * Test files that need their own process, because they fake time, mock modules or measure the
  * process. The remaining files share worker processes, which load the sources only once.
  */
-const isolated = ["test/**/*.isolated.test.ts", "test/simulator/sim.test.ts"];
+const isolated = ["test/**/*.isolated.test.ts"];
 
 /**
  * Matches test files that wait for real clusters or child processes. They start early, so that

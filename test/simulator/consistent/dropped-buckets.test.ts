@@ -6,8 +6,8 @@ import { promisesAfterRestore, promisesRecordName } from "../../../src/core/cons
 import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { SimCluster } from "../cluster.ts";
 import { versionsAt } from "../inspect.ts";
+import { gcTunings } from "../situation.ts";
 import { textOf } from "../workload.ts";
-import { fastGc } from "./lean-run.ts";
 import { keyNamed } from "./recorder.ts";
 import { get, Scenario, set } from "./scenario.ts";
 
@@ -49,7 +49,7 @@ test.each([
   ["ordinary", "consistent"],
   ["consistent", "consistent"],
 ])("a value of a dropped %s bucket does not return in a new %s one", async (before, after) => {
-  const scenario = await Scenario.start({ gcTuning: fastGc });
+  const scenario = await Scenario.start({ gcTuning: gcTunings.eager });
   const { cluster } = scenario;
   const [a, b] = scenario.owners;
   if (before === "ordinary") await cluster.admin(b, "bucket-drop", { name: "locks" });

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { versionsAt } from "../inspect.ts";
-import { fastGc } from "./lean-run.ts";
+import { gcTunings } from "../situation.ts";
 import { keyNamed } from "./recorder.ts";
 import { carriesRecords, get, isRequestOrData, Scenario, set } from "./scenario.ts";
 
@@ -10,7 +10,7 @@ test.each([
   { leader: "has the new watermark", getsWatermark: true },
   { leader: "is a round behind", getsWatermark: false },
 ])("a collected value stays expired if a slow leader $leader", async ({ getsWatermark }) => {
-  const scenario = await Scenario.start({ gcTuning: fastGc });
+  const scenario = await Scenario.start({ gcTuning: gcTunings.eager });
   const { cluster } = scenario;
   // Node 1 leads the GC rounds, so the second owner must be another node.
   for (let i = 0; scenario.owners[1] === 1; i++) scenario.name = scenario.keyIn(i);
@@ -41,7 +41,7 @@ test.each([
 });
 
 test("a delayed write of an old leader does not undo a collected delete", async () => {
-  const scenario = await Scenario.start({ gcTuning: fastGc });
+  const scenario = await Scenario.start({ gcTuning: gcTunings.eager });
   const { cluster } = scenario;
   const [a, b, c] = scenario.owners;
   await scenario.call(a, set(10));

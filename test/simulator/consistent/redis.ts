@@ -10,12 +10,6 @@ local count = redis.call("incrby", KEYS[1], ARGV[2])
 if existed == 0 and ARGV[1] ~= "0" then redis.call("pexpire", KEYS[1], ARGV[1]) end
 return count`;
 
-/** Redis has no versions, and no conditional delete. A PERSIST that changes nothing writes nothing. */
-export function hasRedisForm({ kind, condition, ttlMs }: Request): boolean {
-  if (kind === "expire") return ttlMs !== 0;
-  return condition === undefined || (kind === "set" && typeof condition === "string");
-}
-
 export function redisUpdateFor(key: string, request: Request): RedisUpdate {
   const transactions = [{ commands: [redisCommandFor(key, request)], revision: undefined }];
   const isReadOnly = request.kind === "get";

@@ -5,7 +5,7 @@ import { Ring } from "../../../src/core/ring/ring.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { versionsAt } from "../inspect.ts";
 import { healthyNetwork } from "../network.ts";
-import { fastGc } from "./lean-run.ts";
+import { gcTunings } from "../situation.ts";
 import { keyNamed } from "./recorder.ts";
 import { carriesRecords, get, increment, isRequestOrData, Scenario, set } from "./scenario.ts";
 
@@ -200,7 +200,7 @@ test.each([
 
 test("a delayed copy does not undo a delete whose tombstone was collected", async () => {
   const dcOf = (id: NodeId): string => (id <= 3 ? "west" : "east");
-  const scenario = await Scenario.start({ nodes: 4, dcOf, gcTuning: fastGc });
+  const scenario = await Scenario.start({ nodes: 4, dcOf, gcTuning: gcTunings.eager });
   const { cluster } = scenario;
   const delayed: (() => void)[] = [];
   cluster.intercept = (_from, _to, { kind }, send) => kind === "write" && delayed.push(send) > 0;

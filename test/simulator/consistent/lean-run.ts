@@ -1,3 +1,0 @@
-import { gcTunings } from "../situation.ts";
-
-export const fastGc = gcTunings.eager;
