@@ -7,9 +7,9 @@ import { decodeKey, decodeValue, encodeValue, withJsonBody } from "./json-body.t
 import {
   checkConditionAllowed,
   formatContext,
-  hasCallerClosed,
   parseContextText,
   ttlOf,
+  watchCallerClose,
 } from "./key-handlers.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
 import { jsonResponse, statusOf } from "./responses.ts";
@@ -148,8 +148,8 @@ async function writeBatch(
   writes: readonly BatchWrite[],
   warning?: string,
 ): Promise<HttpResponse> {
-  const isClosed = await hasCallerClosed(message);
-  const entries = writes.map((write) => ({ ...write, hasCallerClosed: isClosed }));
+  const hasCallerClosed = await watchCallerClose(message);
+  const entries = writes.map((write) => ({ ...write, hasCallerClosed }));
   const outcomes = await operations.writeMany(query.bucket ?? "", entries, query);
   const results = outcomes.map((outcome) =>
     settle(outcome, ({ result: { acks, degraded, version }, context }) => ({

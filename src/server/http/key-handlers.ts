@@ -82,7 +82,7 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
     context,
     isBlind: query.blind,
     condition,
-    hasCallerClosed: await hasCallerClosed(message),
+    hasCallerClosed: await watchCallerClose(message),
   };
   const stored = await operations
     .write(write, query)
@@ -117,7 +117,7 @@ export const incrementKey = withJsonBody(incrementBody, async (request, query, b
     by: body.increment,
     ttlMs: ttlOf(query.ttlMs),
     initialTtlMs: ttlOf(body.initialTtlMs),
-    hasCallerClosed: await hasCallerClosed(message),
+    hasCallerClosed: await watchCallerClose(message),
   };
   const { result } = await operations.increment(increment, query);
   const headers = {
@@ -163,10 +163,13 @@ function rethrowWithHttpRemedy(error: ClusterError): never {
   throw new ClusterError(error.code, `${problem}; ${remedy}`, { applied: error.applied });
 }
 
-/** The close is read one event-loop turn after a request that was queued with it. */
-export async function hasCallerClosed({ socket }: IncomingMessage): Promise<boolean> {
+/**
+ * Returns a function that tells whether the caller has closed its connection. It first waits for a
+ * close that was queued with the request, which is read one event-loop turn later.
+ */
+export async function watchCallerClose({ socket }: IncomingMessage): Promise<() => boolean> {
   await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
-  return socket.readableEnded || socket.destroyed;
+  return () => socket.readableEnded || socket.destroyed;
 }
 
 /** The key may come in a header, because browsers and proxies normalize paths such as `a//b`. */

@@ -12,9 +12,9 @@ import { newOperation } from "../../client/operation-ids.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../client/results.ts";
 import { statusJson } from "../../client/status-json.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
-import type { Failed } from "../../core/base/failure.ts";
+import { type Failed, isLateWriteRefusal } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
-import { deadlineMsDefault, requestsPerBatchMax } from "../../core/base/limits.ts";
+import { deadlineMsDefault, deadlineMsMin, requestsPerBatchMax } from "../../core/base/limits.ts";
 import type {
   Command,
   CommandOf,
@@ -23,6 +23,7 @@ import type {
   ResultOf,
   SendTime,
   UpdateCommand,
+  WriteCommand,
 } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
@@ -59,7 +60,7 @@ export interface Write {
   /** Needs a consistent bucket. Excludes `context` and `isBlind`. */
   readonly condition?: Condition | undefined;
   /** A caller that has closed its connection may have given up, and written on another node. */
-  readonly hasCallerClosed?: boolean;
+  readonly hasCallerClosed?: () => boolean;
 }
 
 /** An entry of `writeMany`. */
@@ -179,7 +180,11 @@ export class Operations {
     }
     if (context === undefined && !write.isBlind) return this.#overwrite(write, options);
     const sent = this.#sendTimeOf(write, options);
-    return this.#execute(putCommand(write, options, timeoutMsOf(options), sent), context);
+    return this.#executeWrite(
+      write,
+      putCommand(write, options, timeoutMsOf(options), sent),
+      context,
+    );
   }
 
   /** The result's `count` is the new total. */
@@ -263,7 +268,8 @@ export class Operations {
       group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(key)}`,
       timeoutMs,
       attempt: (deadlineMs) =>
-        this.#execute(
+        this.#executeWrite(
+          write,
           isQueued
             ? updateCommand(key, updateOf(write, undefined), options, deadlineMs, sent)
             : putCommand(write, options, deadlineMs, sent, readFirst),
@@ -280,11 +286,12 @@ export class Operations {
     options: CallOptions,
   ): Promise<SignedResult<"stored">> {
     const sent = this.#sendTimeOf(write, options);
-    return this.#execute(updateCommand(write.key, update, options, timeoutMsOf(options), sent));
+    const command = updateCommand(write.key, update, options, timeoutMsOf(options), sent);
+    return this.#executeWrite(write, command);
   }
 
   #sendTimeOf({ hasCallerClosed }: Write | Increment, options: CallOptions): SendTime {
-    return this.#requests.sendTimeOf(timeoutMsOf(options), hasCallerClosed === true);
+    return this.#requests.sendTimeOf(timeoutMsOf(options), hasCallerClosed?.() === true);
   }
 
   /** `expiresAt` is Infinity for never, and undefined if the key is absent or the replicas did not say. */
@@ -312,12 +319,35 @@ export class Operations {
     return results;
   }
 
-  #execute<C extends Command>(
-    command: C,
+  /**
+   * An owner that has stalled refuses a forwarded write, because its caller may have given up. If the
+   * caller's connection is still open, this node repeats the write, as a client would.
+   */
+  async #executeWrite(
+    { hasCallerClosed }: Write | Increment,
+    first: WriteCommand,
     context?: Uint8Array,
-  ): Promise<SignedResult<SuccessKinds[C["kind"]]>> {
+  ): Promise<SignedResult<"stored">> {
+    const deadlineAt = performance.now() + first.deadlineMs;
+    for (let command = first; ; ) {
+      const [result, signed] = await new Promise<Parameters<ClientRequest["answer"]>>((resolve) =>
+        this.#run(command, context, (...answer) => resolve(answer)),
+      );
+      if (result.kind !== "failed") return { result, context: signed } as SignedResult<"stored">;
+      const isRepeatable = isLateWriteRefusal(result) && result.applied === "no";
+      if (!isRepeatable || command.sent?.caller !== "waiting") throw toError(result);
+      // The delay also lets this node read a close that arrived with the refusal.
+      await new Promise((resolve) => setTimeout(resolve, result.retryAfterMs));
+      const deadlineMs = Math.floor(deadlineAt - performance.now());
+      if (deadlineMs < deadlineMsMin || hasCallerClosed?.() !== false) throw toError(result);
+      const sent = this.#requests.sendTimeOf(deadlineMs, false);
+      command = { ...first, operation: newOperation(), sent, deadlineMs };
+    }
+  }
+
+  #execute<C extends Command>(command: C): Promise<SignedResult<SuccessKinds[C["kind"]]>> {
     return new Promise((resolve, reject) =>
-      this.#run(command, context, (result, context) => {
+      this.#run(command, undefined, (result, context) => {
         if (result.kind === "failed") reject(toError(result));
         else resolve({ result, context } as SignedResult<SuccessKinds[C["kind"]]>);
       }),

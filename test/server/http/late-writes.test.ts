@@ -1,7 +1,9 @@
 /** Writes that wait in the socket of a paused node, on an open or a closed connection. */
 import { once } from "node:events";
 import { afterAll, afterEach, expect, test, vi } from "vitest";
+import { failed } from "../../../src/core/base/failure.ts";
 import { PauseDetector } from "../../../src/server/requests/request-age.ts";
+import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { requestHead, send, sendRaw } from "./http-client.ts";
 
@@ -60,6 +62,29 @@ test("a write that waited past its timeout undoes neither a later PUT nor a late
   expect((await send(node, "GET /v1/kv/written")).text).toBe("later");
   expect((await send(node, "GET /v1/kv/deleted")).status).toBe(404);
   expect((await send(node, "PUT /v1/kv/unwritten?timeoutMs=20000")).status).toBe(204);
+});
+
+/** Answers the next request as an owner does that has stalled since it was forwarded. */
+function refuseNextAsLate(): void {
+  const refusal = failed("NOT_READY", "the write was delayed", { retryAfterMs: 1 });
+  vi.spyOn(RequestService.prototype, "run").mockImplementationOnce((request) =>
+    request.answer(refusal, undefined),
+  );
+}
+
+test("a write that its owner refuses as late is repeated only on an open connection", async () => {
+  const node = await fixture.start("repeated", { n: 1 });
+  for (const line of ["PUT /v1/kv/a", "DELETE /v1/kv/a", "PUT /v1/kv/a?blind=true"]) {
+    refuseNextAsLate();
+    const options = line.startsWith("PUT") ? { body: "1" } : {};
+    expect((await send(node, line, options)).status, line).toBe(204);
+  }
+  refuseNextAsLate();
+  const increment = { headers: { "Content-Type": "application/json" }, body: '{"increment":2}' };
+  expect(JSON.parse((await send(node, "POST /v1/kv/a", increment)).text)).toEqual({ value: 3 });
+  refuseNextAsLate();
+  expect(await sendAndClose(node, "PUT /v1/kv/b")).toMatch(/NOT_READY/);
+  expect((await send(node, "GET /v1/kv/b")).status).toBe(404);
 });
 
 test("an HTTP write may have been queued until the node has run for 2 s after a pause", () => {
