@@ -59,7 +59,9 @@ export class PeerClocks {
   /** Undefined if the message is from an earlier process, or uses another clock than the pongs. */
   #offsetOf(node: NodeId, started: Millis, isMonotonic: boolean): ClockOffset | undefined {
     let peer = this.#peers.get(node);
-    if (peer === undefined || started > peer.started) {
+    // A peer forwards on its wall clock until it learns that this node was upgraded.
+    const isBetterClock = started === peer?.started && isMonotonic && !peer.isMonotonic;
+    if (peer === undefined || started > peer.started || isBetterClock) {
       peer = { started, isMonotonic, offset: new ClockOffset() };
       this.#peers.set(node, peer);
     }

@@ -56,3 +56,12 @@ test("a pong corrects for an older peer's clock that stepped back", () => {
   const command = clocks.fromForward(11_000, 2, forward(sentAt(3_000)));
   expect(command).toMatchObject({ sent: { at: 10_998 } });
 });
+
+test("a forward on the wall clock does not make an upgraded peer count as an older one", () => {
+  const clocks = new PeerClocks({ startedOf: () => 1, wallTime: (now) => now });
+  clocks.fromForward(9_000, 2, forward(sentAt(9_000)));
+  clocks.onPong(10_000, 2, { kind: "pong", sequence: 1, wallTime: 2_000, clock: 500 }, 9_998);
+  expect(clocks.toForward(10_500, 2, sentAt(10_500)).clock).toBe(10_500);
+  const { sent } = clocks.fromForward(13_000, 2, forward(sentAt(500), 500)) as UpdateCommand;
+  expect(sent?.at).toBeCloseTo(10_000, -2);
+});
