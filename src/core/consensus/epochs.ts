@@ -193,12 +193,12 @@ export class Epochs {
     return checkRing(state)[0];
   }
 
-  /** Saves the ring before installing it, so that a crash cannot revert to an older epoch. */
   /** True if the node knows a newer ring, but could not save and install it. */
   get isRingOutdated(): boolean {
     return this.#hasSaveFailed;
   }
 
+  /** Saves the ring before installing it, so that a crash cannot revert to an older epoch. */
   #saveAndInstallRing(
     state: RingState,
     origin: "decided" | "learnt",
