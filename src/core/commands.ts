@@ -139,7 +139,7 @@ export interface SendTime {
  *
  * - `first`: a client that repeats the write if it is refused as late.
  * - `repeat`: such a client, after a refusal.
- * - `waiting`: any other caller, which was still waiting.
+ * - `waiting`: any other caller that was still waiting, or a client with a backlog of writes.
  * - `unknown`: any other caller, which may have given up.
  */
 export type WriteCaller = (typeof writeCallers)[number];

@@ -16,6 +16,7 @@ import { setBounded } from "../../core/base/bounded-map.ts";
 import { ClockOffset } from "../../core/base/clock-offset.ts";
 import type { Millis } from "../../core/base/ids.ts";
 import type { SendTime, WriteCaller, WriteCommand } from "../../core/commands.ts";
+import { silentOwnerMs } from "../../core/requests/late-writes.ts";
 import type { Operation } from "../../core/versions/operations.ts";
 
 const pauseCheckIntervalMs = 250;
@@ -69,6 +70,8 @@ export class PauseDetector {
 /** An offset that lasts this long is a difference between the clocks, not a delay. */
 const offsetWindowMs = 2_000;
 const refusalsMax = 1_024;
+/** The slowest link that delivers the largest value within about the default timeout. */
+const bytesPerMsMin = 200;
 
 /**
  * Estimates the age of the writes on one connection, from the client's monotonic clock.
@@ -80,6 +83,9 @@ export class WriteAgeEstimator {
   readonly #pauses: PauseDetector;
   readonly #connectedAt: Millis;
   readonly #clientClock = new ClockOffset();
+  #lastWriteAt = Number.NEGATIVE_INFINITY;
+  /** Since this time, writes have arrived at intervals of at most `silentOwnerMs`. */
+  #busySince = Number.NEGATIVE_INFINITY;
   #baseOffsetMs: Millis;
   #windowOffsetMs = Number.POSITIVE_INFINITY;
   #windowEndsAt = Number.POSITIVE_INFINITY;
@@ -94,13 +100,21 @@ export class WriteAgeEstimator {
   }
 
   /** The result's times are relative to `now`. */
-  sendTimeOf({ operation, deadlineMs, clientClock }: WriteCommand, now: Millis): SendTime {
+  sendTimeOf(write: WriteCommand, now: Millis): SendTime {
+    const { operation, deadlineMs, clientClock } = write;
     const refusedAt = this.#refusedAt.size === 0 ? undefined : this.#refusedAt.get(idOf(operation));
     // A client repeats an operation on a connection only after the reply.
     if (clientClock !== undefined) {
       if (refusedAt === undefined) this.#clientClock.recordMessage(clientClock, now);
       else this.#clientClock.recordReply(clientClock, refusedAt, now);
       const ageMs = now - clientClock - this.#clientClock.offsetMs;
+      const firstByteAt = now - valueBytesOf(write) / bytesPerMsMin;
+      if (firstByteAt - this.#lastWriteAt > silentOwnerMs) this.#busySince = firstByteAt;
+      this.#lastWriteAt = now;
+      // The write was large or queued behind others, so a slow link explains the delay, not a silence.
+      // Refusing all such writes would only lengthen the queue.
+      if (ageMs > silentOwnerMs && this.#busySince - (now - ageMs) <= silentOwnerMs)
+        return sendTime(ageMs, deadlineMs, "waiting");
       return sendTime(ageMs, deadlineMs, refusedAt === undefined ? "first" : "repeat");
     }
     const offsetMs = now - operation.at;
@@ -148,6 +162,11 @@ export class WriteAgeEstimator {
 export function sendTime(ageMs: Millis, timeoutMs: Millis, caller: WriteCaller): SendTime {
   const isAwaited = caller === "repeat";
   return { at: -ageMs, deadlineAt: timeoutMs - ageMs, arrivedAt: 0, caller, isAwaited };
+}
+
+function valueBytesOf(write: WriteCommand): number {
+  if (write.kind === "put") return write.value?.length ?? 0;
+  return write.update.kind === "set" ? write.update.value.length : 0;
 }
 
 function idOf({ at, nonce }: Operation): string {
