@@ -6,9 +6,10 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { ResultCallback } from "../commands.ts";
+import { votersOf } from "../consensus/proposer.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
-import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
+import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
 import { BucketCreations } from "./bucket-creation.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import { adminCommandEntry } from "./command-table.ts";
@@ -17,12 +18,14 @@ import { type AdminCommand, isObject, toResult, tryParseJson } from "./handler.t
 import type { MembershipDeps } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { EpochWaiters, Surveys } from "./survey.ts";
-import type { AnswerDeps } from "./survey-schema.ts";
+import type { AnswerDeps, PassedCommand, SurveyAnswers } from "./survey-schema.ts";
 
 const auditCharactersMax = 500;
 const broadcastTimeoutMs = 1_000;
 /** Fraction of a ring change's timeout that is reserved for finding out why a quorum failed. */
 const diagnosisTimeFraction = 0.2;
+/** Fraction of a command's timeout that a voter gets, so that it answers within the survey. */
+const passedTimeFraction = 0.75;
 
 /** The dependencies of handlers and survey answers, without those that `Admin` provides. */
 export type AdminDeps = Omit<
@@ -32,6 +35,7 @@ export type AdminDeps = Omit<
   | "announceGeneration"
   | "waitForEpoch"
   | "replyAtEpoch"
+  | "runForPeer"
   | "now"
   | "createConsistentBucket"
 >;
@@ -61,6 +65,10 @@ export class Admin {
       },
       createConsistentBucket: (...args) => this.#bucketCreations.create(...args),
       replyAtEpoch: (epoch, reply) => this.#epochWaiters.waitFor(epoch, reply),
+      runForPeer: (command, reply) => {
+        if (adminCommandEntry(command.name).needsVoter) this.#run(command, reply);
+        else reply(failed("INVALID_ARGUMENT", "only a ring change may be passed to a voter"));
+      },
     };
     this.#surveys = new Surveys(this.#handlerDeps);
     this.#bucketCreations = new BucketCreations({ surveys: this.#surveys, ...this.#handlerDeps });
@@ -69,9 +77,41 @@ export class Admin {
 
   request(now: Millis, command: AdminCommand, principal: string, reply: ResultCallback): void {
     this.#now = now;
-    const { name, deadlineMs } = command;
-    const { audit, protocol = 1, protocolRefusal, run } = adminCommandEntry(name);
+    const { audit, needsVoter } = adminCommandEntry(command.name);
     const send = audit ? this.#withAuditLog(command, principal, reply) : reply;
+    const voter = needsVoter && this.#findOtherVoter();
+    if (voter) this.#passTo(voter, command, send);
+    else this.#run(command, send);
+  }
+
+  /** Returns a live voter if this node is not one, as while it joins. Protocol 4 added passing. */
+  #findOtherVoter(): NodeId | undefined {
+    const { self, liveness, ring } = this.#deps;
+    const voters = votersOf(ring().state);
+    if (voters.includes(self) || clusterProtocolOf(ring().state) < 4) return undefined;
+    // A leaving voter may lose its vote first. The voter's data centre is a new bucket's default home.
+    const rank = ({ state, dc }: Member): number =>
+      2 * Number(state === "leaving") + Number(dc !== ring().dcOf(self));
+    const live = ring().state.members.filter(
+      ({ id }) => voters.includes(id) && liveness.isLive(id),
+    );
+    return live.sort((a, b) => rank(a) - rank(b))[0]?.id;
+  }
+
+  #passTo(voter: NodeId, command: AdminCommand, send: ResultCallback): void {
+    const { name, arguments: text } = command;
+    const deadlineMs = passedTimeFraction * command.deadlineMs;
+    const question = { ask: "command", name, arguments: text, deadlineMs } as const;
+    const problem = `node ${voter} did not answer the ${name} command; check its effect, and repeat it`;
+    const noAnswer = failed("QUORUM_UNAVAILABLE", problem, { applied: "maybe" });
+    const done = (answers: SurveyAnswers<typeof question>) => send(answers.get(voter) ?? noAnswer);
+    this.#runSurvey(question, command.deadlineMs, send, done, [voter]);
+  }
+
+  #run(command: PassedCommand, send: ResultCallback): void {
+    const { name, deadlineMs } = command;
+    const { protocol = 1, protocolRefusal, run } = adminCommandEntry(name);
+    const now = this.#now;
     const args = tryParseJson(command.arguments || "{}");
     if (!isObject(args)) {
       send(failed("INVALID_ARGUMENT", `the arguments of ${name} must be a JSON object`));

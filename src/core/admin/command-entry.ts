@@ -23,6 +23,8 @@ export interface AdminCommandEntry<Reply = object> {
   readonly unscopedAction?: string;
   /** Set for commands that change state or start cluster-wide work. */
   readonly audit?: true;
+  /** The command proposes a ring, so a node that is not a voter passes it to one. */
+  readonly needsVoter?: true;
   /** The lowest cluster protocol in which the command runs. Default: 1. */
   readonly protocol?: number;
   /** Replaces the PROTOCOL_UNSUPPORTED failure, for a command released with another code. */

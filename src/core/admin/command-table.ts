@@ -170,11 +170,11 @@ const adminCommands = {
     joiningNode: "even-if-revoked",
   }),
   plan: { role: "admin", run: handlePlan },
-  leave: { role: "admin", audit: true, run: changeMember("leave") },
-  remove: { role: "admin", audit: true, run: changeMember("remove") },
-  weight: { role: "admin", audit: true, run: changeMember("weight") },
-  commit: { role: "admin", audit: true, run: handleCommit },
-  abort: { role: "admin", audit: true, run: handleAbort },
+  leave: { role: "admin", audit: true, needsVoter: true, run: changeMember("leave") },
+  remove: { role: "admin", audit: true, needsVoter: true, run: changeMember("remove") },
+  weight: { role: "admin", audit: true, needsVoter: true, run: changeMember("weight") },
+  commit: { role: "admin", audit: true, needsVoter: true, run: handleCommit },
+  abort: { role: "admin", audit: true, needsVoter: true, run: handleAbort },
   "ring-force": { role: "admin", audit: true, run: handleRingForce },
 
   // Credentials.
@@ -189,12 +189,13 @@ const adminCommands = {
       else request.answer(bucketSettingsOf(deps.ring().state));
     },
   },
-  "bucket-create": { role: "admin", audit: true, run: handleCreateBucket },
-  "bucket-set": { role: "admin", audit: true, run: changeBucket(setBucket) },
+  "bucket-create": { role: "admin", audit: true, needsVoter: true, run: handleCreateBucket },
+  "bucket-set": { role: "admin", audit: true, needsVoter: true, run: changeBucket(setBucket) },
   "bucket-drop": {
     role: "admin",
     unscopedAction: "drop buckets",
     audit: true,
+    needsVoter: true,
     protocol: 2,
     run: dropBucket,
   },

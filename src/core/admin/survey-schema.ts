@@ -6,8 +6,10 @@
 
 import type { RepairTotals } from "../anti-entropy/exchange.ts";
 import { isScrubAction, type ScrubAction, type ScrubReport } from "../base/damage.ts";
+import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { expiresAtMax, keyBytesMax } from "../base/limits.ts";
+import type { ResultCallback, ResultOf } from "../commands.ts";
 import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
 import { findBucket, validateBucketName } from "../ring/buckets.ts";
@@ -21,7 +23,7 @@ import {
   type CheckpointReport,
   validateCheckpointName,
 } from "./checkpoint.ts";
-import { isObject } from "./handler.ts";
+import { type AdminCommand, isObject } from "./handler.ts";
 import {
   type BucketSizesQuestion,
   type BucketSizesReport,
@@ -53,8 +55,12 @@ export interface AnswerDeps extends ReportDeps {
   repair(done: (outcome: RepairTotals) => void, partitions: readonly Partition[]): void;
   /** Replies once this node has the epoch. */
   replyAtEpoch(epoch: number, reply: (answer: { readonly epoch: number }) => void): void;
+  /** Runs a command that a node without a vote has passed on. */
+  runForPeer(command: PassedCommand, reply: ResultCallback): void;
   now(): Millis;
 }
+
+export type PassedCommand = Omit<AdminCommand, "kind">;
 
 /** The fields of each question, and its answer. */
 interface QuestionTypes {
@@ -85,6 +91,7 @@ interface QuestionTypes {
   /** `compact` starts a full compaction before the report. */
   storage: [{ readonly compact: boolean }, StorageReport];
   cleanup: [object, GcReport];
+  command: [PassedCommand, ResultOf<"answer"> | Failed];
   epoch: [{ readonly epoch: number }, { readonly epoch: number }];
   /** Announces a `ring force`. Each forced ring has a higher `generation` than the one before. */
   force: [{ readonly generation: number }, { readonly generation: number }];
@@ -221,6 +228,12 @@ export const questions: {
     answer: (deps, _, reply) => reply(deps.gcReport()),
     isAnswer: (value) =>
       hasNonNegativeFields(value, ["reapable", "tombstones", "rounds", "running"]),
+  },
+  command: {
+    isValid: ({ name, arguments: text, deadlineMs }) =>
+      typeof name === "string" && typeof text === "string" && isNonNegativeNumber(deadlineMs),
+    answer: (deps, command, reply) => deps.runForPeer(command, reply),
+    isAnswer: isCommandResult,
   },
   epoch: {
     isValid: ({ epoch }) => isNonNegativeNumber(epoch),
@@ -375,6 +388,19 @@ function isVersionsReport(value: unknown): value is VersionsReport {
   if (!isObject(value)) return false;
   if (typeof value["failure"] === "string") return true;
   return typeof value["standing"] === "string" && isObject(value["versions"]);
+}
+
+function isCommandResult(value: unknown): boolean {
+  if (!isObject(value)) return false;
+  const { kind, json, code, message, applied, retryAfterMs } = value;
+  if (kind === "answer") return typeof json === "string";
+  return (
+    kind === "failed" &&
+    typeof code === "string" &&
+    typeof message === "string" &&
+    (applied === "no" || applied === "maybe" || applied === "yes") &&
+    isNonNegativeNumber(retryAfterMs)
+  );
 }
 
 function isTransfer(value: unknown): boolean {
