@@ -7,11 +7,13 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../cluster.ts";
-import { type Conditions, hasMajorities } from "../model/conditions.ts";
+import { type Conditions, hasQuorums } from "../model/conditions.ts";
 import type { Operator } from "../operator.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const membersMax = 8;
+/** `kvctl status --wait` returns once a restarted node has caught up, which takes at most this long. */
+const catchUpMs = 4_000;
 export const dataCentres = ["east", "north", "west"];
 
 export class MembershipFaults {
@@ -156,13 +158,14 @@ export function rollingRestarts(
   network: ClientNetwork,
   conditions: Conditions,
 ): SimFaultKind {
+  let nextAt = 0;
   return {
     name: "rolling-restart",
     everyMs: 5_000,
     inject: async (cluster, random) => {
       const node = pickNode(cluster.serving, random);
-      if (node === undefined || !cluster.isStable) return "";
-      if (!hasMajorities(cluster.ring, new Set([node]))) return "";
+      if (node === undefined || !cluster.isStable || cluster.timeline.now < nextAt) return "";
+      if (!hasQuorums(cluster.ring, new Set([node]))) return "";
       conditions.restarting.add(node);
       conditions.sample();
       await network.drain(node);
@@ -173,6 +176,7 @@ export function rollingRestarts(
       const isConnecting = () => cluster.live.includes(node) && cluster.coreOf(node).isConnecting;
       await cluster.pollUntil(() => !isConnecting(), 2_000);
       conditions.restarting.delete(node);
+      nextAt = cluster.timeline.now + catchUpMs;
       return `node ${node} drains and stops; ${started}`;
     },
   };

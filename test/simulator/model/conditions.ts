@@ -145,16 +145,19 @@ export class Conditions {
     if (this.isDisturbed) report("disturbed");
     if (dcs.size > 1) report("several-dcs");
     if (ring.moves.length > 0 || !cluster.haveNewestRing) report("moving");
-    if (failed.size > 0 && !hasMajorities(ring, failed)) report("no-majority");
+    if (failed.size > 0 && !hasQuorums(ring, failed)) report("no-majority");
   }
 }
 
-/** Whether the owners and the pending owners of every partition have a majority in each data centre. */
-export function hasMajorities(ring: RingState, failed: ReadonlySet<NodeId>): boolean {
+/**
+ * Whether the owners and the pending owners of every partition can meet the default quorum in each
+ * data centre. That is a majority of n, or all of them if they are fewer.
+ */
+export function hasQuorums(ring: RingState, failed: ReadonlySet<NodeId>): boolean {
   const dcOf = new Map(ring.members.map(({ id, dc }) => [id, dc]));
-  const hasMajority = (owners: readonly NodeId[]): boolean =>
-    2 * owners.filter((id) => failed.has(id)).length < owners.length;
+  const hasQuorum = (owners: readonly NodeId[]): boolean =>
+    owners.filter((id) => !failed.has(id)).length >= Math.min(owners.length, (ring.n >> 1) + 1);
   return [...ring.owners, ...ring.moves.map(({ to }) => to)].every((row) =>
-    row.every((one) => hasMajority(row.filter((id) => dcOf.get(id) === dcOf.get(one)))),
+    row.every((one) => hasQuorum(row.filter((id) => dcOf.get(id) === dcOf.get(one)))),
   );
 }

@@ -58,6 +58,7 @@ class KeyRules {
   }
 
   check(): string[] {
+    if (this.#mayCountTwice()) return [];
     return this.#key.calls.flatMap((call) => {
       const problem = call.values ? this.#checkValues(call, call.values) : this.#checkListed(call);
       return problem === undefined ? [] : [`${problem}: ${describeCall(call)}`];
@@ -212,6 +213,18 @@ class KeyRules {
     // A repeated attempt starts the TTL again.
     const isWrittenOnce = this.#bucket.isConsistent || this.#conditions.isHealthy(start, end);
     return isWrittenOnce && read.start > end + replicationMs + ttlMs + this.#expiryErrorMs;
+  }
+
+  /** A counter that two owners change at once adds its earlier counts to the result of a `modify`. */
+  #mayCountTwice(): boolean {
+    const conditions = this.#conditions;
+    const hadTwoOwners = ({ start, end }: KeyCall): boolean =>
+      !conditions.isHealthy(start, end + replicationMs) ||
+      conditions.during(["moving", "several-dcs"], start - settleMs, end + settleMs).length > 0;
+    const isUpdate = ({ kind }: KeyCall): boolean => kind === "modify" || kind === "increment";
+    const updates = this.#writes.filter(isUpdate);
+    const hasModify = updates.some(({ kind }) => kind === "modify");
+    return this.#isCounter && hasModify && updates.some(hadTwoOwners);
   }
 
   get #isCounter(): boolean {

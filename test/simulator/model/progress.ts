@@ -31,6 +31,11 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   const from = start - settleMs;
   const unavailable = conditions.during(["unavailable"], from, end);
   if (via?.every((id) => unavailable.some(({ node }) => node === id))) return true;
+  // A backup reads every owner, so it waits for a rolling restart and for rebuilds.
+  const isBusy =
+    unavailable.some(({ to }) => to !== Number.POSITIVE_INFINITY) ||
+    conditions.held("rebuilding", from, end);
+  if (failure.operation === "backup" && isBusy) return true;
   // A node that has restarted does not vouch for a key's absence until it has caught up.
   if (isDegradation(failure) && conditions.during(faultConditions, 0, end).length > 0) return true;
   const faults = conditions.during(faultConditions, from, end);
