@@ -245,6 +245,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
       this.#mayBeStoredLocally ||
       replicas.mayHaveStoredHint ||
       this.#remoteReplicas !== undefined ||
+      // A pending owner may get the write again after it has refused the first copy.
+      replicas.isMoving ||
       // A node that stores several records for the write reports only the first failure.
       writes.some((write) => targetsOf(write).length > 1);
     const nodes = writes.map(({ node }) => `node ${node}`).join(", ");
