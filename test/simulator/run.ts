@@ -186,6 +186,9 @@ class Run {
   async #heal(): Promise<void> {
     const [cluster, operator] = [this.#cluster, this.#operator];
     cluster.network.ignoresCuts = true;
+    // A failed sync may stop its node only at the next flush, so the operator restarts the nodes.
+    if (this.#injections.some(({ name }) => name === "disk-error"))
+      for (const id of cluster.live) cluster.crash(id, 1);
     await healAndSettle(cluster, 0, (id) => operator.start(cluster, id));
     await this.#clients.finish();
     // A disk error may have stopped a node since.

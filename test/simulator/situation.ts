@@ -68,6 +68,11 @@ export const gcTunings = {
 
 /** Under these faults the model still requires progress. */
 const mildFaults = ["outage", "pause", "request-delay", "disk-reserve", "clock-skew", "dc-outage"];
+/**
+ * These deliver a frame twice, which TCP does not. A replica with a full disk could then store the
+ * second copy of a write that it had refused, so no run has both.
+ */
+const repeatingFaults = ["repeat", "echo", "replay", "storm"];
 /** These operations use an ordinary bucket of their own. */
 const ordinaryOnly = ["contexts", "equal-results", "call-order", "session", "last-write"];
 const hourMs = 3_600_000;
@@ -97,10 +102,12 @@ export function chooseSituation(options: RunOptions): Situation {
   const changes = override(changeNames, subset(changeNames, pick("changes", [0, 15, 30, 30, 60])));
   const mild = [pick("mild fault", mildFaults), ...subset(mildFaults, 15)];
   const some = [...mild, ...subset(faultNames, 12)];
-  const faults = override(
+  const chosen = override(
     faultNames,
     pick("faults", [[], mild, mild, mild, some, some, subset(faultNames, 50)]),
   );
+  const mayFill = chosen.includes("disk-full") || chosen.includes("disk-reserve");
+  const faults = chosen.filter((name) => !mayFill || !repeatingFaults.includes(name));
 
   const nodes = options.nodes ?? pick("nodes", [1, 1, 2, 2, 3, 3, 3, 3, 4, 4, 5, 6, 7, 8]);
   const n = pick("n", [1, 2, 3, 3, 3, 3, 4, 5]);
