@@ -159,7 +159,8 @@ test("frames of boundary lengths arrive intact and in order between probes", asy
     await until(() => received.length >= sent.length);
     expect(received.map(toBase64)).toEqual(sent.map(toBase64));
   }
-  expect(directions.map(([socket]) => socket?.probe())).toEqual([true, true]);
+  // The last pong may still be on its way.
+  for (const [socket] of directions) await until(() => socket?.probe() === true);
   expect(node.closeReasons).toEqual([]);
 });
 
