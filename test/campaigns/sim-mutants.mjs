@@ -1,7 +1,7 @@
 /**
  * `npm run campaign -- sim-mutants [MUTANT…] [SIM-FLAG…]` checks that random runs find faults
  * between features without a scripted scenario. It applies each mutant to a copy of the sources, and
- * runs seeds until one fails. Flags go to the simulator.
+ * runs seeds until one fails. That seed must pass without the mutant. Flags go to the simulator.
  */
 import { spawnSync } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from "node:fs";
@@ -39,12 +39,22 @@ for (const name of names.length > 0 ? names : defaultMutants) {
   const patch = readPatches().find((one) => one.name === name);
   if (patch === undefined || !applyPatch(patch, directory, { check: false }).applies)
     throw new Error(`mutant ${name} does not exist or does not apply`);
-  const sim = ["test/campaigns/sim.mjs", "--seeds", "2000", "--until-failure", ...args];
-  const options = { cwd: directory, encoding: "utf8", maxBuffer: 256 << 20, timeout: 7_200_000 };
-  const { stdout } = spawnSync(process.execPath, sim, options);
+  const stdout = simulate("--seeds", "2000", "--until-failure", ...args);
   const [, violation, seed] = /^VIOLATION (.*)[\s\S]*?^seed (\d+): FAILED/m.exec(stdout) ?? [];
-  console.log(seed ? `${name}: found by seed ${seed}: ${violation}` : `${name}: NOT FOUND`);
-  if (seed === undefined) process.exitCode = 1;
   for (const path of patch.touches) copy(path);
+  if (seed === undefined) fail(`${name}: NOT FOUND`);
+  else if (!simulate(...args, "--seed", seed, "--seeds", "1").includes(`seed ${seed}: ok`))
+    fail(`${name}: seed ${seed} ALSO FAILS without the mutant: ${violation}`);
+  else console.log(`${name}: found by seed ${seed}: ${violation}`);
 }
 rmSync(directory, { recursive: true, force: true });
+
+function simulate(...flags) {
+  const options = { cwd: directory, encoding: "utf8", maxBuffer: 256 << 20, timeout: 7_200_000 };
+  return spawnSync(process.execPath, ["test/campaigns/sim.mjs", ...flags], options).stdout;
+}
+
+function fail(message) {
+  console.log(message);
+  process.exitCode = 1;
+}

@@ -74,11 +74,13 @@ export class InvariantMonitor {
     onReply: (result: Result) => void,
   ): (result: Result) => void {
     // A put in a consistent bucket has no causal history. consistent/recorder.ts checks it.
-    const ring = this.#rings.get(node);
-    if (command.kind === "put" && ring && consistentBucketsOf(ring).has(command.key.bucket))
-      return onReply;
+    const isOrdinary = (): boolean => {
+      const ring = this.#rings.get(node);
+      return command.kind !== "put" || !ring || !consistentBucketsOf(ring).has(command.key.bucket);
+    };
+    if (!isOrdinary()) return onReply;
     if (command.kind === "put") this.sets.onRequest(command);
-    const checkReply = this.replies.onRequest(node, command);
+    const checkReply = this.replies.onRequest(node, command, isOrdinary);
     return (result) => {
       checkReply(result);
       onReply(result);

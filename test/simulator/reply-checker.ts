@@ -58,12 +58,17 @@ export class ReplyChecker {
       attempts.appliedBy = node;
       attempts.applied += 1;
       this.#written.add(work);
+      // An owner stores several updates as one write, with their IDs in its context.
+      for (const id of work.context.operations) this.#attemptsOf(id).appliedBy ??= node;
     } else if (outcome.kind === "failed" && outcome.applied === "no" && this.#written.has(work))
       attempts.rolledBack += 1;
   }
 
-  /** Records a client request. Returns a callback that checks the reply. */
-  onRequest(node: NodeId, command: Command): (result: Result) => void {
+  /**
+   * Records a client request. Returns a callback that checks the reply, unless `isOrdinary` is false
+   * by then.
+   */
+  onRequest(node: NodeId, command: Command, isOrdinary = () => true): (result: Result) => void {
     const open = (this.#pendingRequests.get(node) ?? 0) + 1;
     this.#pendingRequests.set(node, open);
     if (open > 2 * requestsMax)
@@ -73,7 +78,7 @@ export class ReplyChecker {
     return (result) => {
       this.#pendingRequests.set(node, (this.#pendingRequests.get(node) ?? 1) - 1);
       if (command.kind === "get") this.#checkRead(command.key, result, before);
-      if (command.kind === "put") this.#checkWrite(node, command, result);
+      if (command.kind === "put" && isOrdinary()) this.#checkWrite(node, command, result);
     };
   }
 

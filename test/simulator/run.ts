@@ -138,14 +138,18 @@ class Run {
 
   async #start(): Promise<void> {
     const { network } = this.#cluster;
-    const { seconds, faults, clientClockMs, operations } = this.#situation;
+    const { seconds, faults, clientClockMs, operations, crossDcMsMax } = this.#situation;
     this.#network.globals.clock.setOffset(clientClockMs);
     await this.#cluster.start();
     this.#conditions.start();
     await this.#clients.prepare();
     network.recordsFrames = faults.includes("replay");
     network.conditions = networkConditionsWith(faults);
-    network.crossDcConditions = { ...network.conditions, delayMsMin: 10, delayMsMax: 40 };
+    network.crossDcConditions = {
+      ...network.conditions,
+      delayMsMin: crossDcMsMax / 4,
+      delayMsMax: crossDcMsMax,
+    };
     const { now } = this.#cluster.timeline;
     for (const name of faults.filter((one) => frameFaultNames.includes(one))) {
       this.#conditions.isDisturbed = true;
@@ -157,7 +161,7 @@ class Run {
 
   async #injectEvents(): Promise<void> {
     const [cluster, conditions, operator] = [this.#cluster, this.#conditions, this.#operator];
-    const { seconds, changes, faults, pace } = this.#situation;
+    const { seconds, changes, faults, pace, changesFollowFaults } = this.#situation;
     const catalog = createCatalog({ operator, network: this.#network, conditions });
     const isIn = (group: keyof typeof catalog, name: string): boolean =>
       catalog[group].some((kind) => kind.name === name);
@@ -170,6 +174,7 @@ class Run {
       script: this.#options.script,
       ms: seconds * 1_000,
       kinds,
+      followers: changesFollowFaults ? changes : [],
       faultLog: this.#faultLog,
       injected: this.#injected,
       chore: () => this.#retireLeftNodes(),

@@ -46,6 +46,12 @@ export interface Situation extends CallMix {
   readonly changes: readonly string[];
   /** Divides the interval between two events of a kind. */
   readonly pace: number;
+  /** Whether each change begins just after a fault begins or ends, before any repair. */
+  readonly changesFollowFaults: boolean;
+  /** Whether the callers start their calls at the same instants, so that the calls overlap. */
+  readonly isLockstep: boolean;
+  /** The one-way delay between data centres is up to this long. */
+  readonly crossDcMsMax: number;
   /** Whether faults may destroy every acknowledged copy of a write. */
   readonly allowsDataLoss: boolean;
 }
@@ -100,7 +106,7 @@ export function chooseSituation(options: RunOptions): Situation {
     ...subset(operationNames, pick("operations", [10, 25, 50])),
   ]).filter((name) => !isConsistent || !ordinaryOnly.includes(name));
   const changes = override(changeNames, subset(changeNames, pick("changes", [0, 15, 30, 30, 60])));
-  const mild = [pick("mild fault", mildFaults), ...subset(mildFaults, 15)];
+  const mild = [pick("mild fault", ["outage", "outage", ...mildFaults]), ...subset(mildFaults, 15)];
   const some = [...mild, ...subset(faultNames, 12)];
   const chosen = override(
     faultNames,
@@ -145,6 +151,9 @@ export function chooseSituation(options: RunOptions): Situation {
     changes,
     faults,
     pace: pick("pace", [1, 2, 3]),
+    changesFollowFaults: pick("order", [true, true, false]),
+    isLockstep: pick("lockstep", [true, false]),
+    crossDcMsMax: pick("distance", [40, 40, 120]),
     allowsDataLoss: stream("data loss").below(20) === 0,
   };
 }

@@ -65,8 +65,10 @@ export const adminOperations: Record<string, Operation> = {
     if (drop.outcome !== "ok") return createBucket(caller, name, kind);
     const keys = model.keysDeletedBy(drop, bucket).map((key) => key.afterDrop());
     const usable = keys.filter(({ encoding }) => kind !== "union" || encoding === "array");
-    // Some buckets stay unused for a while, so that a node that missed the drop can return.
-    await network.cluster.pause(caller.pick([0, 0, 1_500])!);
+    // Some buckets stay unused until a node that missed the drop has returned.
+    const { cluster } = network;
+    const until = cluster.timeline.now + caller.pick([0, 5_000, 5_000])!;
+    while (cluster.stopped.length > 0 && cluster.timeline.now < until) await cluster.pause(50);
     return createBucket(caller, name, kind, bucket.name, usable);
   },
 

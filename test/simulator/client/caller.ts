@@ -6,6 +6,7 @@ import type { Random } from "../../../src/core/base/random.ts";
 import {
   type BucketKind,
   type Encoding,
+  isWrite,
   type KeyRequest,
   type ModelBucket,
   ModelKey,
@@ -78,7 +79,12 @@ export class Caller {
     const key = this.pick(this.chance(70) ? usable.slice(0, hotKeys) : usable);
     // The keys of a dropped bucket are used again at once, while a node may still have their values.
     const inherited = usable.find(({ firstAmount, calls }) => firstAmount > 1 && !calls.length);
-    const chosen = inherited ?? (this.chance(this.situation.newKeyPercent) ? undefined : key);
+    // So is a key whose last write has an unknown outcome, which may still arrive.
+    const uncertain = usable.find(({ calls }) => calls.findLast(isWrite)?.outcome === "unknown");
+    const chosen =
+      inherited ??
+      (this.chance(50) ? uncertain : undefined) ??
+      (this.chance(this.situation.newKeyPercent) ? undefined : key);
     if (chosen !== undefined && !this.#busyKeys.has(chosen)) return chosen;
     const encodings: Encoding[] =
       bucket.kind === "union" ? ["array"] : ["decimal", "decimal", "decimal", "padded"];

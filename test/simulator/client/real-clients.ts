@@ -14,6 +14,11 @@ import { timeoutMs, type Workload, workloads } from "./workloads.ts";
 const pauseMsMax = 200;
 /** A caller that waited for a stuck call would leave the other nodes idle. */
 const patienceMs = 250;
+const lockstepJitterMs = 4;
+/** Limits the CPU time of a run whose moves wait for a stopped node. */
+const busyCallsMax = 400;
+/** How long a move may outlast the faults and still be followed by reads. */
+const movesMsMax = 5_000;
 /** The shortest interval between an operator's calls. */
 const adminIntervalMs = 1_500;
 
@@ -26,7 +31,9 @@ export class RealClients {
   readonly #callers: Caller[] = [];
   readonly #workloads = new Map<string, Workload>();
   readonly #pending: Promise<unknown>[] = [];
+  #moveReader: Caller | undefined;
   #nextAdminAt = 0;
+  #busyCalls = busyCallsMax;
 
   constructor(network: ClientNetwork, model: Model, situation: Situation) {
     this.#network = network;
@@ -40,6 +47,8 @@ export class RealClients {
     const { clients, buckets, operations: enabled, cluster } = this.#situation;
     for (let i = 0; i < clients; i++)
       this.#callers.push(await network.settle(this.#connect(this.#depsOf(`caller ${i}`))));
+    const reader = await network.settle(network.open({}, network.cluster.serving));
+    this.#moveReader = new Caller(this.#depsOf("reads after moves"), reader);
     for (const kind of buckets)
       await network.settle(createBucket(this.#callers[0]!, "create-bucket", kind));
     for (const [name, create] of Object.entries(workloads)) {
@@ -66,7 +75,7 @@ export class RealClients {
         caller = await this.#reconnectIfStranded(caller);
         const call = this.#track(this.#startOperation(caller, caller.pick(names)));
         await Promise.race([call, cluster.pause(patienceMs)]);
-        await cluster.pause(1 + caller.random.below(pauseMsMax));
+        await cluster.pause(this.#pauseMsOf(caller));
       }
     };
     const workloadLoop = async (operation: string, workload: Workload): Promise<void> => {
@@ -78,6 +87,7 @@ export class RealClients {
       }
     };
     for (const caller of this.#callers) void this.#track(callerLoop(caller));
+    void this.#track(this.#readAfterMoves(until));
     for (const [name, workload] of this.#workloads) void this.#track(workloadLoop(name, workload));
   }
 
@@ -119,6 +129,32 @@ export class RealClients {
     const client = await this.#network.connect({}, this.#network.cluster.serving);
     for (const workload of this.#workloads.values())
       await this.#network.settle(workload.verify(client));
+  }
+
+  /** Calls are more frequent during a move, so that some are in flight when the owners change. */
+  #pauseMsOf({ random }: Caller): number {
+    const { timeline, ring } = this.#network.cluster;
+    const msMax = ring.moves.length > 0 && this.#busyCalls-- > 0 ? pauseMsMax / 10 : pauseMsMax;
+    if (!this.#situation.isLockstep) return 1 + random.below(msMax);
+    return msMax / 2 - (timeline.now % (msMax / 2)) + random.below(lockstepJitterMs);
+  }
+
+  /** Reads half of the keys whenever the moves have ended, before former owners hand them over. */
+  async #readAfterMoves(until: number): Promise<void> {
+    const { cluster } = this.#network;
+    const caller = this.#moveReader!;
+    const ownersOf = (): string => JSON.stringify(cluster.ring.owners);
+    for (let owners = ownersOf(); cluster.timeline.now < until + movesMsMax; ) {
+      await cluster.pause(pauseMsMax);
+      if (cluster.ring.moves.length > 0) continue;
+      if (owners === ownersOf() && cluster.timeline.now >= until) return;
+      if (owners === ownersOf()) continue;
+      owners = ownersOf();
+      for (const bucket of this.#model.openBuckets) {
+        const keys = bucket.keys.filter(() => caller.chance(50));
+        if (keys.length > 0) void this.#track(readKeys(caller, "get after move", bucket, keys));
+      }
+    }
   }
 
   #startOperation(caller: Caller, name: string | undefined): Promise<unknown> | undefined {

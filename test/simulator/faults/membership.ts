@@ -14,6 +14,9 @@ import { pickNode, type SimFaultKind } from "./schedule.ts";
 const membersMax = 8;
 /** `kvctl status --wait` returns once a restarted node has caught up, which takes at most this long. */
 const catchUpMs = 4_000;
+const leaveMsMax = 3_000;
+/** Longer than the start of a whole cluster, so that its first nodes leave in any order. */
+const startSpreadMs = 1_000;
 export const dataCentres = ["east", "north", "west"];
 
 export class MembershipFaults {
@@ -48,7 +51,7 @@ export class MembershipFaults {
     ];
   }
 
-  /** Changes that add and empty data centres, and that take two commands. */
+  /** Changes that add and empty data centres, and that take several commands. */
   get compoundKinds(): readonly SimFaultKind[] {
     return [
       {
@@ -60,6 +63,11 @@ export class MembershipFaults {
         name: "dc-leave",
         everyMs: 8_000,
         inject: (cluster, random) => this.#emptyDc(cluster, random),
+      },
+      {
+        name: "shrink",
+        everyMs: 8_000,
+        inject: (cluster, random) => this.#shrink(cluster, random),
       },
       { name: "staged", everyMs: 8_000, inject: (cluster, random) => this.#stage(cluster, random) },
     ];
@@ -75,7 +83,8 @@ export class MembershipFaults {
 
   async #emptyDc(cluster: SimCluster, random: Random): Promise<string> {
     const members = membersOf(cluster);
-    const dc = dcOf(cluster, pickNode(members, random));
+    const oldest = oldestFirst(cluster, members, random)[0];
+    const dc = dcOf(cluster, oldest);
     const leaving = members.filter((id) => dcOf(cluster, id) === dc);
     if (leaving.length === members.length || !this.#operator.lossBudget.mayLeave(cluster))
       return "";
@@ -83,6 +92,19 @@ export class MembershipFaults {
     for (const node of leaving) {
       const via = pickNode(cluster.serving, random);
       done.push(await this.#operator.command(cluster, via, "leave", { node }));
+    }
+    return done.filter(Boolean).join(", ");
+  }
+
+  /** Lets two or more members leave, each as soon as the previous one has. */
+  async #shrink(cluster: SimCluster, random: Random): Promise<string> {
+    const members = oldestFirst(cluster, membersOf(cluster), random);
+    const done: string[] = [];
+    for (const node of members.slice(0, -Math.max(this.#membersMin, random.below(3)))) {
+      if (!this.#operator.lossBudget.mayLeave(cluster)) break;
+      const via = pickNode(cluster.serving, random);
+      done.push(await this.#operator.command(cluster, via, "leave", { node }));
+      if (!(await cluster.pollUntil(() => cluster.ring.moves.length === 0, leaveMsMax))) break;
     }
     return done.filter(Boolean).join(", ");
   }
@@ -146,6 +168,13 @@ export class MembershipFaults {
 
 function membersOf(cluster: SimCluster): readonly NodeId[] {
   return cluster.newestRing.members.filter(({ state }) => state === "member").map(({ id }) => id);
+}
+
+/** A node that started last is the most likely to lack writes, so the others leave before it. */
+function oldestFirst(cluster: SimCluster, nodes: readonly NodeId[], random: Random): NodeId[] {
+  const startOf = (id: NodeId): number => cluster.hostOf(id)?.image.started ?? 0;
+  const noisy = nodes.map((id) => ({ id, started: startOf(id) + random.below(startSpreadMs) }));
+  return noisy.sort((a, b) => a.started - b.started).map(({ id }) => id);
 }
 
 function dcOf(cluster: SimCluster, node: NodeId | undefined): string {

@@ -22,6 +22,8 @@ export interface FaultPlan {
   readonly seed: number;
   readonly ms: number;
   readonly kinds: readonly SimFaultKind[];
+  /** Names of kinds whose events are moved to just after an event of another kind. */
+  readonly followers?: readonly string[];
   /** Output array. The time and description of each injected fault are appended to it. */
   readonly faultLog?: string[];
   /** Output array. The name of each fault that took effect is appended to it. */
@@ -42,6 +44,7 @@ interface ScheduledFault {
 }
 
 const choreMs = 200;
+const followMsMax = 200;
 
 /** Runs the cluster with faults for `ms` and returns the fault log. */
 export async function runWithFaults(cluster: SimCluster, plan: FaultPlan): Promise<string[]> {
@@ -76,7 +79,8 @@ export function scheduleFaults({
   seed,
   ms,
   kinds,
-}: Pick<FaultPlan, "seed" | "ms" | "kinds">): ScheduledFault[] {
+  followers = [],
+}: Pick<FaultPlan, "seed" | "ms" | "kinds" | "followers">): ScheduledFault[] {
   const faults: ScheduledFault[] = [];
   for (const kind of kinds) {
     const random = randomStream(seed, kind.name);
@@ -86,7 +90,14 @@ export function scheduleFaults({
       at += 1 + random.below(2 * kind.everyMs);
     }
   }
-  return faults.sort((a, b) => a.at - b.at);
+  const follows = ({ kind }: ScheduledFault): boolean => followers.includes(kind.name);
+  const byTime = (a: ScheduledFault, b: ScheduledFault): number => a.at - b.at;
+  const leaders = faults.filter((fault) => !follows(fault)).sort(byTime);
+  const afterNextLeader = (fault: ScheduledFault): ScheduledFault => {
+    const next = leaders.find(({ at }) => at >= fault.at) ?? leaders.at(-1) ?? fault;
+    return { ...fault, at: next.at + 1 + randomStream(seed, fault.name).below(followMsMax) };
+  };
+  return [...leaders, ...faults.filter(follows).map(afterNextLeader)].sort(byTime);
 }
 
 /** Heals all faults, restarts crashed nodes and runs for `ms`. */

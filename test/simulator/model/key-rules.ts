@@ -194,6 +194,7 @@ class KeyRules {
   #mayUndo(update: KeyCall, overwrite: KeyCall): boolean {
     if (!["modify", "expire", "increment"].includes(update.kind)) return false;
     if (this.#latestEffectOf(update) < overwrite.start) return false;
+    if (update.outcome !== "ok" && this.#isLateWrite(update, overwrite)) return false;
     if (update.start > this.#latestEffectOf(overwrite)) return false;
     // While the nodes agree on the key's first owner, only the increment itself survives.
     const [from, to] = [overwrite.start - settleMs, overwrite.end + replicationMs];
