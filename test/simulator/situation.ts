@@ -104,6 +104,7 @@ export function chooseSituation(options: RunOptions): Situation {
   const operations = override(operationNames, [
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
     ...subset(operationNames, pick("operations", [10, 25, 50])),
+    ...subset(["increment", "drop-bucket"], 50),
   ]).filter((name) => !isConsistent || !ordinaryOnly.includes(name));
   const changes = override(changeNames, subset(changeNames, pick("changes", [0, 15, 30, 30, 60])));
   const mild = [pick("mild fault", ["outage", "outage", ...mildFaults]), ...subset(mildFaults, 15)];
@@ -115,9 +116,12 @@ export function chooseSituation(options: RunOptions): Situation {
   const mayFill = chosen.includes("disk-full") || chosen.includes("disk-reserve");
   const faults = chosen.filter((name) => !mayFill || !repeatingFaults.includes(name));
 
-  const nodes = options.nodes ?? pick("nodes", [1, 1, 2, 2, 3, 3, 3, 3, 4, 4, 5, 6, 7, 8]);
-  const n = pick("n", [1, 2, 3, 3, 3, 3, 4, 5]);
-  const dcs = pick("dcs", [1, 1, 1, 2, 2, 3]);
+  // The model requires most of a cluster that keeps its quorums without one node.
+  const isUsual = pick("usual cluster", [true, false, false]);
+  const nodes =
+    options.nodes ?? pick("nodes", isUsual ? [3, 3, 4] : [1, 1, 2, 2, 2, 3, 3, 4, 4, 5, 6, 7, 8]);
+  const n = isUsual ? 3 : pick("n", [1, 2, 3, 3, 3, 4, 5]);
+  const dcs = isUsual ? 1 : pick("dcs", [1, 2, 2, 3]);
   const firstDc = stream("first dc").below(dataCentres.length);
   const gc = pick<Situation["gc"]>("gc", ["default", isConsistent ? "eager" : "frequent"]);
   const quorum = (n >> 1) + 1;

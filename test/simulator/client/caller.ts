@@ -6,7 +6,6 @@ import type { Random } from "../../../src/core/base/random.ts";
 import {
   type BucketKind,
   type Encoding,
-  isWrite,
   type KeyRequest,
   type ModelBucket,
   ModelKey,
@@ -80,7 +79,7 @@ export class Caller {
     // The keys of a dropped bucket are used again at once, while a node may still have their values.
     const inherited = usable.find(({ firstAmount, calls }) => firstAmount > 1 && !calls.length);
     // So is a key whose last write has an unknown outcome, which may still arrive.
-    const uncertain = usable.find(({ calls }) => calls.findLast(isWrite)?.outcome === "unknown");
+    const uncertain = usable.find(({ isUncertain }) => isUncertain);
     const chosen =
       inherited ??
       (this.chance(50) ? uncertain : undefined) ??

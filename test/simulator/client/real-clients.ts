@@ -73,7 +73,7 @@ export class RealClients {
     const callerLoop = async (first: Caller): Promise<void> => {
       for (let caller = first; cluster.timeline.now < until; ) {
         caller = await this.#reconnectIfStranded(caller);
-        const call = this.#track(this.#startOperation(caller, caller.pick(names)));
+        const call = this.#track(this.#startOperation(caller, this.#pickOperation(caller, names)));
         await Promise.race([call, cluster.pause(patienceMs)]);
         await cluster.pause(this.#pauseMsOf(caller));
       }
@@ -155,6 +155,23 @@ export class RealClients {
         if (keys.length > 0) void this.#track(readKeys(caller, "get after move", bucket, keys));
       }
     }
+  }
+
+  /** Favours overwrites after an unknown outcome, and an operator's calls while a node is down. */
+  #pickOperation(caller: Caller, names: readonly string[]): string | undefined {
+    const { stopped, timeline } = this.#network.cluster;
+    const admin = names.filter((name) => name in adminOperations);
+    if (
+      stopped.length > 0 &&
+      admin.length > 0 &&
+      timeline.now >= this.#nextAdminAt &&
+      caller.chance(10)
+    )
+      return caller.pick(admin);
+    const isUncertain = this.#model.openBuckets.some(({ keys }) =>
+      keys.some((key) => key.isUncertain),
+    );
+    return caller.pick(isUncertain && caller.chance(30) ? ["set", "delete"] : names);
   }
 
   #startOperation(caller: Caller, name: string | undefined): Promise<unknown> | undefined {

@@ -93,6 +93,9 @@ export class MembershipFaults {
       const via = pickNode(cluster.serving, random);
       done.push(await this.#operator.command(cluster, via, "leave", { node }));
     }
+    // A data centre that appears next can take over the buckets of the one that left.
+    if (random.below(2) === 0 && (await endOfMoves(cluster)))
+      done.push(await this.#addDc(cluster, random));
     return done.filter(Boolean).join(", ");
   }
 
@@ -104,7 +107,7 @@ export class MembershipFaults {
       if (!this.#operator.lossBudget.mayLeave(cluster)) break;
       const via = pickNode(cluster.serving, random);
       done.push(await this.#operator.command(cluster, via, "leave", { node }));
-      if (!(await cluster.pollUntil(() => cluster.ring.moves.length === 0, leaveMsMax))) break;
+      if (!(await endOfMoves(cluster))) break;
     }
     return done.filter(Boolean).join(", ");
   }
@@ -175,6 +178,10 @@ function oldestFirst(cluster: SimCluster, nodes: readonly NodeId[], random: Rand
   const startOf = (id: NodeId): number => cluster.hostOf(id)?.image.started ?? 0;
   const noisy = nodes.map((id) => ({ id, started: startOf(id) + random.below(startSpreadMs) }));
   return noisy.sort((a, b) => a.started - b.started).map(({ id }) => id);
+}
+
+function endOfMoves(cluster: SimCluster): Promise<boolean> {
+  return cluster.pollUntil(() => cluster.ring.moves.length === 0, leaveMsMax);
 }
 
 function dcOf(cluster: SimCluster, node: NodeId | undefined): string {

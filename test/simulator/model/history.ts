@@ -67,6 +67,11 @@ export class ModelKey {
     return this.#nextAmount < 4 ** amountsMax;
   }
 
+  /** Whether the last write has an unknown outcome, and another may follow it. */
+  get isUncertain(): boolean {
+    return this.hasAmountsLeft && this.calls.findLast(isWrite)?.outcome === "unknown";
+  }
+
   nextAmount(): number {
     this.#nextAmount *= 4;
     return this.#nextAmount / 4;

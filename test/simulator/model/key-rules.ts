@@ -183,7 +183,9 @@ class KeyRules {
     const conditions = this.#conditions;
     const waits = conditions.during(["paused", "delayed"], write.start - settleMs, later.end);
     const [wait] = waits;
-    if (wait === undefined || waits.length > 1 || !this.#context.keepsTombstones) return false;
+    if (wait === undefined || waits.length > 1) return false;
+    // A long delay alone refuses an increment. Other writes must find the later one.
+    if (!this.#context.keepsTombstones && write.kind !== "increment") return false;
     if (wait.from + 100 > write.start || wait.to < later.end + 100) return false;
     const others = ["disturbed", "down", "full", "no-majority", "wrong-clock", "moving"] as const;
     const isAlone = conditions.during(others, write.start - settleMs, wait.to + settleMs);
