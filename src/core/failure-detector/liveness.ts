@@ -75,8 +75,11 @@ export class Liveness implements LivenessView {
    */
   registerPeers(nodes: readonly NodeId[], now: Millis): void {
     for (const node of nodes) {
-      if (node === this.#self || this.#peers.has(node)) continue;
+      if (node === this.#self) continue;
       const peer = this.#getOrAddPeer(node);
+      // A link or a report can name a joining node before the ring does.
+      const hasFailed = peer.isLinkUp === false || peer.failureTimes.length > 0;
+      if (peer.state !== "suspect" || hasFailed) continue;
       peer.state = "live";
       this.#version += 1;
       peer.lastMessageAt = now;
