@@ -5,6 +5,7 @@ import {
   type ModelBucket,
   type ModelKey,
   numberIn,
+  numbersIn,
   type Observation,
 } from "../model/history.ts";
 import type { Caller } from "./caller.ts";
@@ -31,7 +32,7 @@ function onKey(
 export function observeFound({ kind }: ModelBucket, found: Found<string>): Observation {
   const { values, version, degraded } = found;
   const visible = kind === "lww" && values.length > 0 ? [found.value!] : values;
-  return { values: visible.map(numberIn), version, isDegraded: degraded };
+  return { values: numbersIn(visible), version, isDegraded: degraded };
 }
 
 function observeStored({ version, degraded }: Stored): Observation {

@@ -11,7 +11,7 @@ import { Operations } from "../../../src/server/requests/operations.ts";
 import type { RequestService } from "../../../src/server/requests/request-service.ts";
 import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
 import { pickNode } from "../faults/schedule.ts";
-import { type KeyRequest, numberIn, type Observation } from "../model/history.ts";
+import { type KeyRequest, numbersIn, type Observation } from "../model/history.ts";
 import type { Attempt } from "../model/progress.ts";
 import type { Caller } from "./caller.ts";
 import { grant } from "./client-network.ts";
@@ -83,7 +83,7 @@ export const listenerOperations: Record<string, Operation> = {
         const { result, value } = await operations.get(bucket.name, bytes, {});
         const values = bucket.kind === "lww" && value ? [value] : result.values;
         return {
-          values: values.map(numberIn),
+          values: numbersIn(values),
           version: result.version,
           isDegraded: result.degraded,
         };

@@ -1,6 +1,6 @@
 /** The client's calls on ranges of keys: scans, `clear`, and the reads of an export and a backup. */
 import type { ExportedEntry } from "../../../src/client/api.ts";
-import { type ModelBucket, type ModelKey, numberIn, type Observation } from "../model/history.ts";
+import { type ModelBucket, type ModelKey, numbersIn, type Observation } from "../model/history.ts";
 import type { Attempt } from "../model/progress.ts";
 import type { Caller } from "./caller.ts";
 import { type Operation, observeFound } from "./key-operations.ts";
@@ -94,10 +94,10 @@ export function scan(caller: Caller, name: string, bucket: ModelBucket, range: R
 }
 
 function observeExported({ kind }: ModelBucket, entry: ExportedEntry): [string, Observation] {
-  const values = entry.siblings.map(({ value }) => numberIn(value));
+  const values = entry.siblings.map(({ value }) => value);
   return [
     Buffer.from(entry.key).toString(),
-    { values: kind === "lww" ? values.slice(-1) : values },
+    { values: numbersIn(kind === "lww" ? values.slice(-1) : values) },
   ];
 }
 

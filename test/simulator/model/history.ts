@@ -5,7 +5,7 @@
  * amount. A set stores its amount, and an increment or a `modify` adds it. The base-4 digits of a
  * value therefore name the writes that it contains, and a digit above 1 is a write that applied twice.
  */
-import { numberOf } from "../../../src/core/updates/counter.ts";
+import { isPnCounter, numberOf } from "../../../src/core/updates/counter.ts";
 import type { Call } from "../consistent/model.ts";
 
 export const bucketKinds = ["siblings", "lww", "counter", "union", "consistent", "redis"] as const;
@@ -115,6 +115,13 @@ export function numberIn(value: string | Uint8Array): number {
   const text = Buffer.from(value).toString().trimEnd();
   if (!text.startsWith("[")) return numberOf([Buffer.from(text)]) ?? Number.NaN;
   return (JSON.parse(text) as number[]).reduce((sum, amount) => sum + amount, 0);
+}
+
+/** Returns the numbers of a key's siblings. A counter and an integer beside it are one number. */
+export function numbersIn(values: readonly (string | Uint8Array)[]): number[] {
+  const bytes = values.map((value) => Buffer.from(value));
+  const total = bytes.some(isPnCounter) ? numberOf(bytes) : undefined;
+  return total === undefined ? values.map(numberIn) : [total];
 }
 
 /** Returns how often `value` contains the write with `amount`. */

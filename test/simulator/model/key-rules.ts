@@ -205,7 +205,9 @@ class KeyRules {
       from,
       to,
     );
-    const isQueued = update.kind === "increment" && update.outcome === "ok";
+    // An import is a put with a context, which does not wait in the owner's queue.
+    const isQueued =
+      update.kind === "increment" && update.outcome === "ok" && overwrite.operation !== "import";
     return !isQueued || hasOneOwner.some((span) => span.to !== never || span.node === 0);
   }
 
