@@ -47,7 +47,7 @@ export interface DiskState {
 export interface CheckpointFiles {
   readonly name: string;
   readonly node: NodeId;
-  /** The node's ring when it finished the checkpoint. */
+  /** The node's ring when the checkpoint began. The files may hold a newer one. */
   readonly ring: RingState;
   readonly files: ReadonlyMap<string, Uint8Array>;
 }
@@ -185,8 +185,9 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     sleep: (ms: number) => engineClock.sleep(ms),
     summaryStoreBytesMin: 0,
     checkpoint: async (name: string) => {
+      const ring = node.ring.state;
       const files = await takeCheckpoint(disk, engine, name);
-      deps.checkpoints.push({ name, node: host.id, ring: node.ring.state, files });
+      deps.checkpoints.push({ name, node: host.id, ring, files });
       return { path: name, bytes: 0 };
     },
   };

@@ -8,6 +8,7 @@ import { DiskLossBudget } from "./disk-loss-budget.ts";
 type NodeLocation = Pick<Member, "address" | "dc">;
 
 const commandTimeoutMs = 2_000;
+const reconnectMs = 5_000;
 const stabilizeTimeoutMs = 600_000;
 
 export class Operator {
@@ -154,6 +155,8 @@ export class Operator {
 
   /** Runs `ring force` with all destroyed members marked as lost. */
   async #forceRing(cluster: SimCluster): Promise<void> {
+    // Every survivor must answer, also one that has just started.
+    await cluster.run(reconnectMs);
     const present = cluster.ring.members.filter(({ state }) => state !== "left");
     const lost = present.map(({ id }) => id).filter((id) => !cluster.ids.includes(id));
     await cluster.admin(cluster.serving[0] ?? 1, "ring-force", { lost });

@@ -6,6 +6,7 @@ import { RealClients } from "./client/real-clients.ts";
 import { SimCluster } from "./cluster.ts";
 import { converge } from "./convergence.ts";
 import { restoreNode } from "./faults/restore.ts";
+import { describeRing } from "./inspect.ts";
 import { isWrite, ModelBucket, ModelKey } from "./model/history.ts";
 import { type Checkpoint, Model } from "./model/model.ts";
 import { Operator } from "./operator.ts";
@@ -36,7 +37,8 @@ export async function restoreCluster(
     for (const id of cluster.ids) await restoreNode(cluster, id, copyOf(id)!, "label");
     await cluster.start();
     const operator = new Operator();
-    if (!(await operator.finish(cluster))) throw new Error("the restored ring did not stabilize");
+    if (!(await operator.finish(cluster)))
+      throw new Error(`the restored ring did not stabilize\n${describeRing(cluster)}`);
     await operator.retireLeftNodes(cluster, (node) => network.drain(node));
     model.violations.push(...(await converge(cluster, [])).violations);
     await new RealClients(network, model, situation).readAll();
