@@ -48,13 +48,11 @@ export class InvariantMonitor {
   constructor(options: MonitorOptions) {
     this.#options = options;
     this.durability = new DurabilityChecker(options.partitions, (partition) => {
-      // Ignore the rings that `ring force` replaced. Their owners may no longer exist.
-      const rings = [...this.#rings.values()];
-      const newest = Math.max(...rings.map(({ generation }) => generation));
-      const rows = rings
-        .filter(({ generation }) => generation === newest)
-        .map(({ owners }) => owners[partition]?.length ?? 0);
-      return rows.length === 0 ? Number.POSITIVE_INFINITY : Math.max(...rows);
+      // The ring of a stopped node, or one that `ring force` replaced, can have more owners.
+      const [newest] = [...this.#rings.values()].sort(
+        (a, b) => b.generation - a.generation || b.epoch - a.epoch,
+      );
+      return newest?.owners[partition]?.length ?? Number.POSITIVE_INFINITY;
     });
     this.replies = new ReplyChecker(this.durability, options.isCrossDc);
   }

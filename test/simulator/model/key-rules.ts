@@ -4,7 +4,7 @@
  */
 import { checkLinearizable } from "../consistent/linearizability.ts";
 import type { Call } from "../consistent/model.ts";
-import { type Conditions, settleMs } from "./conditions.ts";
+import { type Condition, type Conditions, settleMs } from "./conditions.ts";
 import {
   countIn,
   isWrite,
@@ -185,9 +185,11 @@ class KeyRules {
     const [wait] = waits;
     if (wait === undefined || waits.length > 1) return false;
     // A long delay alone refuses an increment. Other writes must find the later one.
-    if (!this.#context.keepsTombstones && write.kind !== "increment") return false;
-    if (wait.from + 100 > write.start || wait.to < later.end + 100) return false;
-    const others = ["disturbed", "down", "full", "no-majority", "wrong-clock", "moving"] as const;
+    const isIncrement = write.kind === "increment";
+    if (!isIncrement && !this.#context.keepsTombstones) return false;
+    if (wait.from + 100 > write.start || wait.to < later.end + 50) return false;
+    const others: Condition[] = ["disturbed", "down", "full", "no-majority"];
+    if (!isIncrement) others.push("wrong-clock", "moving");
     const isAlone = conditions.during(others, write.start - settleMs, wait.to + settleMs);
     return isAlone.length === 0 && write.end + 100 < later.start && later.kind !== "clear";
   }
