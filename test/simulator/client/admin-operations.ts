@@ -63,7 +63,7 @@ export const adminOperations: Record<string, Operation> = {
     const mayBeOrdinary = situation.allowsOrdinary && caller.chance(60);
     const kind = mayBeOrdinary ? "siblings" : pickKind(caller);
     if (drop.outcome !== "ok") return createBucket(caller, name, kind);
-    const keys = model.keysDeletedBy(drop, bucket).map((key) => key.afterDrop());
+    const keys = model.keysDeletedBy(drop, bucket).map((key) => key.afterDrop(bucket));
     const usable = keys.filter(({ encoding }) => kind !== "union" || encoding === "array");
     // Some buckets stay unused until a node that missed the drop has returned.
     const { cluster } = network;

@@ -5,6 +5,7 @@
  */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import { votersOf } from "../../../src/core/consensus/proposer.ts";
 import type { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../cluster.ts";
 import { type Conditions, hasQuorums } from "../model/conditions.ts";
@@ -14,7 +15,7 @@ import { pickNode, type SimFaultKind } from "./schedule.ts";
 const membersMax = 8;
 /** `kvctl status --wait` returns once a restarted node has caught up, which takes at most this long. */
 const catchUpMs = 4_000;
-const leaveMsMax = 3_000;
+const leaveMsMax = 5_000;
 /** Longer than the start of a whole cluster, so that its first nodes leave in any order. */
 const startSpreadMs = 1_000;
 export const dataCentres = ["east", "north", "west"];
@@ -73,12 +74,12 @@ export class MembershipFaults {
     ];
   }
 
-  async #addDc(cluster: SimCluster, random: Random): Promise<string> {
+  async #addDc(cluster: SimCluster, random: Random, dcs = dataCentres): Promise<string> {
     const used = membersOf(cluster).map((id) => dcOf(cluster, id));
-    const unused = dataCentres.filter((dc) => !used.includes(dc));
+    const unused = dcs.filter((dc) => !used.includes(dc));
     if (unused.length === 0 || used.length >= membersMax || this.#operator.pendingJoin) return "";
     const location = this.#operator.newLocation(unused[random.below(unused.length)]!);
-    return this.#operator.join(cluster, location, pickNode(cluster.serving, random));
+    return this.#operator.join(cluster, location, pickVoter(cluster, random));
   }
 
   async #emptyDc(cluster: SimCluster, random: Random): Promise<string> {
@@ -94,8 +95,9 @@ export class MembershipFaults {
       done.push(await this.#operator.command(cluster, via, "leave", { node }));
     }
     // A data centre that appears next can take over the buckets of the one that left.
-    if (random.below(2) === 0 && (await endOfMoves(cluster)))
-      done.push(await this.#addDc(cluster, random));
+    const next = [[], [dc], [dc], dataCentres][random.below(4)]!;
+    if (next.length > 0 && (await endOfMoves(cluster)))
+      done.push(await this.#addDc(cluster, random, next));
     return done.filter(Boolean).join(", ");
   }
 
@@ -127,7 +129,7 @@ export class MembershipFaults {
   }
 
   async #join(cluster: SimCluster, random: Random): Promise<string> {
-    const via = pickNode(cluster.serving, random);
+    const via = pickVoter(cluster, random);
     const neighbour = pickNode(membersOf(cluster), random);
     const { pendingJoin } = this.#operator;
     if (pendingJoin !== undefined) return this.#operator.join(cluster, pendingJoin, via);
@@ -178,6 +180,14 @@ function oldestFirst(cluster: SimCluster, nodes: readonly NodeId[], random: Rand
   const startOf = (id: NodeId): number => cluster.hostOf(id)?.image.started ?? 0;
   const noisy = nodes.map((id) => ({ id, started: startOf(id) + random.below(startSpreadMs) }));
   return noisy.sort((a, b) => a.started - b.started).map(({ id }) => id);
+}
+
+/** A joining node tries its seeds until one is a voter. */
+function pickVoter({ serving, ring }: SimCluster, random: Random): NodeId | undefined {
+  return pickNode(
+    votersOf(ring).filter((id) => serving.includes(id)),
+    random,
+  );
 }
 
 function endOfMoves(cluster: SimCluster): Promise<boolean> {

@@ -54,6 +54,8 @@ export class ModelKey {
   /** The amounts below this one were written before the bucket was dropped. */
   readonly firstAmount: number;
   readonly calls: KeyCall[] = [];
+  /** Whether the dropped bucket was consistent, so that a majority has the key's tombstone. */
+  wasConsistent = false;
   #nextAmount: number;
 
   constructor(name: string, encoding: Encoding, firstAmount = 1) {
@@ -78,8 +80,10 @@ export class ModelKey {
   }
 
   /** Returns the key of the same name in a bucket that is created again. */
-  afterDrop(): ModelKey {
-    return new ModelKey(this.name, this.encoding, this.#nextAmount);
+  afterDrop({ isConsistent }: ModelBucket): ModelKey {
+    const key = new ModelKey(this.name, this.encoding, this.#nextAmount);
+    key.wasConsistent = isConsistent;
+    return key;
   }
 
   /** Returns `text` plus `amount`. Without `text`, returns the value of a set. */

@@ -116,7 +116,11 @@ class KeyRules {
   /** Before the replicas converge, a node that missed the drop can serve or rewrite an old value. */
   #hidesDroppedValues(read: KeyCall): boolean {
     if (this.#bucket.isConsistent) return true;
-    return read.isFinal === true && this.#writes.every(({ kind }) => kind !== "expire");
+    if (this.#writes.some(({ kind }) => kind === "expire")) return false;
+    const others = ["several-dcs", "moving", "disturbed"] as const;
+    const meetsTombstone =
+      this.#key.wasConsistent && this.#conditions.during(others, 0, read.end).length === 0;
+    return read.isFinal === true || (meetsTombstone && !read.isDegraded);
   }
 
   /** An acknowledged write is kept until it expires or another write replaces it. */
