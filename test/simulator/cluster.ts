@@ -54,6 +54,8 @@ export class SimCluster {
   onEffect: (node: NodeId, effect: Effect) => void = () => {};
   /** Tells the client network that a node's process has ended. */
   onExit: (incarnation: SimIncarnation) => void = () => {};
+  /** Called when the first node installs a ring. */
+  onNewRing: () => void = () => {};
   /** The newest ring that any node has installed, including a node that is down now. */
   newestRing: RingState;
   /** Test hook that drops a message by returning true. It may call `send` later to delay it. */
@@ -95,8 +97,10 @@ export class SimCluster {
       monitor: this.monitor,
       tickMs: resolved.tickMs,
       beforeEffect: (node, effect) => {
-        if (effect.kind === "ring" && isNewer(effect.state, this.newestRing))
+        if (effect.kind === "ring" && isNewer(effect.state, this.newestRing)) {
           this.newestRing = effect.state;
+          this.onNewRing();
+        }
         this.onEffect(node, effect);
         this.beforeEffect(node, effect);
       },

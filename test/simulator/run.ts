@@ -184,6 +184,7 @@ class Run {
         if (isIn("changes", name)) conditions.add("moving", from);
         conditions.isDisturbed ||= isIn("disturbances", name);
         conditions.sample();
+        this.#clients.onEvent(name);
       },
     });
   }

@@ -44,6 +44,8 @@ export interface Situation extends CallMix {
   readonly gc: keyof typeof gcTunings;
   readonly operations: readonly string[];
   readonly changes: readonly string[];
+  /** The fault that every operation meets in this run. */
+  readonly focus: string | undefined;
   /** Divides the interval between two events of a kind. */
   readonly pace: number;
   /** Whether each change begins just after a fault begins or ends, before any repair. */
@@ -79,6 +81,21 @@ const mildFaults = ["outage", "pause", "request-delay", "disk-reserve", "clock-s
  * second copy of a write that it had refused, so no run has both.
  */
 const repeatingFaults = ["repeat", "echo", "replay", "storm"];
+/**
+ * These seldom take effect in a mix: a run may lose only one disk, or they need a crashed node. Each
+ * has seeds of its own, with the listed faults and every operation.
+ */
+const rareFaults: Readonly<Record<string, readonly string[]>> = {
+  "disk-old": [],
+  "restore-node": [],
+  "disk-rot": [],
+  "disk-misdirected": [],
+  lose: [],
+  remove: ["lose"],
+  storm: [],
+  replay: ["crash"],
+  "disk-foreign": ["crash"],
+};
 /** These operations use an ordinary bucket of their own. */
 const ordinaryOnly = ["contexts", "equal-results", "call-order", "session", "last-write"];
 const hourMs = 3_600_000;
@@ -96,14 +113,18 @@ export function chooseSituation(options: RunOptions): Situation {
       (name) => (chosen.includes(name) || options.with?.includes(name)) && !without.includes(name),
     );
 
-  const isConsistent = options.consistent ?? pick("consistent", [true, false, false, false]);
+  const focus = stream("rare").below(8) === 0 ? pick("focus", Object.keys(rareFaults)) : undefined;
+  const isConsistent =
+    options.consistent ?? (!focus && pick("consistent", [true, false, false, false]));
   const kinds = bucketKinds.filter(
     (kind) => !isConsistent || ["consistent", "redis"].includes(kind),
   );
-  const buckets = [...new Set([pick("bucket", kinds), ...subset(kinds, 25)])] as BucketKind[];
+  const buckets = [
+    ...new Set([pick("bucket", kinds), ...subset(kinds, focus ? 70 : 25)]),
+  ] as BucketKind[];
   const operations = override(operationNames, [
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
-    ...subset(operationNames, pick("operations", [10, 25, 50])),
+    ...subset(operationNames, focus ? 100 : pick("operations", [10, 25, 50])),
     ...subset(["increment", "drop-bucket"], 50),
   ]).filter((name) => !isConsistent || !ordinaryOnly.includes(name));
   const changes = override(changeNames, subset(changeNames, pick("changes", [0, 15, 30, 30, 60])));
@@ -111,13 +132,15 @@ export function chooseSituation(options: RunOptions): Situation {
   const some = [...mild, ...subset(faultNames, 12)];
   const chosen = override(
     faultNames,
-    pick("faults", [[], mild, mild, mild, some, some, subset(faultNames, 50)]),
+    focus
+      ? [focus, ...rareFaults[focus]!]
+      : pick("faults", [[], mild, mild, mild, some, some, subset(faultNames, 50)]),
   );
   const mayFill = chosen.includes("disk-full") || chosen.includes("disk-reserve");
   const faults = chosen.filter((name) => !mayFill || !repeatingFaults.includes(name));
 
   // The model requires most of a cluster that keeps its quorums without one node.
-  const isUsual = pick("usual cluster", [true, false, false]);
+  const isUsual = focus !== undefined || pick("usual cluster", [true, false, false, false]);
   const nodes =
     options.nodes ?? pick("nodes", isUsual ? [3, 3, 4] : [1, 1, 2, 2, 2, 3, 3, 4, 4, 5, 6, 7, 8]);
   const n = isUsual ? 3 : pick("n", [1, 2, 3, 3, 3, 4, 5]);
@@ -154,7 +177,8 @@ export function chooseSituation(options: RunOptions): Situation {
     operations,
     changes,
     faults,
-    pace: pick("pace", [1, 2, 3]),
+    focus,
+    pace: focus ? 3 : pick("pace", [1, 2, 3]),
     changesFollowFaults: pick("order", [true, true, false]),
     isLockstep: pick("lockstep", [true, false]),
     crossDcMsMax: pick("distance", [40, 40, 120]),

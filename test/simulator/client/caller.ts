@@ -76,12 +76,12 @@ export class Caller {
       (key) => key.hasAmountsLeft && (encoding ?? key.encoding) === key.encoding,
     );
     const key = this.pick(this.chance(70) ? usable.slice(0, hotKeys) : usable);
-    // The keys of a dropped bucket are used again at once, while a node may still have their values.
+    // The keys of a dropped bucket are used again soon, while a node may still have their values.
     const inherited = usable.find(({ firstAmount, calls }) => firstAmount > 1 && !calls.length);
     // So is a key whose last write has an unknown outcome, which may still arrive.
     const uncertain = usable.find(({ isUncertain }) => isUncertain);
     const chosen =
-      inherited ??
+      (this.chance(30) ? inherited : undefined) ??
       (this.chance(50) ? uncertain : undefined) ??
       (this.chance(this.situation.newKeyPercent) ? undefined : key);
     if (chosen !== undefined && !this.#busyKeys.has(chosen)) return chosen;

@@ -6,7 +6,8 @@ import type { Situation } from "../situation.ts";
 import { adminOperations, createBucket } from "./admin-operations.ts";
 import { Caller, type CallerDeps } from "./caller.ts";
 import type { ClientNetwork } from "./client-network.ts";
-import { readKeys } from "./key-operations.ts";
+import { keyOperations, readKeys } from "./key-operations.ts";
+import { listenerOperations } from "./listener-operations.ts";
 import { operations, weightOf } from "./operations.ts";
 import { clear, scan } from "./range-operations.ts";
 import { timeoutMs, type Workload, workloads } from "./workloads.ts";
@@ -15,8 +16,11 @@ const pauseMsMax = 200;
 /** A caller that waited for a stuck call would leave the other nodes idle. */
 const patienceMs = 250;
 const lockstepJitterMs = 4;
-/** Limits the CPU time of a run whose moves wait for a stopped node. */
-const busyCallsMax = 400;
+/** The calls of each caller after a change of owners, and the interval between them. */
+const burstCalls = 10;
+const burstIntervalMs = 15;
+const burstsMax = 6;
+const roundsMax = 3;
 /** How long a move may outlast the faults and still be followed by reads. */
 const movesMsMax = 5_000;
 /** The shortest interval between an operator's calls. */
@@ -33,7 +37,8 @@ export class RealClients {
   readonly #pending: Promise<unknown>[] = [];
   #moveReader: Caller | undefined;
   #nextAdminAt = 0;
-  #busyCalls = busyCallsMax;
+  #isFinished = false;
+  #rounds = 0;
 
   constructor(network: ClientNetwork, model: Model, situation: Situation) {
     this.#network = network;
@@ -88,10 +93,22 @@ export class RealClients {
     };
     for (const caller of this.#callers) void this.#track(callerLoop(caller));
     void this.#track(this.#readAfterMoves(until));
+    this.#burstWhenOwnersChange(names);
     for (const [name, workload] of this.#workloads) void this.#track(workloadLoop(name, workload));
   }
 
+  /** After some changes and faults, runs each enabled operation once, so that rare ones meet them. */
+  onEvent(event: string): void {
+    const { operations: enabled, focus } = this.#situation;
+    const caller = this.#callers[0]!;
+    if (this.#rounds >= roundsMax || !(focus ? event === focus : caller.chance(15))) return;
+    this.#rounds += 1;
+    for (const name of enabled.filter((one) => one in operations))
+      this.#runAfter(caller.random.below(800), caller.pick(this.#callers)!, name);
+  }
+
   async finish(): Promise<void> {
+    this.#isFinished = true;
     while (this.#pending.length > 0)
       await this.#network.settle(Promise.all(this.#pending.splice(0)));
   }
@@ -131,12 +148,32 @@ export class RealClients {
       await this.#network.settle(workload.verify(client));
   }
 
-  /** Calls are more frequent during a move, so that some are in flight when the owners change. */
   #pauseMsOf({ random }: Caller): number {
-    const { timeline, ring } = this.#network.cluster;
-    const msMax = ring.moves.length > 0 && this.#busyCalls-- > 0 ? pauseMsMax / 10 : pauseMsMax;
-    if (!this.#situation.isLockstep) return 1 + random.below(msMax);
-    return msMax / 2 - (timeline.now % (msMax / 2)) + random.below(lockstepJitterMs);
+    if (!this.#situation.isLockstep) return 1 + random.below(pauseMsMax);
+    const periodMs = pauseMsMax / 2;
+    const { now } = this.#network.cluster.timeline;
+    return periodMs - (now % periodMs) + random.below(lockstepJitterMs);
+  }
+
+  /** Sends many calls while the nodes disagree about the owners. */
+  #burstWhenOwnersChange(names: readonly string[]): void {
+    const { cluster } = this.#network;
+    const keyNames = names.filter((name) => name in keyOperations || name in listenerOperations);
+    let [owners, bursts] = [JSON.stringify(cluster.newestRing.owners), 0];
+    cluster.onNewRing = () => {
+      const previous = owners;
+      owners = JSON.stringify(cluster.newestRing.owners);
+      if (owners === previous || keyNames.length === 0 || ++bursts > burstsMax) return;
+      for (const caller of this.#callers)
+        for (let i = 0; i < burstCalls; i++)
+          this.#runAfter(i * burstIntervalMs, caller, caller.pick(keyNames)!);
+    };
+  }
+
+  #runAfter(ms: number, caller: Caller, name: string): void {
+    const { cluster } = this.#network;
+    if (this.#isFinished) return;
+    void this.#track(cluster.pause(ms).then(() => operations[name]!(caller, name)));
   }
 
   /** Reads half of the keys whenever the moves have ended, before former owners hand them over. */

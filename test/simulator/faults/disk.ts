@@ -87,16 +87,19 @@ export function diskRollbacks(operator: Operator): SimFaultKind {
     name: "disk-old",
     everyMs: 4_000,
     inject: async (cluster, random) => {
-      const node = pickNode(cluster.stopped, random);
       if (copy === undefined) {
-        if (node !== undefined) copy = { node, image: cluster.imageOf(node) };
-        return "";
+        const node = pickNode(cluster.live, random);
+        if (node === undefined || !operator.lossBudget.mayDestroy(cluster, node)) return "";
+        cluster.crash(node, 1);
+        copy = { node, image: cluster.imageOf(node) };
+        return `node ${node} is killed and its disk copied: ${await operator.start(cluster, node)}`;
       }
       const { image, node: old } = copy;
       // Roll back only if the node has restarted since the disk was copied, because rollback
       // detection compares process start times.
-      const isOlder = cluster.stopped.includes(old) && cluster.imageOf(old).started > image.started;
+      const isOlder = cluster.ids.includes(old) && cluster.imageOf(old).started > image.started;
       if (!isOlder || !operator.lossBudget.mayDestroy(cluster, old)) return "";
+      cluster.crash(old, 1);
       operator.lossBudget.recordLoss();
       copy = undefined;
       cluster.restore(old, image);
