@@ -4,12 +4,14 @@ import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { type BucketKind, ModelBucket, type ModelKey } from "../model/history.ts";
 import type { Attempt } from "../model/progress.ts";
 import type { Caller } from "./caller.ts";
-import type { Operation } from "./key-operations.ts";
+import { type Operation, readKeys, set } from "./key-operations.ts";
 
 const bucketsMax = 4;
 const yearMs = 365 * 86_400_000;
 /** The time for the new ring to reach the other clients. */
 const ringDelayMs = 20;
+const refillDelayMsMax = 1_000;
+const refilledKeysMax = 16;
 
 function adminAttempt({ via }: Caller, operation: string): Attempt {
   return { operation, access: "admin", timeoutMs: deadlineMsDefault, via };
@@ -44,6 +46,19 @@ function pickKind(caller: Caller): BucketKind {
   return kind === "redis" ? "consistent" : kind;
 }
 
+/** Sets some keys of a bucket that was created again, and reads them. */
+async function refill(caller: Caller, name: string): Promise<void> {
+  await caller.network.cluster.pause(caller.random.below(refillDelayMsMax));
+  const bucket = caller.pickBucket((one) => one.name === name);
+  const isChosen = (key: ModelKey) => key.hasAmountsLeft && caller.chance(50);
+  const keys = bucket?.keys.filter(isChosen).slice(0, refilledKeysMax) ?? [];
+  if (bucket === undefined || keys.length === 0) return;
+  await caller.model.holding([bucket], async () => {
+    await Promise.all(keys.map((key) => set(caller, "set", bucket, { key })));
+    await readKeys(caller, "getMany", bucket, keys);
+  });
+}
+
 export const adminOperations: Record<string, Operation> = {
   "create-bucket": (caller, name) =>
     caller.model.openBuckets.length < bucketsMax
@@ -67,9 +82,10 @@ export const adminOperations: Record<string, Operation> = {
     const usable = keys.filter(({ encoding }) => kind !== "union" || encoding === "array");
     // Some buckets stay unused until a node that missed the drop has returned.
     const { cluster } = network;
-    const until = cluster.timeline.now + caller.pick([0, 5_000, 5_000])!;
+    const until = cluster.timeline.now + caller.pick([0, 10_000, 10_000])!;
     while (cluster.stopped.length > 0 && cluster.timeline.now < until) await cluster.pause(50);
-    return createBucket(caller, name, kind, bucket.name, usable);
+    await createBucket(caller, name, kind, bucket.name, usable);
+    await refill(caller, bucket.name);
   },
 
   /** Changes a setting that no call of the run depends on. */

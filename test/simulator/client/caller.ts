@@ -76,12 +76,9 @@ export class Caller {
       (key) => key.hasAmountsLeft && (encoding ?? key.encoding) === key.encoding,
     );
     const key = this.pick(this.chance(70) ? usable.slice(0, hotKeys) : usable);
-    // The keys of a dropped bucket are used again soon, while a node may still have their values.
-    const inherited = usable.find(({ firstAmount, calls }) => firstAmount > 1 && !calls.length);
-    // So is a key whose last write has an unknown outcome, which may still arrive.
+    // A write with an unknown outcome may still arrive, so its key is used again soon.
     const uncertain = usable.find(({ isUncertain }) => isUncertain);
     const chosen =
-      (this.chance(30) ? inherited : undefined) ??
       (this.chance(50) ? uncertain : undefined) ??
       (this.chance(this.situation.newKeyPercent) ? undefined : key);
     if (chosen !== undefined && !this.#busyKeys.has(chosen)) return chosen;
