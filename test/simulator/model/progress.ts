@@ -38,6 +38,11 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   if (failure.operation === "backup" && isBusy) return true;
   // A node that has restarted does not vouch for a key's absence until it has caught up.
   if (isDegradation(failure) && conditions.during(faultConditions, 0, end).length > 0) return true;
+  // A replica that is rebuilt after a crash does not count towards the quorum of a listing.
+  const rebuilds = conditions.during(["rebuilding"], start, end);
+  const followsCrash = ({ node, from: began }: Span): boolean =>
+    conditions.during(["down"], began - settleMs, began).some((down) => down.node === node);
+  if (message.includes("required owners answered") && rebuilds.some(followsCrash)) return true;
   const faults = conditions.during(faultConditions, from, end);
   if (faults.length === 0) return timeoutMs < deadlineMsDefault;
   const isSteady = (span: Span): boolean => span.from <= from && span.to >= end;
