@@ -1,16 +1,19 @@
 /** An operator's calls that leave the membership as it is: buckets, checkpoints and maintenance. */
 import type { NewBucketProperties } from "../../../src/client/api.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { type BucketKind, ModelBucket, type ModelKey } from "../model/history.ts";
 import type { Attempt } from "../model/progress.ts";
 import type { Caller } from "./caller.ts";
-import { type Operation, readKeys, set } from "./key-operations.ts";
+import { type Operation, readKeys } from "./key-operations.ts";
+import { callOverHttp } from "./listener-operations.ts";
 
 const bucketsMax = 4;
 const yearMs = 365 * 86_400_000;
 /** The time for the new ring to reach the other clients. */
 const ringDelayMs = 20;
-const refillDelayMsMax = 1_000;
+const outageMsMax = 10_000;
+const refillDelayMsMax = 200;
 const refilledKeysMax = 16;
 
 function adminAttempt({ via }: Caller, operation: string): Attempt {
@@ -24,7 +27,7 @@ export async function createBucket(
   kind: BucketKind,
   name = kind === "redis" ? "redis0" : `b${caller.model.newId()}`,
   keys: ModelKey[] = [],
-): Promise<void> {
+): Promise<ModelBucket | undefined> {
   const { model, network, client } = caller;
   const bucket = new ModelBucket(name, kind, keys);
   const members = network.cluster.newestRing.members.filter(({ state }) => state === "member");
@@ -35,9 +38,10 @@ export async function createBucket(
   const answers = ["BUCKET_EXISTS", "INVALID_ARGUMENT"];
   const create = () => client.createBucket(name, properties);
   const { outcome } = await model.attempt(adminAttempt(caller, operation), create, answers);
-  if (outcome !== "ok") return;
+  if (outcome !== "ok") return undefined;
   await network.cluster.pause(ringDelayMs);
   model.buckets.push(bucket);
+  return bucket;
 }
 
 /** A Redis database has a fixed name, and is created once. */
@@ -46,15 +50,24 @@ function pickKind(caller: Caller): BucketKind {
   return kind === "redis" ? "consistent" : kind;
 }
 
-/** Sets some keys of a bucket that was created again, and reads them. */
-async function refill(caller: Caller, name: string): Promise<void> {
-  await caller.network.cluster.pause(caller.random.below(refillDelayMsMax));
-  const bucket = caller.pickBucket((one) => one.name === name);
+/** Leaves the bucket unused until the nodes return. Then sets some keys through them, and reads those. */
+async function refillThrough(
+  nodes: readonly NodeId[],
+  caller: Caller,
+  bucket: ModelBucket,
+): Promise<void> {
+  const { cluster } = caller.network;
+  const until = cluster.timeline.now + outageMsMax;
+  bucket.isOpen = false;
+  while (cluster.stopped.some((id) => nodes.includes(id)) && cluster.timeline.now < until)
+    await cluster.pause(50);
+  await cluster.pause(caller.random.below(refillDelayMsMax));
+  bucket.isOpen = true;
   const isChosen = (key: ModelKey) => key.hasAmountsLeft && caller.chance(50);
-  const keys = bucket?.keys.filter(isChosen).slice(0, refilledKeysMax) ?? [];
-  if (bucket === undefined || keys.length === 0) return;
+  const keys = bucket.keys.filter(isChosen).slice(0, refilledKeysMax);
+  if (keys.length === 0) return;
   await caller.model.holding([bucket], async () => {
-    await Promise.all(keys.map((key) => set(caller, "set", bucket, { key })));
+    await Promise.all(keys.map((key) => callOverHttp(caller, [bucket, key], "set", nodes)));
     await readKeys(caller, "getMany", bucket, keys);
   });
 }
@@ -80,12 +93,9 @@ export const adminOperations: Record<string, Operation> = {
     if (drop.outcome !== "ok") return createBucket(caller, name, kind);
     const keys = model.keysDeletedBy(drop, bucket).map((key) => key.afterDrop(bucket));
     const usable = keys.filter(({ encoding }) => kind !== "union" || encoding === "array");
-    // Some buckets stay unused until a node that missed the drop has returned.
-    const { cluster } = network;
-    const until = cluster.timeline.now + caller.pick([0, 10_000, 10_000])!;
-    while (cluster.stopped.length > 0 && cluster.timeline.now < until) await cluster.pause(50);
-    await createBucket(caller, name, kind, bucket.name, usable);
-    await refill(caller, bucket.name);
+    const missedDrop = network.cluster.stopped;
+    const created = await createBucket(caller, name, kind, bucket.name, usable);
+    if (created && missedDrop.length > 0) await refillThrough(missedDrop, caller, created);
   },
 
   /** Changes a setting that no call of the run depends on. */

@@ -49,12 +49,8 @@ function lastVersionOf({ calls }: ModelKey): string | undefined {
   return calls.findLast(({ version }) => version !== undefined)?.version;
 }
 
-export function set(
-  caller: Caller,
-  name: string,
-  bucket: ModelBucket,
-  { key = caller.pickKey(bucket), isConditional = false } = {},
-) {
+function set(caller: Caller, name: string, bucket: ModelBucket, isConditional = false) {
+  const key = caller.pickKey(bucket);
   const [attempt, amount] = [caller.newAttempt(name, "write"), key.nextAmount()];
   const ttlMs = caller.pickTtlMs();
   const version = caller.chance(50) ? lastVersionOf(key) : undefined;
@@ -107,7 +103,7 @@ export const keyOperations: Record<string, Operation> = {
   set: onKey(set),
 
   "set-if": onKey(
-    (caller, name, bucket) => set(caller, name, bucket, { isConditional: true }),
+    (caller, name, bucket) => set(caller, name, bucket, true),
     ({ isConsistent }) => isConsistent,
   ),
 

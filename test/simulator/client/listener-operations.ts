@@ -1,4 +1,6 @@
 /** Calls through a node's HTTP and Redis listeners. They start below the socket and its parser. */
+
+import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { ClusterError, isClusterCode } from "../../../src/errors.ts";
 import { callerOf } from "../../../src/server/auth/authorization.ts";
@@ -13,7 +15,7 @@ import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
 import { pickNode } from "../faults/schedule.ts";
 import { type KeyRequest, numbersIn, type Observation } from "../model/history.ts";
 import type { Attempt } from "../model/progress.ts";
-import type { Caller } from "./caller.ts";
+import type { Caller, Target } from "./caller.ts";
 import { grant } from "./client-network.ts";
 import { isCountable, type Operation } from "./key-operations.ts";
 import { clear, list } from "./range-operations.ts";
@@ -21,12 +23,21 @@ import { clear, list } from "./range-operations.ts";
 const accessOf = { get: "read", delete: "delete" } as Record<string, Attempt["access"]>;
 
 /** Picks a node, and returns a function that runs a request there as a listener does. */
-function connect(caller: Caller, operation: string, kind: string) {
+function connect(
+  caller: Caller,
+  operation: string,
+  kind: string,
+  preferred: readonly NodeId[] = [],
+) {
   const { network, random } = caller;
   const { cluster } = network;
   // A paused node would not read the request.
   const running = cluster.serving.filter((id) => cluster.hostOf(id)?.backlog === undefined);
-  const node = pickNode(running, random);
+  const node =
+    pickNode(
+      running.filter((id) => preferred.includes(id)),
+      random,
+    ) ?? pickNode(running, random);
   const requests = node === undefined ? undefined : network.requestServiceOf(node);
   if (node === undefined || requests === undefined) return undefined;
   const access = accessOf[kind] ?? "write";
@@ -66,39 +77,49 @@ async function runRedis(requests: RequestService, commands: readonly string[][])
 
 const isRedis = ({ kind }: { readonly kind: string }): boolean => kind === "redis";
 
+/** Sends the request to one of `nodes`, or else to any node. */
+export function callOverHttp(
+  caller: Caller,
+  [bucket, key]: Target,
+  kind: "get" | "set" | "delete" | "increment",
+  nodes: readonly NodeId[] = [],
+) {
+  const connection = connect(caller, "http", kind, nodes);
+  if (connection === undefined) return undefined;
+  const amount = kind === "set" || kind === "increment" ? key.nextAmount() : undefined;
+  const perform = async (requests: RequestService): Promise<Observation> => {
+    const operations = new Operations(requests, callerOf(grant.principal, "client"));
+    const bytes = Buffer.from(key.name);
+    if (kind === "get") {
+      const { result, value } = await operations.get(bucket.name, bytes, {});
+      const values = bucket.kind === "lww" && value ? [value] : result.values;
+      return {
+        values: numbersIn(values),
+        version: result.version,
+        isDegraded: result.degraded,
+      };
+    }
+    const write = { key: operations.authorizeWrite(bucket.name, bytes, false) };
+    if (kind === "increment") {
+      const increment = { ...write, by: amount!, ttlMs: undefined, initialTtlMs: undefined };
+      return { values: [(await operations.increment(increment, {})).result.count!] };
+    }
+    const value = amount === undefined ? undefined : Buffer.from(key.add(undefined, amount));
+    return { isDegraded: (await operations.write({ ...write, value }, {})).result.degraded };
+  };
+  return caller.call(connection.attempt, [bucket, key], { kind, amount }, () =>
+    connection.send(perform),
+  );
+}
+
 export const listenerOperations: Record<string, Operation> = {
-  http: (caller, name) => {
+  http: (caller) => {
     const bucket = caller.pickBucket();
     if (bucket === undefined) return undefined;
     const kinds = ["get", "set", "set", "delete", "increment"] as const;
     const kind = caller.pick(isCountable(bucket) ? kinds : kinds.slice(0, -1))!;
-    const connection = connect(caller, name, kind);
-    if (connection === undefined) return undefined;
     const key = caller.pickKey(bucket, kind === "increment" ? "decimal" : undefined);
-    const amount = kind === "set" || kind === "increment" ? key.nextAmount() : undefined;
-    const perform = async (requests: RequestService): Promise<Observation> => {
-      const operations = new Operations(requests, callerOf(grant.principal, "client"));
-      const bytes = Buffer.from(key.name);
-      if (kind === "get") {
-        const { result, value } = await operations.get(bucket.name, bytes, {});
-        const values = bucket.kind === "lww" && value ? [value] : result.values;
-        return {
-          values: numbersIn(values),
-          version: result.version,
-          isDegraded: result.degraded,
-        };
-      }
-      const write = { key: operations.authorizeWrite(bucket.name, bytes, false) };
-      if (kind === "increment") {
-        const increment = { ...write, by: amount!, ttlMs: undefined, initialTtlMs: undefined };
-        return { values: [(await operations.increment(increment, {})).result.count!] };
-      }
-      const value = amount === undefined ? undefined : Buffer.from(key.add(undefined, amount));
-      return { isDegraded: (await operations.write({ ...write, value }, {})).result.degraded };
-    };
-    return caller.call(connection.attempt, [bucket, key], { kind, amount }, () =>
-      connection.send(perform),
-    );
+    return callOverHttp(caller, [bucket, key], kind);
   },
 
   redis: (caller, name) => {
