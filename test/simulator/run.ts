@@ -48,6 +48,7 @@ const contextKeys = ["a", "b", "c", "d"];
 const dataLossPattern = /was acknowledged but lost$|was superseded but reappeared$/;
 /** With durability "os", these faults lose ordinary writes. */
 const powerFaults = ["crash", "blackout", "disk-error", "disk-full", "clean-restart"];
+const corruptions = ["disk-rot", "disk-misdirected"];
 
 export async function runSeed(options: RunOptions): Promise<SimResult> {
   const situation = chooseSituation(options);
@@ -96,7 +97,9 @@ class Run {
         await this.#heal();
         await this.#checkConvergedCluster();
       });
-      const restored = await restoreCluster(cluster, this.#model, this.#situation);
+      const restored = this.#mayHaveDamagedCheckpoint
+        ? undefined
+        : await restoreCluster(cluster, this.#model, this.#situation);
       for (const violation of restored ? this.#check(restored) : [])
         this.#violations.push(`after a restore, ${violation}`);
     } catch (error) {
@@ -120,6 +123,12 @@ class Run {
       report: report.join("\n"),
       violations,
     };
+  }
+
+  /** `kvctl restore` verifies a checkpoint, and refuses a damaged one. */
+  get #mayHaveDamagedCheckpoint(): boolean {
+    const takenAt = this.#model.checkpoints.at(-1)?.end ?? 0;
+    return this.#injections.some(({ name, from }) => corruptions.includes(name) && from <= takenAt);
   }
 
   #check(model: Model): string[] {
