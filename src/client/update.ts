@@ -53,6 +53,8 @@ const mergeRoundsMax = 16;
 const backoffFactorMax = 32;
 /** A backoff takes at most this fraction of the remaining time, so older calls retry sooner. */
 const backoffFractionMax = 1 / 8;
+/** A longer round has waited for an election or a move, and says little about the next one. */
+const usualRoundMsMax = 500;
 
 const crdts: readonly Crdt<unknown>[] = [pnCounter, gSet, orSet];
 
@@ -337,7 +339,8 @@ export class Update {
         if (isClusterError(error, "PRECONDITION_FAILED") && error.applied === "no") {
           // A round that the timeout interrupts would leave the outcome unknown.
           const roundMs = performance.now() - startedAt - changeMs;
-          if (this.#remainingMs() <= deadlineMsMin + 2 * roundMs) throw versionConflictError(error);
+          const marginMs = deadlineMsMin + 2 * Math.min(roundMs, usualRoundMsMax);
+          if (this.#remainingMs() <= marginMs) throw versionConflictError(error);
         } else if (!isContentionError(error) || this.#remainingMs() <= deadlineMsMin) throw error;
       }
       await this.#backOff(startedAt);

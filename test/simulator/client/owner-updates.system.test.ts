@@ -225,3 +225,17 @@ test("in a consistent bucket, increment and update check their context", () =>
     expect(await s.settle(bucket.getNumber("k"))).toBe(2);
     expect(await s.settle(bucket.ttl("k"))).toBeLessThanOrEqual(60_000);
   }));
+
+test("modify tries again after a conflict in a round that took half of its timeout", () =>
+  runInBucket("consistent", {}, async (s) => {
+    const [first, second] = s.ownersOf("k");
+    const [slow, other] = [await s.via([second]), await s.via([first])];
+    await s.settle(other.set("k", 1));
+    const modified = slow.modify("k", async (value = 0) => {
+      if (value > 1) return value + 1;
+      await other.set("k", 10);
+      s.network.holdRequests(second, 2_500);
+      return value + 1;
+    });
+    expect(await s.settle(modified)).toBe(11);
+  }));
