@@ -8,13 +8,11 @@ import type { Random } from "../../../src/core/base/random.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
 import type { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../cluster.ts";
-import { type Conditions, hasQuorums } from "../model/conditions.ts";
+import { type Conditions, catchUpMs, hasQuorums } from "../model/conditions.ts";
 import type { Operator } from "../operator.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const membersMax = 8;
-/** `kvctl status --wait` returns once a restarted node has caught up, which takes at most this long. */
-const catchUpMs = 4_000;
 const leaveMsMax = 5_000;
 /** Longer than the start of a whole cluster, so that its first nodes leave in any order. */
 const startSpreadMs = 1_000;

@@ -43,6 +43,8 @@ export const faultConditions: readonly Condition[] = [
 ];
 /** After a fault begins or ends, the nodes and clients have this long to notice. */
 export const settleMs = 2_000;
+/** `kvctl status --wait` returns once a restarted node has caught up, which takes at most this long. */
+export const catchUpMs = 4_000;
 const sampleMs = 50;
 
 export class Conditions {

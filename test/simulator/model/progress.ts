@@ -1,7 +1,7 @@
 /** Decides whether a call was allowed to fail. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
-import { type Conditions, faultConditions, type Span, settleMs } from "./conditions.ts";
+import { type Conditions, catchUpMs, faultConditions, type Span, settleMs } from "./conditions.ts";
 
 export interface Attempt {
   readonly operation: string;
@@ -38,6 +38,10 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   if (failure.operation === "backup" && isBusy) return true;
   // A node that has restarted does not vouch for a key's absence until it has caught up.
   if (isDegradation(failure) && conditions.during(faultConditions, 0, end).length > 0) return true;
+  // After a rolling restart, the other owners vouch for it, unless one of them leaves meanwhile.
+  const recent = conditions.during(["unavailable"], start - catchUpMs, end);
+  const hasEnded = ({ to }: Span): boolean => to !== Number.POSITIVE_INFINITY;
+  if (isDegradation(failure) && recent.some(hasEnded) && !recent.every(hasEnded)) return true;
   // A replica that is rebuilt after a crash does not count towards the quorum of a listing.
   const rebuilds = conditions.during(["rebuilding"], start, end);
   const followsCrash = ({ node, from: began }: Span): boolean =>
