@@ -92,6 +92,8 @@ type Stored = Extract<StoreOutcome, { kind: "versions" }>;
 const noTargets: readonly NodeId[] = [];
 const copyDeadlineMs = 10_000;
 const staleKeysMax = 256;
+/** After a write has failed for lack of space, the disks count as full for this long. */
+const shortOfSpaceMs = 60_000;
 
 export class Leader {
   readonly #deps: LeaderDeps;
@@ -102,6 +104,7 @@ export class Leader {
   /** The keys whose latest write in the term is missing from the local store. */
   readonly #staleKeys = new WeakMap<Term, Set<string>>();
   readonly #interrupted = new Map<KeyQueue, InterruptedWrite>();
+  #shortOfSpaceUntil: Millis = 0;
 
   constructor(deps: LeaderDeps) {
     this.#deps = deps;
@@ -159,7 +162,13 @@ export class Leader {
     const term = elections.termOf(partition);
     if (refusal !== undefined) this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, refusal);
     else if (term !== undefined)
-      return { queue, partition, term, home, tasks: isResuming ? [] : takeTasks(queue) };
+      return {
+        queue,
+        partition,
+        term,
+        home,
+        tasks: isResuming ? [] : takeTasks(queue, now < this.#shortOfSpaceUntil),
+      };
     else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
       elections.campaign(now, partition);
@@ -432,6 +441,7 @@ export class Leader {
 
   /** Fails the tasks that needed the write, and retries the others. */
   #onWriteFailed(now: Millis, batch: Batch, round: Round): void {
+    if (isShortOfSpace(round)) this.#shortOfSpaceUntil = now + shortOfSpaceMs;
     const changed = batch.tasks.filter(({ mayBeApplied }) => mayBeApplied);
     if (changed.length === 0 && isShortOfSpace(round)) {
       this.#fail(now, batch, restampFailureOf(round));
@@ -479,10 +489,16 @@ export class Leader {
   }
 }
 
-/** A batch holds either Redis updates or other requests. */
-function takeTasks({ tasks }: KeyQueue): KeyTask[] {
+/**
+ * A batch holds either Redis updates or other requests. On full disks it ends with a delete, because
+ * only a tombstone may use the reserved space.
+ */
+function takeTasks({ tasks }: KeyQueue, endsWithDelete: boolean): KeyTask[] {
   const isRedis = ({ command }: KeyTask): boolean => redisUpdateOf(command) !== undefined;
-  const end = tasks.findIndex((task) => isRedis(task) !== isRedis(tasks[0]!));
+  const end = tasks.findIndex(
+    (task, i) =>
+      isRedis(task) !== isRedis(tasks[0]!) || (endsWithDelete && i > 0 && isDelete(tasks[i - 1]!)),
+  );
   return tasks.splice(0, end === -1 ? tasks.length : end);
 }
 

@@ -161,3 +161,16 @@ describe.each([
     expect(await scenario.call(1, get)).toMatchObject({ result: 45 });
   });
 });
+
+test("a delete succeeds beside a write that one of two owners has no space for", async () => {
+  const scenario = await Scenario.start({ nodes: 2 });
+  const [leader, other] = scenario.owners;
+  await fill(scenario, other);
+  expect(await scenario.settle(send(scenario, leader, set(1)))).toMatchObject({
+    code: "DISK_FULL",
+  });
+  const results = await scenario.settle(
+    Promise.all([set(2), remove, set(3)].map((request) => send(scenario, leader, request))),
+  );
+  expect(results[1]).toMatchObject({ kind: "stored" });
+});
