@@ -87,7 +87,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     if (this.#replicas.quorumStatus() === "impossible") this.#failUnavailable(placement);
     else if (!local.isReplica && !canStoreHints(ring)) {
       const message = `node ${self} is leaving and no longer stores hints`;
-      this.#fail(failed("QUORUM_UNAVAILABLE", `${message}; retry on another node`));
+      this.#fail(failed("NOT_READY", `${message}; retry on another node`));
     } else {
       // An owner that is down, or a stored hint, may deliver a duplicate write much later. In that
       // case, the store must keep the key's operation IDs longer to detect the duplicate.

@@ -231,3 +231,24 @@ test("listings of a consistent bucket read its home, or fail", async () => {
   for (const listing of listings)
     expect(await cluster.runRequest(2, listing)).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
 });
+
+test("a leaving node that reaches no owner refuses a write with NOT_READY", async () => {
+  const scenario = await start("aa", 1);
+  const { cluster } = scenario;
+  await cluster.admin(1, "leave", { node: 2 });
+  await cluster.pollUntil(() => cluster.ringOf(2).moves.length === 0, 20_000);
+  scenario.drop((_from, _to, { kind }) => kind === "forward");
+  const result = await cluster.runRequest(2, {
+    kind: "put",
+    key: keyNamed("plain/key"),
+    value: Buffer.from("1"),
+    context: undefined,
+    operation: { at: Math.floor(cluster.timeline.now), nonce: 1, retried: false },
+    ttlMs: undefined,
+    w: undefined,
+    strict: false,
+    deadlineMs: 4_000,
+    trace: false,
+  });
+  expect(result).toMatchObject({ code: "NOT_READY", message: expect.stringMatching(/is leaving/) });
+});
