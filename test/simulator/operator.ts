@@ -130,6 +130,11 @@ export class Operator {
       }
     }
     await this.#retryPendingJoins(cluster);
+    // Voters that lost their votes at the same time wait for each other.
+    if (this.#pendingJoins.size > 0 && this.lossBudget.allowsDataLoss) {
+      await this.#forceRing(cluster);
+      await this.#retryPendingJoins(cluster);
+    }
     for (let i = 0; i < 10 && cluster.ring.staged.length > 0; i++)
       await this.command(cluster, cluster.serving[i % cluster.serving.length], "abort", {});
     return cluster.pollUntil(

@@ -167,7 +167,7 @@ export class Model {
   }
 }
 
-function describeFailure({ operation, subject, start, end, code, message }: Failure): string {
+function describeFailure({ via, operation, subject, start, end, code, message }: Failure): string {
   const when = `[${(start % 1e8).toFixed(1)}, ${(end % 1e8).toFixed(1)}]`;
-  return `a call failed with ${code}: ${subject ?? operation} ${when}: ${message}`;
+  return `a call failed with ${code}: ${subject ?? operation}${via ? ` through ${via}` : ""} ${when}: ${message}`;
 }
