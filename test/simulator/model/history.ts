@@ -121,11 +121,14 @@ export function numberIn(value: string | Uint8Array): number {
   return (JSON.parse(text) as number[]).reduce((sum, amount) => sum + amount, 0);
 }
 
-/** Returns the numbers of a key's siblings. A counter and an integer beside it are one number. */
+/** Returns the numbers of a key's siblings. An integer beside a counter replaces its start value. */
 export function numbersIn(values: readonly (string | Uint8Array)[]): number[] {
   const bytes = values.map((value) => Buffer.from(value));
-  const total = bytes.some(isPnCounter) ? numberOf(bytes) : undefined;
-  return total === undefined ? values.map(numberIn) : [total];
+  if (!bytes.some(isPnCounter)) return values.map(numberIn);
+  const total = numberOf(bytes);
+  if (total !== undefined) return [total];
+  const withoutStart = (counter: Uint8Array): number => numberOf([counter, Buffer.from("0")])!;
+  return bytes.map((value) => (isPnCounter(value) ? withoutStart(value) : numberIn(value)));
 }
 
 /** Returns how often `value` contains the write with `amount`. */
