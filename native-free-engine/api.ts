@@ -469,7 +469,11 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
   snapshot(): Snapshot;
   /** Flushes all memtables to SSTables, and resolves when the tables are durable. */
   flush(): Promise<void>;
-  /** Compacts `range` (default: all keys) down to the deepest level, and drops deleted entries. */
+  /**
+   * Compacts `range` (default: all keys) down to the deepest level, drops deleted entries, and copies
+   * the live values out of the blob files that held them. Without a range, it also applies the
+   * current `compression` and `blobValueBytesMin`.
+   */
   compact(range?: Range): Promise<void>;
   /**
    * Creates a consistent copy of the database while writes continue, hard-linking tables where
@@ -485,7 +489,8 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
    * its current step. A running `clear`, an update that waits for an async function or a write
    * stall, and later reads and writes fail with CLOSED. Idempotent. Emits a process warning if
    * the directory or WAL was deleted, moved or replaced after a write. Rejects if the WAL cannot be
-   * synced, unless an earlier call has reported that failure.
+   * synced, unless an earlier call has reported that failure. An engine that was open for less than
+   * 10 s first frees garbage, if that is over a third of the database.
    */
   close(): Promise<void>;
 }

@@ -331,6 +331,8 @@ async function shutDown(
       await commit.walCreationRetry;
       await commit.waitForWrites();
     }
+    const isWritable = manifest !== undefined && !components.diskSpace.isRecoveryPending;
+    if (isWritable && commit.failure === undefined) await components.reclaimer.checkBeforeClose();
     await scheduler.stop();
     if (manifest !== undefined && commit.failure === undefined) {
       if (!components.diskSpace.isRecoveryPending) await sealLogs(components);

@@ -34,13 +34,12 @@ import { describeType } from "./base/text.ts";
 import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encoding.ts";
 import { garbageBytes } from "./blob/usage.ts";
 import { createCheckpoint } from "./checkpoint.ts";
-import { blobFilesWithGarbage } from "./compaction/blob-relocation.ts";
-import { RangeCompaction } from "./compaction/range-compaction.ts";
 import { type EngineComponents, flushMemtables } from "./components.ts";
 import { argumentError, EngineError, wrapSystemError } from "./errors.ts";
 import { toScanBounds } from "./iterator/scan.ts";
 import type { SnapshotMark } from "./iterator/visibility.ts";
-import { type KeyBounds, liveBlobFiles, overlaps } from "./manifest/version.ts";
+import { liveBlobFiles } from "./manifest/version.ts";
+import { ManualCompaction } from "./manual-compaction.ts";
 import {
   batchOptionNames,
   checkOptions,
@@ -79,8 +78,6 @@ const emptyValue = new Uint8Array(0);
 const noOptions = {};
 /** Counters are stored as decimal text, which is the JSON form of an integer. */
 const counterCodec = resolveValueCodec("json", viewCodec);
-/** Blob files span all keys, so the compaction of a range rewrites only those with this much garbage. */
-const rangeGarbageFractionMin = 0.1;
 
 export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSummaryFile {
   readonly #components: EngineComponents;
@@ -460,50 +457,10 @@ export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSum
   async #compact(range: Range): Promise<void> {
     rejectUnknownOptions(range, rangeOptionNames);
     const { low, high } = toScanBounds(range);
+    this.#checkWritable();
+    this.#components.commit.throwIfFailed();
     const bounds = { smallest: low, largest: high };
-    await this.#flush();
-    const { scheduler, tree, snapshots, clock, settings, allocateFileNumber } = this.#components;
-    const compaction = new RangeCompaction({
-      bounds,
-      limits: settings.tuning.limits,
-      fileNumberEnd: allocateFileNumber(),
-      sequenceEnd: tree.activeSegment.memtable.firstSequence,
-      hasShadowedVersions: ({ number }) =>
-        snapshots.count === 0 && tree.tableSet.handle(number)?.hasShadowedVersions === true,
-    });
-    await this.#preloadTableProperties(bounds);
-    await scheduler.runManualCompaction(() => {
-      // A full compaction can take minutes, so let close() stop it between steps.
-      this.#checkOpen();
-      return compaction.next(tree.tableSet.version, clock.now());
-    });
-    await this.#compactBlobFiles(bounds.smallest === undefined && bounds.largest === undefined);
-    if (scheduler.failure !== undefined) throw scheduler.failure;
-  }
-
-  /** Frees the garbage in blob files. In format 1, a full compaction removes every blob file. */
-  async #compactBlobFiles(isFull: boolean): Promise<void> {
-    const { scheduler, reclaimer, tree, settings } = this.#components;
-    const removesAll = isFull && settings.formatVersion === 1;
-    const fraction = removesAll ? -1 : isFull ? 0 : rangeGarbageFractionMin;
-    const files = blobFilesWithGarbage(tree.tableSet.version, fraction);
-    await reclaimer.collectBlobFiles(files);
-    if (files.length > 0) this.#checkOpen();
-    // An older release refuses a manifest if any of its edits has blob files.
-    if (removesAll) await scheduler.rollManifest();
-  }
-
-  /** Loads table properties in advance, so that the compaction picker does not block on I/O. */
-  async #preloadTableProperties(bounds: KeyBounds): Promise<void> {
-    const set = this.#components.tree.tableSet.retain();
-    try {
-      for (const handle of set.handles) {
-        this.#checkOpen();
-        if (overlaps(handle.info, bounds)) await handle.loadHasShadowedVersions();
-      }
-    } finally {
-      set.release();
-    }
+    await new ManualCompaction(this.#components, bounds, () => this.#checkOpen()).run();
   }
 
   async #checkpoint(directory: string): Promise<void> {

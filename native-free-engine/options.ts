@@ -173,6 +173,14 @@ export function resolveEngineSettings(
   };
 }
 
+/**
+ * Returns the size at which a blob file ends. A file is freed only after its live values are copied,
+ * so they must fit in the part of the reserve that a compaction may use.
+ */
+export function blobFileBytesOf({ memtableBytes, tuning }: EngineSettings): number {
+  return tuning.reserveBytes > 0 ? tuning.reserveBytes / 4 : memtableBytes;
+}
+
 /** Returns the format of a new table. A blob is written once, so it gets the last level's codec. */
 export function tableFormatFor(
   settings: EngineSettings,

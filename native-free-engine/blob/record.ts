@@ -73,6 +73,10 @@ export function recordValueBytes(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at + 8);
 }
 
+export function recordCodec(bytes: Uint8Array, at: number): Codec | undefined {
+  return codecsById[bytes[at + 12]!];
+}
+
 /** Returns an error message unless `bytes[at, at + length)` is an intact record. */
 export function validateRecord(
   bytes: Uint8Array,

@@ -14,6 +14,8 @@ export interface BlobFileUsage {
 export interface HasBlobFiles {
   /** The blob files that the table refers to, by ascending number. Absent if there are none. */
   readonly blobFiles?: readonly BlobFileUsage[];
+  /** Uncompressed size of the values that it refers to. Present only if it exceeds their records. */
+  readonly blobRawBytes?: number;
 }
 
 /** Sums the usage of several tables, by file number. */
@@ -49,8 +51,9 @@ export function encodeBlobFiles(files: readonly BlobFileUsage[]): number[] {
   return files.flatMap(({ number, bytes, referencedBytes }) => [number, bytes, referencedBytes]);
 }
 
-/** Decodes the JSON field `blobFiles`, which may be absent, or returns an error message. */
-export function decodeBlobFiles(json: unknown): HasBlobFiles | string {
+/** Decodes the JSON fields of `HasBlobFiles`, which may be absent, or returns an error message. */
+export function decodeBlobFiles(fields: ReadonlyMap<string, unknown>): HasBlobFiles | string {
+  const [json, blobRawBytes] = [fields.get("blobFiles"), fields.get("blobRawBytes")];
   if (json === undefined) return {};
   const problem = "blobFiles is not a list of file numbers, sizes and referenced bytes";
   if (!Array.isArray(json) || json.length === 0 || json.length % 3 !== 0) return problem;
@@ -59,5 +62,7 @@ export function decodeBlobFiles(json: unknown): HasBlobFiles | string {
   for (let i = 0; i < json.length; i += 3) {
     blobFiles.push({ number: json[i], bytes: json[i + 1], referencedBytes: json[i + 2] });
   }
-  return { blobFiles };
+  if (blobRawBytes === undefined) return { blobFiles };
+  const isSize = typeof blobRawBytes === "number" && Number.isSafeInteger(blobRawBytes);
+  return isSize && blobRawBytes > 0 ? { blobFiles, blobRawBytes } : "blobRawBytes is not a size";
 }

@@ -14,6 +14,10 @@ import type { CompactionJob } from "./job.ts";
 
 /** One compaction relocates about this many memtables of values, so that it ends within seconds. */
 const memtablesPerCompaction = 8;
+/** It relocates more if it would otherwise spend over a fifth of its writes on the tables. */
+const relocatedBytesPerTableByte = 4;
+/** Any compaction frees a file with this much garbage, if it has all references to the file. */
+const abandonedGarbageFraction = 2 / 3;
 /** A blob file is small below this fraction of a memtable. */
 const smallFileFraction = 1 / 16;
 /** Blob files that one job keeps open. */
@@ -34,16 +38,6 @@ export function tablesReferringTo(version: Version, files: readonly BlobFileUsag
   return version.levels.flat().filter(refers);
 }
 
-/** Whether the garbage in `files` is at least `fraction` of the tables that must be rewritten. */
-export function isWorthRelocating(
-  version: Version,
-  files: readonly BlobFileUsage[],
-  fraction: number,
-): boolean {
-  const freedBytes = files.reduce((sum, file) => sum + garbageBytes(file), 0);
-  return freedBytes >= fraction * totalTableBytes(tablesReferringTo(version, files));
-}
-
 /**
  * Returns the files to free next, and at least one. A file is deleted only when all of its live
  * values have been copied, so those must fit. If the first file does not, starts with the files that
@@ -60,7 +54,10 @@ export function nextFilesToFree(
 }
 
 /** Returns the first files whose live values total at most `bytesMax`, and at least one file. */
-function firstFilesWithin(files: readonly BlobFileUsage[], bytesMax: number): BlobFileUsage[] {
+export function firstFilesWithin(
+  files: readonly BlobFileUsage[],
+  bytesMax: number,
+): BlobFileUsage[] {
   let bytes = 0;
   return files.filter(({ referencedBytes }, i) => {
     bytes += referencedBytes;
@@ -70,20 +67,35 @@ function firstFilesWithin(files: readonly BlobFileUsage[], bytesMax: number): Bl
 
 /**
  * Selects the blob files whose values a compaction of `inputs` relocates: those of `targets`, in
- * order, then small files. Without the latter, occasional large values would accumulate one file
- * per flush.
+ * order, then those that it can free cheaply, then small files. Without the last, occasional large
+ * values would accumulate one file per flush. Only `targets` may take more than `spareBytes`.
  */
 export function selectRelocations(
+  version: Version,
   inputs: readonly TableInfo[],
   targets: readonly BlobFileUsage[],
-  memtableBytes: number,
+  { memtableBytes, spareBytes }: Record<"memtableBytes" | "spareBytes", number>,
 ): BlobFileUsage[] {
   const usage = blobUsage(inputs);
+  const abandoned = blobFilesWithGarbage(version, abandonedGarbageFraction).filter(
+    ({ number, referencedBytes }) => usage.get(number)?.referencedBytes === referencedBytes,
+  );
   const small = [...usage.values()].filter(
     ({ bytes }) => bytes < smallFileFraction * memtableBytes,
   );
-  const files = new Set([...targets.flatMap(({ number }) => usage.get(number) ?? []), ...small]);
-  return firstFilesWithin([...files], memtablesPerCompaction * memtableBytes);
+  const usageOf = (files: readonly BlobFileUsage[]): BlobFileUsage[] =>
+    files.flatMap(({ number }) => usage.get(number) ?? []);
+  const required = usageOf(targets);
+  const files = [...new Set([...required, ...usageOf(abandoned), ...small])];
+  const stepBytes = Math.max(
+    memtablesPerCompaction * memtableBytes,
+    relocatedBytesPerTableByte * totalTableBytes(inputs),
+  );
+  let bytes = 0;
+  return firstFilesWithin(files, stepBytes).filter(({ referencedBytes }, i) => {
+    bytes += referencedBytes;
+    return i < required.length || bytes <= spareBytes;
+  });
 }
 
 /** Reads the values that a compaction job relocates. */

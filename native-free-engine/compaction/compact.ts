@@ -11,7 +11,7 @@ import { readReference } from "../blob/reference.ts";
 import type { Disk } from "../env/disk.ts";
 import { corruptionError, type EngineError } from "../errors.ts";
 import { VersionRetention } from "../iterator/visibility.ts";
-import { totalTableBytes } from "../manifest/version.ts";
+import { type KeyBounds, totalTableBytes } from "../manifest/version.ts";
 import { kindMask } from "../sstable/block.ts";
 import { writtenBytes } from "../sstable/table-info.ts";
 import type { TableWriter } from "../sstable/writer.ts";
@@ -52,7 +52,7 @@ function* mergeAll(
   inputs: CompactionInputs,
   outputs: JobOutputs,
   relocated: RelocatedValues,
-): Generator<void, { entriesIn: number; entriesOut: number }> {
+): Generator<void, Pick<JobResult, "entriesIn" | "entriesOut" | "droppedBlobFiles">> {
   const merge = inputs.startMerge();
   const { buffers } = inputs;
   const retention = new VersionRetention(job.snapshots, job.now);
@@ -65,6 +65,8 @@ function* mergeAll(
   let blocks = 0;
   let writer: TableWriter | undefined;
   let relocatedBytes = 0;
+  const { watchedRanges = [] } = job;
+  const droppedBlobFiles = new Set<number>();
   for (; !merge.isAtEnd; merge.next()) {
     if (entriesIn++ % entriesPerYield === 0 || relocatedBytes >= relocatedBytesPerYield) {
       relocatedBytes = 0;
@@ -86,6 +88,8 @@ function* mergeAll(
     // Check deeper levels only for tombstones and expiring values; other entries do not need it.
     const mayExistDeeper = kind !== kindValue && deeper.mayContain(key, length);
     const action = retention.decide(kind, sequence, columns.expiry[entryIndex]!, mayExistDeeper);
+    if (action !== "keep" && isBlobReference(storedKind) && isInAny(watchedRanges, key, length))
+      droppedBlobFiles.add(readReference(columns.bytes, columns.valueAt[entryIndex]!).number);
     if (action !== "drop") {
       entriesOut += 1;
       writer ??= outputs.writerFor(key, 0, length);
@@ -121,7 +125,7 @@ function* mergeAll(
     key = spare;
   }
   if (job.part === undefined) checkEntryCount(job, entriesIn);
-  return { entriesIn, entriesOut };
+  return { entriesIn, entriesOut, droppedBlobFiles: [...droppedBlobFiles] };
 }
 
 /** Throws CORRUPTION unless the job read as many entries (`entriesIn`) as its inputs contain. */
@@ -176,6 +180,14 @@ class DeeperLevelRanges {
     }
     return range !== undefined && compareBound(range.smallest, key, length) <= 0;
   }
+}
+
+function isInAny(ranges: readonly KeyBounds[], key: Uint8Array, length: number): boolean {
+  for (const { smallest, largest } of ranges) {
+    if (smallest !== undefined && compareBound(smallest, key, length) > 0) continue;
+    if (largest === undefined || compareBound(largest, key, length) >= 0) return true;
+  }
+  return false;
 }
 
 function compareBound(bound: Uint8Array, key: Uint8Array, length: number): number {

@@ -34,8 +34,9 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
   yield;
   sortOperations(arena, offsets);
   yield;
+  const tablesMax = 1 + (job.splitKeys?.length ?? 0) + (job.spareNumberCount ?? 0);
   const outputs = new JobOutputs(disk, job, {
-    numbers: Array.from({ length: 1 + (job.splitKeys?.length ?? 0) }, (_, i) => job.number + i),
+    numbers: Array.from({ length: tablesMax }, (_, i) => job.number + i),
     tableBytes: Number.POSITIVE_INFINITY,
     sequences: { min: job.firstSequence, max: job.firstSequence + job.end },
   });

@@ -4,6 +4,7 @@
  */
 
 import type { SnapshotMark } from "../iterator/visibility.ts";
+import type { KeyBounds } from "../manifest/version.ts";
 import type { BuiltTable, MetadataByTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { TableFormat } from "../sstable/writer.ts";
@@ -24,6 +25,8 @@ interface JobBase {
   readonly now: number;
   /** Ascending keys at which the job starts a new table (split-keys.ts). */
   readonly splitKeys?: readonly Uint8Array[];
+  /** Size of its blob file at which a table ends, if a file number is left. */
+  readonly blobFileBytes?: number;
 }
 
 /** Writes a memtable as one table per range between split keys. Writes no empty table. */
@@ -31,6 +34,8 @@ export interface FlushJob extends JobBase {
   readonly kind: "flush";
   /** File number of the first table. Each split key reserves one of the numbers after it. */
   readonly number: number;
+  /** Further reserved numbers, for tables that end because their blob file is full. */
+  readonly spareNumberCount?: number;
   /** The memtable's bytes, in shared memory so that a worker thread reads them without a copy. */
   readonly arena: Uint8Array;
   /** The records to flush are in `arena[fileHeaderBytes, end)`. */
@@ -52,6 +57,8 @@ export interface CompactionJob extends JobBase {
   readonly deeper: readonly KeyRange[];
   /** Blob files whose values the job copies, instead of their references (blob-relocation.ts). */
   readonly relocations?: readonly number[];
+  /** The result lists the blob files whose values the job drops in these ranges. */
+  readonly watchedRanges?: readonly KeyBounds[];
   /** Restricts the job to a part of the key range (subcompactions.ts). */
   readonly part?: Subcompaction;
   /** Whether writes are stalled for this job, so that it should not share a thread with flushes. */
@@ -73,6 +80,8 @@ export interface JobResult {
   readonly entriesOut: number;
   readonly bytesRead: number;
   readonly bytesWritten: number;
+  /** See `CompactionJob.watchedRanges`. */
+  readonly droppedBlobFiles?: readonly number[];
 }
 
 /** Splits the results of a job into manifest entries and metadata (index and Bloom filter). */

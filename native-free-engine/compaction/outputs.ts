@@ -23,6 +23,7 @@ export class JobOutputs {
   readonly #job: Job;
   readonly #options: OutputOptions;
   readonly #inputBlobFiles: ReadonlyMap<number, BlobFileUsage>;
+  readonly #blobFileBytes: number;
   readonly #finishedTables: BuiltTable[] = [];
   #writer: TableWriter | undefined;
   #finishedBlockCount = 0;
@@ -34,6 +35,7 @@ export class JobOutputs {
     this.#job = job;
     this.#options = options;
     this.#inputBlobFiles = blobUsage(job.kind === "flush" ? [] : job.runs.flat());
+    this.#blobFileBytes = job.blobFileBytes ?? Number.POSITIVE_INFINITY;
     this.#nextSplitKey = job.splitKeys?.[0];
   }
 
@@ -43,14 +45,16 @@ export class JobOutputs {
 
   /**
    * Returns the writer for all versions of a key. Keys must ascend. Starts a new table if the key
-   * is past a split key or the current table is full.
+   * is past a split key or the current table or its blob file is full.
    */
   writerFor(key: Uint8Array, at: number, length: number): TableWriter {
     const isPastSplitKey = this.#passSplitKeys(key, at, length);
     const writer = this.#writer;
     if (writer === undefined) return this.#startTable();
     const { numbers, tableBytes } = this.#options;
-    if (!isPastSplitKey && writer.estimatedMergeBytes < tableBytes) return writer;
+    const isFull =
+      writer.estimatedMergeBytes >= tableBytes || writer.blobFileBytes >= this.#blobFileBytes;
+    if (!isPastSplitKey && !isFull) return writer;
     if (this.#finishedTables.length + 1 === numbers.length) return writer;
     this.#finishTable();
     return this.#startTable();

@@ -21,6 +21,8 @@ export interface RangeCompactionOptions {
   readonly sequenceEnd: number;
   /** Whether a table contains overwritten versions that were kept for snapshots. */
   readonly hasShadowedVersions: (table: TableInfo) => boolean;
+  /** Whether a table at the bottom level was written with other settings. */
+  readonly isOutdated?: (table: TableInfo, level: number) => boolean;
 }
 
 export class RangeCompaction {
@@ -35,7 +37,7 @@ export class RangeCompaction {
 
   /** Returns the next step, or undefined if none remains. The caller must run each step. */
   next(version: Version, now: number): CompactionPlan | undefined {
-    const { bounds, limits, fileNumberEnd, hasShadowedVersions } = this.#options;
+    const { bounds, limits, fileNumberEnd, hasShadowedVersions, isOutdated } = this.#options;
     const shouldRewrite = (table: TableInfo) =>
       table.tombstones > 0 || table.firstExpiry > 0 || hasShadowedVersions(table);
     const level0 = version.levels[0]!.filter((table) => table.number < fileNumberEnd);
@@ -58,7 +60,8 @@ export class RangeCompaction {
         table.number < fileNumberEnd &&
         (table.tombstones > 0 ||
           (table.firstExpiry > 0 && table.firstExpiry <= now) ||
-          hasShadowedVersions(table)),
+          hasShadowedVersions(table) ||
+          isOutdated?.(table, lowest)),
     );
     return stale === undefined ? undefined : planInPlace(version, limits, lowest, [stale]);
   }

@@ -7,31 +7,37 @@
  * A compaction that drops a blob reference leaves the value as garbage in its blob file. That amount
  * is known exactly, and every check then collects the blob files that have enough of it.
  *
+ * A program that closes the engine before the first full check gets a smaller check in `close()`.
+ *
  * Each compaction either drops entries or moves them down a level, so the work ends after writes do.
  */
 
 import { sampleCount } from "../base/entry-sample.ts";
 import { levelCount } from "../base/limits.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
-import { type BlobFileUsage, garbageBytes, totalReferencedBytes } from "../blob/usage.ts";
+import type { BlobFileUsage } from "../blob/usage.ts";
 import type { Clock } from "../env/clock.ts";
 import { type DiskSpaceMonitor, isDiskFullError } from "../env/disk-space.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { isEngineError, isResourceShortage } from "../errors.ts";
 import { type SnapshotMark, VersionRetention } from "../iterator/visibility.ts";
-import { liveFiles, type Version } from "../manifest/version.ts";
+import type { Version } from "../manifest/version.ts";
 import type { EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
-import {
-  blobFilesWithGarbage,
-  isWorthRelocating,
-  nextFilesToFree,
-  tablesReferringTo,
-} from "./blob-relocation.ts";
+import { collectBlobFiles } from "./blob-collector.ts";
+import { firstFilesWithin } from "./blob-relocation.ts";
 import { type GarbageEstimate, GarbageEstimator } from "./garbage.ts";
+import {
+  databaseBytes,
+  type GarbageState,
+  garbageBytesFloor,
+  type Load,
+  selectBlobFiles,
+  selectTables,
+} from "./garbage-targets.ts";
 import { type CompactionPlan, planPushDown, planRewrite } from "./picker.ts";
-import { compactionSpaceError, type JobScheduler } from "./scheduler.ts";
+import type { JobScheduler } from "./scheduler.ts";
 
 const expiryCheckIntervalMs = 1000;
 const fullCheckIntervalMs = 10_000;
@@ -49,18 +55,12 @@ const fullCheckPauseMsMax = 40_000;
 const retryDelayMs = 30_000;
 /** With `opensLazily`, full checks sample all tables once this many bytes have been written. */
 const lazyWrittenBytesMax = 256 << 10;
-/** Garbage fraction at which a table is compacted: one half, less a margin for sampling error. */
-const garbageFractionMin = 0.4;
-/**
- * A table of blob references is cheap to rewrite, so less garbage justifies it. This fraction of
- * its bytes, with the blobs, is still well above the false positive rate of the Bloom filters.
- */
-const referencedGarbageFractionMin = 0.1;
-/**
- * Garbage fraction at which a blob file is collected under heavy writes. Each freed byte then costs
- * at most 0.67 copied bytes, compared with 1.5 at `garbageFractionMin`.
- */
-const busyBlobGarbageFractionMin = 0.6;
+/** The database is idle if less than this fraction of a memtable is written between full checks. */
+const idleMemtableFraction = 1 / 16;
+/** A step of the check in `close()` samples at most this many tables, and 4 times `tableBytes`. */
+const closingTablesMax = 32;
+const closingFullTablesMax = 4;
+const closingStepsMax = 8;
 
 interface SpaceReclaimerDeps {
   readonly clock: Clock;
@@ -85,17 +85,19 @@ export class SpaceReclaimer {
   #lastFullCheckMs = 0;
   #fullChecksPausedUntilMs = 0;
   #lastCheckSequence = 0;
+  #lastFullCheckSequence: number;
   readonly #openedSequence: number;
   #fullCheckCount = 0;
   /** The last full check that found no work. Checks are skipped while its result still holds. */
   #cleanCheck: { version: Version; readState: string; nextExpiry: number } | undefined;
-  /** The last blob check that freed nothing. It holds until `untilMs`, or until the tables change. */
-  #lastBlobCheck: { version: Version; fraction: number; untilMs: number } | undefined;
+  /** The last blob checks that freed nothing. Each holds until `untilMs`, or until the tables change. */
+  readonly #lastBlobChecks = new Map<Load, { version: Version; untilMs: number }>();
 
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
     this.#estimator = new GarbageEstimator(deps.tree, deps.hashSeed, deps.repair);
     this.#openedSequence = deps.tree.sequence;
+    this.#lastFullCheckSequence = deps.tree.sequence;
   }
 
   start(): void {
@@ -110,41 +112,66 @@ export class SpaceReclaimer {
     await this.#runningCheck;
   }
 
-  /** Frees blob files by relocating their live values, preferably in order. Ends early on close. */
-  async collectBlobFiles(files: readonly BlobFileUsage[]): Promise<void> {
-    for (let rest = files; rest.length > 0 && this.#isActive; ) {
-      const freeBytes = await this.#deps.diskSpace.compactionBytesAvailable(true);
-      const blobTargets = nextFilesToFree(rest, freeBytes);
-      // A partial copy would free nothing, and would take the space that deletes need.
-      const copiedBytes = totalReferencedBytes(blobTargets);
-      if (copiedBytes > freeBytes) throw compactionSpaceError(copiedBytes, freeBytes);
-      const selected = new Set(blobTargets);
-      rest = rest.filter((file) => !selected.has(file));
-      while (this.#isActive && (await this.#relocateOnce(blobTargets)));
+  /**
+   * Frees garbage in a program that ends before the first full check. Call after `stop`. Never
+   * rejects, because the work is optional.
+   */
+  async checkBeforeClose(): Promise<void> {
+    const { tree, clock, scheduler, repair } = this.#deps;
+    const state = this.#garbageState("closing");
+    const hasExpired = (table: TableInfo): boolean => hasExpiredEntries(table, clock.now());
+    const mayHaveGarbage =
+      tree.sequence > this.#openedSequence || state.version.levels.flat().some(hasExpired);
+    // A node's directory has repair hooks, and its restart must not take longer with more data.
+    if (this.#fullCheckCount > 0 || repair !== undefined || !mayHaveGarbage) return;
+    if (databaseBytes(state.version) < garbageBytesFloor(state)) return;
+    this.#isStopped = false;
+    await scheduler.finishWith(() => this.#reclaimInSteps()).catch(() => {});
+    this.#isStopped = true;
+  }
+
+  /** Starts at another table in each run, and ends with the first step that finds no garbage. */
+  async #reclaimInSteps(): Promise<void> {
+    const { tree, clock, settings } = this.#deps;
+    const bytesMax = closingFullTablesMax * settings.tuning.limits.tableBytes;
+    const checked = new Set<TableInfo>();
+    for (let step = 0; step < closingStepsMax; step++) {
+      const state = this.#garbageState("closing");
+      const tables = state.version.levels.flat().filter((table) => !checked.has(table));
+      const start = Math.floor(clock.now() + tree.sequence) % tables.length;
+      let bytes = 0;
+      const sampled = [...tables.slice(start), ...tables.slice(0, start)].filter((table, i) => {
+        bytes += table.bytes;
+        return i === 0 || (i < closingTablesMax && bytes <= bytesMax);
+      });
+      for (const table of sampled) checked.add(table);
+      const targets = selectTables(
+        await this.#estimate(state.version, new Set(sampled), true),
+        state,
+      );
+      if (targets.length === 0) break;
+      await this.#reclaim(targets);
     }
+    const files = selectBlobFiles(this.#garbageState("closing"));
+    await this.#collect(firstFilesWithin(files, closingStepsMax * bytesMax));
   }
 
-  /** Rewrites one table that refers to the files. Returns false if there is none. */
-  async #relocateOnce(blobTargets: readonly BlobFileUsage[]): Promise<boolean> {
-    const { scheduler, tree, settings } = this.#deps;
-    let didRun = false;
-    await scheduler.runManualCompaction(() => {
-      if (didRun || !this.#isActive) return undefined;
-      const { version } = tree.tableSet;
-      const [table] = tablesReferringTo(version, blobTargets);
-      const plan = table && planRewrite(version, settings.tuning.limits, table, new Set());
-      didRun = plan !== undefined;
-      return plan?.kind === "merge" ? { ...plan, blobTargets } : plan;
-    });
-    return didRun;
-  }
-
-  get #isActive(): boolean {
+  /** False once the engine is closing or has failed. */
+  get isActive(): boolean {
     return !this.#isStopped && this.#deps.scheduler.failure === undefined;
   }
 
+  #garbageState(load: Load): GarbageState {
+    const { tree, settings } = this.#deps;
+    return { version: tree.tableSet.version, load, memtableBytes: settings.memtableBytes };
+  }
+
+  #collect(files: readonly BlobFileUsage[]): Promise<void> {
+    return collectBlobFiles(this.#deps, files, () => this.isActive);
+  }
+
   #scheduleCheck(delayMs: number): void {
-    if (!this.#isActive) return;
+    if (!this.isActive) return;
     this.#cancelTimer = this.#deps.clock.setBackgroundTimer?.(delayMs, () => {
       this.#runningCheck = this.#check().then(
         () => this.#scheduleCheck(expiryCheckIntervalMs),
@@ -158,10 +185,10 @@ export class SpaceReclaimer {
   #handleError(error: unknown): void {
     const { scheduler } = this.#deps;
     // Without a manifest, each retry would leave its output tables on the disk.
-    if (this.#isActive && scheduler.hasManifestFailed) scheduler.fail(error);
+    if (this.isActive && scheduler.hasManifestFailed) scheduler.fail(error);
     // No caller has seen this failure of the WAL. As a background failure, `close` reports it.
     if (isEngineError(error, "LOG_FAILED")) scheduler.fail(error);
-    if (this.#isActive && !isDiskFullError(error) && !isResourceShortage(error)) {
+    if (this.isActive && !isDiskFullError(error) && !isResourceShortage(error)) {
       if (isEngineError(error, "CORRUPTION") || this.#didLastCheckFail) scheduler.fail(error);
       this.#didLastCheckFail = true;
     }
@@ -176,41 +203,43 @@ export class SpaceReclaimer {
   }
 
   async #check(): Promise<void> {
-    const { tree, settings, scheduler } = this.#deps;
+    const { tree, settings, scheduler, diskSpace } = this.#deps;
     scheduler.checkReadCost();
     const writtenBytes = tree.sequence - this.#lastCheckSequence;
     this.#lastCheckSequence = tree.sequence;
     const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
-    await this.#checkTables(isBusy);
-    await this.#checkBlobFiles(isBusy ? busyBlobGarbageFractionMin : garbageFractionMin);
+    const isFull = this.#startFullCheckIfDue(isBusy);
+    const isQuiet =
+      tree.sequence - this.#lastFullCheckSequence < idleMemtableFraction * settings.memtableBytes;
+    if (isFull) this.#lastFullCheckSequence = tree.sequence;
+    const load = isBusy ? "busy" : (isFull && isQuiet) || diskSpace.rejectsPuts ? "idle" : "normal";
+    await this.#checkTables(load, isFull);
+    await this.#checkBlobFiles(load);
   }
 
-  async #checkBlobFiles(fraction: number): Promise<void> {
-    const { tree, settings, clock, scheduler } = this.#deps;
-    const { version } = tree.tableSet;
-    const last = this.#lastBlobCheck;
-    if (last?.version === version && last.fraction <= fraction && clock.elapsed() < last.untilMs)
-      return;
-    const files = blobFilesWithGarbage(version, fraction);
-    const bytes = files.reduce((sum, file) => sum + garbageBytes(file), 0);
-    const isEnough = bytes > 0 && bytes >= garbageBytesMin(version, settings.memtableBytes);
-    if (!isEnough || !isWorthRelocating(version, files, garbageFractionMin)) {
-      this.#lastBlobCheck = { version, fraction, untilMs: Number.POSITIVE_INFINITY };
+  async #checkBlobFiles(load: Load): Promise<void> {
+    const { clock, scheduler } = this.#deps;
+    const state = this.#garbageState(load);
+    const { version } = state;
+    const last = this.#lastBlobChecks.get(load);
+    if (last?.version === version && clock.elapsed() < last.untilMs) return;
+    const files = scheduler.skippedBlobFiles.exclude(version, selectBlobFiles(state));
+    if (files.length === 0) {
+      this.#lastBlobChecks.set(load, { version, untilMs: Number.POSITIVE_INFINITY });
       return;
     }
     try {
-      await this.collectBlobFiles(files);
+      await this.#collect(files);
     } catch (error) {
       // `#handleError` would postpone the full checks at every retry. Only they find new deletes,
       // which reduce the values to copy.
       if (!isDiskFullError(error) || scheduler.hasManifestFailed) throw error;
-      this.#lastBlobCheck = { version, fraction, untilMs: clock.elapsed() + retryDelayMs };
+      this.#lastBlobChecks.set(load, { version, untilMs: clock.elapsed() + retryDelayMs });
     }
   }
 
-  async #checkTables(isBusy: boolean): Promise<void> {
-    const { tree, clock, settings } = this.#deps;
-    const isFull = this.#startFullCheckIfDue(isBusy);
+  async #checkTables(load: Load, isFull: boolean): Promise<void> {
+    const { tree, clock } = this.#deps;
     const { version } = tree.tableSet;
     const now = clock.now();
     const snapshots = this.#deps.snapshots();
@@ -221,15 +250,19 @@ export class SpaceReclaimer {
 
     if (isFull) this.#estimator.retryFailedReads();
     const tablesMax = isFull ? this.#nextTableLimit() : 0;
-    const estimates = await this.#estimate(version, snapshots, now, tablesMax);
+    const tables = version.levels.flat();
+    const sampled = tables.filter((table, i) => i < tablesMax || hasExpiredEntries(table, now));
+    const estimates = await this.#estimate(version, new Set(sampled), isFull);
     if (isFull)
       this.#pauseFullChecks(fullCheckPauseFactor * (clock.elapsed() - this.#lastFullCheckMs));
-    const targets = selectTargets(estimates, version, settings.memtableBytes);
-    const isComplete = tablesMax >= version.levels.flat().length;
+    const targets = selectTables(estimates, { ...this.#garbageState(load), version });
+    const isComplete = tablesMax >= tables.length;
     if (targets.length > 0) {
       // Heavy writes flush the memtable anyway, and waiting for an empty flush queue could starve.
-      await this.#reclaim(isBusy ? targets.filter(({ needsFlush }) => !needsFlush) : targets);
-    } else if (isFull && isComplete && !this.#estimator.hasFailedReads) {
+      await this.#reclaim(
+        load === "busy" ? targets.filter(({ needsFlush }) => !needsFlush) : targets,
+      );
+    } else if (isFull && load === "idle" && isComplete && !this.#estimator.hasFailedReads) {
       this.#cleanCheck = { version, readState, nextExpiry: nextExpiryAfter(now, estimates) };
     }
     if (isFull) this.#didLastCheckFail = false;
@@ -257,19 +290,15 @@ export class SpaceReclaimer {
     return isLazy ? this.#fullCheckCount : Number.POSITIVE_INFINITY;
   }
 
-  /** Examines the first `tablesMax` tables and those with expired entries. 0 is an expiry check. */
-  async #estimate(version: Version, snapshots: SnapshotMark[], now: number, tablesMax: number) {
-    const isFull = tablesMax > 0;
-    let tableCount = 0;
-    const retention = new VersionRetention(snapshots, now);
+  /** Only a full check examines the memtable, and looks for newer versions of the sampled keys. */
+  async #estimate(version: Version, sampled: ReadonlySet<TableInfo>, isFull: boolean) {
+    const retention = new VersionRetention(this.#deps.snapshots(), this.#deps.clock.now());
     const estimates = isFull ? [this.#estimator.estimateMemtable(retention)] : [];
     for (const [level, tables] of version.levels.entries()) {
       for (const table of tables) {
-        const hasExpiredEntries = table.firstExpiry > 0 && table.firstExpiry <= now;
-        tableCount += 1;
-        if (tableCount > tablesMax && !hasExpiredEntries) continue;
+        if (!sampled.has(table)) continue;
         await this.#yieldIfDue();
-        if (!this.#isActive) return [];
+        if (!this.isActive) return [];
         estimates.push(await this.#estimator.estimateTable(table, level, retention, isFull));
       }
     }
@@ -279,7 +308,7 @@ export class SpaceReclaimer {
   /** Merges the shadowing entries down into the targets, then rewrites the remaining targets. */
   async #reclaim(targets: readonly GarbageEstimate[]): Promise<void> {
     const { limits } = this.#deps.settings.tuning;
-    if (this.#isActive && targets.some(({ needsFlush }) => needsFlush)) await this.#deps.flush();
+    if (this.isActive && targets.some(({ needsFlush }) => needsFlush)) await this.#deps.flush();
     const batch = new Set(targets.flatMap(({ table }) => table ?? []));
     for (let level = 0; level < levelCount - 1; level++) {
       for (const table of await this.#findShadowingTables(targets, level)) {
@@ -297,7 +326,7 @@ export class SpaceReclaimer {
     for (const target of targets) {
       if (target.level <= level || target.shadowedKeys.length === 0) continue;
       await this.#yieldIfDue();
-      if (!this.#isActive) break;
+      if (!this.isActive) break;
       for (const key of target.shadowedKeys) {
         for (const table of await this.#estimator.tablesWithKey(level, key)) tables.add(table);
       }
@@ -314,35 +343,15 @@ export class SpaceReclaimer {
   /** Compacts a single table, so that size-triggered compactions can run before the next one. */
   async #compact(plan: (version: Version) => CompactionPlan | undefined): Promise<void> {
     const { scheduler, tree } = this.#deps;
-    const next = () => (this.#isActive ? plan(tree.tableSet.version) : undefined);
+    const next = () => (this.isActive ? plan(tree.tableSet.version) : undefined);
     // `next` returns undefined once the table has left its level.
-    if (next() !== undefined) await scheduler.runManualCompaction(next);
+    if (next() === undefined) return;
+    await scheduler.withBorrowedReserve(() => scheduler.runManualCompaction(next));
   }
 }
 
-/** Selects the tables and memtable that are mostly garbage, if they hold enough of it together. */
-function selectTargets(
-  estimates: readonly GarbageEstimate[],
-  version: Version,
-  memtableBytes: number,
-): GarbageEstimate[] {
-  const targets = estimates.filter(
-    (each) =>
-      each.garbageBytes > garbageFractionMin * (each.table ?? each).bytes &&
-      each.garbageBytes > referencedGarbageFractionMin * each.bytes,
-  );
-  const bytes = targets.reduce((sum, target) => sum + target.garbageBytes, 0);
-  return bytes > 0 && bytes >= garbageBytesMin(version, memtableBytes) ? targets : [];
-}
-
-/**
- * The least garbage that is reclaimed: a tenth of the database, limited to between 1/16 and 4
- * memtables. Without this minimum, updates of a few hot keys would cause a flush and a rewrite of
- * level 1 at every full check.
- */
-function garbageBytesMin(version: Version, memtableBytes: number): number {
-  const databaseBytes = liveFiles(version).reduce((sum, { bytes }) => sum + bytes, 0);
-  return Math.min(Math.max(databaseBytes / 10, memtableBytes / 16), 4 * memtableBytes);
+function hasExpiredEntries({ firstExpiry }: TableInfo, now: number): boolean {
+  return firstExpiry > 0 && firstExpiry <= now;
 }
 
 function nextExpiryAfter(now: number, estimates: readonly GarbageEstimate[]): number {

@@ -5,7 +5,7 @@
 
 import { assert } from "../base/assert.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
-import { referencedBlobBytes, totalReferencedBytes } from "../blob/usage.ts";
+import { type BlobFileUsage, referencedBlobBytes, totalReferencedBytes } from "../blob/usage.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { DirectoryGuard } from "../env/directory-guard.ts";
@@ -25,13 +25,15 @@ import { type TableCache, TableSet } from "../manifest/table-set.ts";
 import {
   applyEdit,
   estimateUncompressedBytes,
+  type KeyBounds,
+  overlaps,
   totalTableBytes,
   type Version,
   type VersionEdit,
 } from "../manifest/version.ts";
 import type { SpareBuffers } from "../memtable/buffers.ts";
 import type { Segment } from "../memtable/memtable.ts";
-import { type EngineSettings, tableFormatFor } from "../options.ts";
+import { blobFileBytesOf, type EngineSettings, tableFormatFor } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
@@ -43,6 +45,7 @@ import type { Job, JobResult } from "./job.ts";
 import { level0Backlog, writePressure } from "./level-sizes.ts";
 import type { CompactionPlan } from "./picker.ts";
 import { CompactionPolicy, type PickedCompaction } from "./policy.ts";
+import { SkippedBlobFiles } from "./skipped-blob-files.ts";
 import { runSubcompactions, splitCompaction } from "./subcompactions.ts";
 import type { Workers } from "./workers.ts";
 
@@ -97,6 +100,9 @@ export class JobScheduler {
   };
   /** Set while a damaged table awaits online repair. Flushes and writes continue. */
   isCompactionPaused = false;
+  readonly skippedBlobFiles = new SkippedBlobFiles();
+  /** For each running `findDroppedBlobs`, its key range and the files found so far. */
+  readonly #droppedBlobWatchers = new Set<{ bounds: KeyBounds; files: Set<number> }>();
   readonly #idleDetector: IdleDetector;
   readonly #diskSpaceLimiter: CompactionSpaceLimiter;
   readonly #policy: CompactionPolicy;
@@ -109,6 +115,8 @@ export class JobScheduler {
   #stopping = false;
   /** Set while the engine closes: flushes continue, but no compaction starts. */
   #draining = false;
+  /** Set while manual compactions may run although the engine is closing. */
+  #isFinishing = false;
   /** The disk-full error that stopped flushing during close. */
   #diskFullFailure: { readonly error: unknown } | undefined;
   readonly #resourceShortageRetries: Record<Job["kind"], ShortageRetries>;
@@ -236,6 +244,34 @@ export class JobScheduler {
     });
   }
 
+  /** Runs manual compactions that free space. See `DiskSpaceMonitor.lendReserve`. */
+  withBorrowedReserve(work: () => Promise<void>): Promise<void> {
+    const { diskSpace, tableCache } = this.#deps;
+    return diskSpace.lendReserve(() => work().finally(() => tableCache.waitForRemovals()));
+  }
+
+  /** Returns the blob files of the values in `bounds` that any compaction dropped during `work`. */
+  async findDroppedBlobs(bounds: KeyBounds, work: () => Promise<void>): Promise<Set<number>> {
+    const watcher = { bounds, files: new Set<number>() };
+    this.#droppedBlobWatchers.add(watcher);
+    try {
+      await work();
+      return watcher.files;
+    } finally {
+      this.#droppedBlobWatchers.delete(watcher);
+    }
+  }
+
+  /** Lets the manual compactions of `work` run after `drain`. */
+  async finishWith(work: () => Promise<void>): Promise<void> {
+    this.#isFinishing = true;
+    try {
+      await work();
+    } finally {
+      this.#isFinishing = false;
+    }
+  }
+
   /** Runs `work` while no other compaction runs. */
   async runExclusively(work: () => Promise<void>): Promise<void> {
     this.#manualCompactionCount += 1;
@@ -356,11 +392,15 @@ export class JobScheduler {
       tree.sealedSegments[tree.sealedSegments.indexOf(segment) - 1] ?? tree.activeSegment;
     const startMs = this.#deps.clock.elapsed();
     const splitKeys = this.#policy.nextFlushSplitKeys(tree.tableSet);
-    const numbers = Array.from({ length: 1 + splitKeys.length }, this.#deps.allocateFileNumber);
+    const common = this.#commonJobFields(0);
+    const spareNumberCount = Math.max(0, Math.round(memtable.end / common.blobFileBytes) - 1);
+    const length = 1 + splitKeys.length + spareNumberCount;
+    const numbers = Array.from({ length }, this.#deps.allocateFileNumber);
     const result = await this.#runJobWithRetries({
       kind: "flush",
-      ...this.#commonJobFields(0),
+      ...common,
       number: numbers[0]!,
+      spareNumberCount,
       splitKeys,
       arena: memtable.arena,
       end: memtable.end,
@@ -436,19 +476,61 @@ export class JobScheduler {
       this.counters.trivialMoves += 1;
       return;
     }
-    const { settings, tableCache, allocateFileNumber, clock, workers, tree } = this.#deps;
-    const { tableBytes } = settings.tuning.limits;
-    const { deeper, blobTargets = [] } = plan;
-    const runs = withoutExpiredTables(plan.runs, deeper, (table) => this.#isFullyExpired(table));
+    const runs = withoutExpiredTables(plan.runs, plan.deeper, (table) =>
+      this.#isFullyExpired(table),
+    );
+    const inputs = runs.flat();
+    for (const table of plan.runs.flat().filter((each) => !inputs.includes(each))) {
+      for (const { bounds, files } of this.#droppedBlobWatchers)
+        if (overlaps(table, bounds))
+          for (const { number } of table.blobFiles ?? []) files.add(number);
+    }
     if (runs.length === 0) {
       await this.installEdit({ added: [], removed: plan.removed });
       this.counters.compactions += 1;
       return;
     }
-    const relocations = selectRelocations(runs.flat(), blobTargets, settings.memtableBytes);
-    const bytes = totalTableBytes(runs.flat()) + totalReferencedBytes(relocations);
     const isManual = this.#manualCompactionCount > 0;
+    const relocations = await this.#selectRelocations(inputs, plan.blobTargets);
+    try {
+      await this.#merge({ ...plan, runs }, relocations, isManual);
+    } catch (error) {
+      const { tree, repair } = this.#deps;
+      // With online repair, a quarantine replaces the file instead.
+      if (!isTableDamage(error) || repair?.report(error)) throw error;
+      if (!this.skippedBlobFiles.add(tree.tableSet.version, relocations, error)) throw error;
+      await this.#executePlan(plan);
+    }
+  }
+
+  async #selectRelocations(
+    inputs: readonly TableInfo[],
+    targets: readonly BlobFileUsage[] = [],
+  ): Promise<readonly BlobFileUsage[]> {
+    if (inputs.every(({ blobFiles }) => blobFiles === undefined)) return [];
+    const { diskSpace, tree, settings } = this.#deps;
+    const spareBytes = (await diskSpace.compactionBytesAvailable(false)) - totalTableBytes(inputs);
+    const { version } = tree.tableSet;
+    const skipped = this.skippedBlobFiles;
+    const limits = { memtableBytes: settings.memtableBytes, spareBytes };
+    return skipped.exclude(
+      version,
+      selectRelocations(version, inputs, skipped.exclude(version, targets), limits),
+    );
+  }
+
+  async #merge(
+    plan: CompactionPlan & { kind: "merge" },
+    relocations: readonly BlobFileUsage[],
+    isManual: boolean,
+  ): Promise<void> {
+    const { settings, tableCache, allocateFileNumber, clock, workers, tree } = this.#deps;
+    const { tableBytes } = settings.tuning.limits;
+    const { runs, deeper } = plan;
+    const relocatedBytes = totalReferencedBytes(relocations);
+    const bytes = totalTableBytes(runs.flat()) + relocatedBytes;
     const budget = await this.#diskSpaceLimiter.budgetFor(bytes, tree.tableSet.version, isManual);
+    const watchers = [...this.#droppedBlobWatchers];
     const job = {
       kind: "compaction" as const,
       ...this.#commonJobFields(plan.to),
@@ -457,14 +539,20 @@ export class JobScheduler {
       deeper,
       splitKeys: this.#policy.splitKeysFor(plan),
       relocations: relocations.map(({ number }) => number),
+      watchedRanges: watchers.map(({ bounds }) => bounds),
     };
-    const subcompactions = splitCompaction(job, allocateFileNumber, budget.subcompactionBytesMax);
+    const subcompactions = splitCompaction(
+      job,
+      allocateFileNumber,
+      budget.subcompactionBytesMax,
+      relocatedBytes,
+    );
     const result = await runSubcompactions(subcompactions, {
       run: async (part) => {
         await budget.checkFreeSpace(subcompactions.length);
         return this.#runJobWithRetries({ ...part, isUrgent: this.#writeStallIntensity > 0 });
       },
-      shouldContinue: () => !this.#draining,
+      shouldContinue: () => !this.#draining || (isManual && this.#isFinishing),
       // Use a second core only while writers mostly wait or the database is idle, because the main
       // thread and flushes need little CPU then.
       mayRunInParallel: () =>
@@ -479,6 +567,8 @@ export class JobScheduler {
     const added = result.tables.map((table) => ({ level: plan.to, table }));
     await this.installEdit({ added, removed: plan.removed }, result.metadataByTable);
     this.counters.compactions += 1;
+    for (const { files } of watchers)
+      for (const number of result.droppedBlobFiles ?? []) files.add(number);
     this.counters.compactionBytesRead += result.bytesRead;
     this.counters.compactionBytesWritten += result.bytesWritten;
   }
@@ -529,6 +619,7 @@ export class JobScheduler {
       directory,
       directoryId: this.#deps.directoryGuard?.directoryId,
       format: tableFormatFor(settings, { hashSeed, level, databaseBytes }),
+      blobFileBytes: blobFileBytesOf(settings),
       snapshots: snapshots(),
       now: clock.now(),
     };

@@ -19,13 +19,16 @@ export function splitCompaction(
   job: Omit<CompactionJob, "numbers" | "part">,
   allocateFileNumber: () => number,
   partBytesMax = Number.POSITIVE_INFINITY,
+  relocatedBytes = 0,
 ): readonly CompactionJob[] {
   const inputs = job.runs.flat();
   const bytes = totalTableBytes(inputs);
   const tables = totalMergeBytes(inputs) / job.tableBytes;
   const preferredCount = Math.min(preferredSubcompactionsMax, Math.max(1, Math.floor(tables)));
   const count = Math.max(preferredCount, Math.ceil(bytes / partBytesMax));
-  const outputsMax = 2 * Math.ceil(tables) + inputs.length + (job.splitKeys?.length ?? 0) + 2;
+  const blobFiles = Math.floor(relocatedBytes / (job.blobFileBytes ?? Number.POSITIVE_INFINITY));
+  const outputsMax =
+    2 * Math.ceil(tables) + inputs.length + (job.splitKeys?.length ?? 0) + blobFiles + 2;
   return Array.from({ length: count }, (_, index) => {
     const numbers = Array.from({ length: outputsMax }, allocateFileNumber);
     return count === 1 ? { ...job, numbers } : { ...job, numbers, part: { index, count } };
@@ -91,5 +94,6 @@ function combineResults(job: CompactionJob, results: readonly JobResult[]): JobR
     entriesOut: sum("entriesOut"),
     bytesRead: sum("bytesRead"),
     bytesWritten: sum("bytesWritten"),
+    droppedBlobFiles: results.flatMap(({ droppedBlobFiles = [] }) => droppedBlobFiles),
   };
 }

@@ -32,6 +32,7 @@ export class DiskSpaceMonitor {
   readonly #deps: DiskSpaceDeps;
   #diskFullError: EngineError | undefined;
   #rejectsDeletes = false;
+  #loanCount = 0;
   #pendingRefresh: Promise<void> | undefined;
   #refreshedAt = Number.NEGATIVE_INFINITY;
 
@@ -61,6 +62,11 @@ export class DiskSpaceMonitor {
     this.#refreshedAt = this.#deps.clock.elapsed() + outOfSpacePauseMs;
   }
 
+  /** True if the last check rejected puts. */
+  get rejectsPuts(): boolean {
+    return this.#diskFullError !== undefined;
+  }
+
   /** True while puts are rejected. Starts a new free-space check if the last one is too old. */
   get isFull(): boolean {
     this.#refreshIfStale();
@@ -87,10 +93,14 @@ export class DiskSpaceMonitor {
     this.#refreshedAt = clock.elapsed();
     try {
       const free = await disk.freeBytes(directory);
-      const requiredBytes = reserveBytes * (this.#diskFullError === undefined ? 1 : resumeRatio);
+      const isLent = this.#loanCount > 0;
+      const putFraction = this.#diskFullError !== undefined ? resumeRatio : isLent ? 1 / 2 : 1;
+      const requiredBytes = reserveBytes * putFraction;
       const hasSpace = free >= requiredBytes && !this.isRecoveryPending;
       this.#diskFullError = hasSpace ? undefined : this.#createDiskFullError(free);
-      this.#rejectsDeletes = free < reserveBytes / 2;
+      const mayDeleteOnLoan = isLent && !this.#rejectsDeletes;
+      this.#rejectsDeletes =
+        free < reserveBytes * (mayDeleteOnLoan ? minimumReserveFraction / 2 : 1 / 2);
     } catch {
       this.#diskFullError = this.isRecoveryPending ? this.#createDiskFullError(0) : undefined;
       this.#rejectsDeletes = false;
@@ -100,16 +110,34 @@ export class DiskSpaceMonitor {
   }
 
   /**
+   * Runs compactions that use a part of the reserve and then free more than they took. Meanwhile,
+   * the space that they may take rejects no write that was allowed before.
+   */
+  async lendReserve(work: () => Promise<void>): Promise<void> {
+    await this.refresh();
+    this.#loanCount += 1;
+    try {
+      await work();
+    } finally {
+      // A measurement that began during the work must not be judged without the loan.
+      await this.#pendingRefresh;
+      this.#loanCount -= 1;
+      await this.refresh();
+    }
+  }
+
+  /**
    * Returns the bytes that a compaction may write: the free space minus a part of the reserve.
    * - Normally the whole reserve stays free.
    * - If puts are rejected or the compaction is manual, half of the reserve stays free.
-   * - If deletes are rejected too, only compaction can free space, so just `minimumReserveFraction`
-   *   of the reserve stays free.
+   * - If deletes are rejected too, or the reserve is lent while puts are, only compaction can free
+   *   space. Just `minimumReserveFraction` of the reserve then stays free.
    */
   async compactionBytesAvailable(isManual: boolean): Promise<number> {
     await this.refresh();
-    const keepsFullReserve = this.#diskFullError === undefined && !isManual;
-    const fraction = this.#rejectsDeletes ? minimumReserveFraction : keepsFullReserve ? 1 : 1 / 2;
+    const isFull = this.#diskFullError !== undefined;
+    const isLastResort = this.#rejectsDeletes || (isFull && isManual && this.#loanCount > 0);
+    const fraction = isLastResort ? minimumReserveFraction : isFull || isManual ? 1 / 2 : 1;
     return this.#deps.disk.freeBytes(this.#deps.directory).then(
       (free) => free - fraction * this.#deps.reserveBytes,
       () => Number.POSITIVE_INFINITY,

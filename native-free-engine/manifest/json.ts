@@ -161,7 +161,7 @@ function readAddedTable(item: unknown): AddedTable | string {
     return "smallest or largest key is missing or is not valid base64";
   const rawBytes = fields.get("rawBytes");
   if (rawBytes !== undefined && !isUint(rawBytes)) return "rawBytes is not a non-negative integer";
-  const blobs = decodeBlobFiles(fields.get("blobFiles"));
+  const blobs = decodeBlobFiles(fields);
   if (typeof blobs === "string") return blobs;
   const { number, bytes, ...totals } = numbers;
   const raw = rawBytes !== undefined && { rawBytes };
@@ -215,5 +215,6 @@ function encodeAddedTable({ level, table }: AddedTable): Record<string, unknown>
   fields["smallest"] = toBase64(table.smallest);
   fields["largest"] = toBase64(table.largest);
   if (table.blobFiles !== undefined) fields["blobFiles"] = encodeBlobFiles(table.blobFiles);
+  if (table.blobRawBytes !== undefined) fields["blobRawBytes"] = table.blobRawBytes;
   return fields;
 }

@@ -143,12 +143,13 @@ export function totalTableBytes(tables: readonly TableInfo[]): number {
 
 /**
  * Estimates the uncompressed size of the live data. Excludes level 0, which may consist mostly of
- * overwrites of keys in deeper levels. Values in blob files count with their stored size.
+ * overwrites of keys in deeper levels.
  */
 export function estimateUncompressedBytes({ levels }: Version): number {
   const deeper = levels.slice(1).flat();
   return deeper.reduce(
-    (sum, table) => sum + (table.rawBytes ?? table.bytes) + referencedBlobBytes(table),
+    (sum, table) =>
+      sum + (table.rawBytes ?? table.bytes) + (table.blobRawBytes ?? referencedBlobBytes(table)),
     0,
   );
 }

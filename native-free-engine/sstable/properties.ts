@@ -63,6 +63,7 @@ export function encodeProperties(properties: TableProperties): Uint8Array {
   fields["smallest"] = toBase64(properties.smallest);
   fields["largest"] = toBase64(properties.largest);
   fields["blobFiles"] = properties.blobFiles && encodeBlobFiles(properties.blobFiles);
+  fields["blobRawBytes"] = properties.blobRawBytes;
   fields["samplePlaces"] = properties.samplePlaces;
   return new Uint8Array(Buffer.from(JSON.stringify(fields), "latin1"));
 }
@@ -93,7 +94,7 @@ export function decodeProperties(
   const largest = fields.get("largest");
   if (typeof smallest !== "string" || typeof largest !== "string")
     return 'table property "smallest" or "largest" is missing';
-  const blobs = decodeBlobFiles(fields.get("blobFiles"));
+  const blobs = decodeBlobFiles(fields);
   if (typeof blobs === "string") return blobs;
   const samplePlaces = fields.get("samplePlaces");
   const isPlace = (place: unknown) =>
@@ -112,7 +113,7 @@ export function decodeProperties(
 
 /** Builds a table's manifest entry from its properties. */
 export function toTableInfo(properties: TableProperties, number: number, bytes: number): TableInfo {
-  const { rawBytes, blobFiles } = properties;
+  const { rawBytes, blobFiles, blobRawBytes } = properties;
   return {
     number,
     bytes,
@@ -125,5 +126,6 @@ export function toTableInfo(properties: TableProperties, number: number, bytes: 
     maxSequence: properties.maxSequence,
     firstExpiry: properties.firstExpiry,
     ...(blobFiles && { blobFiles }),
+    ...(blobRawBytes !== undefined && { blobRawBytes }),
   };
 }

@@ -23,6 +23,8 @@ export class TableBlobs {
   readonly valueBytesMin: number;
   /** Total size of the records that the table refers to. */
   referencedBytes = 0;
+  /** Total size of their values before compression. */
+  rawBytes = 0;
   /** The buffer that holds the reference from the last `separate`. It is never overwritten. */
   references = new Uint8Array(0);
   #referencesEnd = 0;
@@ -38,6 +40,10 @@ export class TableBlobs {
       format.blobs &&
       new BlobWriter({ disk, path, number, hashSeed: format.hashSeed, ...format.blobs });
     this.valueBytesMin = format.blobs?.valueBytesMin ?? 2 ** 30;
+  }
+
+  get fileBytes(): number {
+    return this.#writer?.bytes ?? 0;
   }
 
   /** Whether `separate` takes a value of this size. */
@@ -60,10 +66,11 @@ export class TableBlobs {
 
   /** Counts the encoded reference at `bytes[at]`. */
   count(bytes: Uint8Array, at: number): void {
-    const { number, recordBytes } = readReference(bytes, at);
+    const { number, recordBytes, valueBytes } = readReference(bytes, at);
     const before = this.#referencedBytesByFile.get(number) ?? 0;
     this.#referencedBytesByFile.set(number, before + recordBytes);
     this.referencedBytes += recordBytes;
+    this.rawBytes += valueBytes;
   }
 
   /** Syncs and closes the table's own blob file. Returns the usage of all files, by number. */

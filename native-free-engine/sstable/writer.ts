@@ -98,6 +98,11 @@ export class TableWriter {
     return Math.max(this.estimatedBytes, this.#counts.rawBytes / 2);
   }
 
+  /** Size of the table's own blob file so far. */
+  get blobFileBytes(): number {
+    return this.#blobs.fileBytes;
+  }
+
   get blockCount(): number {
     return this.#blockOffsets.length;
   }
@@ -230,13 +235,17 @@ export class TableWriter {
   }
 
   /** Syncs the blob file. Returns the properties of a table that has blob references. */
-  #finishBlobs(dataBytes: number): Pick<TableProperties, "blobFiles" | "samplePlaces"> {
+  #finishBlobs(
+    dataBytes: number,
+  ): Pick<TableProperties, "blobFiles" | "blobRawBytes" | "samplePlaces"> {
     const blobFiles = this.#blobs.finish();
     if (blobFiles.length === 0) return {};
     const starts = [...this.#blockOffsets, dataBytes].map(
       (offset, block) => offset + (this.#blobBytesByBlockEnd[block - 1] ?? 0),
     );
-    return { blobFiles, samplePlaces: samplePlaces(starts) };
+    const { referencedBytes, rawBytes } = this.#blobs;
+    const raw = rawBytes > referencedBytes && { blobRawBytes: rawBytes };
+    return { blobFiles, ...raw, samplePlaces: samplePlaces(starts) };
   }
 
   #finishBlock(): void {

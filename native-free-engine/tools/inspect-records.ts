@@ -161,7 +161,7 @@ function describeEdit(bytes: Uint8Array, record: ValidRecord): unknown {
   try {
     return JSON.parse(text, (name, value) => {
       if (name === "blobFiles") {
-        const decoded = decodeBlobFiles(value);
+        const decoded = decodeBlobFiles(new Map([[name, value]]));
         return typeof decoded === "string" ? value : decoded.blobFiles;
       }
       const isKey = name === "smallest" || name === "largest";

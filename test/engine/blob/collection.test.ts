@@ -13,19 +13,13 @@ const keys = Array.from({ length: 400 }, (_, i) => `key-${1000 + i}`);
 const keptKeys = keys.filter((_, i) => i % 4 === 0);
 const valueFor = (key: string) => key.repeat(500);
 
-/** Opens a database in which three quarters of the values of every blob file will be removed. */
-async function openFilled(removedTtlMs: number) {
-  const disk = new MemoryDisk();
-  const clock = new ModelClock();
+async function open(reserve: number, { disk = new MemoryDisk(), clock = new ModelClock() } = {}) {
   const env = { disk, clock, workers: inlineWorkers(disk, clock) };
   const limits = { ...resolveEngineSettings({ memtableBytes }, { memoryBytes: 0 }).tuning.limits };
-  const context = { memoryBytes: 1 << 26, newIdentity, tuning: { reserveBytes, limits } };
+  const context = { memoryBytes: 1 << 26, newIdentity, tuning: { reserveBytes: reserve, limits } };
   const options = { memtableBytes, valueEncoding: "utf8", compression: "none" } as const;
   const db = await openWithEnv(env, "/db", options, context);
   onTestFinished(() => db.close());
-  for (const key of keys)
-    await db.put(key, valueFor(key), { ttlMs: keptKeys.includes(key) ? 1e9 : removedTtlMs });
-  await db.compact();
   const wait = async (seconds: number) => {
     for (let second = 0; second < seconds; second++) {
       await clock.runFor(1);
@@ -40,6 +34,16 @@ async function openFilled(removedTtlMs: number) {
     while (!db.stats().diskFull) await wait(1);
   };
   return { db, disk, clock, limits, wait, deleteKeys, fillDisk };
+}
+
+/** Opens a database in which three quarters of the values of every blob file will be removed. */
+async function openFilled(removedTtlMs: number, reserve = reserveBytes) {
+  const fixture = await open(reserve);
+  const { db } = fixture;
+  for (const key of keys)
+    await db.put(key, valueFor(key), { ttlMs: keptKeys.includes(key) ? 1e9 : removedTtlMs });
+  await db.compact();
+  return fixture;
 }
 
 test("a relocated value keeps its expiry", async () => {
@@ -76,12 +80,13 @@ test.each([
   },
 );
 
-/** Collection has rewritten the values into blob files that are larger than the reserve. */
+/** Release 0.3.0 collected values into blob files that are larger than the reserve. */
 async function openWithLargeFiles() {
-  const fixture = await openFilled(1e9);
+  const fixture = await openFilled(1e9, 16 * reserveBytes);
   await fixture.db.deleteMany(keys.filter((_, i) => i % 10 === 9));
   await fixture.db.compact();
-  return fixture;
+  await fixture.db.close();
+  return open(reserveBytes, fixture);
 }
 
 const halfOfKeys = keys.filter((_, i) => i % 10 < 5);

@@ -4,6 +4,11 @@
  */
 import type { Engine, Pair, Scan, Snapshot } from "../../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
+import {
+  type DiskFile,
+  forwardingDisk,
+  type OpenMode,
+} from "../../../native-free-engine/env/disk.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { verifyDatabase } from "../../../native-free-engine/tools/verify.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
@@ -25,6 +30,8 @@ import type { Preset } from "./model-presets.ts";
 
 export const databasePath = "/db";
 const openHandlesMax = 4;
+
+type ReadRange = Parameters<DiskFile["read"]>;
 
 export interface OpenScan {
   readonly scan: Scan;
@@ -62,6 +69,7 @@ export class ModelDriver {
   /** Buffers returned by the engine, each with its expected contents. */
   #retained: (readonly [Uint8Array, Uint8Array])[] = [];
   #directories = 0;
+  blobBytesRead = 0;
 
   constructor(preset: Preset) {
     this.preset = preset;
@@ -82,12 +90,24 @@ export class ModelDriver {
       ...(preset.tuning === undefined ? {} : { tuning: preset.tuning }),
     };
     return openWithEnv(
-      { disk, clock, workers },
+      { disk: { ...forwardingDisk(disk), openSync: this.#openCounted }, clock, workers },
       directory,
       { ...preset.options, ...extra },
       context,
     );
   }
+
+  readonly #openCounted = (path: string, mode: OpenMode): DiskFile => {
+    const file = this.disk.openSync(path, mode);
+    if (!path.endsWith(".blob")) return file;
+    const count =
+      <T>(read: (...range: ReadRange) => T) =>
+      (...range: ReadRange): T => {
+        this.blobBytesRead += range[2];
+        return read.apply(file, range);
+      };
+    return Object.assign(file, { read: count(file.read), readSync: count(file.readSync) });
+  };
 
   /** The state that a read should see if it does not use a snapshot. */
   get currentView(): OracleView {
@@ -290,6 +310,13 @@ export class ModelDriver {
     await this.reopen([]);
     await this.engine.close();
     await this.verify();
+  }
+
+  /** Closes everything that keeps old data alive. */
+  async closeHandles(): Promise<void> {
+    await this.awaitBackgroundTasks();
+    await this.#closeReaders();
+    await this.#afterClose();
   }
 
   async #closeReaders(): Promise<void> {

@@ -5,8 +5,9 @@
  */
 import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import { pick } from "../../support/random.ts";
+import { checkCosts, checkSpace } from "./model-costs.ts";
 import type { ModelDriver } from "./model-driver.ts";
-import { bytesOf, hexPreview, valueIn } from "./model-oracle.ts";
+import { bytesOf, hexPreview, pairsIn, valueIn } from "./model-oracle.ts";
 import * as reads from "./model-reads.ts";
 import {
   awaitWrite,
@@ -28,6 +29,8 @@ export const defaultWeights: Readonly<Record<string, number>> = {
   expiring: 5,
   batch: 12,
   burst: 10,
+  clear: 0.5,
+  costs: 0.5,
   advance: 4,
   get: 20,
   getMany: 6,
@@ -61,6 +64,23 @@ export const operations: Readonly<Record<string, Operation>> = {
   expiring: (driver, random) => awaitWrite(driver, issuePut(driver, random, randomTtl(random))),
   batch: (driver, random) => awaitWrite(driver, issueBatch(driver, random)),
   burst,
+  async clear(driver, random) {
+    const bounds = reads.randomBounds(driver, random);
+    const keys = pairsIn(driver.currentView, bounds).map(([key]) => key);
+    const count = await driver.engine.clear(reads.rangeOf(bounds));
+    if (count !== keys.length) throw new Error(`clear: got ${count}, want ${keys.length}`);
+    const changes = keys.map((key) => ({ key, stored: undefined }));
+    if (count > 0) driver.acknowledge({ changes, promise: Promise.resolve(), sync: false });
+  },
+  costs: checkCosts,
+  /** Closes the engine as a short program does, and checks the size that it leaves. */
+  async briefRun(driver, random) {
+    await driver.reopen([]);
+    for (let left = 1 + pick(random, 10); left > 0; left--)
+      await awaitWrite(driver, (pick(random, 4) === 0 ? issueDelete : issuePut)(driver, random));
+    await driver.reopen([]);
+    checkSpace(driver, 2);
+  },
   advance: (driver, random) => driver.clock.advanceWall(1 + pick(random, 400)),
   get: reads.get,
   getMany: reads.getMany,

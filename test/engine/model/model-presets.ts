@@ -129,6 +129,20 @@ export const presets: readonly Preset[] = [
     slowReadMs: 5,
     stepCost: 3,
   },
+  ...[true, false].map(
+    (hasBlobs): Preset => ({
+      name: `data of many memtables, ${hasBlobs ? "with" : "without"} blob files`,
+      options: { ...plain, memtableBytes: 16 << 10, blobValueBytesMin: hasBlobs ? 1024 : 1 << 20 },
+      tuning: {
+        ...small,
+        limits: { ...tiny, l0Trigger: 4, baseBytes: 128 << 10, tableBytes: 64 << 10 },
+      },
+      key: numbered(600),
+      valueBytes: (random) =>
+        pick(random, 3) === 0 ? pick(random, 200) : 1024 + pick(random, 3000),
+      weights: { burst: 80, clear: 6, costs: 6, briefRun: 4, compact: 0.3, compactBeside: 0.3 },
+    }),
+  ),
   {
     name: "values larger than the memtable",
     options: { ...plain, memtableBytes: 16 << 10 },

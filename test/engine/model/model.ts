@@ -1,6 +1,7 @@
 /** Runs random operations against the engine and the oracle, and shrinks any failing sequence. */
 
 import { randomFrom } from "../../support/random.ts";
+import { checkCosts } from "./model-costs.ts";
 import { ModelDriver } from "./model-driver.ts";
 import { defaultWeights, operations } from "./model-operations.ts";
 import type { Preset } from "./model-presets.ts";
@@ -40,6 +41,7 @@ export async function findFailure(
       const { name, seed } = steps[at]!;
       await operations[name]!(driver, randomFrom(seed));
     }
+    await checkCosts(driver, randomFrom(steps.length));
     await driver.end();
     return undefined;
   } catch (error) {
