@@ -65,12 +65,25 @@ export const operations: Readonly<Record<string, Operation>> = {
   batch: (driver, random) => awaitWrite(driver, issueBatch(driver, random)),
   burst,
   async clear(driver, random) {
-    const bounds = reads.randomBounds(driver, random);
+    // Most ranges are narrow, so that they leave a little garbage in many files.
+    const all = pairsIn(driver.currentView, {}).map(([key]) => key);
+    const from = pick(random, all.length);
+    const narrow = { gte: all[from] ?? "", lte: all[from + pick(random, all.length / 2)] ?? "" };
+    const bounds = pick(random, 8) === 0 ? reads.randomBounds(driver, random) : narrow;
     const keys = pairsIn(driver.currentView, bounds).map(([key]) => key);
     const count = await driver.engine.clear(reads.rangeOf(bounds));
     if (count !== keys.length) throw new Error(`clear: got ${count}, want ${keys.length}`);
     const changes = keys.map((key) => ({ key, stored: undefined }));
     if (count > 0) driver.acknowledge({ changes, promise: Promise.resolve(), sync: false });
+  },
+  async load(driver, random) {
+    const issued = Array.from({ length: 300 }, () => issuePut(driver, random));
+    await Promise.all(issued.map(({ promise }) => promise));
+    const changes = issued.flatMap((one) => one.changes);
+    driver.acknowledge({ changes, promise: Promise.resolve(), sync: false });
+    // The last synced write made an unknown part of the others durable.
+    await driver.engine.flush();
+    driver.markDurable();
   },
   costs: checkCosts,
   /** Closes the engine as a short program does, and checks the size that it leaves. */

@@ -132,15 +132,15 @@ export const presets: readonly Preset[] = [
   ...[true, false].map(
     (hasBlobs): Preset => ({
       name: `data of many memtables, ${hasBlobs ? "with" : "without"} blob files`,
-      options: { ...plain, memtableBytes: 16 << 10, blobValueBytesMin: hasBlobs ? 1024 : 1 << 20 },
+      options: { ...plain, memtableBytes: 32 << 10, blobValueBytesMin: hasBlobs ? 1024 : 1 << 20 },
       tuning: {
         ...small,
         limits: { ...tiny, l0Trigger: 4, baseBytes: 128 << 10, tableBytes: 64 << 10 },
       },
-      key: numbered(600),
+      key: numbered(2000),
       valueBytes: (random) =>
-        pick(random, 3) === 0 ? pick(random, 200) : 1024 + pick(random, 3000),
-      weights: { burst: 80, clear: 6, costs: 6, briefRun: 4, compact: 0.3, compactBeside: 0.3 },
+        pick(random, 3) === 0 ? pick(random, 200) : 1024 + pick(random, 400),
+      weights: { load: 10, clear: 10, costs: 10, briefRun: 4, compact: 0.3, compactBeside: 0.3 },
     }),
   ),
   {
