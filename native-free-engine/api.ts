@@ -480,7 +480,11 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
    * possible. Rejects with DIRECTORY_INVALID if `directory` exists and is not empty.
    */
   checkpoint(directory: string): Promise<void>;
-  /** Estimates the bytes that `range` (default: all keys) occupies in tables and memtables. */
+  /**
+   * Estimates the bytes that `range` (default: all keys) occupies in tables, blob files and
+   * memtables. For each table that holds a bound, the error is at most one block plus 1/16 of the
+   * table and its blob values.
+   */
   approximateBytes(range?: Range): number;
   /** Returns current sizes and counters. */
   stats(): EngineStats;

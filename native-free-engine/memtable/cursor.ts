@@ -85,14 +85,6 @@ export class MemtableCursor implements Cursor {
     this.#bucketKeys = noKeys;
   }
 
-  /** Returns the fraction of keys in [low, high). */
-  fractionInRange(low: Uint8Array | undefined, high: Uint8Array | undefined): number {
-    const keyCount = this.#memtable.keyCount;
-    const from = low === undefined ? 0 : this.#keyOrder.rank(low);
-    const to = high === undefined ? keyCount : this.#keyOrder.rank(high);
-    return Math.max(0, to - from) / keyCount;
-  }
-
   /** Moves to the first visible key, starting at index `from` and advancing by `step`. */
   #moveToVisible(from: number, step: 1 | -1): void {
     let keys = this.#bucketKeys;

@@ -142,15 +142,6 @@ export class MemtableOrder {
     return this.#nextBucketKeys(index + step, step);
   }
 
-  /** Counts the keys less than `key` across all buckets. */
-  rank(key: Uint8Array): number {
-    const index = this.#findAndSortBucket(key, 0, key.length);
-    if (index < 0) return 0;
-    let rank = this.#countBelow(this.#buckets[index]!, key, 0, key.length, 0);
-    for (let i = 0; i < index; i++) rank += bucketSize(this.#buckets[i]!);
-    return rank;
-  }
-
   /** Counts a bucket's sorted keys less than `key`. If `order` is 1, also counts an equal key. */
   #countBelow(bucket: Bucket, key: Uint8Array, at: number, length: number, order: 0 | 1): number {
     const keys = bucket.sortedOffsets;

@@ -8,7 +8,7 @@
 
 import type { BytesInput } from "../api.ts";
 import { assert } from "../base/assert.ts";
-import { copySharedBytes, readU64, writeU64 } from "../base/bytes.ts";
+import { compareBytes, copySharedBytes, readU64, writeU64 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import type { LookupResult } from "../base/lookup-result.ts";
@@ -317,6 +317,34 @@ export class Memtable {
     let at = this.#hashIndex[this.#findSlot(this.#arena, keyAt, keyLength, hash)]!;
     while (at >= limit) at = this.#arenaWords[at >>> 2]!;
     return at;
+  }
+
+  /**
+   * Returns the part of the memtable's size that belongs to the keys in [low, high), with all their
+   * versions. A bounded range takes one pass over the keys, and sorts nothing.
+   */
+  bytesInRange(low: Uint8Array | undefined, high: Uint8Array | undefined): number {
+    const { end, keyCount } = this;
+    if (keyCount === 0) return 0;
+    if (low === undefined && high === undefined) return end;
+    const arena = this.#arena;
+    const words = this.#arenaWords;
+    let totalBytes = 0;
+    let rangeBytes = 0;
+    for (let i = 0; i < keyCount; i++) {
+      const first = this.#keyOffsets[i]!;
+      const kindAndKey = words[(first >>> 2) + 1]!;
+      const keyAt = keyOffset(first, kindAndKey >>> 24);
+      const length = kindAndKey & keyLengthMask;
+      let bytes = 0;
+      for (let at = this.newestVersion(first, end); at !== 0; at = words[at >>> 2]!)
+        bytes += operationBytes(words[(at >>> 2) + 1]! >>> 24, length, words[(at >>> 2) + 2]!);
+      totalBytes += bytes;
+      if (low !== undefined && compareBytes(arena, keyAt, length, low, 0, low.length) < 0) continue;
+      if (high === undefined || compareBytes(arena, keyAt, length, high, 0, high.length) < 0)
+        rangeBytes += bytes;
+    }
+    return rangeBytes === 0 ? 0 : Math.round((end * rangeBytes) / totalBytes);
   }
 
   /** Decodes the value location and metadata of the operation at `at` into `result`. */

@@ -4,7 +4,6 @@ import type { Range, Scan, ScanOptions } from "../api.ts";
 import { commonPrefixLength, compare } from "../base/bytes.ts";
 import type { Cursor } from "../base/cursor.ts";
 import { describeType } from "../base/text.ts";
-import { referencedBlobBytes } from "../blob/usage.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
@@ -123,13 +122,13 @@ export function approximateBytes(deps: OpenScanDeps, range: Range): number {
     const from = low === undefined ? 0 : table.approximateOffsetOf(low, 0, low.length);
     const endsInTable = high !== undefined && compare(high, info.largest) <= 0;
     const to = endsInTable ? table.approximateOffsetOf(high, 0, high.length) : info.bytes;
-    bytes += Math.round(Math.max(0, to - from) * (1 + referencedBlobBytes(info) / info.bytes));
+    // A table that lies within the range needs no block reads.
+    const startsInTable = low !== undefined && compare(low, info.smallest) > 0;
+    const span = { low: startsInTable ? low : undefined, high: endsInTable ? high : undefined };
+    bytes += Math.max(0, to - from) + Math.round(table.approximateBlobBytes(span));
   }
-  for (const { memtable } of [tree.activeSegment, ...tree.sealedSegments]) {
-    if (memtable.keyCount === 0) continue;
-    const cursor = new MemtableCursor(memtable, { limit: memtable.end, skip: 0 });
-    bytes += Math.round(memtable.end * cursor.fractionInRange(low, high));
-  }
+  for (const { memtable } of [tree.activeSegment, ...tree.sealedSegments])
+    bytes += memtable.bytesInRange(low, high);
   return bytes;
 }
 

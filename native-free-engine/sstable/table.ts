@@ -8,9 +8,11 @@ import { tableName } from "../base/file-names.ts";
 import { absent, type LookupResult, needsDisk, present } from "../base/lookup-result.ts";
 import type { DiskFile } from "../env/disk.ts";
 import { corruptionError } from "../errors.ts";
+import { estimateBlobBytes } from "./blob-estimate.ts";
 import { malformed, packedBit, searchBlock } from "./block.ts";
 import type { BlockBody } from "./block-body.ts";
 import type { BlockCache } from "./block-cache.ts";
+import type { KeySpan } from "./block-columns.ts";
 import { BlockReader, type BlockReaderOptions } from "./block-reader.ts";
 import { BlockStream, type BlockStreamOptions } from "./block-stream.ts";
 import { mayContain } from "./bloom-filter.ts";
@@ -196,6 +198,11 @@ export class Table {
   approximateOffsetOf(key: Uint8Array, at: number, length: number): number {
     const block = this.#metadata.index.floor(key, at, length);
     return block < 0 ? 0 : this.#metadata.offsets[block]!;
+  }
+
+  /** Estimates the size of the blob records that the keys in `span` refer to. May read blocks. */
+  approximateBlobBytes(span: KeySpan): number {
+    return estimateBlobBytes(this.#metadata, this.#reader, span);
   }
 
   /** Loads the next part of the table into the block cache. See `BlockReader.preload`. */

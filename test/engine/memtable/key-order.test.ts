@@ -193,7 +193,7 @@ describe("memtable key order", () => {
     });
   }
 
-  test("gives the fraction of keys in a range", () => {
+  test("gives the bytes of the keys in a range", () => {
     const random = randomFrom(seed + 2);
     const tracked = new TrackedMemtable();
     const hex = new Set<string>();
@@ -202,13 +202,13 @@ describe("memtable key order", () => {
       tracked.put(key);
       hex.add(hexOf(key));
     }
-    const cursor = new MemtableCursor(tracked.memtable, { limit: tracked.memtable.end, skip: 0 });
+    const { memtable } = tracked;
     for (let i = 0; i < 50; i++) {
       const [low, high] = [randomBytes(random, 4), randomBytes(random, 4)];
       const within = [...hex].filter((key) => key >= hexOf(low) && key < hexOf(high)).length;
-      expect(cursor.fractionInRange(low, high)).toBe(within / hex.size);
+      expect(memtable.bytesInRange(low, high) / memtable.end).toBeCloseTo(within / hex.size, 2);
       const from = [...hex].filter((key) => key >= hexOf(low)).length;
-      expect(cursor.fractionInRange(low, undefined)).toBe(from / hex.size);
+      expect(memtable.bytesInRange(low, undefined) / memtable.end).toBeCloseTo(from / hex.size, 2);
     }
   });
 });
