@@ -63,8 +63,9 @@ export interface EngineOptions<V = Uint8Array> {
    */
   readonly cacheBytes?: number;
   /**
-   * Maximum number of open files, at least 14. Default 1000. Ten are reserved for WALs, the
-   * manifest and the lock; the rest are for reading tables and blob files. Files opened by worker threads or by a
+   * Maximum number of open files, at least 14. Default 1000; with `readOnly`, three quarters of the
+   * process's unused descriptors if that is more. Ten are reserved for WALs, the manifest and the
+   * lock; the rest are for reading tables and blob files. Files opened by worker threads or by a
    * running compaction are not counted.
    */
   readonly maxOpenFiles?: number;

@@ -179,6 +179,8 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     env.disk,
     clock,
     settings.maxOpenFiles - reservedFiles,
+    // A concurrent writer deletes a table at its next compaction, and a blob file much later.
+    (path) => settings.readOnly && path.endsWith(".sst"),
   );
   const disk: Disk = {
     ...forwardingDisk(env.disk),

@@ -8,6 +8,7 @@ import { warnWithoutThreads, withInlineFallback } from "./compaction/thread-fall
 import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thread-workers.ts";
 import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./env/node-disk.ts";
+import { spareDescriptors } from "./env/open-file-limit.ts";
 import { systemClock } from "./env/system-clock.ts";
 import { openWithEnv } from "./open.ts";
 import type { EngineTuning } from "./options.ts";
@@ -30,6 +31,7 @@ export async function openLocalEngine(
   const opened = openWithEnv({ disk, clock: systemClock, workers }, directory, options, {
     memoryBytes: availableMemoryBytes(),
     bufferScale: bufferScale(availableMemoryBytes()),
+    spareDescriptors,
     newIdentity,
     repair,
     tuning,

@@ -10,6 +10,7 @@ import { DirectoryGuard } from "./env/directory-guard.ts";
 import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
 import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
 import { argumentError, EngineError, errorMessage, hasCode, isSystemError } from "./errors.ts";
+import { liveBlobFiles } from "./manifest/version.ts";
 import { type EngineTuning, resolveEngineSettings } from "./options.ts";
 import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
 import {
@@ -29,6 +30,8 @@ export interface OpenContext {
   readonly memoryBytes: number;
   /** Factor for the default memtable size. Default: 1. */
   readonly bufferScale?: number;
+  /** Returns how many more files the process can open. Sets a read-only `maxOpenFiles` default. */
+  readonly spareDescriptors?: () => number;
   readonly newIdentity: () => DatabaseIdentity;
   readonly tuning?: Partial<EngineTuning>;
   /** Enables online repair of damaged tables. */
@@ -125,11 +128,10 @@ async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
       const components = createComponents(env, recovered, undefined);
       try {
         // Open every file now, so that it stays readable if a concurrent writer deletes it.
-        for (const handle of components.tree.tableSet.handles) {
-          handle.table();
-          for (const { number } of handle.info.blobFiles ?? [])
-            components.tableCache.blobs.open(number);
-        }
+        const { tableSet } = components.tree;
+        for (const handle of tableSet.handles) handle.table();
+        for (const { number } of liveBlobFiles(tableSet.version))
+          components.tableCache.blobs.open(number);
       } catch (error) {
         components.tableCache.closeAll();
         throw error;

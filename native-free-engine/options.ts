@@ -138,7 +138,11 @@ function defaultTuning(memtableBytes: number): EngineTuning {
 /** Validates the options and fills in defaults. Throws OPTION_INVALID for an invalid option. */
 export function resolveEngineSettings(
   options: EngineOptions<unknown>,
-  machine: { readonly memoryBytes: number; readonly bufferScale?: number },
+  machine: {
+    readonly memoryBytes: number;
+    readonly bufferScale?: number;
+    readonly spareDescriptors?: () => number;
+  },
   tuning?: Partial<EngineTuning>,
 ): EngineSettings {
   if (typeof options !== "object" || options === null) {
@@ -161,7 +165,8 @@ export function resolveEngineSettings(
     memtableBytes,
     cacheBytes,
     maxOpenFiles:
-      integerOption(options, "maxOpenFiles", openFilesMin, openFilesMax) ?? defaultOpenFiles,
+      integerOption(options, "maxOpenFiles", openFilesMin, openFilesMax) ??
+      (readOnly ? readOnlyOpenFiles(machine.spareDescriptors?.() ?? 0) : defaultOpenFiles),
     compression: parseCompression(options.compression ?? "auto"),
     blobValueBytesMin:
       integerOption(options, "blobValueBytesMin", 1, valueBytesMax) ?? defaultBlobValueBytesMin,
@@ -179,6 +184,14 @@ export function resolveEngineSettings(
  */
 export function blobFileBytesOf({ memtableBytes, tuning }: EngineSettings): number {
   return tuning.reserveBytes > 0 ? tuning.reserveBytes / 4 : memtableBytes;
+}
+
+/**
+ * A read-only engine cannot reopen a file that the writer has deleted, so it may take three quarters
+ * of the spare descriptors.
+ */
+function readOnlyOpenFiles(spareDescriptors: number): number {
+  return Math.min(openFilesMax, Math.max(defaultOpenFiles, Math.floor(0.75 * spareDescriptors)));
 }
 
 /** Returns the format of a new table. A blob is written once, so it gets the last level's codec. */

@@ -18,6 +18,8 @@ const evictionCandidatesMax = 1024;
 
 interface CachedFile {
   readonly path: string;
+  /** The set that holds the entry while its file is open. */
+  readonly group: Set<CachedFile>;
   file: DiskFile | undefined;
   lastAccessNumber: number;
   /** Asynchronous reads in flight. */
@@ -28,14 +30,23 @@ export class DescriptorCache {
   readonly #disk: Pick<Disk, "openSync">;
   readonly #clock: Pick<Clock, "elapsed">;
   readonly #capacityMax: number;
-  readonly #openEntries = new Set<CachedFile>();
+  readonly #isPreferred: (path: string) => boolean;
+  readonly #preferredEntries = new Set<CachedFile>();
+  readonly #otherEntries = new Set<CachedFile>();
   readonly #waitingReads: { readonly entry: CachedFile; readonly start: () => void }[] = [];
   #capacity: number;
   #capacityReducedUntil = 0;
   #busyFileCount = 0;
   #accessCounter = 0;
 
-  constructor(disk: Pick<Disk, "openSync">, clock: Pick<Clock, "elapsed">, capacity: number) {
+  /** A file for which `isPreferred` is true is closed only if no other file is idle. */
+  constructor(
+    disk: Pick<Disk, "openSync">,
+    clock: Pick<Clock, "elapsed">,
+    capacity: number,
+    isPreferred: (path: string) => boolean = () => false,
+  ) {
+    this.#isPreferred = isPreferred;
     this.#disk = disk;
     this.#clock = clock;
     this.#capacityMax = Math.max(capacityMin, capacity);
@@ -45,7 +56,14 @@ export class DescriptorCache {
   /** As `Disk.openSync`. Only files opened for reading are cached. */
   openSync(path: string, mode: OpenMode): DiskFile {
     if (mode !== "read") return this.#openOrEvict(path, mode);
-    const entry: CachedFile = { path, file: undefined, lastAccessNumber: 0, pendingReadCount: 0 };
+    const group = this.#isPreferred(path) ? this.#preferredEntries : this.#otherEntries;
+    const entry: CachedFile = {
+      path,
+      group,
+      file: undefined,
+      lastAccessNumber: 0,
+      pendingReadCount: 0,
+    };
     let isClosed = false;
     const file = (): DiskFile => {
       assert(!isClosed, "a file must not be used after it is closed");
@@ -70,9 +88,13 @@ export class DescriptorCache {
 
   /** Closes half of the cached files, and lowers the capacity to match for `reducedCapacityMs`. */
   shrink(): void {
-    this.#capacity = Math.max(capacityMin, this.#openEntries.size >> 1);
+    this.#capacity = Math.max(capacityMin, this.#openCount >> 1);
     this.#capacityReducedUntil = this.#clock.elapsed() + reducedCapacityMs;
     this.#trimTo(this.#capacity);
+  }
+
+  get #openCount(): number {
+    return this.#preferredEntries.size + this.#otherEntries.size;
   }
 
   #reopen(entry: CachedFile): DiskFile {
@@ -81,7 +103,7 @@ export class DescriptorCache {
     }
     this.#trimTo(this.#capacity - 1);
     entry.file = this.#openOrEvict(entry.path, "read");
-    this.#openEntries.add(entry);
+    entry.group.add(entry);
     return entry.file;
   }
 
@@ -124,14 +146,18 @@ export class DescriptorCache {
   }
 
   #trimTo(size: number): void {
-    while (this.#openEntries.size > size) if (!this.#evict()) return;
+    while (this.#openCount > size) if (!this.#evict()) return;
+  }
+
+  #evict(): boolean {
+    return this.#evictFrom(this.#otherEntries) || this.#evictFrom(this.#preferredEntries);
   }
 
   /** Closes the least recently used idle file. Returns false if there is none. */
-  #evict(): boolean {
+  #evictFrom(entries: ReadonlySet<CachedFile>): boolean {
     let oldest: CachedFile | undefined;
     let candidates = 0;
-    for (const entry of this.#openEntries) {
+    for (const entry of entries) {
       if (entry.pendingReadCount > 0) continue;
       if (++candidates > evictionCandidatesMax) break;
       if (oldest === undefined || entry.lastAccessNumber < oldest.lastAccessNumber) oldest = entry;
@@ -143,6 +169,6 @@ export class DescriptorCache {
   #close(entry: CachedFile): void {
     entry.file?.closeSync();
     entry.file = undefined;
-    this.#openEntries.delete(entry);
+    entry.group.delete(entry);
   }
 }

@@ -1,4 +1,6 @@
 /** Starts, drains and closes a node's listeners, and applies the bind policy to each. */
+
+import { openFileLimit } from "../../../native-free-engine/env/open-file-limit.ts";
 import { type Address, formatAddress } from "../../transport/address.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { NodeTls } from "../auth/credential-files.ts";
@@ -8,7 +10,6 @@ import {
   type SecuritySettings,
 } from "../config/bind-policy.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
-import { openFileLimit } from "../metrics/process-metrics.ts";
 import { descriptorBudget } from "../resource-limits.ts";
 import { ConnectionLimit } from "./connection-limit.ts";
 import type { PortOptions } from "./port.ts";

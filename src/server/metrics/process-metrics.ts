@@ -8,6 +8,7 @@ import {
   performance,
   setImmediate,
 } from "../../../native-free-engine/base/real-timers.ts";
+import { openFileLimit } from "../../../native-free-engine/env/open-file-limit.ts";
 import { counter, gauge, type Metric, type Sample } from "./metric.ts";
 
 export function processMetrics(): Metric[] {
@@ -32,7 +33,7 @@ export function processMetrics(): Metric[] {
       "Open file descriptors.",
       () => readdirSync("/proc/self/fd").length - 1,
     ),
-    optionalGauge("process_max_fds", "Limit on open file descriptors.", readOpenFileLimit),
+    optionalGauge("process_max_fds", "Limit on open file descriptors.", openFileLimit),
     optionalGauge("nodejs_heap_size_total_bytes", "Allocated heap.", memory("heapTotal")),
     optionalGauge("nodejs_heap_size_used_bytes", "Used heap.", memory("heapUsed")),
     optionalGauge("nodejs_external_memory_bytes", "Memory outside the heap.", memory("external")),
@@ -53,19 +54,6 @@ function optionalGauge(name: string, help: string, read: () => number): Metric {
       return [];
     }
   });
-}
-
-/** Returns the process's limit on open files, or Infinity if it is unknown. */
-export function openFileLimit(): number {
-  try {
-    return readOpenFileLimit() || Number.POSITIVE_INFINITY;
-  } catch {
-    return Number.POSITIVE_INFINITY;
-  }
-}
-
-function readOpenFileLimit(): number {
-  return readProcNumber("limits", /^Max open files\s+(\d+)/m);
 }
 
 function readProcNumber(file: string, pattern: RegExp): number {

@@ -1,5 +1,6 @@
 /** Opens the storage engine in a node's data directory and reads the node's identity. */
 
+import { openFileLimit } from "../../../native-free-engine/env/open-file-limit.ts";
 import {
   type Engine,
   type EngineOptions,
@@ -12,7 +13,6 @@ import { metaKey } from "../../store/keyspace.ts";
 import { ensureStoreFormat } from "../../store/store-format.ts";
 import type { Settings } from "../config/config.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
-import { openFileLimit } from "../metrics/process-metrics.ts";
 import { cacheBudget, descriptorBudget } from "../resource-limits.ts";
 import { prepareDirectory } from "./private-directory.ts";
 import { hasUnfinishedRestore } from "./restore-staging.ts";
