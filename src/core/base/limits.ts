@@ -26,7 +26,7 @@ export const contextBytesMax = 8 << 10;
 export const frameBytesMax = 80 << 20;
 /** Messages are batched into one frame until it reaches this size. */
 export const frameBytesTarget = 64 << 10;
-/** Target size of a hint batch or an anti-entropy page. */
+/** Target size of an anti-entropy page, and of the first hint batch. */
 export const pageBytesTarget = 64 << 10;
 /** Limits on the page that one replica returns for a listing. Its last entry may exceed the size. */
 export const scanPageBytesTarget = 512 << 10;

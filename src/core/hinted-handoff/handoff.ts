@@ -6,10 +6,13 @@
  * changed since it was sent. A leaving node transfers undeliverable hints to another node. When
  * this node has no hints for a peer, it sends `no-hints`, so the peer can tell that it has caught
  * up.
+ *
+ * Each target has one batch in flight, and the next follows as soon as its hints are deleted. Batches
+ * grow while replies are quick. A node that is busy with clients sends smaller ones, and pauses.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import { pageBytesTarget } from "../base/limits.ts";
+import { pageBytesTarget, pageKeysMax } from "../base/limits.ts";
 import type { StoreWork } from "../events.ts";
 import type { HintMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -41,8 +44,12 @@ const tuning = {
 const noHintsSendsMax = 3;
 const noHintsIntervalMs = 1_000;
 const batchPauseMsMax = 2_000;
-/** Hint batches for a remote data centre are this many times larger, to offset the round trip. */
+/** The smallest batch for a remote data centre has this many pages, to offset the round trip. */
 const remoteBatchPages = 4;
+/** The largest batch has 1 MiB. */
+const batchPagesMax = 16;
+/** A slower reply halves the batch size, so that a slow link stays well within the timeout. */
+const quickReplyMs = tuning.timeoutMs / 5;
 const timeShareMin = 0.02;
 
 export interface HintedHandoffDeps extends NodeContext {
@@ -58,6 +65,8 @@ class HintTargetState {
   reachableSince: Millis = 0;
   nextSendAt: Millis = 0;
   failureCount = 0;
+  /** The batch size on an idle node, in pages. */
+  batchPages = 1;
   /** True while a batch is being read, sent, reassigned or deleted. */
   isBusy = false;
   batchInFlight: HintBatch | undefined;
@@ -70,6 +79,8 @@ interface HintBatch {
   readonly request: RequestId;
   readonly entries: readonly Entry[];
   readonly sentAt: Millis;
+  /** Whether a larger batch would have held more hints. */
+  readonly canGrow: boolean;
 }
 
 export class HintedHandoff {
@@ -119,9 +130,13 @@ export class HintedHandoff {
         if (isLate) this.#deps.liveness.recordTimeout(batchInFlight.to, now);
         if (isLate || !this.#deps.liveness.isLive(batchInFlight.to)) this.#backOff(now, target);
       }
-      const isReady = target.hintCount > 0 && !target.isBusy && now >= target.nextSendAt;
-      if (isReady && this.#mayAttemptDelivery(node)) this.#readBatch(now, node, target);
+      this.#deliverIfReady(now, node, target);
     }
+  }
+
+  #deliverIfReady(now: Millis, node: NodeId, target: HintTargetState): void {
+    const isReady = target.hintCount > 0 && !target.isBusy && now >= target.nextSendAt;
+    if (isReady && this.#mayAttemptDelivery(node)) this.#readBatch(now, node, target);
   }
 
   /** Resets the hint delivery state for a member that has become reachable or has restarted. */
@@ -133,6 +148,7 @@ export class HintedHandoff {
     if (isLive) {
       target.reachableSince = now;
       target.failureCount = 0;
+      target.batchPages = 1;
       target.noHintsSendCount = 0;
       target.nextNoHintsAt = now;
       target.nextSendAt = now + this.#deps.random.below(tuning.jitterMs + 1);
@@ -183,7 +199,10 @@ export class HintedHandoff {
 
   #readBatch(now: Millis, node: NodeId, target: HintTargetState): void {
     target.isBusy = true;
-    const pages = isInRemoteDc(this.#deps.ring(), node) ? remoteBatchPages : 1;
+    const pagesMin = isInRemoteDc(this.#deps.ring(), node) ? remoteBatchPages : 1;
+    const pages = Math.max(pagesMin, Math.floor(target.batchPages * this.#deps.share()));
+    // The recipient merges a batch in one step, so the number of small hints is limited too.
+    const keysMax = pagesMin * pageKeysMax;
     const bytes = pages * pageBytesTarget;
     const work = { kind: "read-hints", target: node, bytes } as const;
     this.#deps.effects.store(work, (outcome, at) => {
@@ -194,17 +213,24 @@ export class HintedHandoff {
         target.isBusy = false;
       } else {
         const ring = this.#deps.ring();
-        const moved = outcome.entries.filter(
-          ({ key }) => hintRecipientsOf(ring, node, key).length === 0,
-        );
+        const entries = outcome.entries.slice(0, keysMax);
+        if (outcome.entries.length > keysMax) shrinkBatches(target);
+        const canGrow = !outcome.isLast && 2 * entries.length <= keysMax;
+        const moved = entries.filter(({ key }) => hintRecipientsOf(ring, node, key).length === 0);
         if (moved.length > 0) this.#reassignHints(at, node, target, moved);
-        else this.#sendBatch(now, node, target, outcome.entries);
+        else this.#sendBatch(now, node, target, entries, canGrow);
       }
     });
   }
 
   /** Picks a live recipient, and sends the entries that the recipient can accept. */
-  #sendBatch(now: Millis, node: NodeId, target: HintTargetState, batch: readonly Entry[]): void {
+  #sendBatch(
+    now: Millis,
+    node: NodeId,
+    target: HintTargetState,
+    batch: readonly Entry[],
+    canGrow: boolean,
+  ): void {
     const { liveness } = this.#deps;
     const ring = this.#deps.ring();
     const liveCandidates = (find: typeof hintRecipientsOf): readonly NodeId[] =>
@@ -221,7 +247,7 @@ export class HintedHandoff {
     const entries = batch.filter(({ key }) => findRecipients(ring, node, key).includes(to));
     const keepFor = recipient === undefined ? node : undefined;
     const request = ++this.#lastRequestId;
-    target.batchInFlight = { to, request, entries, sentAt: now };
+    target.batchInFlight = { to, request, entries, sentAt: now, canGrow };
     this.#deps.effects.send(to, { kind: "hints", request, entries, keepFor });
   }
 
@@ -239,6 +265,8 @@ export class HintedHandoff {
       return;
     }
     this.#deps.effects.notice({ kind: "hints-delivered", target: node, keys: sent.entries.length });
+    if (now - sent.sentAt > quickReplyMs) shrinkBatches(target);
+    else if (sent.canGrow) target.batchPages = Math.min(batchPagesMax, 2 * target.batchPages);
     this.#deleteHints(sent.sentAt, node, target, sent.entries);
   }
 
@@ -300,6 +328,7 @@ export class HintedHandoff {
       target.nextSendAt = now + Math.min(pause, batchPauseMsMax);
       target.hintCount = Math.max(1, target.hintCount - entries.length);
       this.#nextHintCountAt = Math.min(this.#nextHintCountAt, now);
+      this.#deliverIfReady(now, node, target);
     });
   }
 
@@ -307,6 +336,7 @@ export class HintedHandoff {
     const { retryMs, retryMsMax } = tuning;
     const pause = Math.min(retryMsMax, retryMs * 2 ** Math.min(target.failureCount, 10));
     target.failureCount += 1;
+    target.batchPages = 1;
     target.isBusy = false;
     target.batchInFlight = undefined;
     target.nextSendAt = now + pause / 2 + this.#deps.random.below(Math.ceil(pause / 2) + 1);
@@ -366,4 +396,8 @@ export class HintedHandoff {
     }
     return target;
   }
+}
+
+function shrinkBatches(target: HintTargetState): void {
+  target.batchPages = Math.max(1, target.batchPages / 2);
 }

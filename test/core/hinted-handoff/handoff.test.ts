@@ -68,15 +68,68 @@ describe("hints", () => {
     expect(hintCount(cluster, 4, 2)).toBe(0);
   });
 
-  test("travel in batches of bounded size, one at a time", () => {
+  test("travel in batches that grow from 64 KiB to 1 MiB", () => {
     const cluster = createCluster();
-    const entries = storeHints(cluster, 300, "x".repeat(3_000));
+    const entries = storeHints(cluster, 300, "x".repeat(20_000));
     cluster.start();
     cluster.run(6_000);
     expect(cluster.hasEntries(2, entries)).toBe(true);
-    const sent = batches(cluster, 4, 2);
-    expect(sent.length).toBeGreaterThan(10);
-    expect(Math.max(...sent.map(({ bytes }) => bytes))).toBeLessThan(75_000);
+    const sizes = batches(cluster, 4, 2).map(({ bytes }) => bytes);
+    expect(sizes[0]).toBeLessThan(90_000);
+    expect(sizes.length).toBeLessThan(12);
+    expect(Math.max(...sizes)).toBeLessThan(1_100_000);
+  });
+
+  test("travel in batches of at most 1,000", () => {
+    const cluster = createCluster();
+    const entries = storeHints(cluster, 3_500);
+    cluster.start();
+    cluster.run(4_000);
+    expect(cluster.hasEntries(2, entries)).toBe(true);
+    for (const { message } of batches(cluster, 4, 2))
+      expect(message.kind === "hints" && message.entries.length <= 1_000).toBe(true);
+  });
+
+  test("are sent on the acknowledgement, without waiting for a tick", () => {
+    const cluster = createCluster();
+    const entries = storeHints(cluster, 300, "x".repeat(20_000));
+    cluster.start();
+    cluster.run(3_000, () => batches(cluster, 4, 2).length > 0);
+    for (let ms = 0; ms < 500; ms++) {
+      cluster.now += 1;
+      cluster.drain();
+    }
+    expect(cluster.hasEntries(2, entries)).toBe(true);
+    expect(hintCount(cluster, 4, 2)).toBe(0);
+  });
+
+  test("leave a busy node in small batches, with pauses", () => {
+    const cluster = createCluster();
+    cluster.share = 0.05;
+    cluster.delayMs = () => 10;
+    storeHints(cluster, 300, "x".repeat(20_000));
+    cluster.start();
+    cluster.run(3_000, () => batches(cluster, 4, 2).length > 0);
+    cluster.run(4_000);
+    // A batch takes at least 20 ms, which is a twentieth of 400 ms.
+    const sizes = batches(cluster, 4, 2).map(({ bytes }) => bytes);
+    expect(sizes.length).toBeGreaterThan(3);
+    expect(sizes.length).toBeLessThanOrEqual(11);
+    expect(Math.max(...sizes)).toBeLessThan(90_000);
+  });
+
+  test("return to small batches when replies are slow, or after a failure", () => {
+    for (const fault of ["slow", "failure"]) {
+      const cluster = createCluster();
+      storeHints(cluster, 400, "x".repeat(20_000));
+      cluster.start();
+      cluster.run(3_000, () => batches(cluster, 4, 2).length >= 4);
+      expect(batches(cluster, 4, 2)[3]!.bytes).toBeGreaterThan(500_000);
+      if (fault === "slow") cluster.delayMs = () => 1_000;
+      else cluster.store(2).failing.add("merge");
+      cluster.run(15_000);
+      expect(batches(cluster, 4, 2).at(-1)!.bytes, fault).toBeLessThan(90_000);
+    }
   });
 
   test("are delivered despite message loss and duplication", () => {
