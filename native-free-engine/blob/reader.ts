@@ -1,6 +1,7 @@
 /**
- * Reads values from the blob files of one directory, with one system call each. A file is opened on
- * first use. The caller must not close a file while it has a read in flight.
+ * Reads values from the blob files of one directory, with one system call for a record or a run of
+ * adjacent records. A file is opened on first use. The caller must not close a file while it has a
+ * read in flight.
  */
 import { blobName, blobPath } from "../base/file-names.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
@@ -17,8 +18,18 @@ interface BlobReaderOptions {
   readonly readLatency?: ReadLatencyMonitor | undefined;
 }
 
+/** Adjacent records of one file, which cover `bytes` bytes from `offset`, in any order. */
+export interface RecordRun {
+  readonly number: number;
+  offset: number;
+  bytes: number;
+  readonly records: { readonly reference: BlobReference; readonly value: Uint8Array }[];
+}
+
+/** Maximum size of a run of several records. */
+export const runBytesMax = 128 << 10;
 /** Shared by the synchronous reads of a thread. A larger record gets its own buffer. */
-const sharedReadBuffer = new Uint8Array(128 << 10);
+const sharedReadBuffer = new Uint8Array(runBytesMax);
 
 export class BlobReader {
   readonly #options: BlobReaderOptions;
@@ -36,33 +47,34 @@ export class BlobReader {
   /** Fills `value`, which has `reference.valueBytes` bytes. Throws CORRUPTION or IO. */
   readSync(reference: BlobReference, value: Uint8Array): void {
     const { number, offset, recordBytes } = reference;
-    const { readLatency } = this.#options;
-    const buffer =
-      recordBytes <= sharedReadBuffer.length ? sharedReadBuffer : new Uint8Array(recordBytes);
-    const startTime = readLatency?.beginSyncRead() ?? 0;
-    let bytesRead: number;
-    try {
-      bytesRead = readFullySync(this.open(number), buffer, 0, recordBytes, offset);
-    } catch (cause) {
-      throw fileReadError({ file: blobName(number), offset }, cause);
-    } finally {
-      readLatency?.endSyncRead(startTime);
-    }
-    this.#decode(reference, buffer, bytesRead, value);
+    const buffer = syncBufferFor(recordBytes);
+    this.#decode(reference, buffer, 0, this.#fillSync(number, offset, recordBytes, buffer), value);
   }
 
   /** Like `readSync`, but asynchronous. */
-  async read(reference: BlobReference, value: Uint8Array): Promise<void> {
+  read(reference: BlobReference, value: Uint8Array): Promise<void> {
     const { number, offset, recordBytes } = reference;
-    const buffer = new Uint8Array(recordBytes);
+    return this.readRun({ number, offset, bytes: recordBytes, records: [{ reference, value }] });
+  }
+
+  /** Fills the value of each record, and verifies each checksum. Throws CORRUPTION or IO. */
+  readRunSync(run: RecordRun): void {
+    const buffer = syncBufferFor(run.bytes);
+    this.#decodeRun(run, buffer, this.#fillSync(run.number, run.offset, run.bytes, buffer));
+  }
+
+  /** Like `readRunSync`, but asynchronous. */
+  async readRun(run: RecordRun): Promise<void> {
+    const { number, offset, bytes } = run;
+    const buffer = new Uint8Array(bytes);
     let bytesRead: number;
     try {
-      const read = () => readFully(this.open(number), buffer, recordBytes, offset);
+      const read = () => readFully(this.open(number), buffer, bytes, offset);
       bytesRead = await (this.#options.readLatency?.timeAsyncRead(read) ?? read());
     } catch (cause) {
       throw fileReadError({ file: blobName(number), offset }, cause);
     }
-    this.#decode(reference, buffer, bytesRead, value);
+    this.#decodeRun(run, buffer, bytesRead);
   }
 
   /** Returns the open file. A missing file is corruption, because a table refers to it. */
@@ -89,15 +101,44 @@ export class BlobReader {
     for (const number of this.#files.keys()) this.close(number);
   }
 
-  #decode(reference: BlobReference, record: Uint8Array, length: number, value: Uint8Array): void {
+  /** Returns the number of bytes read, which is less than `length` at the end of the file. */
+  #fillSync(number: number, offset: number, length: number, buffer: Uint8Array): number {
+    const { readLatency } = this.#options;
+    const startTime = readLatency?.beginSyncRead() ?? 0;
+    try {
+      return readFullySync(this.open(number), buffer, 0, length, offset);
+    } catch (cause) {
+      throw fileReadError({ file: blobName(number), offset }, cause);
+    } finally {
+      readLatency?.endSyncRead(startTime);
+    }
+  }
+
+  #decodeRun(run: RecordRun, buffer: Uint8Array, end: number): void {
+    for (const { reference, value } of run.records)
+      this.#decode(reference, buffer, reference.offset - run.offset, end, value);
+  }
+
+  /** Decodes the record at `buffer[at]`. The bytes that were read end at `end`. */
+  #decode(
+    reference: BlobReference,
+    buffer: Uint8Array,
+    at: number,
+    end: number,
+    value: Uint8Array,
+  ): void {
     const { number, offset, recordBytes } = reference;
-    if (length !== recordBytes) throw damageAt(reference, "unexpected end of file");
+    if (at + recordBytes > end) throw damageAt(reference, "unexpected end of file");
     const seed = recordSeed(this.#options.hashSeed, number, offset);
-    const problem = validateRecord(record, 0, length, seed);
+    const problem = validateRecord(buffer, at, recordBytes, seed);
     if (problem !== undefined) throw damageAt(reference, problem);
-    if (!copyRecordValue(record, 0, value))
+    if (!copyRecordValue(buffer, at, value))
       throw damageAt(reference, "the record does not match its reference");
   }
+}
+
+function syncBufferFor(bytes: number): Uint8Array {
+  return bytes <= sharedReadBuffer.length ? sharedReadBuffer : new Uint8Array(bytes);
 }
 
 function damageAt({ number, offset }: BlobReference, problem: string): EngineError {

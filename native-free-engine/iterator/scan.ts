@@ -14,6 +14,7 @@ import {
 } from "../base/copy-out.ts";
 import { atEnd, blocked, type CursorEntry, isBlobReference, isExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
+import { BlobReadBatch } from "../blob/read-batch.ts";
 import type { BlobReader } from "../blob/reader.ts";
 import { readReference } from "../blob/reference.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
@@ -64,8 +65,8 @@ export class EngineScan implements Scan {
   /** The value of every entry in a keys-only scan. Undefined in other scans. */
   readonly #emptyValue: Uint8Array | undefined;
   readonly #valueCopier = new ScanValueCopier();
-  /** Asynchronous reads that are filling values of the current batch. They never reject. */
-  #blobReads: Promise<void>[] | undefined;
+  /** The blob values of the current batch that are not read yet. */
+  #blobReads: BlobReadBatch | undefined;
   #remainingEntryCount: number;
   #isPositioned = false;
   #isReading = false;
@@ -116,7 +117,9 @@ export class EngineScan implements Scan {
       const countMax = Math.min(count, this.#remainingEntryCount);
       for (let bytes = 0; ; ) {
         bytes += this.#fillBatch(iterator, pairs, countMax, bytesMax - bytes);
-        if (this.#blobReads !== undefined) await this.#waitForBlobReads();
+        const pendingReads = this.#blobReads?.read();
+        this.#blobReads = undefined;
+        if (pendingReads !== undefined) await pendingReads;
         if (pairs.length === countMax || bytes >= bytesMax || this.#hasReachedEnd) break;
         if (iterator.state === blocked) await iterator.load();
         if (budget.shouldYield(entriesPerClockCheck)) await budget.resolveNextTurn(undefined);
@@ -126,8 +129,6 @@ export class EngineScan implements Scan {
       this.#remainingEntryCount -= pairs.length;
       return pairs;
     } catch (error) {
-      // The scan must hold its blob files until their reads have ended.
-      if (this.#blobReads !== undefined) await Promise.all(this.#blobReads);
       this.#blobReads = undefined;
       this.#failure = { error };
       throw error;
@@ -250,27 +251,13 @@ export class EngineScan implements Scan {
     return [key, value];
   }
 
-  /** On a slow disk, the returned value is filled once `#waitForBlobReads` has resolved. */
+  /** The returned value is filled when `#blobReads` is read. */
   #readBlob({ bytes, valueAt }: CursorEntry): Uint8Array {
-    const { blobs } = this.#options;
     const reference = readReference(bytes, valueAt);
     const value = allocateScanValue(reference.valueBytes);
-    if (blobs.allowsSyncReads()) {
-      blobs.readSync(reference, value);
-      return value;
-    }
-    const read = blobs.read(reference, value).catch((error: unknown) => {
-      this.#failure ??= { error };
-    });
-    this.#blobReads ??= [];
-    this.#blobReads.push(read);
+    this.#blobReads ??= new BlobReadBatch(this.#options.blobs);
+    this.#blobReads.add(reference, value);
     return value;
-  }
-
-  async #waitForBlobReads(): Promise<void> {
-    await Promise.all(this.#blobReads!);
-    this.#blobReads = undefined;
-    if (this.#failure !== undefined) throw this.#failure.error;
   }
 }
 

@@ -105,8 +105,10 @@ test("on a slow disk, gets and scans read blobs asynchronously", async () => {
   const { values, expectContents } = await openFilled();
   vi.spyOn(ReadLatencyMonitor.prototype, "allowsSyncReads").mockReturnValue(false);
   const readSync = vi.spyOn(BlobReader.prototype, "readSync");
+  const readRunSync = vi.spyOn(BlobReader.prototype, "readRunSync");
   await expectContents(values);
   expect(readSync).not.toHaveBeenCalled();
+  expect(readRunSync).not.toHaveBeenCalled();
 });
 
 test.each(["values", "deflate"] as const)("blobs are compressed with %s", async (compression) => {
