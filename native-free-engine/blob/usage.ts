@@ -31,9 +31,14 @@ export function blobUsage(tables: Iterable<HasBlobFiles>): Map<number, BlobFileU
   return files;
 }
 
-/** Total size of the records that a table refers to. */
-export function referencedBlobBytes({ blobFiles = [] }: HasBlobFiles): number {
-  return totalReferencedBytes(blobFiles);
+const referencedBytesByList = new WeakMap<readonly BlobFileUsage[], number>();
+
+/** Total size of the records that a table refers to. Cached, because it may list thousands of files. */
+export function referencedBlobBytes({ blobFiles }: HasBlobFiles): number {
+  if (blobFiles === undefined) return 0;
+  const bytes = referencedBytesByList.get(blobFiles) ?? totalReferencedBytes(blobFiles);
+  referencedBytesByList.set(blobFiles, bytes);
+  return bytes;
 }
 
 export function totalReferencedBytes(files: Iterable<BlobFileUsage>): number {

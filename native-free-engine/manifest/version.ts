@@ -11,6 +11,7 @@ import { compare } from "../base/bytes.ts";
 import { blobName, tableName } from "../base/file-names.ts";
 import { levelCount } from "../base/limits.ts";
 import { type BlobFileUsage, blobUsage, referencedBlobBytes } from "../blob/usage.ts";
+import { byNumber, updateBlobUsage } from "../blob/usage-update.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
 
@@ -55,6 +56,7 @@ export const emptyVersion: Version = { levels: Array.from({ length: levelCount }
 export function applyEdit(version: Version, edit: VersionEdit): Version {
   const edited = tryApplyEdit(version, edit);
   if (typeof edited === "string") assert(false, edited);
+  deriveBlobFiles(version, edited);
   return edited;
 }
 
@@ -118,11 +120,22 @@ export interface LiveFile {
 
 const blobFilesByVersion = new WeakMap<Version, readonly BlobFileUsage[]>();
 
-/** Returns the usage of each blob file. Cached, because every table may list every file. */
+/** Returns the usage of each blob file, by number. Cached, because every table may list every file. */
 export function liveBlobFiles(version: Version): readonly BlobFileUsage[] {
-  const files = blobFilesByVersion.get(version) ?? [...blobUsage(version.levels.flat()).values()];
+  const files =
+    blobFilesByVersion.get(version) ??
+    [...blobUsage(version.levels.flat()).values()].sort(byNumber);
   blobFilesByVersion.set(version, files);
   return files;
+}
+
+/** Caches the blob usage of `edited`, without reading the tables that both versions have. */
+function deriveBlobFiles(previous: Version, edited: Version): void {
+  const files = blobFilesByVersion.get(previous);
+  if (files === undefined) return;
+  const removed = new Set(previous.levels.flat());
+  const added = edited.levels.flat().filter((table) => !removed.delete(table));
+  blobFilesByVersion.set(edited, updateBlobUsage(files, added, [...removed]));
 }
 
 /** Lists the tables of a version, then the blob files that they refer to. */
