@@ -4,11 +4,15 @@ import { readdirSync, readFileSync } from "node:fs";
 /** Assumed where the limit is unknown. It is the limit of the C runtime on Windows. */
 const assumedOpenFileLimit = 8192;
 
+/** Throws or returns NaN if the limit is unknown. */
+export function readOpenFileLimit(): number {
+  return Number(/^Max open files\s+(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1]);
+}
+
 /** Returns the process's limit on open files, or Infinity if it is unknown. */
 export function openFileLimit(): number {
   try {
-    const limit = /^Max open files\s+(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"));
-    return Number(limit?.[1]) || Number.POSITIVE_INFINITY;
+    return readOpenFileLimit() || Number.POSITIVE_INFINITY;
   } catch {
     return Number.POSITIVE_INFINITY;
   }

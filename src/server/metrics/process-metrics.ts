@@ -8,7 +8,7 @@ import {
   performance,
   setImmediate,
 } from "../../../native-free-engine/base/real-timers.ts";
-import { openFileLimit } from "../../../native-free-engine/env/open-file-limit.ts";
+import { readOpenFileLimit } from "../../../native-free-engine/env/open-file-limit.ts";
 import { counter, gauge, type Metric, type Sample } from "./metric.ts";
 
 export function processMetrics(): Metric[] {
@@ -33,7 +33,7 @@ export function processMetrics(): Metric[] {
       "Open file descriptors.",
       () => readdirSync("/proc/self/fd").length - 1,
     ),
-    optionalGauge("process_max_fds", "Limit on open file descriptors.", openFileLimit),
+    optionalGauge("process_max_fds", "Limit on open file descriptors.", readOpenFileLimit),
     optionalGauge("nodejs_heap_size_total_bytes", "Allocated heap.", memory("heapTotal")),
     optionalGauge("nodejs_heap_size_used_bytes", "Used heap.", memory("heapUsed")),
     optionalGauge("nodejs_external_memory_bytes", "Memory outside the heap.", memory("external")),

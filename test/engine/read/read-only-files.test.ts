@@ -10,6 +10,8 @@ async function openWriter(count: number) {
   const { db, disk } = await openMemoryEngine<string>(options);
   for (let i = 0; i < count; i++) {
     await db.put(`key ${i}`, valueAt(i));
+    // This key makes the tables overlap, so that they are merged.
+    await db.put("a", "small");
     await db.flush();
   }
   await db.compact();
@@ -29,5 +31,5 @@ test("a read-only engine closes blob files before tables", async () => {
   await db.close();
   expect(disk.files().filter((path) => tables.includes(path))).toEqual([]);
   for (let i = 2; i < 30; i++) expect(await reader.get(`key ${i}`)).toBe(valueAt(i));
-  expect(await collect(reader.keys())).toHaveLength(30);
+  expect(await collect(reader.keys())).toHaveLength(31);
 });
