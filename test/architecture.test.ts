@@ -52,6 +52,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "bin/import/leveldb/source.ts",
     "bin/cli/files.ts",
     "native-free-engine/base/make-directory.ts",
+    "native-free-engine/base/open-file-limit.ts",
     "native-free-engine/base/volume-entries.ts",
     "native-free-engine/env/node-disk.ts",
     "native-free-engine/env/node-lock.ts",

@@ -1,6 +1,6 @@
 /** Starts, drains and closes a node's listeners, and applies the bind policy to each. */
 
-import { openFileLimit } from "../../../native-free-engine/env/open-file-limit.ts";
+import { openFileLimit } from "../../../native-free-engine/base/open-file-limit.ts";
 import { type Address, formatAddress } from "../../transport/address.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { NodeTls } from "../auth/credential-files.ts";

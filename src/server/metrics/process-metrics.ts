@@ -3,12 +3,12 @@
  * observer and a 10 ms timer that cannot be stopped, so every closed node would leak both.
  */
 import { readdirSync, readFileSync } from "node:fs";
+import { readOpenFileLimit } from "../../../native-free-engine/base/open-file-limit.ts";
 import {
   dateNow,
   performance,
   setImmediate,
 } from "../../../native-free-engine/base/real-timers.ts";
-import { readOpenFileLimit } from "../../../native-free-engine/env/open-file-limit.ts";
 import { counter, gauge, type Metric, type Sample } from "./metric.ts";
 
 export function processMetrics(): Metric[] {

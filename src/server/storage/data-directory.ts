@@ -1,6 +1,6 @@
 /** Opens the storage engine in a node's data directory and reads the node's identity. */
 
-import { openFileLimit } from "../../../native-free-engine/env/open-file-limit.ts";
+import { openFileLimit } from "../../../native-free-engine/base/open-file-limit.ts";
 import {
   type Engine,
   type EngineOptions,

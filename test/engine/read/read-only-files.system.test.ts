@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { spareDescriptors } from "../../../native-free-engine/env/open-file-limit.ts";
+import { spareDescriptors } from "../../../native-free-engine/base/open-file-limit.ts";
 import { openEngine } from "../../../native-free-engine/index.ts";
 import { collect, openMemoryEngine } from "../memory-engine.ts";
 
