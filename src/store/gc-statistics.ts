@@ -30,6 +30,11 @@ class PartitionGcStats {
   latestExpiryAt: Millis = 0;
 }
 
+export type GcKeyCounts = Pick<
+  PartitionGcStats,
+  "keyCount" | "collectableKeyCount" | "tombstoneCount" | "longVectorCount"
+>;
+
 export interface SavedGcStatistics {
   readonly byPartition: readonly (Omit<PartitionGcStats, "newestCounters"> & {
     readonly newestCounters: readonly (readonly [Actor, number])[];
@@ -69,6 +74,14 @@ export class GcStatistics {
     for (const { actor, counter } of after.dots) raiseNewestCounter(stats, actor, counter);
     for (const { dot } of after.siblings) raiseNewestCounter(stats, dot.actor, dot.counter);
     this.markIfCollectable(key, after);
+  }
+
+  addKeyCounts(partition: Partition, counts: GcKeyCounts): void {
+    const stats = this.#byPartition[partition]!;
+    stats.keyCount += counts.keyCount;
+    stats.collectableKeyCount += counts.collectableKeyCount;
+    stats.tombstoneCount += counts.tombstoneCount;
+    stats.longVectorCount += counts.longVectorCount;
   }
 
   get(partition: Partition): Readonly<PartitionGcStats> {
@@ -148,7 +161,7 @@ export class GcStatistics {
   }
 }
 
-function adjustKeyCounts(stats: PartitionGcStats, versions: Versions, delta: 1 | -1): void {
+export function adjustKeyCounts(stats: GcKeyCounts, versions: Versions, delta: number): void {
   stats.keyCount += delta;
   if (hasCausalMetadata(versions)) stats.collectableKeyCount += delta;
   if (isTombstone(versions)) stats.tombstoneCount += delta;

@@ -16,6 +16,7 @@ import type { PendingCommit } from "./pending-writes.ts";
 /** A key's cached record: local data if `target` is `selfTarget`, else a hint for node `target`. */
 export interface CachedRecord {
   readonly target: NodeId;
+  /** A data record omits the metadata below the swept watermark (swept-watermarks.ts). */
   versions: Versions;
   /** The digest of `versions`. Undefined if the record is absent. */
   digest: Hash | undefined;
@@ -46,7 +47,7 @@ export type RecordState = Omit<CachedRecord, "target" | "pendingWrite" | "indexW
 export interface KeyQueueDeps {
   /** Reads a record from the engine. An error here or in `decode` fails the current task. */
   fetch(key: Key, target: NodeId): Uint8Array | undefined | Promise<Uint8Array | undefined>;
-  decode(record: Uint8Array | undefined): RecordState;
+  decode(key: Key, target: NodeId, record: Uint8Array | undefined): RecordState;
   /** Replaces the cached state with the engine's state after a failed write. */
   reconcile(key: Key, cached: CachedRecord, actual: RecordState): void;
 }
@@ -87,12 +88,12 @@ export class KeyQueue {
     pendingWrite.onComplete((failure) => this.#onWriteComplete(state, failure));
   }
 
-  /** Returns the keys that have queued tasks or pending writes. */
-  activeKeys(): Key[] {
-    const keys: Key[] = [];
+  /** Returns the state of each key that has queued tasks or pending writes. */
+  activeStates(): KeyState[] {
+    const states: KeyState[] = [];
     for (const low of this.#keyStates.keys())
-      for (let state = this.#keyStates.get(low); state; state = state.next) keys.push(state.key);
-    return keys;
+      for (let state = this.#keyStates.get(low); state; state = state.next) states.push(state);
+    return states;
   }
 
   /** Resolves when there are no queued tasks or pending writes. */
@@ -170,7 +171,7 @@ export class KeyQueue {
   }
 
   #cache(state: KeyState, target: NodeId, record: Uint8Array | undefined): void {
-    const { versions, digest, bytes } = this.#deps.decode(record);
+    const { versions, digest, bytes } = this.#deps.decode(state.key, target, record);
     const cached = {
       target,
       versions,
@@ -202,7 +203,11 @@ export class KeyQueue {
     for (const cached of state.records) {
       try {
         const record = await this.#deps.fetch(state.key, cached.target);
-        this.#deps.reconcile(state.key, cached, this.#deps.decode(record));
+        this.#deps.reconcile(
+          state.key,
+          cached,
+          this.#deps.decode(state.key, cached.target, record),
+        );
       } catch {
         // The engine is closed or corrupt. The next task that loads this record gets the error.
       }

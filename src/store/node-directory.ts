@@ -4,15 +4,17 @@
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
-import { type Key, keyOf } from "../core/base/key.ts";
+import { type Key, keyOf, partitionOf } from "../core/base/key.ts";
 import { decodeRing } from "../core/protocol/ring.ts";
 import { withOneValue, withoutHidden } from "../core/requests/visible.ts";
 import { bucketRecordsOf, findBucket } from "../core/ring/buckets.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
+import { type GcWatermark, withoutMetadata } from "../core/versions/gc-watermark.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
+import { GcWatermarks } from "./gc-watermarks.ts";
 import {
   decodeRecordKey,
   encodeRecordKey,
@@ -47,6 +49,8 @@ export class NodeDirectory {
   readonly buckets: readonly BucketRecord[];
   readonly #engine: Engine;
   readonly #actors: ActorTable;
+  /** By partition. Replicas differ in how much metadata below the watermark they still store. */
+  readonly #watermarks: readonly GcWatermark[];
   readonly #now: number;
 
   /** Opens a reader that omits expired values. Rejects if the store version is unsupported. */
@@ -54,25 +58,30 @@ export class NodeDirectory {
     const format = await detectStoreFormat(engine);
     if (format.kind === "other-version") throw unsupportedVersionError(format.version);
     const saved = await engine.get(metaKey("ring"));
-    const buckets = saved === undefined ? [] : decodeRing(saved)?.buckets;
-    if (buckets === undefined) throw corruptionError("a malformed ring record");
+    const ring = saved === undefined ? { buckets: [], owners: [] } : decodeRing(saved);
+    if (ring === undefined) throw corruptionError("a malformed ring record");
+    const actors = await ActorTable.load(engine);
+    const watermarks = await GcWatermarks.load(engine, actors, ring.owners.length);
     return new NodeDirectory(
       engine,
-      await ActorTable.load(engine),
+      actors,
+      ring.owners.map((_, partition) => watermarks.get(partition)),
       now,
-      bucketRecordsOf({ buckets }),
+      bucketRecordsOf(ring),
     );
   }
 
   private constructor(
     engine: Engine,
     actors: ActorTable,
+    watermarks: readonly GcWatermark[],
     now: number,
     buckets: readonly BucketRecord[],
   ) {
     this.buckets = buckets;
     this.#engine = engine;
     this.#actors = actors;
+    this.#watermarks = watermarks;
     this.#now = now;
   }
 
@@ -95,11 +104,14 @@ export class NodeDirectory {
     }
   }
 
-  #decodeEntry({ bucket, bytes }: Key, record: Uint8Array): UserEntry {
+  #decodeEntry(key: Key, record: Uint8Array): UserEntry {
+    const { bucket, bytes } = key;
     const decoded = decodeRecord(record, this.#actors);
     if (decoded.kind === "invalid") throw corruptionError(decoded.why);
     const resolver = findBucket(this, bucket)?.resolver ?? "siblings";
     let { versions } = decoded;
+    const watermark = this.#watermarks[partitionOf(key, this.#watermarks.length)];
+    if (watermark !== undefined) versions = withoutMetadata(versions, watermark);
     if (findBucket(this, bucket)?.consistent) versions = withOneValue(versions);
     if (resolver === "lww") versions = { ...versions, siblings: oldestFirst(versions.siblings) };
     const visible = withoutHidden(versions, { now: this.#now, resolver }).siblings;

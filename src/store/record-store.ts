@@ -9,8 +9,8 @@ import {
   type WriteOptions,
 } from "../../native-free-engine/index.ts";
 import { getDirect } from "../../native-free-engine/online-repair.ts";
-import type { NodeId } from "../core/base/ids.ts";
-import { hasOwnToken, type Key } from "../core/base/key.ts";
+import type { NodeId, Partition } from "../core/base/ids.ts";
+import { hasOwnToken, type Key, partitionOf } from "../core/base/key.ts";
 import { stampOf } from "../core/versions/ballots.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import { isEmpty, isTombstone, noVersions, type Versions } from "../core/versions/versions.ts";
@@ -25,7 +25,7 @@ import {
 } from "./key-queue.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { PendingCommit } from "./pending-writes.ts";
-import { decodeRecord, encodeRecord } from "./record.ts";
+import { decodeRecord, encodeRecord, isCostlyToRewrite, valueBytesOf } from "./record.ts";
 import type { StoreContext } from "./store-context.ts";
 
 export interface RecordStoreDeps extends StoreContext {
@@ -35,6 +35,9 @@ export interface RecordStoreDeps extends StoreContext {
   /** Whether to store a time with each version vector entry, so truncation can drop the oldest. */
   readonly keepTimes: boolean;
 }
+
+/** Why a record is written. This decides whether the write may use the reserved disk space. */
+export type WriteCause = "update" | "restamp" | "gc";
 
 /** Allows a write on a full disk. Used for tombstones and for writes that shrink a record. */
 const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
@@ -49,7 +52,7 @@ export class RecordStore {
     this.#deps = deps;
     this.#queue = new KeyQueue({
       fetch: (key, target) => getDirect(deps.engine, encodeRecordKey(key, target)),
-      decode: (record) => this.#decodeState(record),
+      decode: (key, target, record) => this.#decodeState(key, target, record),
       reconcile: (key, cached, actual) => this.#applyChange(key, cached, actual),
     });
   }
@@ -76,15 +79,13 @@ export class RecordStore {
     this.#queue.add(task);
   }
 
-  /**
-   * Stores `versions`, or deletes the record if they are empty. Call only from `KeyTask.run`. A read
-   * waits for a leader's restamp, so `isRestamp` allows the write on a full disk.
-   */
-  write(state: KeyState, cached: CachedRecord, versions: Versions, isRestamp = false): void {
+  /** Stores `next`, or deletes the record if it is empty. Call only from `KeyTask.run`. */
+  write(state: KeyState, cached: CachedRecord, next: Versions, cause: WriteCause = "update"): void {
     const { key } = state;
+    const versions = this.#strip(key, cached.target, next);
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
-    const usesReserve = isRestamp || isTombstone(versions) || record.length < cached.bytes;
+    const usesReserve = mayUseReserve(cause, cached, versions, record.length);
     const engineKey = encodeRecordKey(key, cached.target);
     const indexKey = this.#changesIndex(key, cached, isRemoval) ? encodeIndexKey(key) : undefined;
     const commit = isRemoval
@@ -101,16 +102,39 @@ export class RecordStore {
   }
 
   activeKeys(): Key[] {
-    return this.#queue.activeKeys();
+    return this.#queue.activeStates().map(({ key }) => key);
+  }
+
+  /** Returns the partition's cached data records. They may be newer than the engine's. */
+  cachedRecords(partition: Partition): { key: Key; cached: CachedRecord }[] {
+    return this.#queue.activeStates().flatMap((state) => {
+      const { key } = state;
+      if (partitionOf(key, this.#deps.partitions) !== partition) return [];
+      return state.isLoaded(selfTarget) ? [{ key, cached: state.recordFor(selfTarget) }] : [];
+    });
+  }
+
+  /** Call in the same turn in which the partition's swept watermark advances. */
+  stripCachedRecords(partition: Partition): void {
+    for (const { key, cached } of this.cachedRecords(partition)) {
+      const versions = this.#strip(key, selfTarget, cached.versions);
+      if (versions === cached.versions) continue;
+      cached.versions = versions;
+      cached.digest = digestOf(versions);
+    }
   }
 
   idle(): Promise<void> {
     return this.#queue.idle();
   }
 
-  #decodeState(record: Uint8Array | undefined): RecordState {
+  #strip(key: Key, target: NodeId, versions: Versions): Versions {
+    return target === selfTarget ? this.#deps.swept.strip(key, versions) : versions;
+  }
+
+  #decodeState(key: Key, target: NodeId, record: Uint8Array | undefined): RecordState {
     if (record === undefined) return absentRecord;
-    const versions = this.decode(record);
+    const versions = this.#strip(key, target, this.decode(record));
     return { versions, digest: digestOf(versions), bytes: record.length };
   }
 
@@ -182,6 +206,7 @@ export class RecordStore {
         cached.digest === undefined ? undefined : cached.versions,
         next.digest === undefined ? undefined : next.versions,
       );
+      this.#deps.swept.recordChange(key, cached.versions, next.versions);
     } else {
       const engineKey = encodeRecordKey(key, cached.target);
       this.#deps.hints.recordChange(cached.target, engineKey, cached.bytes, next.bytes);
@@ -193,6 +218,19 @@ export class RecordStore {
 }
 
 const noBytes = new Uint8Array(0);
+
+function mayUseReserve(
+  cause: WriteCause,
+  before: RecordState,
+  after: Versions,
+  afterBytes: number,
+): boolean {
+  // A read waits for a leader's restamp.
+  if (cause === "restamp" || isTombstone(after)) return true;
+  if (cause === "gc") return after.siblings.length < before.versions.siblings.length;
+  if (afterBytes >= before.bytes) return false;
+  return !isCostlyToRewrite(after) || valueBytesOf(after) < valueBytesOf(before.versions);
+}
 
 /** A consistent key is synced whatever the node's durability, because a majority must keep it. */
 function writeOptionsFor(versions: Versions, usesReserve: boolean): WriteOptions | undefined {

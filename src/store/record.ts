@@ -37,6 +37,9 @@ const singleFlagsShift = 4;
 const siblingHasOperation = 1;
 const siblingExpires = 2;
 
+/** Above this size, the usual 15 bytes of causal metadata are under 6% of a record. */
+const rewrittenValueBytesMax = 256;
+
 const writer = new RecordWriter();
 const reader = new RecordReader();
 const noDots: readonly Dot[] = [];
@@ -90,6 +93,17 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
   const why = reader.finish();
   if (why !== undefined) return { kind: "invalid", why };
   return { kind: "versions", versions: { vector, dots, operations, siblings } };
+}
+
+/** Whether a rewrite that only removes causal metadata would cost much more than it frees. */
+export function isCostlyToRewrite(versions: Versions): boolean {
+  return valueBytesOf(versions) > rewrittenValueBytesMax;
+}
+
+export function valueBytesOf({ siblings }: Versions): number {
+  let bytes = 0;
+  for (const { value } of siblings) bytes += value.length;
+  return bytes;
 }
 
 function encodedBytesMax({ vector, dots, operations, siblings }: Versions): number {

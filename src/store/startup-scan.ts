@@ -8,7 +8,11 @@ import { isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError, type Pair, type Snapshot } from "../../native-free-engine/index.ts";
 import type { Partition } from "../core/base/ids.ts";
 import { digestOf } from "../core/versions/digest.ts";
-import { applyWatermark } from "../core/versions/gc-watermark.ts";
+import {
+  applyWatermark,
+  type GcWatermark,
+  withoutMetadata,
+} from "../core/versions/gc-watermark.ts";
 import {
   decodeHintTarget,
   decodeRecordKey,
@@ -42,6 +46,8 @@ export class StartupScan {
   readonly #snapshot: Snapshot;
   /** The partitions that are left, in the order of the scan. */
   readonly #remaining: Set<Partition>;
+  /** The swept watermarks at the time of the snapshot, by partition. */
+  readonly #swept: readonly GcWatermark[];
   readonly #urgent = new Set<Partition>();
   /** The time at which the reads so far are within the rate limit. */
   #nextReadAt = 0;
@@ -57,6 +63,7 @@ export class StartupScan {
     this.#deps = deps;
     this.#snapshot = deps.engine.snapshot();
     this.#remaining = new Set(Array.from({ length: deps.partitions }, (_, partition) => partition));
+    this.#swept = [...this.#remaining].map((partition) => deps.swept.get(partition));
     this.hintsCounted = this.#countHints();
     this.done = this.hintsCounted.then(() => this.#buildTrees());
   }
@@ -109,7 +116,7 @@ export class StartupScan {
       await this.#scanRange(rangeOfPartition(partition, partitions), ([engineKey, record]) => {
         const key = decodeRecordKey(engineKey);
         try {
-          const versions = decode(record);
+          const versions = withoutMetadata(decode(record), this.#swept[partition]!);
           if (key === undefined) return;
           trees.replaceDigest(key, undefined, digestOf(versions));
           gcStats.recordChange(key, undefined, versions);

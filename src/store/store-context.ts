@@ -9,6 +9,7 @@ import type { GcWatermarks } from "./gc-watermarks.ts";
 import type { HintCounts } from "./hint-counts.ts";
 import type { KeyIndex } from "./key-index.ts";
 import type { MerkleTrees } from "./merkle-trees.ts";
+import type { SweptWatermarks } from "./swept-watermarks.ts";
 
 export interface StoreClock {
   /** Wall-clock time in Unix milliseconds. */
@@ -25,6 +26,7 @@ export interface StoreContext {
   readonly gcStats: GcStatistics;
   /** Each partition's GC watermark. Tombstones below it are on all replicas and can be removed. */
   readonly watermarks: GcWatermarks;
+  readonly swept: SweptWatermarks;
   readonly pruner: VectorPruner;
   readonly hints: HintCounts;
   readonly index: KeyIndex;

@@ -37,6 +37,7 @@ import { storeBytesOf } from "./store-bytes.ts";
 import type { StoreClock, StoreContext } from "./store-context.ts";
 import { ensureStoreFormat, saveRing } from "./store-format.ts";
 import { loadSummary, saveSummary } from "./summary.ts";
+import { SweptWatermarks } from "./swept-watermarks.ts";
 import { StoreGc } from "./tombstone-gc.ts";
 import { StoreWriter } from "./writes.ts";
 
@@ -132,6 +133,7 @@ export class Store {
       clock: options.clock ?? defaultClock,
       partitions,
       watermarks,
+      swept: new SweptWatermarks(watermarks, partitions),
       pruner: new VectorPruner(),
       dotAllocator: new DotAllocator(newActor, partitions),
       trees: new MerkleTrees(partitions),
@@ -165,6 +167,7 @@ export class Store {
         });
     this.#gc = new StoreGc({
       writes: this.#writer,
+      records,
       hintsCounted: this.#startupScan?.hintsCounted ?? Promise.resolve(),
       isClosed: () => this.#isClosed,
       onFailure,
@@ -385,6 +388,8 @@ export class Store {
     this.#context.dotAllocator.renewActor(partition, []);
     const isStillDropping = (): boolean => this.#droppingPartitions.has(partition);
     const range = rangeOfPartition(partition, this.#context.partitions);
+    const { watermarks, swept } = this.#context;
+    const watermark = watermarks.get(partition);
     const scan = this.#context.engine.scan({ ...range, values: false });
     try {
       for await (const pairs of scanBatches(scan, keysPerDeleteBatch)) {
@@ -396,7 +401,11 @@ export class Store {
         if (failure !== undefined) return this.#outcomes.toFailure(failure);
         if (!isStillDropping()) break;
       }
-      if (isStillDropping()) await this.#context.watermarks.remove(partition);
+      // A record that was written during the drop may have metadata below a newer watermark.
+      if (isStillDropping() && watermarks.get(partition) === watermark) {
+        swept.reset(partition);
+        await watermarks.remove(partition);
+      }
     } finally {
       this.#droppingPartitions.delete(partition);
     }

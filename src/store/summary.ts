@@ -8,6 +8,7 @@ import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
 import { summaryFileOf } from "../../native-free-engine/online-repair.ts";
 import { treeWordCount } from "../core/anti-entropy/merkle.ts";
 import type { Partition } from "../core/base/ids.ts";
+import type { WatermarkUpdate } from "../core/versions/gc-watermark.ts";
 import type { SavedGcStatistics } from "./gc-statistics.ts";
 import type { SavedHintCounts } from "./hint-counts.ts";
 import type { StoreContext } from "./store-context.ts";
@@ -17,22 +18,26 @@ interface Header {
   readonly partitions: number;
   readonly gcStats: SavedGcStatistics;
   readonly hints: SavedHintCounts;
+  /** By partition, the watermark that the trees and statistics reflect. */
+  readonly swept: readonly WatermarkUpdate[];
   /** The partitions whose trees follow the header. The other trees are empty. */
   readonly trees: readonly Partition[];
 }
 
 /** Raise this if a saved field or the key digest changes. The next start then scans the data. */
-const summaryVersion = 1;
+const summaryVersion = 2;
 const lengthBytes = 4;
 
 /** Has the engine save the summary when it closes. No write may be pending or follow. */
-export function saveSummary({ engine, partitions, trees, gcStats, hints }: StoreContext): void {
+export function saveSummary(context: StoreContext): void {
+  const { engine, partitions, trees, gcStats, hints, swept } = context;
   const all = Array.from({ length: partitions }, (_, partition) => partition);
   const header: Header = {
     version: summaryVersion,
     partitions,
     gcStats: gcStats.save(),
     hints: hints.save(),
+    swept: swept.save(),
     trees: all.filter((partition) => gcStats.get(partition).keyCount > 0),
   };
   const json = Buffer.from(JSON.stringify(header));
@@ -48,7 +53,8 @@ export function saveSummary({ engine, partitions, trees, gcStats, hints }: Store
 }
 
 /** Fills an empty context from the saved summary. Returns false if there is no valid one. */
-export function loadSummary({ engine, partitions, trees, gcStats, hints }: StoreContext): boolean {
+export function loadSummary(context: StoreContext): boolean {
+  const { engine, partitions, trees, gcStats, hints, swept } = context;
   const bytes = summaryFileOf(engine).take();
   if (bytes === undefined) return false;
   let offset = lengthBytes + readU32(bytes, 0);
@@ -57,6 +63,7 @@ export function loadSummary({ engine, partitions, trees, gcStats, hints }: Store
   if (header.version !== summaryVersion || header.partitions !== partitions) return false;
   gcStats.load(header.gcStats);
   hints.load(header.hints);
+  swept.load(header.swept);
   for (const partition of header.trees) {
     const words = trees.treeOf(partition)!.words();
     for (let i = 0; i < treeWordCount; i++, offset += 4) words[i] = readU32(bytes, offset);

@@ -2,10 +2,13 @@
  * The store's side of tombstone GC. In each GC round, a partition's owners agree on a watermark:
  * the writes that all of them have. The store saves the watermark, then runs a sweep: a scan that
  * removes the tombstones below it. A partition's Merkle tree is unavailable during a sweep.
+ * Large records keep their causal metadata on disk until their next write (swept-watermarks.ts).
  */
 
+import { isEngineError, type Snapshot } from "../../native-free-engine/index.ts";
 import { leavesPerTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
+import { type Key, toMapKey } from "../core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import {
   advanceWatermark,
@@ -14,11 +17,14 @@ import {
   type GcWatermark,
   toSortedDots,
   toWatermarkUpdate,
+  withoutMetadata,
 } from "../core/versions/gc-watermark.ts";
-import type { Versions } from "../core/versions/versions.ts";
+import type { Entry, Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { decodeRecordKey, type EngineKeyRange, rangeOfPartition } from "./keyspace.ts";
 import { rangesOfLeaves } from "./pages.ts";
+import { isCostlyToRewrite } from "./record.ts";
+import type { RecordStore } from "./record-store.ts";
 import { scanBatches } from "./scan-batches.ts";
 import { storeBytesOf } from "./store-bytes.ts";
 import type { StoreContext } from "./store-context.ts";
@@ -26,6 +32,7 @@ import type { StoreWriter } from "./writes.ts";
 
 export interface StoreGcDeps extends StoreContext {
   readonly writes: StoreWriter;
+  readonly records: RecordStore;
   /** Resolves when the startup scan has counted the stored hints. */
   readonly hintsCounted: Promise<void>;
   isClosed(): boolean;
@@ -192,12 +199,12 @@ export class StoreGc {
    * deleted those values and already collected the tombstones.
    */
   async #dropUntrustedValues(partition: Partition, watermark: GcWatermark): Promise<void> {
-    const { partitions, watermarks, dotAllocator, pruner } = this.#deps;
+    const { partitions, watermarks, dotAllocator, pruner, writes } = this.#deps;
     // Sync pending writes so that the scan sees them. Promising round 0 has no other effect.
     await watermarks.promiseRound(partition, 0);
-    await this.#rewriteRecords([rangeOfPartition(partition, partitions)], (versions) =>
-      dropBelowWatermark(versions, watermark),
-    );
+    const drop = (versions: Versions): Versions => dropBelowWatermark(versions, watermark);
+    for await (const entries of this.#readRecords([rangeOfPartition(partition, partitions)]))
+      await writes.rewrite(keysChangedBy(drop, entries), drop);
     dotAllocator.renewActor(partition, []);
     pruner.clear();
   }
@@ -213,45 +220,103 @@ export class StoreGc {
 
   /** Removes the partition's tombstones, metadata and expired values below the GC watermark. */
   async #sweep(partition: Partition): Promise<void> {
-    const { gcStats, watermarks, trees, clock, isClosed } = this.#deps;
+    const { engine, gcStats, watermarks, swept, trees, records, writes, clock, isClosed } =
+      this.#deps;
     const tree = trees.treeOf(partition);
     if (tree === undefined) return;
     gcStats.setNeedsSweep(partition, true);
     if (isClosed()) return;
+    const snapshot = engine.snapshot();
+    // While the startup scan runs, it may mark leaves that this sweep does not read. The swept
+    // watermark then stays, and another sweep follows the scan.
     const wasComplete = trees.isComplete(partition);
+    const delta = swept.begin(partition, (wasComplete ? watermarks : swept).get(partition));
     const marked = gcStats.takeMarkedLeaves(partition);
+    const removeValues = (versions: Versions): Versions =>
+      withoutCollectedValues(versions, watermarks.effectiveAt(partition, clock.now()));
     try {
-      await this.#rewriteRecords(rangesOfLeaves(tree, marked), (versions) =>
-        applyWatermark(versions, watermarks.effectiveAt(partition, clock.now())),
-      );
-      // While the startup scan runs, it may mark leaves that this sweep did not read.
+      // The snapshot may lack the pending writes, which the tree already includes.
+      const cachedKeys = new Set<string>();
+      for (const { key, cached } of records.cachedRecords(partition)) {
+        cachedKeys.add(recordIdOf(key));
+        delta.count(key, cached.versions, 1);
+        if (cached.digest !== undefined) gcStats.markIfCollectable(key, cached.versions);
+      }
+      let hasSpace = !engine.stats().diskFull;
+      for await (const entries of this.#readRecords(rangesOfLeaves(tree, marked), snapshot)) {
+        const trimmed: Key[] = [];
+        const kept: Entry[] = [];
+        for (const entry of entries) {
+          const { key, versions } = entry;
+          if (cachedKeys.size === 0 || !cachedKeys.has(recordIdOf(key)))
+            delta.count(key, versions, 1);
+          if (removeValues(versions) !== versions) trimmed.push(key);
+          else {
+            kept.push(entry);
+            gcStats.markIfCollectable(key, withoutMetadata(versions, delta.watermark));
+          }
+        }
+        await writes.rewrite(trimmed, removeValues);
+        if (hasSpace) hasSpace = await this.#removeMetadata(partition, kept);
+      }
+      swept.commit(trees, gcStats);
+      records.stripCachedRecords(partition);
       if (wasComplete) gcStats.setNeedsSweep(partition, false);
     } catch (error) {
+      swept.abort();
       gcStats.markLeavesForGc(partition, marked);
+      throw error;
+    } finally {
+      await snapshot.close();
+    }
+  }
+
+  /** Rewrites small records without their metadata. Returns false if the disk is full. */
+  async #removeMetadata(partition: Partition, entries: readonly Entry[]): Promise<boolean> {
+    const { writes, watermarks } = this.#deps;
+    const strip = (versions: Versions): Versions =>
+      isCostlyToRewrite(versions) ? versions : withoutMetadata(versions, watermarks.get(partition));
+    try {
+      await writes.rewrite(keysChangedBy(strip, entries), strip);
+      return true;
+    } catch (error) {
+      if (isEngineError(error, "DISK_FULL")) return false;
       throw error;
     }
   }
 
-  /** Applies `change` to every record in the ranges, in batches. */
-  async #rewriteRecords(
+  /** Yields the records in the ranges in batches, as the trees and statistics count them. */
+  async *#readRecords(
     ranges: readonly EngineKeyRange[],
-    change: (versions: Versions) => Versions,
-  ): Promise<void> {
-    const { engine, decode, gcStats, writes, isClosed } = this.#deps;
+    snapshot?: Snapshot,
+  ): AsyncGenerator<readonly Entry[]> {
+    const { engine, decode, swept, isClosed } = this.#deps;
     for (const range of ranges) {
-      for await (const pairs of scanBatches(engine.scan(range), sweepBatchSize)) {
-        const changedKeys = pairs.flatMap(([engineKey, record]) => {
-          const key = decodeRecordKey(engineKey);
-          if (key === undefined) return [];
-          const versions = decode(record);
-          if (change(versions) !== versions) return [key];
-          gcStats.markIfCollectable(key, versions);
-          return [];
-        });
+      const scan = engine.scan(snapshot === undefined ? range : { ...range, snapshot });
+      for await (const pairs of scanBatches(scan, sweepBatchSize)) {
         // Fail, so that no watermark is installed over a partly rewritten partition.
         if (isClosed()) throw new ClusterError("CLOSED", "the store is closed");
-        await writes.rewrite(changedKeys, change);
+        yield pairs.flatMap(([engineKey, record]) => {
+          const key = decodeRecordKey(engineKey);
+          return key === undefined ? [] : [{ key, versions: swept.strip(key, decode(record)) }];
+        });
       }
     }
   }
+}
+
+/** Applies the watermark only if that removes a tombstone or an expired value. */
+function withoutCollectedValues(versions: Versions, watermark: GcWatermark): Versions {
+  const collected = applyWatermark(versions, watermark);
+  const { length } = collected.siblings;
+  return length === 0 || length < versions.siblings.length ? collected : versions;
+}
+
+/** Includes the token, because a copy of a key can be stored under a wrong one. */
+function recordIdOf(key: Key): string {
+  return `${key.high} ${key.low} ${toMapKey(key)}`;
+}
+
+function keysChangedBy(change: (versions: Versions) => Versions, entries: readonly Entry[]): Key[] {
+  return entries.filter(({ versions }) => change(versions) !== versions).map(({ key }) => key);
 }

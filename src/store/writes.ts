@@ -164,7 +164,7 @@ export class StoreWriter {
     }
   }
 
-  /** Applies `change` to the data records of `keys`. */
+  /** Applies a `change` of tombstone GC to the data records of `keys`. */
   rewrite(keys: readonly Key[], change: (versions: Versions) => Versions): Promise<void> {
     const { records } = this.#deps;
     return new Promise((resolve, reject) => {
@@ -175,7 +175,7 @@ export class StoreWriter {
       const run = (state: KeyState): void => {
         const cached = state.recordFor(selfTarget);
         const changed = change(cached.versions);
-        if (changed !== cached.versions) records.write(state, cached, changed);
+        if (changed !== cached.versions) records.write(state, cached, changed, "gc");
         whenDurable(state, selfOnly, onCommit);
       };
       for (const key of keys) records.enqueue({ key, targets: selfOnly, run, fail: onCommit });
@@ -307,7 +307,7 @@ export class StoreWriter {
       merged = this.#pruneVector(state.key, merged);
     }
     if (isNoOpMerge(cached.versions, merged)) return false;
-    this.#deps.records.write(state, cached, merged, isRestamp);
+    this.#deps.records.write(state, cached, merged, isRestamp ? "restamp" : "update");
     return true;
   }
 

@@ -1,5 +1,7 @@
 /** Tests tombstone GC in the store: sweeps, filtering of stale data, and crash recovery. */
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
+import { EngineError } from "../../native-free-engine/errors.ts";
+import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
@@ -126,6 +128,101 @@ describe("GC sweep", () => {
     expect(after).toBeLessThanOrEqual(12);
     await closeStore(opened);
   });
+});
+
+describe("a large record", () => {
+  const large = "x".repeat(2_000);
+  const recordKey = encodeRecordKey(cart, selfTarget).slice();
+
+  /** Compares the tree with that of a replica that stores what reads return, as in release 0.3.0. */
+  async function expectTreeOfReads(store: Store, keys: readonly Key[] = [cart]): Promise<void> {
+    const tree = new MerkleTree({ partition, partitions });
+    for (const key of keys) tree.replace(key, undefined, digestOf(await readVersions(store, key)));
+    const root = await runWork(store, { kind: "tree", partition, level: "root", parents: [] });
+    expect(root).toMatchObject({ ready: true, hashes: [tree.root()] });
+  }
+
+  test.each(["scan", "summary"])("is collected without a rewrite (start: %s)", async (start) => {
+    const opened = await openStore(undefined, { summaryStoreBytesMin: 0 });
+    const { versions } = await writeDurably(opened.store, cart, change(large));
+    const stored = await opened.engine.get(recordKey);
+    await runGcRound(opened.store, 1);
+    const expectCollected = async ({ store, engine }: typeof opened): Promise<void> => {
+      await store.ready();
+      const idle = { reapable: 0, sweepBytes: 0, isSweeping: false };
+      expect(await readGcState(store)).toMatchObject(idle);
+      await expectTreeOfReads(store);
+      for (const copy of [versions, await readVersions(store, cart)]) {
+        const entries = [{ key: cart, versions: copy }];
+        const merged = await runWork(store, { kind: "merge", entries, round: 1 });
+        expect(merged).toMatchObject({ changed: 0 });
+      }
+      expect(await engine.get(recordKey)).toEqual(stored);
+    };
+    await expectCollected(opened);
+    if (start === "summary") await opened.store.shutDown();
+    await closeStore(opened);
+    const again = await openStore(opened.disk);
+    await expectCollected(again);
+    await writeDurably(again.store, cart, change("sibling"));
+    await expectTreeOfReads(again.store);
+    expect(await readGcState(again.store)).toMatchObject({ reapable: 1 });
+    await closeStore(again);
+  });
+
+  test("stays in the tree if it is written before, during or after a sweep", async () => {
+    const opened = await openStore();
+    const { store } = opened;
+    const keys = Array.from({ length: 1_000 }, (_, i) => keyFrom(`key ${i}`)).filter(
+      (key) => partitionOf(key, partitions) === partition,
+    );
+    await Promise.all(keys.map((key) => writeDurably(store, key, change(large))));
+    let hasEnded = false;
+    const round = runGcRound(store, 1).then(() => (hasEnded = true));
+    const writes: Promise<unknown>[] = [];
+    for (let i = 0; !hasEnded && i < keys.length; i++) {
+      writes.push(writeDurably(store, keys[i]!, change(large)));
+      await new Promise(setImmediate);
+    }
+    await Promise.all([round, ...writes]);
+    await expectTreeOfReads(store, keys);
+    await runGcRound(store, 2);
+    await expectTreeOfReads(store, keys);
+    expect(await readGcState(store)).toMatchObject({ reapable: 0 });
+    await closeStore(opened);
+  });
+
+  test("uses the reserved space only if its values shrink", async () => {
+    const opened = await openStore();
+    const { store, engine } = opened;
+    await writeDurably(store, cart, change(large, { expiresAt: 2e12 }));
+    const put = vi.spyOn(engine, "put");
+    for (const text of [large, large.slice(100)]) {
+      const context = { ...contextOf(await readVersions(store, cart)), operations: [] };
+      await runGcRound(store, text.length === large.length ? 1 : 2);
+      await writeDurably(store, cart, change(text), { context });
+    }
+    expect(put.mock.calls.map(([, , options]) => options?.useReservedSpace)).toEqual([
+      undefined,
+      true,
+    ]);
+    await closeStore(opened);
+  });
+});
+
+test("a sweep on a full disk removes tombstones, and leaves the metadata of values", async () => {
+  const opened = await openStore();
+  const { store, engine } = opened;
+  const [kept, ...deleted] = Array.from({ length: 200 }, (_, i) => keyFrom(`key ${i}`))
+    .filter((key) => partitionOf(key, partitions) === partition)
+    .sort((a, b) => a.high - b.high);
+  await writeDurably(store, kept!, change("milk"));
+  for (const key of deleted) await writeDurably(store, key, change(undefined));
+  const put = vi.spyOn(engine, "put").mockRejectedValue(new EngineError("DISK_FULL", "full"));
+  await runGcRound(store, 1);
+  expect(put.mock.calls.map(([, , options]) => options)).toEqual([undefined]);
+  expect(await readGcState(store)).toMatchObject({ reapable: 0, tombstones: 0 });
+  await closeStore(opened);
 });
 
 /** Returns the mean stored size of the records of `keys`, excluding each record's 1-byte value. */

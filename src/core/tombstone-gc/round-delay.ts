@@ -1,6 +1,6 @@
 /**
  * Paces GC rounds by their cost. The sweep after a round reads every Merkle leaf with a write since
- * the last sweep, and rewrites each written record to remove about 15 bytes of metadata. A round
+ * the last sweep, and rewrites each small record to remove about 15 bytes of metadata. A round
  * that frees little therefore waits in proportion to the size of its sweep.
  */
 import type { PartitionGcState } from "../events.ts";

@@ -123,6 +123,13 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
   return { vector: stamp ? [stamp] : none, dots: noDots, operations, siblings: remaining };
 }
 
+/** Like `applyWatermark`, but keeps tombstones and expired siblings, so it needs no clock. */
+export function withoutMetadata(versions: Versions, watermark: GcWatermark): Versions {
+  const { round, events } = watermark;
+  if (round === 0 || versions.siblings.length === 0) return versions;
+  return applyWatermark(versions, { round, events, expiredBefore: 0 });
+}
+
 /** A consistent value keeps its stamp, or its leader would have to write it again at the next read. */
 function stampToKeep({ vector, siblings }: Versions): VectorEntry | undefined {
   const [stamp, value] = [vector.at(-1), siblings.at(-1)];

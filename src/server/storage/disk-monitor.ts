@@ -17,6 +17,8 @@ import type { Log } from "../logging/log.ts";
 const checkIntervalMs = 1_000;
 /** Minimum time between full compactions, which are I/O-intensive. */
 const compactionIntervalMsMin = 30_000;
+/** The interval doubles after each failed compaction, up to this limit. */
+const retryIntervalMsMax = 600_000;
 
 export interface DiskMonitorDeps {
   readonly engine: Pick<Engine, "stats" | "compact">;
@@ -33,9 +35,11 @@ export class DiskMonitor {
   readonly #timer = setInterval(() => this.#check(), checkIntervalMs).unref();
   #wasFull = false;
   #userBytesAtLastCompaction = 0;
+  #garbageBytesAtLastCompaction = 0;
   #nextCompactionAt = 0;
-  /** Suppresses repeated warnings while compactions keep failing. */
-  #isFailureLogged = false;
+  /** When to repeat a failed compaction even if nothing has changed. */
+  #retryAt = Number.POSITIVE_INFINITY;
+  #failuresInARow = 0;
 
   constructor(deps: DiskMonitorDeps) {
     this.#deps = deps;
@@ -46,7 +50,12 @@ export class DiskMonitor {
   }
 
   #check(): void {
-    const { diskFull, userBytes, backgroundError: error } = this.#deps.engine.stats();
+    const {
+      diskFull,
+      userBytes,
+      blobGarbageBytes,
+      backgroundError: error,
+    } = this.#deps.engine.stats();
     if (error !== undefined && isFatal(error) && !isTableDamage(error)) {
       this.#deps.onFatal(error);
       return;
@@ -58,19 +67,31 @@ export class DiskMonitor {
       });
     }
     this.#wasFull = diskFull;
-    const isDue =
-      userBytes > this.#userBytesAtLastCompaction && performance.now() >= this.#nextCompactionAt;
-    if (diskFull && isDue) void this.#compact(userBytes);
+    const now = performance.now();
+    if (!diskFull || now < this.#nextCompactionAt) return;
+    // Garbage that the last compaction left unchanged would also survive the next.
+    const hasNewGarbage =
+      blobGarbageBytes > 0 && blobGarbageBytes !== this.#garbageBytesAtLastCompaction;
+    if (userBytes <= this.#userBytesAtLastCompaction && !hasNewGarbage && now < this.#retryAt)
+      return;
+    this.#userBytesAtLastCompaction = userBytes;
+    this.#garbageBytesAtLastCompaction = blobGarbageBytes;
+    void this.#compact();
   }
 
-  async #compact(userBytes: number): Promise<void> {
+  async #compact(): Promise<void> {
     this.#nextCompactionAt = Number.POSITIVE_INFINITY;
-    this.#userBytesAtLastCompaction = userBytes;
     const why = await this.#deps.engine.compact().then(() => undefined, String);
-    if (why !== undefined && !this.#isFailureLogged) {
+    if (why !== undefined && this.#failuresInARow === 0) {
       this.#deps.log.warn("disk.not-merged", { directory: this.#deps.directory, why });
     }
-    this.#isFailureLogged = why !== undefined;
-    this.#nextCompactionAt = performance.now() + compactionIntervalMsMin;
+    const now = performance.now();
+    const retryMs = Math.min(
+      compactionIntervalMsMin * 2 ** this.#failuresInARow,
+      retryIntervalMsMax,
+    );
+    this.#failuresInARow = why === undefined ? 0 : this.#failuresInARow + 1;
+    this.#retryAt = why === undefined ? Number.POSITIVE_INFINITY : now + retryMs;
+    this.#nextCompactionAt = now + compactionIntervalMsMin;
   }
 }

@@ -27,11 +27,11 @@ test("logs a full disk, failed compaction and recovery once each", async () => {
   expect(compact).not.toHaveBeenCalled();
   stats.diskFull = true;
   await advance(100_000);
-  // Without new writes there is no second compaction.
-  expect(compact).toHaveBeenCalledTimes(1);
+  // A failed compaction is repeated after 30 s, 60 s and 120 s, and sooner after a write.
+  expect(compact).toHaveBeenCalledTimes(3);
   stats.userBytes += 1;
   await advance(100_000);
-  expect(compact).toHaveBeenCalledTimes(2);
+  expect(compact).toHaveBeenCalledTimes(4);
   stats.diskFull = false;
   await advance(100_000);
   expect(warn.mock.calls).toEqual([
@@ -43,4 +43,22 @@ test("logs a full disk, failed compaction and recovery once each", async () => {
   stats.diskFull = true;
   await advance(100_000);
   expect(warn).toHaveBeenCalledTimes(3);
+});
+
+test("compacts a full disk without a write, until the garbage stops shrinking", async () => {
+  const stats = { diskFull: true, userBytes: 0, blobGarbageBytes: 70 };
+  const compact = vi.fn(async () => {
+    stats.blobGarbageBytes = Math.max(10, stats.blobGarbageBytes - 30);
+  });
+  const monitor = new DiskMonitor({
+    engine: { compact, stats: () => stats as unknown as EngineStats },
+    directory: "n1",
+    log: silentLog,
+    onSpaceAvailable: vi.fn(),
+    onFatal: vi.fn(),
+  });
+  await vi.advanceTimersByTimeAsync(1_000_000);
+  expect(stats.blobGarbageBytes).toBe(10);
+  expect(compact).toHaveBeenCalledTimes(3);
+  monitor.stop();
 });
