@@ -33,6 +33,11 @@ export type SavedBucketCounts = readonly (readonly [
 
 export class BucketCounts {
   readonly #byPartition: Map<string, KeyCounts>[] = [];
+  /**
+   * The partitions that the startup scan has yet to count. Their counts can be zero although the
+   * bucket has keys, so their entries stay: deleting one would lose its `latestExpiryAt`.
+   */
+  readonly #unscanned = new Set<Partition>();
   #entryCount = 0;
   /** True once a bucket was left uncounted because of `entriesMax`. */
   hasOverflowed = false;
@@ -67,10 +72,22 @@ export class BucketCounts {
     }
     if (hadValue) adjust(counts, key, before, -1);
     if (hasValue) adjust(counts, key, after, 1);
-    if (isZero(counts)) {
+    if (isZero(counts) && !this.#unscanned.has(partition)) {
       buckets.delete(key.bucket);
       this.#entryCount -= 1;
     }
+  }
+
+  /** Call before the first write to a partition whose records are yet to be counted. */
+  beginScan(partition: Partition): void {
+    this.#unscanned.add(partition);
+  }
+
+  endScan(partition: Partition): void {
+    this.#unscanned.delete(partition);
+    this.#byPartition[partition]?.forEach((counts, bucket, buckets) => {
+      if (isZero(counts) && buckets.delete(bucket)) this.#entryCount -= 1;
+    });
   }
 
   save(): SavedBucketCounts {

@@ -64,6 +64,7 @@ export class StartupScan {
     this.#snapshot = deps.engine.snapshot();
     this.#remaining = new Set(Array.from({ length: deps.partitions }, (_, partition) => partition));
     this.#swept = [...this.#remaining].map((partition) => deps.swept.get(partition));
+    for (const partition of this.#remaining) deps.gcStats.buckets.beginScan(partition);
     this.hintsCounted = this.#countHints();
     this.done = this.hintsCounted.then(() => this.#buildTrees());
   }
@@ -90,7 +91,7 @@ export class StartupScan {
   }
 
   async #buildTrees(): Promise<void> {
-    const { trees, onScanned } = this.#deps;
+    const { trees, gcStats, onScanned } = this.#deps;
     while (!this.#isStopped) {
       const queue = this.#urgent.size > 0 ? this.#urgent : this.#remaining;
       const [partition] = queue;
@@ -99,6 +100,7 @@ export class StartupScan {
       await this.#buildTree(partition);
       if (this.#isStopped) break;
       trees.markScanned(partition);
+      gcStats.buckets.endScan(partition);
       onScanned(partition);
     }
     // Closing the snapshot is safe even if the engine has already closed.

@@ -1,7 +1,19 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import type { Scan } from "../../native-free-engine/index.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import { noVersions, type Versions } from "../../src/core/versions/versions.ts";
 import { BucketCounts } from "../../src/store/bucket-counts.ts";
+import { Store } from "../../src/store/store.ts";
+import {
+  change,
+  closeStore,
+  newActor,
+  openEngineOn,
+  openStore,
+  partitions,
+  runWork,
+  writeDurably,
+} from "./store-fixture.ts";
 
 const actor = "0000000000000001";
 const tombstone: Versions = { ...noVersions, vector: [{ actor, counter: 1, time: 0 }] };
@@ -46,4 +58,29 @@ test("an overwrite ahead of the startup scan gives the same count", () => {
   counts.recordChange(0, key("", "a"), values([10]), values([30]));
   counts.recordChange(0, key("", "a"), undefined, values([10]));
   expect(counts.totals([0], 0)).toEqual([{ name: "", keys: 1, bytes: 31 }]);
+});
+
+test("a longer TTL that is set ahead of the startup scan keeps the bucket listed", async () => {
+  const session = key("sessions", "a");
+  const first = await openStore();
+  const { context } = await writeDurably(first.store, session, change("v", { expiresAt: 2e12 }));
+  await closeStore(first);
+  const engine = await openEngineOn(first.disk);
+  let resolve = (): void => {};
+  const written = new Promise<void>((done) => (resolve = done));
+  const openScan = engine.scan.bind(engine);
+  vi.spyOn(engine, "scan").mockImplementation((options) => {
+    const scan = openScan(options) as Scan;
+    const nextMany = scan.nextMany.bind(scan);
+    scan.nextMany = (...args) => written.then(() => nextMany(...args));
+    return options?.snapshot === undefined ? Object.assign(scan, { nextMany }) : scan;
+  });
+  const store = await Store.open({ engine, partitions, newActor });
+  await writeDurably(store, session, change("w", { expiresAt: 3e12 }), { context });
+  resolve();
+  await store.ready();
+  const all = Array.from({ length: partitions }, (_, i) => i);
+  const listed = await runWork(store, { kind: "list-buckets", partitions: all, now: 2.5e12 });
+  expect(listed).toEqual({ kind: "buckets", names: ["sessions"], complete: true });
+  await closeStore({ ...first, engine, store });
 });
