@@ -216,10 +216,12 @@ export type Pair<V = Uint8Array, K = Uint8Array> = [key: K, value: V] & {
  */
 export interface Scan<T = Pair> extends AsyncIterable<T> {
   /**
-   * Returns the next `count` entries regardless of their size, or fewer at the end of the scan.
+   * Returns the next `count` entries, or fewer at the end of the scan.
+   * With `bytesMax`, the batch also ends with the entry whose value reaches that total, even in a
+   * scan that omits the values. Only an empty batch then shows the end of the scan.
    * After a failure, every call rejects until `seek` sets a new position.
    */
-  nextMany(count: number): Promise<T[]>;
+  nextMany(count: number, bytesMax?: number): Promise<T[]>;
   /** Moves to the first key >= `key`. A reverse scan moves to the last key <= `key`. */
   seek(key: BytesInput): void;
   /** Releases the scan's tables and memtables. Idempotent. */

@@ -82,8 +82,8 @@ export class EngineScan implements Scan {
     this.#emptyValue = options.values ? undefined : allocateResultBytes(0);
   }
 
-  nextMany(count: number): Promise<Pair[]> {
-    return this.#nextBatch(count, Number.POSITIVE_INFINITY);
+  nextMany(count: number, bytesMax = Number.POSITIVE_INFINITY): Promise<Pair[]> {
+    return this.#nextBatch(count, bytesMax);
   }
 
   /** Returns up to `count` entries, stopping early once their values reach `bytesMax`. */
@@ -91,6 +91,8 @@ export class EngineScan implements Scan {
     if (!Number.isInteger(count) || count < 1) {
       throw argumentError(`count must be a positive integer, got ${String(count)}`);
     }
+    if (typeof bytesMax !== "number" || !(bytesMax > 0))
+      throw argumentError(`bytesMax must be a positive number, got ${String(bytesMax)}`);
     if (this.#closed) throw new EngineError("CLOSED", "the scan is closed");
     if (this.#isReading)
       throw argumentError("the previous nextMany() of this scan has not finished; await it first");
@@ -155,9 +157,10 @@ export class EngineScan implements Scan {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Pair, void, undefined> {
+    const bytesMax = this.#options.values ? batchBytesMax : Number.POSITIVE_INFINITY;
     try {
       for (let size = 16; ; size = Math.min(size * 2, batchEntriesMax)) {
-        const pairs = await this.#nextBatch(size, batchBytesMax);
+        const pairs = await this.#nextBatch(size, bytesMax);
         if (pairs.length === 0) return;
         // `yield*` would wrap the array in an async iterator, at the cost of more promises.
         for (const pair of pairs) yield pair;
@@ -196,7 +199,7 @@ export class EngineScan implements Scan {
 
   /**
    * Appends entries to `pairs` until a limit is reached, the event-loop budget is spent or the
-   * iterator blocks. Returns the number of value bytes added.
+   * iterator blocks. Returns the size of their values, including omitted ones.
    */
   #fillBatch(iterator: MergingIterator, pairs: Pair[], countMax: number, bytesMax: number): number {
     const { budget } = this.#options;
@@ -220,7 +223,7 @@ export class EngineScan implements Scan {
         pair.expiresAtMs = iterator.current.expiry;
       }
       pairs.push(pair);
-      bytes += pair[1].length;
+      bytes += this.#emptyValue === undefined ? pair[1].length : valueBytesAt(iterator.current);
       unchecked += pair[1].length >>> log2BytesPerEntry;
       // Do not advance the iterator once the scan has reached its `limit`.
       if (pairs.length < this.#remainingEntryCount) iterator.next();
@@ -259,6 +262,10 @@ export class EngineScan implements Scan {
     this.#blobReads.add(reference, value);
     return value;
   }
+}
+
+function valueBytesAt({ kind, bytes, valueAt, valueLength }: CursorEntry): number {
+  return isBlobReference(kind) ? readReference(bytes, valueAt).valueBytes : valueLength;
 }
 
 function compareEntryToKey(cursor: CursorEntry, key: Uint8Array): number {

@@ -41,9 +41,9 @@ class DecodedScan<T> implements Scan<T> {
     this.#decode = decode;
   }
 
-  async nextMany(count: number): Promise<T[]> {
+  async nextMany(count: number, bytesMax?: number): Promise<T[]> {
     if (this.#failure !== undefined) throw this.#failure;
-    const pairs = await this.#source.nextMany(count);
+    const pairs = await this.#source.nextMany(count, bytesMax);
     try {
       return pairs.map(this.#decode);
     } catch (error) {

@@ -1,16 +1,31 @@
 /**
- * The key index has one empty entry per data record, sorted by bucket and key. `RecordStore` writes
+ * The key index has one entry per data record, sorted by bucket and key. `RecordStore` writes
  * an entry in the same batch as its record. This module adds the entries of older records.
  *
  * A complete index may have entries without a record, which readers skip, but it lacks none.
+ *
+ * An entry is empty, or holds the header of a large record: the record without its values. A listing
+ * of keys reads the header instead of the record. The build adds only empty entries.
  */
 
+import { parseFileName } from "../../native-free-engine/base/file-names.ts";
 import { setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import { isTableDamage } from "../../native-free-engine/errors.ts";
 import { type BatchOperation, type Engine, isEngineError } from "../../native-free-engine/index.ts";
+import type { TableLoss } from "../../native-free-engine/online-repair.ts";
 import type { IndexState } from "../core/events.ts";
-import { decodeRecordKey, encodeIndexKey, kindData, metaKey, rangeOfKind } from "./keyspace.ts";
-import { hasKeyIndex } from "./store-format.ts";
+import {
+  decodeRecordKey,
+  encodeIndexKey,
+  kindData,
+  kindIndex,
+  metaKey,
+  rangeOfKind,
+} from "./keyspace.ts";
+import { hasIndexHeaders, hasKeyIndex } from "./store-format.ts";
+
+/** A record of this size gets a header. By default, the engine moves it to a blob file. */
+export const headerRecordBytesMin = 1024;
 
 const progressKey = metaKey("key-index");
 /** The progress record is a position in this list, then the last data key that was indexed. */
@@ -25,6 +40,7 @@ export class KeyIndex {
   readonly #onError: (error: unknown) => void;
   #state: IndexState = "building";
   #isMaintained = false;
+  #storesHeaders = false;
   #isStopped = false;
   #built: Promise<void> = Promise.resolve();
 
@@ -42,8 +58,19 @@ export class KeyIndex {
     return this.#isMaintained;
   }
 
+  /** False while the node may roll back to a release that would not update the headers. */
+  get storesHeaders(): boolean {
+    return this.#storesHeaders;
+  }
+
+  /** False during a build, and after damage has stopped one. */
+  get isIdle(): boolean {
+    return !this.#isMaintained || this.#state === "complete";
+  }
+
   /** Starts to maintain and build the index, if the store version allows it. */
   async start(): Promise<void> {
+    this.#storesHeaders ||= await hasIndexHeaders(this.#engine);
     if (this.#isMaintained || !(await hasKeyIndex(this.#engine))) return;
     const progress = await this.#engine.get(progressKey);
     if (this.#isMaintained) return;
@@ -99,6 +126,15 @@ export class KeyIndex {
     await this.#engine.batch([...puts, progressWrite(state, last)], options);
     this.#state = state;
   }
+}
+
+/**
+ * Whether the loss can leave a record without its index entry, or with the header of another version.
+ * A lost value of a blob file only becomes a tombstone, which brings no older record back.
+ */
+export function affectsKeyIndex({ file, ranges }: TableLoss): boolean {
+  if (parseFileName(file).kind !== "blob") return ranges.length > 0;
+  return ranges.some(({ lt }) => lt[0]! >= kindIndex);
 }
 
 /**

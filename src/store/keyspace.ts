@@ -5,7 +5,7 @@
  *   2 actor   index (4)               actor table entry
  *   3 data    user key                this node's record of the key
  *   4 hint    target (4), user key    a record stored for an unreachable node
- *   5 index   bucket length (1), bucket, key    empty; lists the data records in key order
+ *   5 index   bucket length (1), bucket, key    lists the data records in key order
  *
  *   user key  token (8), bucket length (1), bucket, key
  *
@@ -23,7 +23,7 @@ export const kindMeta = 1;
 export const kindActor = 2;
 export const kindData = 3;
 export const kindHint = 4;
-const kindIndex = 5;
+export const kindIndex = 5;
 
 /**
  * The `target` that selects this node's own data. Any other node ID selects hints for that node.

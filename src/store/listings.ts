@@ -1,29 +1,33 @@
 /**
- * Reads the pages of listings. Both kinds scan engine keys without values, and then read only the
- * records that the listing wants.
+ * Reads the pages of listings. Both kinds scan engine keys, and then read only the records that the
+ * page returns. A listing of keys reads a large record's header from the key index instead.
  */
 
 import { prefixEnd } from "../../native-free-engine/base/bytes.ts";
 import type { Scan } from "../../native-free-engine/index.ts";
-import { type Key, keyOf, partitionOf } from "../core/base/key.ts";
+import { hasOwnToken, type Key, keyOf, partitionOf } from "../core/base/key.ts";
 import { pageKeysMax } from "../core/base/limits.ts";
 import { matchesFilter, type ScanFilter } from "../core/base/scan-filter.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import { applyWatermark } from "../core/versions/gc-watermark.ts";
-import { type Entry, isEmpty, isExpired, type Versions } from "../core/versions/versions.ts";
+import { type Entry, isEmpty, isExpired } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import {
   decodeRecordKey,
+  encodeIndexKey,
   encodeRecordKey,
   indexPrefixOf,
   rangeOfPartition,
   selfTarget,
 } from "./keyspace.ts";
+import { withoutValues } from "./record.ts";
 import type { StoreContext } from "./store-context.ts";
 
 interface Listing {
   /** Yields engine keys. */
   readonly scan: Scan;
+  /** Returns the header of the key's record, or no bytes if the record must be read. */
+  headerOf(key: Key, scannedValue: Uint8Array): Promise<Uint8Array>;
   keyOf(engineKey: Uint8Array): Key;
   isWanted(key: Key): boolean;
   readonly keysOnly: boolean;
@@ -54,7 +58,12 @@ export async function readRangePage(
   const lt = range.lt === undefined ? prefixEnd(prefix) : Buffer.concat([prefix, range.lt]);
   const wanted = new Set(partitions);
   const page = await readPage(context, {
-    scan: context.engine.scan({ gte, lt, reverse, values: false }),
+    scan: context.engine.scan({ gte, lt, reverse, values: keysOnly }),
+    // A quarantine of a blob file can remove a record and leave its index entry.
+    headerOf: async (key, header) =>
+      header.length > 0 && (await context.engine.has(encodeRecordKey(key, selfTarget)))
+        ? header
+        : noBytes,
     keyOf: (engineKey) => keyOf(bucket, engineKey.subarray(prefix.length)),
     isWanted: (key) => wanted.has(partitionOf(key, context.partitions)),
     keysOnly,
@@ -75,6 +84,11 @@ export async function readFilteredPage(
   const { round } = context.watermarks.get(partition);
   const page = await readPage(context, {
     scan: context.engine.scan({ ...start, lt, values: false }),
+    headerOf: async (key) => {
+      const { engine, index } = context;
+      if (index.state !== "complete" || !index.storesHeaders || !hasOwnToken(key)) return noBytes;
+      return (await engine.get(encodeIndexKey(key))) ?? noBytes;
+    },
     keyOf: (engineKey) => decodeRecordKey(engineKey) ?? throwMalformedKey(),
     isWanted: (key) => matchesFilter(key, filter),
     keysOnly: filter.keysOnly,
@@ -86,26 +100,27 @@ export async function readFilteredPage(
 
 async function readPage(
   { engine, decode, watermarks, partitions, clock }: StoreContext,
-  { scan, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
+  { scan, headerOf, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
 ): Promise<{ entries: Entry[]; isEnd: boolean; scannedTo: Key | undefined }> {
   const entries: Entry[] = [];
   const now = clock.now();
   let [liveKeys, examinedKeys, sentBytes, readBytes] = [0, 0, 0, 0];
   let scannedTo: Key | undefined;
   try {
-    // One key past the limit shows whether the listing has ended. Batches grow from a small size,
-    // because the records may be large.
+    // One key past the limit shows whether the listing has ended.
     for (let size = Math.min(limit + 1, 16); ; size = Math.min(2 * size, keysPerReadMax)) {
-      const keys = (await scan.nextMany(size)).map(([engineKey]) => keyOf(engineKey));
-      const wanted = keys.filter(isWanted);
-      const engineKeys = wanted.map((key) => encodeRecordKey(key, selfTarget).slice());
-      const records = wanted.length === 0 ? [] : await engine.getMany(engineKeys);
-      for (const [at, key] of wanted.entries()) {
+      const pairs = await scan.nextMany(size);
+      const keys = pairs.map(([engineKey]) => keyOf(engineKey));
+      for (const [at, key] of keys.entries()) {
+        if (!isWanted(key)) continue;
         const isFull = liveKeys >= limit || entries.length >= pageKeysMax;
         if (isFull || sentBytes >= bytes || readBytes >= readBytesMax)
           return { entries, isEnd: false, scannedTo };
         scannedTo = key;
-        const record = records[at];
+        const header = keysOnly ? await headerOf(key, pairs[at]![1]) : noBytes;
+        // Records are read one at a time, because any of them may fill the page.
+        const record =
+          header.length > 0 ? header : await engine.get(encodeRecordKey(key, selfTarget));
         if (record === undefined) continue;
         const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
         const versions = applyWatermark(decode(record), watermark);
@@ -124,12 +139,6 @@ async function readPage(
   } finally {
     await scan.close();
   }
-}
-
-/** Keeps what the coordinator needs to decide whether the key exists. */
-function withoutValues(versions: Versions): Versions {
-  const siblings = versions.siblings.map((sibling) => ({ ...sibling, value: noBytes }));
-  return { ...versions, siblings };
 }
 
 function throwMalformedKey(): never {

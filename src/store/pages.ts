@@ -1,9 +1,9 @@
 /** The store's range reads. They select records by partition, hint target, Merkle leaf or token. */
 
-import { compare } from "../../native-free-engine/base/bytes.ts";
-import type { Pair, Scan } from "../../native-free-engine/index.ts";
+import { successorKey } from "../../native-free-engine/base/bytes.ts";
+import type { Pair, ScanOptions } from "../../native-free-engine/index.ts";
 import type { MerkleTree } from "../core/anti-entropy/merkle.ts";
-import type { Hash, Partition } from "../core/base/ids.ts";
+import type { Hash } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { KeyDigest } from "../core/messages.ts";
@@ -21,20 +21,36 @@ import {
   rangeOfTokens,
   selfTarget,
 } from "./keyspace.ts";
+import { scanBatches } from "./scan-batches.ts";
 import type { StoreContext } from "./store-context.ts";
 
-/** Called for each scanned entry. Returns false to stop the scan. */
-type EntryVisitor = (entry: Entry, pair: Pair) => boolean;
+type ScanRange = Pick<ScanOptions, "gt" | "gte" | "lt" | "snapshot" | "lowPriority">;
 
-/** The size at which the visitor is expected to stop. */
-interface PageSize {
-  readonly bytes?: number;
-  readonly limit?: number;
-}
-
-/** Entries per engine read. The batch size doubles from `scanBatchMin`, as records may be large. */
 const scanBatchMax = 64;
-const scanBatchMin = 2;
+
+/** Collects entries until it has `limit` of them, or at least one and `bytesMax` bytes. */
+class Page {
+  readonly entries: Entry[] = [];
+  firstEngineKey: Uint8Array | undefined;
+  bytesLeft: number;
+  entriesLeft: number;
+
+  constructor(bytesMax: number, limit = Number.POSITIVE_INFINITY) {
+    this.bytesLeft = Math.max(1, bytesMax);
+    this.entriesLeft = limit;
+  }
+
+  get isFull(): boolean {
+    return this.bytesLeft <= 0 || this.entriesLeft <= 0;
+  }
+
+  add(entry: Entry, [engineKey, record]: Pair): void {
+    this.firstEngineKey ??= engineKey;
+    this.entries.push(entry);
+    this.bytesLeft -= engineKey.length + record.length;
+    this.entriesLeft -= 1;
+  }
+}
 
 export class PageReader {
   readonly #context: StoreContext;
@@ -48,27 +64,35 @@ export class PageReader {
     const { gte, lt } = rangeOfPartition(partition, this.#context.partitions);
     const range =
       after === undefined ? { gte, lt } : { gt: encodeRecordKey(after, selfTarget).slice(), lt };
-    const page: Entry[] = [];
+    const page = new Page(bytes, limit);
     const { round } = this.#context.watermarks.get(partition);
-    const fill = createPageCollector(page, bytes, limit);
-    const isEnd = await this.#scanRange(range, fill, { bytes, limit }, isAwaited);
-    return { kind: "entries", entries: page, isEnd, round };
+    const isEnd = await this.#fill(page, { ...range, lowPriority: !isAwaited });
+    return { kind: "entries", entries: page.entries, isEnd, round };
   }
 
   async readByToken({ partition, tokens, bytes }: StoreWorkOf<"by-token">): Promise<StoreOutcome> {
     const { round } = this.#context.watermarks.get(partition);
-    const page: Entry[] = [];
-    const ranges = tokens.map((token) => rangeOfTokens(token, token));
-    const isEnd = await this.#scanRanges(partition, ranges, createPageCollector(page, bytes));
-    return { kind: "entries", entries: page, isEnd, round };
+    const page = new Page(bytes);
+    const ranges = tokens
+      .filter((token) => partitionOf(token, this.#context.partitions) === partition)
+      .map((token) => rangeOfTokens(token, token));
+    const isEnd = await this.#readRanges(ranges, (range) => this.#fill(page, range));
+    return { kind: "entries", entries: page.entries, isEnd, round };
   }
 
   async readLeafDigests({ partition, leaves }: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
-    const tree = this.#context.trees.treeOf(partition);
+    const { engine, trees } = this.#context;
+    const tree = trees.treeOf(partition);
     const digests: KeyDigest[] = [];
     if (tree === undefined) return { kind: "leaf", digests };
-    await this.#scanRanges(partition, rangesOfLeaves(tree, leaves), ({ key, versions }) => {
-      digests.push({ token: { high: key.high, low: key.low }, digest: digestOf(versions) });
+    await this.#readRanges(rangesOfLeaves(tree, leaves), async (range) => {
+      for await (const pairs of scanBatches(engine.scan(range), scanBatchMax)) {
+        for (const pair of pairs) {
+          const { key, versions } = this.#decodeEntry(pair);
+          if (isEmpty(versions)) continue;
+          digests.push({ token: { high: key.high, low: key.low }, digest: digestOf(versions) });
+        }
+      }
       return true;
     });
     return { kind: "leaf", digests };
@@ -78,77 +102,56 @@ export class PageReader {
     const { hints } = this.#context;
     const range = rangeOfHints(target);
     const updateScanStartKey = hints.scanStartKeyUpdater(target);
-    const page: Entry[] = [];
-    const fill = createPageCollector(page, bytes);
+    const page = new Page(bytes);
     const gte = hints.scanStartKey(target) ?? range.gte;
-    const visit: EntryVisitor = (entry, pair) => {
-      if (page.length === 0) updateScanStartKey(pair[0]);
-      return fill(entry, pair);
-    };
-    const isLast = await this.#scanRange({ ...range, gte }, visit, { bytes });
-    return { kind: "hints", entries: page, isLast };
-  }
-
-  /** Calls `onEntry` for each entry in the range. Returns true if the scan reached the end. */
-  async #scanRange(
-    range: Partial<EngineKeyRange> & { readonly gt?: Uint8Array },
-    onEntry: EntryVisitor,
-    size: PageSize,
-    isAwaited = false,
-  ): Promise<boolean> {
-    const scan = this.#context.engine.scan({ ...range, lowPriority: !isAwaited });
-    try {
-      return await this.#visitEntries(scan, onEntry, size);
-    } finally {
-      await scan.close();
-    }
+    const isLast = await this.#fill(page, { ...range, gte, lowPriority: true });
+    if (page.firstEngineKey !== undefined) updateScanStartKey(page.firstEngineKey);
+    return { kind: "hints", entries: page.entries, isLast };
   }
 
   /**
-   * Scans several ranges with one iterator, because seeking is cheaper than opening an iterator.
+   * Calls `read` for each range until it returns false. Each range gets its own scan, so that no
+   * record past its end is read. With one snapshot, the memtable is sorted only once.
    */
-  async #scanRanges(
-    partition: Partition,
+  async #readRanges(
     ranges: readonly EngineKeyRange[],
-    onEntry: EntryVisitor,
+    read: (range: ScanRange) => Promise<boolean>,
   ): Promise<boolean> {
-    const { engine, partitions } = this.#context;
-    const scan = engine.scan({ ...rangeOfPartition(partition, partitions), lowPriority: true });
+    const snapshot = this.#context.engine.snapshot();
     try {
-      for (const { gte, lt } of ranges) {
-        scan.seek(gte);
-        if (!(await this.#visitEntries(scan, onEntry, {}, lt))) return false;
-      }
+      for (const range of ranges)
+        if (!(await read({ ...range, snapshot, lowPriority: true }))) return false;
       return true;
     } finally {
-      await scan.close();
+      await snapshot.close();
     }
   }
 
-  async #visitEntries(
-    scan: Scan,
-    visit: EntryVisitor,
-    { bytes = Number.POSITIVE_INFINITY, limit = Number.POSITIVE_INFINITY }: PageSize,
-    lt?: Uint8Array,
-  ): Promise<boolean> {
-    let readCount = 0;
-    let readBytes = 0;
-    for (let count = scanBatchMin; ; ) {
-      const pairs = await scan.nextMany(count);
-      for (const pair of pairs) {
-        if (lt !== undefined && compare(pair[0], lt) >= 0) return true;
-        readBytes += pair[0].length + pair[1].length;
-        const entry = this.#decodeEntry(pair);
-        // An entry is empty if it is a tombstone that GC is about to remove. Skip such entries.
-        if (!isEmpty(entry.versions) && !visit(entry, pair)) return false;
+  /** Adds the entries of the range to the page. Returns true if none is left over. */
+  async #fill(page: Page, range: ScanRange): Promise<boolean> {
+    const { engine } = this.#context;
+    const scan = engine.scan(range);
+    let last: Uint8Array | undefined;
+    try {
+      while (!page.isFull) {
+        const pairs = await scan.nextMany(Math.min(scanBatchMax, page.entriesLeft), page.bytesLeft);
+        if (pairs.length === 0) return true;
+        for (const pair of pairs) {
+          const entry = this.#decodeEntry(pair);
+          // An entry is empty if it is a tombstone that GC is about to remove. Skip such entries.
+          if (isEmpty(entry.versions)) continue;
+          if (page.isFull) return false;
+          page.add(entry, pair);
+        }
+        last = pairs.at(-1)![0];
       }
-      if (pairs.length < count) return true;
-      readCount += count;
-      // Read what the page still holds, plus one entry, which shows whether the range has ended.
-      // Each entry may cost a blob read. If skipped entries have used up the size, keep doubling.
-      const left = Math.min(limit, Math.ceil((bytes * readCount) / readBytes)) + 1 - readCount;
-      count = Math.min(2 * count, scanBatchMax, left > 0 ? left : scanBatchMax);
+    } finally {
+      await scan.close();
     }
+    // Look for another key without reading its record, which may be large.
+    const start = last === undefined ? {} : { gte: successorKey(last) };
+    const rest = engine.scan({ ...range, ...start, values: false });
+    return (await rest.nextMany(1).finally(() => rest.close())).length === 0;
   }
 
   #decodeEntry([engineKey, record]: Pair): Entry {
@@ -162,22 +165,6 @@ export class PageReader {
     const watermark = watermarks.effectiveAt(partitionOf(key, partitions), clock.now());
     return { key, versions: applyWatermark(versions, watermark) };
   }
-}
-
-/** Returns a visitor that adds entries to `page` until it reaches `bytesMax` or `limit` entries. */
-function createPageCollector(
-  page: Entry[],
-  bytesMax: number,
-  limit = Number.POSITIVE_INFINITY,
-): EntryVisitor {
-  let bytes = 0;
-  return (entry, [engineKey, record]) => {
-    if (page.length >= limit) return false;
-    if (page.length > 0 && bytes >= bytesMax) return false;
-    page.push(entry);
-    bytes += engineKey.length + record.length;
-    return true;
-  };
 }
 
 /** Returns the engine key ranges of the Merkle leaves, merging adjacent leaves into one range. */

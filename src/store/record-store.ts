@@ -16,6 +16,7 @@ import { digestOf } from "../core/versions/digest.ts";
 import { isEmpty, isTombstone, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { ActorTable } from "./actor-table.ts";
+import { headerRecordBytesMin } from "./key-index.ts";
 import {
   type CachedRecord,
   KeyQueue,
@@ -25,7 +26,13 @@ import {
 } from "./key-queue.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { PendingCommit } from "./pending-writes.ts";
-import { decodeRecord, encodeRecord, isCostlyToRewrite, valueBytesOf } from "./record.ts";
+import {
+  decodeRecord,
+  encodeHeader,
+  encodeRecord,
+  isCostlyToRewrite,
+  valueBytesOf,
+} from "./record.ts";
 import type { StoreContext } from "./store-context.ts";
 
 export interface RecordStoreDeps extends StoreContext {
@@ -87,10 +94,12 @@ export class RecordStore {
     const record = isRemoval ? noBytes : this.#encode(versions);
     const usesReserve = mayUseReserve(cause, cached, versions, record.length);
     const engineKey = encodeRecordKey(key, cached.target);
-    const indexKey = this.#changesIndex(key, cached, isRemoval) ? encodeIndexKey(key) : undefined;
+    const header = this.#headerOf(key, cached, versions, record);
+    const changesIndex = header.length > 0 || this.#changesIndex(key, cached, isRemoval);
+    const indexKey = changesIndex ? encodeIndexKey(key) : undefined;
     const commit = isRemoval
       ? this.#delete(engineKey, indexKey)
-      : this.#put(engineKey, record, indexKey, writeOptionsFor(versions, usesReserve));
+      : this.#put(engineKey, record, indexKey, header, writeOptionsFor(versions, usesReserve));
     if (indexKey !== undefined) cached.indexWrite = commit;
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(key, cached, { versions, digest, bytes: record.length });
@@ -150,10 +159,21 @@ export class RecordStore {
     );
   }
 
+  /** Returns the value of the record's index entry. */
+  #headerOf(key: Key, cached: CachedRecord, versions: Versions, record: Uint8Array): Uint8Array {
+    const { index, actors, keepTimes } = this.#deps;
+    if (record.length < headerRecordBytesMin || cached.target !== selfTarget) return noBytes;
+    if (versions.siblings.length === 0) return noBytes;
+    if (!index.isMaintained || !index.storesHeaders || !hasOwnToken(key)) return noBytes;
+    return encodeHeader(versions, actors, { keepTimes });
+  }
+
   #changesIndex(key: Key, cached: CachedRecord, isRemoval: boolean): boolean {
     if (cached.target !== selfTarget || !this.#deps.index.isMaintained) return false;
     // A copy under a wrong token shares its index entry with the real record.
     if (isRemoval) return hasOwnToken(key);
+    // The entry may hold the header of the previous record.
+    if (cached.bytes >= headerRecordBytesMin && this.#deps.index.storesHeaders) return true;
     // The write that created the record may fail while this one succeeds, as on a full disk.
     return cached.digest === undefined || cached.indexWrite?.hasSucceeded === false;
   }
@@ -169,6 +189,7 @@ export class RecordStore {
     key: Uint8Array,
     value: Uint8Array,
     indexKey: Uint8Array | undefined,
+    header: Uint8Array,
     options: WriteOptions | undefined,
   ): PendingCommit {
     const { engine, actors } = this.#deps;
@@ -176,7 +197,7 @@ export class RecordStore {
     if (unsavedActors.length === 0 && indexKey === undefined)
       return this.#trackCommit(engine.put(key, value, options));
     const puts: BatchOperation[] = [{ type: "put", key, value }];
-    if (indexKey !== undefined) puts.push({ type: "put", key: indexKey, value: noBytes });
+    if (indexKey !== undefined) puts.push({ type: "put", key: indexKey, value: header });
     for (const index of unsavedActors) puts.push(actors.putOperationFor(index));
     const commit = this.#trackCommit(engine.batch(puts, options));
     if (unsavedActors.length === 0) return commit;

@@ -25,6 +25,10 @@ export type DecodedRecord =
   | { readonly kind: "versions"; readonly versions: Versions }
   | { readonly kind: "invalid"; readonly why: string };
 
+interface EncodeOptions {
+  readonly keepTimes: boolean;
+}
+
 const headerTag = 0x40;
 const headerTagMask = 0xc0;
 /** Header flags. Each `has` flag is set if the record contains that optional section. */
@@ -40,8 +44,13 @@ const siblingExpires = 2;
 /** Above this size, the usual 15 bytes of causal metadata are under 6% of a record. */
 const rewrittenValueBytesMax = 256;
 
-const writer = new RecordWriter();
+const recordWriter = new RecordWriter();
+/** Headers have their own buffer, because one batch holds a record and its header. */
+const headerWriter = new RecordWriter();
+/** The writer of the running call. */
+let writer = recordWriter;
 const reader = new RecordReader();
+const noBytes = new Uint8Array(0);
 const noDots: readonly Dot[] = [];
 
 /**
@@ -51,8 +60,23 @@ const noDots: readonly Dot[] = [];
 export function encodeRecord(
   versions: Versions,
   actors: ActorIndex,
-  options: { readonly keepTimes: boolean },
+  options: EncodeOptions,
 ): Uint8Array {
+  writer = recordWriter;
+  return encode(versions, actors, options);
+}
+
+/** Encodes a record without its values. Only the next call of this function overwrites the result. */
+export function encodeHeader(
+  versions: Versions,
+  actors: ActorIndex,
+  options: EncodeOptions,
+): Uint8Array {
+  writer = headerWriter;
+  return encode(withoutValues(versions), actors, options);
+}
+
+function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions): Uint8Array {
   const { vector, dots, operations, siblings } = versions;
   const single = siblings.length === 1 ? siblings[0] : undefined;
   let header = headerTag;
@@ -98,6 +122,12 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
 /** Whether a rewrite that only removes causal metadata would cost much more than it frees. */
 export function isCostlyToRewrite(versions: Versions): boolean {
   return valueBytesOf(versions) > rewrittenValueBytesMax;
+}
+
+/** Keeps what is needed to decide whether the key exists. */
+export function withoutValues(versions: Versions): Versions {
+  const siblings = versions.siblings.map((sibling) => ({ ...sibling, value: noBytes }));
+  return { ...versions, siblings };
 }
 
 export function valueBytesOf({ siblings }: Versions): number {

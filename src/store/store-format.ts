@@ -22,6 +22,8 @@ const versionMax = 5;
 const blobFilesVersion = 4;
 /** The first store version that only releases with a key index can open. */
 const keyIndexVersion = 4;
+/** The first store version that only releases that maintain headers in the key index can open. */
+const indexHeadersVersion = 5;
 
 /** What a database contains: `store` means a cluster node's data in a supported version. */
 export type StoreFormat =
@@ -56,6 +58,11 @@ export async function isNodeDirectory(engine: Engine): Promise<boolean> {
 export async function hasKeyIndex(engine: Engine): Promise<boolean> {
   const format = await detectStoreFormat(engine);
   return format.kind === "store" && format.version >= keyIndexVersion;
+}
+
+export async function hasIndexHeaders(engine: Engine): Promise<boolean> {
+  const format = await detectStoreFormat(engine);
+  return format.kind === "store" && format.version >= indexHeadersVersion;
 }
 
 /** Raises the engine format, unless the database belongs to a node that may still roll back. */

@@ -94,6 +94,7 @@ export class Store {
   readonly #healing: StoreOptions["healing"];
   readonly #checkpoint: StoreOptions["checkpoint"];
   readonly #gc: StoreGc;
+  readonly #indexStarted: Promise<void>;
   readonly #compaction: ManualCompaction;
   readonly #records: RecordStore;
   readonly #writer: StoreWriter;
@@ -114,7 +115,7 @@ export class Store {
     const { engine, partitions } = options;
     const actors = await ActorTable.load(engine);
     const store = new Store(options, actors, await GcWatermarks.load(engine, actors, partitions));
-    await store.#context.index.start();
+    await store.#indexStarted;
     return store;
   }
 
@@ -165,7 +166,11 @@ export class Store {
           sleep: options.sleep ?? ((ms) => new Promise((resolve) => setTimeout(resolve, ms))),
           ...context,
         });
+    this.#indexStarted = context.index.start();
     this.#gc = new StoreGc({
+      indexStarted: this.#indexStarted.catch(() => {
+        this.#isClosed = true;
+      }),
       writes: this.#writer,
       records,
       hintsCounted: this.#startupScan?.hintsCounted ?? Promise.resolve(),
@@ -194,6 +199,17 @@ export class Store {
   async ready(): Promise<void> {
     await this.#startupScan?.done;
     await this.#context.index.built();
+  }
+
+  /**
+   * Whether the trees and counts are complete, and no scan that updates them is reading a snapshot.
+   * Only then may a quarantine remove overwritten values under the open store.
+   */
+  get isSettled(): boolean {
+    const { trees, partitions } = this.#context;
+    for (let partition = 0; partition < partitions; partition++)
+      if (!trees.isReady(partition)) return false;
+    return this.#startupScan?.hasCountedAllHints !== false && this.#context.index.isIdle;
   }
 
   /** Rejects new work and waits for pending writes and GC. The engine stays open. */

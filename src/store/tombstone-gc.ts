@@ -35,6 +35,8 @@ export interface StoreGcDeps extends StoreContext {
   readonly records: RecordStore;
   /** Resolves when the startup scan has counted the stored hints. */
   readonly hintsCounted: Promise<void>;
+  /** Resolves when writes maintain the key index. No sweep may write before that. */
+  readonly indexStarted: Promise<void>;
   isClosed(): boolean;
   /** Called when a tombstone removal pass fails. The next pass handles the remaining keys. */
   onFailure(error: unknown): void;
@@ -48,10 +50,11 @@ export class StoreGc {
   readonly #deps: StoreGcDeps;
   /** These two queues limit disk load: each runs its tasks one at a time. */
   #installQueue: Promise<void> = Promise.resolve();
-  #sweepQueue: Promise<void> = Promise.resolve();
+  #sweepQueue: Promise<void>;
 
   constructor(deps: StoreGcDeps) {
     this.#deps = deps;
+    this.#sweepQueue = deps.indexStarted;
   }
 
   /** Restarts a sweep that a stop or a crash interrupted. Call once the statistics are complete. */

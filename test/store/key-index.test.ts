@@ -161,3 +161,18 @@ test("a filtered page in token order has no other keys and no unwanted values", 
     expect([key.bucket, versions.siblings[0].value.length]).toEqual(["b", 0]);
   await closeStore(opened);
 });
+
+test.each([
+  [3, false],
+  [4, true],
+])("with protocol %i, the index has the header of a large record: %s", async (protocol, has) => {
+  const opened = await openUpgraded();
+  const { store, engine } = opened;
+  await runWork(store, { kind: "save-meta", name: "ring", bytes: Uint8Array.of(protocol) });
+  const key = keyFrom("k");
+  const { context } = await writeDurably(store, key, change("v".repeat(2_000)));
+  expect((await engine.get(encodeIndexKey(key))).length > 0).toBe(has);
+  await writeDurably(store, key, change(undefined), { context });
+  expect((await list(store, { keysOnly: true })).entries[0].versions.siblings).toEqual([]);
+  await closeStore(opened);
+});

@@ -80,3 +80,18 @@ test("a scan applies non-enumerable options, whether own or inherited", async ()
   for (const options of [own, inherited])
     expect((await collect(db.scan(options))).map(([, value]) => value)).toEqual([2]);
 });
+
+test.each([true, false])("bytesMax ends a batch of large values (values: %s)", async (values) => {
+  const { db } = await openMemoryEngine();
+  for (let i = 0; i < 5; i++) {
+    await db.put(keyAt(i), new Uint8Array(2_000));
+    if (i === 2) await db.flush();
+  }
+  const scan = db.scan({ values });
+  await expect(scan.nextMany(10, 0)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  const lengths: number[] = [];
+  for (let i = 0; i < 4; i++) lengths.push((await scan.nextMany(10, 3_000)).length);
+  expect(lengths).toEqual([2, 2, 1, 0]);
+  await scan.close();
+  await db.close();
+});
