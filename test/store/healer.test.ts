@@ -11,6 +11,7 @@ import { openWithEnv } from "../../native-free-engine/open.ts";
 import { directGet } from "../../native-free-engine/read/direct-get.ts";
 import { decodeMetadataFromFile } from "../../native-free-engine/sstable/metadata.ts";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
+import { keyRangeOf } from "../../src/core/base/key-range.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import {
   affectedPartitions,
@@ -23,7 +24,7 @@ import { Store } from "../../src/store/store.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 import { sized } from "../support/test-size.ts";
-import { keyFrom, newActor, partitions, runWork } from "./store-fixture.ts";
+import { change, keyFrom, newActor, partitions, runWork, writeDurably } from "./store-fixture.ts";
 
 const keys = Array.from({ length: 300 }, (_, i) => keyFrom(`key ${i}`));
 const engineKeys = keys.map((key) => encodeRecordKey(key, selfTarget).slice());
@@ -433,4 +434,42 @@ test("the damage log stays small, and covers every key that many blob files lost
   const marked = new Set(affectedPartitions(entries.slice(0, 1), 4096));
   expect(keys.filter((key) => !marked.has(partitionOf(key, 4096)))).toEqual([]);
   expect(marked.size).toBeLessThan(4096);
+});
+
+test.each([
+  { value: "an overwritten value", listed: 2, reopens: 0 },
+  { value: "a current value", listed: 1, reopens: 1 },
+])("damage to $value in a blob file leaves the key index", async ({ listed, reopens }) => {
+  const disk = new MemoryDisk();
+  const { engine, healer, scrub, clock } = await open(disk);
+  const openStore = vi.spyOn(Store, "open");
+  await healer.open({
+    ...{ engine, partitions, newActor, onDataRemoved() {} },
+    scrub: { scrubBytesPerSecond: 0, scrubIntervalMs: 0 },
+    refillState: () => "no-other-replica",
+  });
+  const store = healer as unknown as Store;
+  await runWork(store, { kind: "save-meta", name: "ring", bytes: Uint8Array.of(4) });
+  await (await openStore.mock.results[0]!.value).ready();
+  const { context } = await writeDurably(store, keys[0]!, change("old".repeat(1_000)));
+  await writeDurably(store, keys[1]!, change("small"));
+  await engine.flush();
+  if (reopens === 0) await writeDurably(store, keys[0]!, change("new"), { context });
+  const [path] = filesIn(disk, /\.blob$/);
+  disk.replace(path!, flip(disk.bytesOf(path!), 100));
+  await scrub();
+  expect(healer.repair.pending).toHaveLength(1);
+  const batch = vi.spyOn(engine, "batch");
+  await clock.runFor(1);
+  expect(healer.repair.pending).toEqual([]);
+  expect(openStore).toHaveBeenCalledTimes(1 + reopens);
+  const written = batch.mock.calls.flatMap(([writes]) => [...writes].map(({ key }) => key));
+  expect(written).not.toContainEqual(metaKey("key-index"));
+  const query = { bucket: "", range: keyRangeOf({}), reverse: false, keysOnly: true, limit: 10 };
+  const all = Array.from({ length: partitions }, (_, i) => i);
+  const page = await runWork(store, { kind: "range", query, partitions: all, bytes: 1 << 20 });
+  expect(page).toMatchObject({ entries: { length: listed } });
+  openStore.mockRestore();
+  await healer.close();
+  await engine.close();
 });

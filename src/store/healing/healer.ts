@@ -4,8 +4,11 @@
  * 1. Write the replacement tables while the store keeps serving.
  * 2. Queue new work, close the store, and durably mark the affected partitions as rebuilding.
  * 3. Install the replacement tables.
- * 4. Open a new store, which has new actor IDs and rebuilds its Merkle trees, counts and index.
+ * 4. Open a new store, which has new actor IDs and rebuilds its Merkle trees and counts. It also
+ *    rebuilds the key index if that may have lost entries.
  * 5. Report the damage until anti-entropy has refilled the partitions.
+ *
+ * If the damage loses no key, the store stays open.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
@@ -21,7 +24,7 @@ import type {
 import type { Partition } from "../../core/base/ids.ts";
 import type { StoreWork } from "../../core/events.ts";
 import { messageOf } from "../../errors.ts";
-import { invalidateKeyIndex } from "../key-index.ts";
+import { affectsKeyIndex, invalidateKeyIndex } from "../key-index.ts";
 import { kindData } from "../keyspace.ts";
 import type { OutcomeCallback } from "../outcomes.ts";
 import { Store, type StoreOptions } from "../store.ts";
@@ -167,7 +170,8 @@ export class Healer {
     const { options, store } = this.#state;
     const { engine, partitions } = options;
     try {
-      await this.#quarantine(engine, async (added) => {
+      await this.#quarantine(engine, async (added, losses) => {
+        if (store.isSettled && losses.every(({ ranges }) => ranges.length === 0)) return;
         this.#queuedWork = [];
         await store.close();
         for (const partition of affectedPartitions(added, partitions))
@@ -203,17 +207,17 @@ export class Healer {
 
   async #quarantine(
     engine: Engine,
-    prepare: (added: readonly DamageEntry[]) => Promise<void>,
+    prepare: (added: readonly DamageEntry[], losses: readonly TableLoss[]) => Promise<void>,
   ): Promise<void> {
     let added: readonly DamageEntry[] = [];
     await this.repair.quarantine(async (losses: readonly TableLoss[]) => {
       added = toDamageEntries(losses);
-      await prepare(added);
+      await prepare(added, losses);
       const known = this.#opened === undefined ? loadDamageLog(this.repair) : this.#entries;
       const addedFiles = new Set(added.map(({ file }) => file));
       const others = known.filter(({ file }) => !addedFiles.has(file));
       this.#entries = [...others, ...added];
-      await invalidateKeyIndex(engine);
+      if (losses.some(affectsKeyIndex)) await invalidateKeyIndex(engine);
       await saveDamageLog(engine, this.#entries);
     });
     for (const { file } of added) this.#log.warn("table.quarantined", { file });
