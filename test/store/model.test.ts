@@ -8,6 +8,7 @@ import { describe, test } from "vitest";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
 import { sized } from "../support/test-size.ts";
+import { CostModel, valueBytesMax } from "./cost-model.ts";
 import { modelPartitions, modelTargets, StoreModel } from "./store-model.ts";
 
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 2, long: 6 }));
@@ -30,7 +31,46 @@ describe(`the store matches its model, from seed ${seed}`, () => {
     },
     timeoutMs,
   );
+
+  test(
+    "in its costs and counts, with large values and tombstone GC",
+    async () => {
+      for (let i = 0; i < seeds; i++) {
+        await runCostSeed(seed + 2000 + i).catch((cause: unknown) => {
+          throw new Error(`seed ${seed + 2000 + i}: ${cause}`, { cause });
+        });
+      }
+    },
+    3 * timeoutMs,
+  );
 });
+
+/** Writes overlap with sweeps and the startup scan, and restarts interrupt both. */
+async function runCostSeed(modelSeed: number): Promise<void> {
+  const random = randomFrom(modelSeed);
+  const model = new CostModel();
+  await model.open();
+  const pending: Promise<void>[] = [];
+  for (let step = 0; step < steps; step++) {
+    const key = model.keys[pick(random, model.keys.length)]!;
+    const roll = random() * 100;
+    if (roll < 70) {
+      const bytes = 1 + pick(random, [200, 2_000, valueBytesMax][pick(random, 3)]!);
+      const value = roll < 10 ? undefined : new Uint8Array(bytes).fill(step);
+      pending.push(model.write(key, value, roll > 62));
+    } else if (roll < 90) await model.startSweep(pick(random, modelPartitions));
+    else {
+      await Promise.all(pending.splice(0));
+      if (roll < 96) await model.checkDerivedState();
+      else await model.close(roll < 98).then(() => model.open());
+    }
+  }
+  await Promise.all(pending);
+  await model.checkIdleCosts();
+  await model.checkDerivedState();
+  await model.checkListingCosts();
+  await model.close(false);
+}
 
 async function runSeed(modelSeed: number, { faultRate }: { faultRate: number }): Promise<void> {
   const random = randomFrom(modelSeed);
