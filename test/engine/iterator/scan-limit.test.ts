@@ -84,7 +84,7 @@ test("a scan applies non-enumerable options, whether own or inherited", async ()
 test.each([true, false])("bytesMax ends a batch of large values (values: %s)", async (values) => {
   const { db } = await openMemoryEngine();
   for (let i = 0; i < 5; i++) {
-    await db.put(keyAt(i), new Uint8Array(2_000));
+    await db.put(keyAt(i), "v".repeat(2_000));
     if (i === 2) await db.flush();
   }
   const scan = db.scan({ values });
