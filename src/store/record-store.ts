@@ -26,13 +26,7 @@ import {
 } from "./key-queue.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { PendingCommit } from "./pending-writes.ts";
-import {
-  decodeRecord,
-  encodeHeader,
-  encodeRecord,
-  isCostlyToRewrite,
-  valueBytesOf,
-} from "./record.ts";
+import { decodeRecord, encodeHeader, encodeRecord, valueBytesOf } from "./record.ts";
 import type { StoreContext } from "./store-context.ts";
 
 export interface RecordStoreDeps extends StoreContext {
@@ -92,7 +86,7 @@ export class RecordStore {
     const versions = this.#strip(key, cached.target, next);
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
-    const usesReserve = mayUseReserve(cause, cached, versions, record.length);
+    const usesReserve = this.#mayUseReserve(cause, cached, versions, record.length);
     const engineKey = encodeRecordKey(key, cached.target);
     const header = this.#headerOf(key, cached, versions, record);
     const changesIndex = header.length > 0 || this.#changesIndex(key, cached, isRemoval);
@@ -135,6 +129,23 @@ export class RecordStore {
 
   idle(): Promise<void> {
     return this.#queue.idle();
+  }
+
+  #mayUseReserve(
+    cause: WriteCause,
+    before: RecordState,
+    after: Versions,
+    afterBytes: number,
+  ): boolean {
+    // A read waits for a leader's restamp.
+    if (cause === "restamp" || isTombstone(after)) return true;
+    if (cause === "gc") return after.siblings.length < before.versions.siblings.length;
+    if (afterBytes >= before.bytes) return false;
+    // A large record that only loses metadata frees almost nothing.
+    const valueBytes = valueBytesOf(after);
+    return (
+      valueBytes <= this.#deps.rewrittenValueBytesMax || valueBytes < valueBytesOf(before.versions)
+    );
   }
 
   #strip(key: Key, target: NodeId, versions: Versions): Versions {
@@ -239,19 +250,6 @@ export class RecordStore {
 }
 
 const noBytes = new Uint8Array(0);
-
-function mayUseReserve(
-  cause: WriteCause,
-  before: RecordState,
-  after: Versions,
-  afterBytes: number,
-): boolean {
-  // A read waits for a leader's restamp.
-  if (cause === "restamp" || isTombstone(after)) return true;
-  if (cause === "gc") return after.siblings.length < before.versions.siblings.length;
-  if (afterBytes >= before.bytes) return false;
-  return !isCostlyToRewrite(after) || valueBytesOf(after) < valueBytesOf(before.versions);
-}
 
 /** A consistent key is synced whatever the node's durability, because a majority must keep it. */
 function writeOptionsFor(versions: Versions, usesReserve: boolean): WriteOptions | undefined {

@@ -41,9 +41,6 @@ const singleFlagsShift = 4;
 const siblingHasOperation = 1;
 const siblingExpires = 2;
 
-/** Above this size, the usual 15 bytes of causal metadata are under 6% of a record. */
-const rewrittenValueBytesMax = 256;
-
 const recordWriter = new RecordWriter();
 /** Headers have their own buffer, because one batch holds a record and its header. */
 const headerWriter = new RecordWriter();
@@ -117,11 +114,6 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
   const why = reader.finish();
   if (why !== undefined) return { kind: "invalid", why };
   return { kind: "versions", versions: { vector, dots, operations, siblings } };
-}
-
-/** Whether a rewrite that only removes causal metadata would cost much more than it frees. */
-export function isCostlyToRewrite(versions: Versions): boolean {
-  return valueBytesOf(versions) > rewrittenValueBytesMax;
 }
 
 /** Keeps what is needed to decide whether the key exists. */

@@ -27,6 +27,8 @@ export interface StoreContext {
   /** Each partition's GC watermark. Tombstones below it are on all replicas and can be removed. */
   readonly watermarks: GcWatermarks;
   readonly swept: SweptWatermarks;
+  /** Above this total size of its values, a record is never rewritten only to remove metadata. */
+  readonly rewrittenValueBytesMax: number;
   readonly pruner: VectorPruner;
   readonly hints: HintCounts;
   readonly index: KeyIndex;

@@ -54,6 +54,8 @@ export interface StoreOptions {
   readonly sleep?: (ms: number) => Promise<void>;
   /** A smaller store saves no summary, because a scan costs about as much. Default: 8 MiB. */
   readonly summaryStoreBytesMin?: number;
+  /** GC leaves the causal metadata on a record with more bytes of values. Default: 256. */
+  readonly rewrittenValueBytesMax?: number;
   /** Called once if the engine can no longer write. The node must then restart. */
   readonly onFatal?: (error: unknown) => void;
   /** Called when the startup scan finds unreadable data. `partition` is undefined for hints. */
@@ -82,6 +84,8 @@ type CallbackWorkKind =
 const defaultClock: StoreClock = { now: () => dateNow(), elapsed: () => performance.now() };
 const hintBytesMaxDefault = 1 << 30;
 const summaryStoreBytesMinDefault = 8 << 20;
+/** Above this size, the usual 15 bytes of causal metadata are under 6% of a record. */
+const rewrittenValueBytesMaxDefault = 256;
 /** A clean stop flushes a larger memtable, so that the next start does not replay its WAL. */
 const unflushedBytesMax = 1 << 20;
 const keysPerDeleteBatch = 256;
@@ -135,6 +139,7 @@ export class Store {
       partitions,
       watermarks,
       swept: new SweptWatermarks(watermarks, partitions),
+      rewrittenValueBytesMax: options.rewrittenValueBytesMax ?? rewrittenValueBytesMaxDefault,
       pruner: new VectorPruner(),
       dotAllocator: new DotAllocator(newActor, partitions),
       trees: new MerkleTrees(partitions),

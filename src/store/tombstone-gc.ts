@@ -23,7 +23,7 @@ import type { Entry, Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { decodeRecordKey, type EngineKeyRange, rangeOfPartition } from "./keyspace.ts";
 import { rangesOfLeaves } from "./pages.ts";
-import { isCostlyToRewrite } from "./record.ts";
+import { valueBytesOf } from "./record.ts";
 import type { RecordStore } from "./record-store.ts";
 import { scanBatches } from "./scan-batches.ts";
 import { storeBytesOf } from "./store-bytes.ts";
@@ -276,9 +276,11 @@ export class StoreGc {
 
   /** Rewrites small records without their metadata. Returns false if the disk is full. */
   async #removeMetadata(partition: Partition, entries: readonly Entry[]): Promise<boolean> {
-    const { writes, watermarks } = this.#deps;
+    const { writes, watermarks, rewrittenValueBytesMax } = this.#deps;
     const strip = (versions: Versions): Versions =>
-      isCostlyToRewrite(versions) ? versions : withoutMetadata(versions, watermarks.get(partition));
+      valueBytesOf(versions) > rewrittenValueBytesMax
+        ? versions
+        : withoutMetadata(versions, watermarks.get(partition));
     try {
       await writes.rewrite(keysChangedBy(strip, entries), strip);
       return true;

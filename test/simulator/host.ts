@@ -184,6 +184,9 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     onFatal,
     sleep: (ms: number) => engineClock.sleep(ms),
     summaryStoreBytesMin: 0,
+    // Odd nodes treat every record as large, and keep its metadata on disk. Even nodes rewrite
+    // every record, as release 0.3.0 does. Their Merkle trees must agree.
+    rewrittenValueBytesMax: host.id % 2 === 1 ? 0 : Number.POSITIVE_INFINITY,
     checkpoint: async (name: string) => {
       const ring = node.ring.state;
       const files = await takeCheckpoint(disk, engine, name);
