@@ -4,10 +4,13 @@ import { EngineError } from "../../native-free-engine/errors.ts";
 import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import { encodeRing } from "../../src/core/protocol/ring.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import { applyWrite, contextOf, noVersions } from "../../src/core/versions/versions.ts";
-import { encodeRecordKey, selfTarget } from "../../src/store/keyspace.ts";
+import { encodeRecordKey, metaKey, selfTarget } from "../../src/store/keyspace.ts";
+import { NodeDirectory } from "../../src/store/node-directory.ts";
 import type { Store } from "../../src/store/store.ts";
+import { membersOf, ringOf } from "../core/harness/rings.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import {
   change,
@@ -170,25 +173,42 @@ describe("a large record", () => {
     await closeStore(again);
   });
 
-  test("stays in the tree if it is written before, during or after a sweep", async () => {
+  test("stays in the tree if it is written as a sweep starts or while it runs", async () => {
     const opened = await openStore();
-    const { store } = opened;
-    const keys = Array.from({ length: 1_000 }, (_, i) => keyFrom(`key ${i}`)).filter(
+    const { store, engine } = opened;
+    const keys = Array.from({ length: 200 }, (_, i) => keyFrom(`key ${i}`)).filter(
       (key) => partitionOf(key, partitions) === partition,
     );
     await Promise.all(keys.map((key) => writeDurably(store, key, change(large))));
-    let hasEnded = false;
-    const round = runGcRound(store, 1).then(() => (hasEnded = true));
+    await store.ready();
     const writes: Promise<unknown>[] = [];
-    for (let i = 0; !hasEnded && i < keys.length; i++) {
-      writes.push(writeDurably(store, keys[i]!, change(large)));
-      await new Promise(setImmediate);
-    }
-    await Promise.all([round, ...writes]);
+    const [snapshot, scan] = [engine.snapshot.bind(engine), engine.scan.bind(engine)];
+    vi.spyOn(engine, "snapshot").mockImplementationOnce(() => {
+      writes.push(writeDurably(store, keys[0]!, change(large)));
+      return snapshot();
+    });
+    vi.spyOn(engine, "scan").mockImplementationOnce((options) => {
+      writes.push(writeDurably(store, keys[1]!, change(large)));
+      return scan(options);
+    });
+    await runGcRound(store, 1);
+    expect(await Promise.all(writes)).toHaveLength(2);
+    expect(await readGcState(store)).toMatchObject({ reapable: 2 });
     await expectTreeOfReads(store, keys);
     await runGcRound(store, 2);
     await expectTreeOfReads(store, keys);
     expect(await readGcState(store)).toMatchObject({ reapable: 0 });
+    await closeStore(opened);
+  });
+
+  test("has no collected metadata in an offline read", async () => {
+    const opened = await openStore();
+    await opened.engine.put(metaKey("ring"), encodeRing(ringOf(membersOf(1), partitions, 1)));
+    const { context } = await writeDurably(opened.store, cart, change(large));
+    await runGcRound(opened.store, 1);
+    const directory = await NodeDirectory.open(opened.engine, 0);
+    const { actor, counter } = context.dots[0]!;
+    expect((await directory.get("", cart.bytes))?.versions).toBe(`;;${actor}:${counter}`);
     await closeStore(opened);
   });
 
