@@ -256,7 +256,11 @@ describe("the invariant monitor", () => {
     reportReply(monitor, putOf("milk"), storedWith(versions, 4));
     monitor.onStoreResult(before, { kind: "drop-partition", partition }, { kind: "durable" });
     expect(monitor.violations).toEqual([]);
-    monitor.onRingInstalled(first, { ...ring, epoch: 2, owners: ring.owners.map(() => [before]) });
+    monitor.onRingInstalled(first, {
+      ...ring,
+      epoch: 2,
+      owners: ring.owners.map(() => [...others, before]),
+    });
     monitor.onStoreResult(first, { kind: "drop-partition", partition }, { kind: "durable" });
     expect(monitor.violations.join()).toMatch(/2 copies of milk are left/);
   });
