@@ -5,6 +5,7 @@
 
 import {
   type BatchOperation,
+  isEngineError,
   valueBytesMax,
   type WriteOptions,
 } from "../../native-free-engine/index.ts";
@@ -48,6 +49,8 @@ export class RecordStore {
   readonly #deps: RecordStoreDeps;
   readonly #queue: KeyQueue;
   #lastCommit: PendingCommit | undefined;
+  /** The error of a write that found the disk full, until the disk has space again. */
+  #diskFullError: unknown;
 
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
@@ -102,6 +105,18 @@ export class RecordStore {
     const { hints } = this.#deps;
     hints.adjustPendingWrites(cached.target, 1);
     commit.onComplete(() => hints.adjustPendingWrites(cached.target, -1));
+  }
+
+  /** Throws DISK_FULL if the disk is known to be too full for `write` to store `next`. */
+  checkSpace({ key }: KeyState, cached: CachedRecord, next: Versions): void {
+    if (this.#diskFullError === undefined) return;
+    if (!this.#deps.engine.stats().diskFull) {
+      this.#diskFullError = undefined;
+      return;
+    }
+    const versions = this.#strip(key, cached.target, next);
+    if (!this.#mayUseReserve("update", cached, versions, this.#encode(versions).length))
+      throw this.#diskFullError;
   }
 
   activeKeys(): Key[] {
@@ -223,7 +238,10 @@ export class RecordStore {
     if (this.#lastCommit?.promise !== promise) {
       this.#lastCommit = new PendingCommit(promise);
       this.#lastCommit.onComplete((failure) => {
-        if (failure !== undefined) this.#deps.onFailure(failure);
+        if (failure === undefined) return;
+        if (isEngineError(failure, "DISK_FULL") && failure.applied === "no")
+          this.#diskFullError = failure;
+        this.#deps.onFailure(failure);
       });
     }
     return this.#lastCommit;

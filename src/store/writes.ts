@@ -253,6 +253,9 @@ export class StoreWriter {
     if (vectorEntriesMax !== undefined) {
       versions = { ...versions, vector: truncate(versions.vector, vectorEntriesMax) };
     }
+    const first = state.recordFor(recordTargets[0]!);
+    // A write that fails after it is sent to the peers costs an actor, which every watermark keeps.
+    if (!written.isDuplicate) this.#deps.records.checkSpace(state, first, versions);
     for (const target of recordTargets) {
       const cached = state.recordFor(target);
       if (!isNoOpMerge(cached.versions, versions))
@@ -260,7 +263,6 @@ export class StoreWriter {
     }
     const { isDuplicate, context: seen } = written;
     report({ kind: "written", versions, context: seen, isDuplicate, round });
-    const first = state.recordFor(recordTargets[0]!);
     const cachedVersions = first.versions;
     whenDurable(state, recordTargets, (failure) => {
       // After a failure, switch to a new actor: peers may have a write that this node did not

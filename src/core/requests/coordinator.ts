@@ -1,12 +1,14 @@
 /**
  * Tracks the requests that this node coordinates, runs their timers and sheds load. Any node
- * coordinates reads. A write is forwarded unless this node is an owner with a complete replica.
+ * coordinates reads. A write is forwarded unless this node is an owner with a complete replica and
+ * space for it.
  * Updates, and all requests for consistent keys, go to one owner.
  */
 
 import { failed } from "../base/failure.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import { deadlineMsMin } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
 import {
   isKeyCommand,
@@ -261,12 +263,24 @@ export class Coordinator {
     answer: ResultCallback,
     mayForward: boolean,
   ): void {
-    if (mayForward && command.kind === "put" && !this.#mayCoordinate(command)) {
-      this.#startRequest(
-        now,
-        new PendingForward(this.#deps, ++this.#lastRequestId, command, answer),
-      );
-    } else this.#coordinate(now, command, answer);
+    if (!mayForward || command.kind !== "put") this.#coordinate(now, command, answer);
+    else if (!this.#mayCoordinate(command)) this.#forward(now, command, answer);
+    else {
+      this.#coordinate(now, command, (result) => {
+        const isRefused = result.kind === "failed" && result.applied === "no";
+        if (!isRefused || result.code !== "DISK_FULL") return answer(result);
+        // The other owners may have space.
+        const deadlineMs = Math.max(
+          deadlineMsMin,
+          Math.floor(now + command.deadlineMs - this.#now),
+        );
+        this.#forward(this.#now, { ...command, deadlineMs }, answer);
+      });
+    }
+  }
+
+  #forward(now: Millis, command: PutCommand, answer: ResultCallback): void {
+    this.#startRequest(now, new PendingForward(this.#deps, ++this.#lastRequestId, command, answer));
   }
 
   #coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void {

@@ -2,7 +2,8 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { databaseDirectory } from "../host.ts";
-import { commandFor, type Request } from "./recorder.ts";
+import { versionsAt } from "../inspect.ts";
+import { commandFor, keyNamed, type Request } from "./recorder.ts";
 import { get, increment, Scenario, set } from "./scenario.ts";
 
 /** The reserve of a simulated node is 1 MiB, and deletes may use half of it. */
@@ -173,4 +174,19 @@ test("a delete succeeds beside a write that one of two owners has no space for",
     Promise.all([set(2), remove, set(3)].map((request) => send(scenario, leader, request))),
   );
   expect(results[1]).toMatchObject({ kind: "stored" });
+});
+
+test("ordinary writes through an owner with a full disk do not each add an actor", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  const key = keyNamed("plain/key");
+  await fill(scenario, 1);
+  for (let i = 0; i < 20; i++) {
+    const operation = { at: Math.floor(cluster.timeline.now), nonce: ++nonce, retried: false };
+    const put = { kind: "put", key, value: Buffer.of(i), context: undefined, operation } as const;
+    const options = { ttlMs: undefined, w: undefined, strict: false, trace: false };
+    const result = await cluster.runRequest(1, { ...put, ...options, deadlineMs: 4_000 });
+    expect(result).toMatchObject({ kind: "stored" });
+  }
+  expect((await versionsAt(cluster, 2, key)).vector.length).toBeLessThan(5);
 });
