@@ -5,6 +5,7 @@
 
 import { prefixEnd } from "../../native-free-engine/base/bytes.ts";
 import type { Scan } from "../../native-free-engine/index.ts";
+import { getDirect } from "../../native-free-engine/online-repair.ts";
 import { hasOwnToken, type Key, keyOf, partitionOf } from "../core/base/key.ts";
 import { pageKeysMax } from "../core/base/limits.ts";
 import { matchesFilter, type ScanFilter } from "../core/base/scan-filter.ts";
@@ -27,7 +28,7 @@ interface Listing {
   /** Yields engine keys. */
   readonly scan: Scan;
   /** Returns the header of the key's record, or no bytes if the record must be read. */
-  headerOf(key: Key, scannedValue: Uint8Array): Promise<Uint8Array>;
+  headerOf(key: Key, scannedValue: Uint8Array): Uint8Array | Promise<Uint8Array>;
   keyOf(engineKey: Uint8Array): Key;
   isWanted(key: Key): boolean;
   readonly keysOnly: boolean;
@@ -60,10 +61,12 @@ export async function readRangePage(
   const page = await readPage(context, {
     scan: context.engine.scan({ gte, lt, reverse, values: keysOnly }),
     // A quarantine of a blob file can remove a record and leave its index entry.
-    headerOf: async (key, header) =>
-      header.length > 0 && (await context.engine.has(encodeRecordKey(key, selfTarget)))
-        ? header
-        : noBytes,
+    headerOf: (key, header) =>
+      header.length === 0
+        ? noBytes
+        : context.engine
+            .has(encodeRecordKey(key, selfTarget))
+            .then((has) => (has ? header : noBytes)),
     keyOf: (engineKey) => keyOf(bucket, engineKey.subarray(prefix.length)),
     isWanted: (key) => wanted.has(partitionOf(key, context.partitions)),
     keysOnly,
@@ -84,10 +87,13 @@ export async function readFilteredPage(
   const { round } = context.watermarks.get(partition);
   const page = await readPage(context, {
     scan: context.engine.scan({ ...start, lt, values: false }),
-    headerOf: async (key) => {
+    headerOf: (key) => {
       const { engine, index } = context;
       if (index.state !== "complete" || !index.storesHeaders || !hasOwnToken(key)) return noBytes;
-      return (await engine.get(encodeIndexKey(key))) ?? noBytes;
+      const header = getDirect(engine, encodeIndexKey(key));
+      return header instanceof Promise
+        ? header.then((bytes) => bytes ?? noBytes)
+        : (header ?? noBytes);
     },
     keyOf: (engineKey) => decodeRecordKey(engineKey) ?? throwMalformedKey(),
     isWanted: (key) => matchesFilter(key, filter),
@@ -117,10 +123,13 @@ async function readPage(
         if (isFull || sentBytes >= bytes || readBytes >= readBytesMax)
           return { entries, isEnd: false, scannedTo };
         scannedTo = key;
-        const header = keysOnly ? await headerOf(key, pairs[at]![1]) : noBytes;
-        // Records are read one at a time, because any of them may fill the page.
-        const record =
-          header.length > 0 ? header : await engine.get(encodeRecordKey(key, selfTarget));
+        // Records are read one at a time, because any of them may fill the page. An `await` for each
+        // would add a quarter to the CPU time of small ones.
+        let header = keysOnly ? headerOf(key, pairs[at]![1]) : noBytes;
+        if (header instanceof Promise) header = await header;
+        let record =
+          header.length > 0 ? header : getDirect(engine, encodeRecordKey(key, selfTarget));
+        if (record instanceof Promise) record = await record;
         if (record === undefined) continue;
         const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
         const versions = applyWatermark(decode(record), watermark);
