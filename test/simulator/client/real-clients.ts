@@ -1,5 +1,6 @@
 /** The real clients of a random run: their loops during the faults, and their final reads. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import { currentMemberIds } from "../../../src/core/ring/ring-state.ts";
 import { randomStream } from "../faults/schedule.ts";
 import type { Model } from "../model/model.ts";
 import type { Situation } from "../situation.ts";
@@ -238,7 +239,11 @@ export class RealClients {
   /** With routing "any", the client uses only its endpoints, which forward what they do not own. */
   async #connect(deps: CallerDeps): Promise<Caller> {
     const { network, random } = deps;
-    const { serving, ring } = network.cluster;
+    const { ring } = network.cluster;
+    // A node can be the last to learn that it has left.
+    const isUsable = (id: NodeId): boolean =>
+      !this.#model.isFinal || currentMemberIds(ring).includes(id);
+    const serving = network.cluster.serving.filter(isUsable);
     const dc = ring.members.find(({ id }) => id === serving[random.below(serving.length)])?.dc;
     if (random.below(3) > 0) return new Caller(deps, await network.open({ dc }, serving));
     const via = random.below(2) === 0 ? serving : [serving[random.below(serving.length)]!];
