@@ -70,6 +70,7 @@ class Run {
   readonly #model: Model;
   readonly #clients: RealClients;
   readonly #contextClients: SimClient[] = [];
+  readonly #contextLoops: Promise<unknown>[] = [];
   readonly #contextHistory: ObservedWrite[] = [];
   readonly #faultLog: string[] = [];
   readonly #injected: string[] = [];
@@ -206,6 +207,7 @@ class Run {
       for (const id of cluster.live) cluster.crash(id, 1);
     await healAndSettle(cluster, 0, (id) => operator.start(cluster, id));
     await this.#clients.finish();
+    await this.#network.settle(Promise.all(this.#contextLoops));
     // A disk error may have stopped a node since.
     for (const id of cluster.stopped) await operator.start(cluster, id);
     if (!(await operator.finish(cluster))) throw new Error("the ring did not stabilize");
@@ -264,7 +266,7 @@ class Run {
           await cluster.pause(5 + random.below(400));
         }
       };
-      loop().catch((error) => this.#violations.push(formatError(error)));
+      this.#contextLoops.push(loop().catch((error) => this.#violations.push(formatError(error))));
       this.#contextClients.push(client);
     }
   }
