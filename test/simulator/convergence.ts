@@ -78,6 +78,9 @@ function differencesIn(replicas: ReplicasByKey): string[] {
 async function findDivergence(cluster: SimCluster, replicas: ReplicasByKey): Promise<string[]> {
   const reasons = differencesIn(replicas);
   if (reasons.length > 0) return reasons;
+  // A write that was answered can still become a hint for a replica that has not replied.
+  const busy = cluster.live.filter((id) => !cluster.coreOf(id).isDrained("coordinator"));
+  if (busy.length > 0) return [`nodes ${busy} still coordinate requests`];
   // Ignore data left on former owners. They keep it for a grace period, in case the partition move
   // is reverted.
   return (await checkQuiescence(cluster)).filter((reason) => !reason.endsWith("left over"));
