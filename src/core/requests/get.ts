@@ -227,7 +227,8 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
       if (!this.#queryNext(now, !this.#hasFullRead())) break;
       count = this.#countVotes();
     }
-    if (count.waiting === 0)
+    // An owner that has just given the partition up no longer vouches for it.
+    if (count.waiting === 0 && !this.#restartIfMoved(now))
       this.#finishWithWeakVotes(now, count, "QUORUM_UNAVAILABLE", "answered");
   }
 

@@ -252,3 +252,25 @@ test("a leaving node that reaches no owner refuses a write with NOT_READY", asyn
   });
   expect(result).toMatchObject({ code: "NOT_READY", message: expect.stringMatching(/is leaving/) });
 });
+
+test("a read is not degraded if its coordinator gives the partition up meanwhile", async () => {
+  const scenario = await start("aa");
+  const { cluster } = scenario;
+  scenario.drop((_from, _to, { kind }) => kind === "filled");
+  await cluster.admin(1, "leave", { node: 2 });
+  await cluster.run(1_000);
+  const { epoch, owners } = cluster.ring;
+  const state = { ...cluster.ring, epoch: epoch + 1, owners: owners.map(() => [1]), moves: [] };
+  const options = { r: undefined, strict: false, deadlineMs: 4_000, trace: false };
+  // Delay the local read until the ring has arrived.
+  const store = cluster.storeOf(2);
+  const run = store.run.bind(store);
+  store.run = (work, done) => {
+    if (work.kind === "read-batch") void cluster.pause(50).then(() => run(work, done));
+    else run(work, done);
+  };
+  const result = cluster.request(2, { kind: "get", key: keyNamed("plain/key"), ...options });
+  await cluster.run(1);
+  cluster.inject(2, { kind: "message", from: 1, message: { kind: "ring", state } });
+  expect(await scenario.settle(result)).toMatchObject({ kind: "found", degraded: false });
+});
