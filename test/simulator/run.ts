@@ -152,6 +152,9 @@ class Run {
     this.#network.globals.clock.setOffset(clientClockMs);
     await this.#cluster.start();
     this.#conditions.start();
+    const mayLosePower = faults.some((name) => powerFaults.includes(name));
+    if (mayLosePower && this.#situation.cluster.durability === "os")
+      this.#cluster.monitor.replies.checksStrictReads = false;
     await this.#clients.prepare();
     network.recordsFrames = faults.includes("replay");
     network.conditions = networkConditionsWith(faults);
