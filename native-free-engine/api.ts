@@ -497,7 +497,7 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
    * stall, and later reads and writes fail with CLOSED. Idempotent. Emits a process warning if
    * the directory or WAL was deleted, moved or replaced after a write. Rejects if the WAL cannot be
    * synced, unless an earlier call has reported that failure. An engine that was open for less than
-   * 10 s first frees garbage, if that is over a third of the database.
+   * 10 s first frees garbage, if that is over about a quarter of the database.
    */
   close(): Promise<void>;
 }

@@ -256,7 +256,7 @@ export class SimCluster {
     host.image = { ...image, disk: image.disk.crash({ survival: 1 }) };
   }
 
-  /** Gives a stopped node a new disk, whose database has these files. */
+  /** Replaces a stopped node's disk with one that holds these database files. */
   replaceDatabase(id: NodeId, files: CheckpointFiles["files"]): void {
     const host = this.#host(id);
     const disk = this.#newDisk(host.diskState);

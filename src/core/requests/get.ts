@@ -227,7 +227,7 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
       if (!this.#queryNext(now, !this.#hasFullRead())) break;
       count = this.#countVotes();
     }
-    // An owner that has just given the partition up no longer vouches for it.
+    // The reply of a node that has just stopped being an owner counts only as a weak vote.
     if (count.waiting === 0 && !this.#restartIfMoved(now))
       this.#finishWithWeakVotes(now, count, "QUORUM_UNAVAILABLE", "answered");
   }

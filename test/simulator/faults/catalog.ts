@@ -48,7 +48,7 @@ export interface CatalogDeps {
 interface Catalog {
   /** An operator's planned changes. They excuse no failed call. */
   readonly changes: readonly SimFaultKind[];
-  /** Faults whose beginning and end `Conditions` observes. */
+  /** `Conditions` records when each of these faults begins and ends. */
   readonly observed: readonly SimFaultKind[];
   /** Faults that stop a node too briefly to be observed. */
   readonly restarts: readonly SimFaultKind[];

@@ -196,7 +196,7 @@ function dcOf(cluster: SimCluster, node: NodeId | undefined): string {
   return cluster.newestRing.members.find(({ id }) => id === node)?.dc ?? dataCentres[0]!;
 }
 
-/** Restarts one node of a stable cluster whose other nodes can meet every quorum. */
+/** Restarts one node, if the cluster is stable and the other nodes can meet every quorum. */
 export function rollingRestarts(
   operator: Operator,
   network: ClientNetwork,

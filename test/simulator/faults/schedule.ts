@@ -22,7 +22,7 @@ export interface FaultPlan {
   readonly seed: number;
   readonly ms: number;
   readonly kinds: readonly SimFaultKind[];
-  /** Names of kinds whose events are moved to just after an event of another kind. */
+  /** Each event of these kinds is moved to just after an event of another kind. */
   readonly followers?: readonly string[];
   /** Output array. The time and description of each injected fault are appended to it. */
   readonly faultLog?: string[];
