@@ -160,15 +160,15 @@ export class ReplyChecker {
     const hasOperationId = result.context.operations.some(
       (known) => formatOperationId(known) === name,
     );
-    if (
-      !hasOperationId &&
-      dots.length > 0 &&
-      !dots.some((dot) => includesDot(result.context, dot))
-    ) {
+    const hasDot = dots.some((dot) => includesDot(result.context, dot));
+    if (!hasOperationId && dots.length > 0 && !hasDot) {
       this.violations.push(
         `${toMapKey(key)}: the context of the write of ${text} does not cover it`,
       );
     }
+    // An owner may have combined the write with later updates. The acknowledgements are then for
+    // that version, and not for the copies of another attempt.
+    if (!hasDot) return;
     this.#durability.onAcknowledged(key, text, result.acks);
     if (command.strict) this.#strictWrites.set(`${toMapKey(key)}=${text}`, node);
   }
