@@ -50,6 +50,11 @@ export class Epochs {
   #hasSaveFailed = false;
   readonly #ringSentAt = new Map<NodeId, Millis>();
   readonly #ringRequestedAt = new Map<NodeId, Millis>();
+  /**
+   * Each peer's last request for a later epoch than the next one. A proposer's next request often
+   * arrives while this node saves the previous ring, and would otherwise wait for a resend.
+   */
+  readonly #earlyRequests = new Map<NodeId, VoteRequest>();
 
   constructor(deps: EpochDeps) {
     this.#deps = deps;
@@ -139,10 +144,13 @@ export class Epochs {
    * True if this node may vote on the request, which must come from a current voter and be for the
    * next epoch. If either node has an outdated ring, sends or requests the newer ring instead.
    */
-  #admitVoteRequest(now: Millis, from: NodeId, { epoch, ballot }: VoteRequest): boolean {
+  #admitVoteRequest(now: Millis, from: NodeId, request: VoteRequest): boolean {
+    const { epoch, ballot } = request;
     const { state } = this.#deps.ring();
-    if (epoch > state.epoch + 1) this.#requestRing(now, from);
-    else if (epoch <= state.epoch || !votersOf(state).includes(from))
+    if (epoch > state.epoch + 1) {
+      this.#earlyRequests.set(from, request);
+      this.#requestRing(now, from);
+    } else if (epoch <= state.epoch || !votersOf(state).includes(from))
       this.#sendCurrentRing(now, from);
     else return ballot.node === from && this.#mayVote();
     return false;
@@ -242,6 +250,10 @@ export class Epochs {
     if (origin === "decided")
       for (const node of currentMemberIds(state)) this.#sendCurrentRing(now, node);
     this.#proposer.onInstalled(now, before);
+    const early = [...this.#earlyRequests];
+    this.#earlyRequests.clear();
+    if (state.generation !== before.generation) return;
+    for (const [from, request] of early) this.receive(now, from, request);
   }
 
   #sendCurrentRing(now: Millis, node: NodeId): void {

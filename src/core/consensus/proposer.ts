@@ -32,11 +32,14 @@ interface Proposal {
   readonly deadline: Millis;
   /** The encoded rings already sent to voters in this epoch. Paxos may still choose any of them. */
   proposedRings: Uint8Array[];
+  /** Epochs that other nodes won meanwhile. Each raises the ballot, so a busy node starves no other. */
+  lostEpochs: number;
 }
 
 interface BallotAttempt {
   readonly epoch: number;
   readonly ballot: Ballot;
+  readonly startedAt: Millis;
   readonly promises: Map<NodeId, AcceptedProposal | undefined>;
   readonly acceptedBy: Set<NodeId>;
   phase: "reserving" | "promising" | "accepting" | "deciding";
@@ -63,6 +66,8 @@ export class Proposer {
   /** Number of ballots rejected since the last ring was installed. Determines the backoff. */
   #rejectionCount = 0;
   #backoffUntil: Millis = 0;
+  /** The time that this node's latest phase 1 took, up to a majority or a rejection. */
+  #phaseMs: Millis = 0;
 
   constructor(deps: ProposerDeps) {
     this.#deps = deps;
@@ -73,7 +78,8 @@ export class Proposer {
       done(failed("OVERLOADED", `${queuedProposalsMax} ring changes are queued; try again later`));
       return;
     }
-    this.#proposalQueue.push({ change, done, deadline: now + timeoutMs, proposedRings: [] });
+    const deadline = now + timeoutMs;
+    this.#proposalQueue.push({ change, done, deadline, proposedRings: [], lostEpochs: 0 });
     this.#startNextAttempt(now);
   }
 
@@ -108,6 +114,8 @@ export class Proposer {
     this.#highestSeenRound = 0;
     this.#rejectionCount = 0;
     this.#backoffUntil = now;
+    const [first] = this.#proposalQueue;
+    if (first !== undefined) first.lostEpochs += 1;
     for (const proposal of [...this.#proposalQueue]) this.#resolveProposal(proposal, before);
     this.#startNextAttempt(now);
   }
@@ -140,10 +148,12 @@ export class Proposer {
       return;
     }
     if (!this.#deps.mayVote()) return;
-    const round = Math.max(this.#highestSeenRound, acceptor.promised.round) + 1;
+    const round =
+      Math.max(this.#highestSeenRound, acceptor.promised.round, proposal.lostEpochs) + 1;
     const attempt: BallotAttempt = {
       epoch: this.#deps.ring().state.epoch + 1,
       ballot: { round, node: self },
+      startedAt: now,
       promises: new Map(),
       acceptedBy: new Set(),
       phase: "reserving",
@@ -182,6 +192,7 @@ export class Proposer {
 
   /** Picks the accepted ring with the highest ballot or, if there is none, this node's proposal. */
   #chooseValue(now: Millis, attempt: BallotAttempt): void {
+    this.#phaseMs = now - attempt.startedAt;
     const state = this.#deps.ring().state;
     const earlier = latestAccepted([...attempt.promises.values()]);
     const next = earlier?.state ?? this.#applyChange(now, state);
@@ -261,13 +272,19 @@ export class Proposer {
     if (attempt.phase === "deciding" || compareBallots(by, attempt.ballot) <= 0) return;
     this.#attempt = undefined;
     this.#rejectionCount += 1;
+    if (attempt.phase === "promising")
+      this.#phaseMs = Math.max(this.#phaseMs, now - attempt.startedAt);
     this.#backOff(now);
   }
 
-  /** Randomized exponential backoff prevents a livelock between competing proposers. */
+  /**
+   * Randomized exponential backoff prevents a livelock between competing proposers. It starts with
+   * the time for a whole ballot, so that the rival can finish on a slow network too.
+   */
   #backOff(now: Millis): void {
     const ceiling = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(this.#rejectionCount, 10));
-    this.#backoffUntil = now + 1 + this.#deps.random.below(ceiling);
+    const ballotMs = Math.min(backoffMsMax, 3 * this.#phaseMs);
+    this.#backoffUntil = now + 1 + ballotMs + this.#deps.random.below(ceiling);
   }
 
   /** Finishes the proposal if the newly installed ring determines its outcome. */

@@ -69,6 +69,29 @@ describe("members", () => {
     expect(new Set(members.map(({ address }) => address)).size).toBe(6);
   });
 
+  test("decide competing proposals in about three round trips each on a slow network", () => {
+    for (let i = 0; i < seeds; i++) {
+      const cluster = new ConsensusCluster({ members: 4, seed: seed + i, saveMsMax: 25 });
+      cluster.delayMs = () => 1 + cluster.random.below(100);
+      const proposals = [2, 3, 4].flatMap((weight) =>
+        [1, 2, 3, 4].map((id) => cluster.propose(id, weightChange(id, weight), 60_000)),
+      );
+      cluster.run(450 * proposals.length, () => proposals.every(({ outcome }) => outcome));
+      expect(proposals.filter(({ outcome }) => isDecided(outcome))).toHaveLength(12);
+    }
+  });
+
+  test("decide a proposal while another node has many queued", () => {
+    const cluster = new ConsensusCluster({ members: 3, delayMsMax: 50 });
+    const many = Array.from({ length: 30 }, (_, i) =>
+      cluster.propose(3, weightChange(3, 2 + (i % 2)), 60_000),
+    );
+    const one = cluster.propose(1, weightChange(1, 2), 60_000);
+    cluster.run(60_000, () => one.outcome !== undefined);
+    expect(isDecided(one.outcome)).toBe(true);
+    expect(many.filter(({ outcome }) => outcome).length).toBeLessThan(15);
+  });
+
   test("admit an address once when it joins through two members", () => {
     const cluster = new ConsensusCluster({ members: 3 });
     const proposals = [1, 2].map((id) => cluster.propose(id, joinChange("new:1")));
