@@ -77,10 +77,11 @@ export interface EngineOptions<V = Uint8Array> {
    */
   readonly blobValueBytesMin?: number;
   /**
-   * The newest file format to write. Format 2 adds blob files, which releases before 0.3.0 refuse
-   * to open. With 1, `compact()` converts a database back. Either value reads both. Default 2.
+   * The newest file format to write. Format 2 (release 0.3.0) adds blob files, and format 3 (0.4.0)
+   * keeps the manifest small above about 4 GB of them. With a lower value, `compact()` converts a
+   * database back. Every value reads all formats. Default 3.
    */
-  readonly formatVersion?: 1 | 2;
+  readonly formatVersion?: 1 | 2 | 3;
   /**
    * Runs flushes and compactions in worker threads. If false, they run in short time slices on the
    * calling thread. They also do, with a process warning, if the package is bundled. Default true.

@@ -15,6 +15,7 @@ import { type Disk, writeFullySync } from "./env/disk.ts";
 import { EngineError } from "./errors.ts";
 import { ManifestWriter, switchCurrent } from "./manifest/manifest.ts";
 import { liveFiles, type Version } from "./manifest/version.ts";
+import { listedBlobFilesMaxOf } from "./options.ts";
 
 /** Copying a WAL yields to the event loop after this many bytes. */
 const copyChunkBytes = 1 << 20;
@@ -72,14 +73,16 @@ async function writeCheckpointFiles(
   }
   const number = allocateFileNumber();
   reservePath(manifestName(number));
-  const manifest = await ManifestWriter.create(disk, directory, number, {
+  const state = {
     ...identity,
     version,
     nextFile: number + 1,
     lastSequence: oldestMemtable.firstSequence,
     logNumber: oldestMemtable.logNumber,
     sealedLogs: sealed.map((memtable) => ({ number: memtable.logNumber, end: memtable.end })),
-  });
+  };
+  const listMax = listedBlobFilesMaxOf(components.settings);
+  const manifest = await ManifestWriter.create(disk, directory, number, state, listMax);
   manifest.close();
   reservePath(currentFileName + temporarySuffix);
   reservePath(currentFileName);

@@ -17,7 +17,7 @@ import { RollingManifest } from "./manifest/manifest.ts";
 import { TableCache, TableSet } from "./manifest/table-set.ts";
 import type { ManifestState } from "./manifest/version.ts";
 import { SpareBuffers } from "./memtable/buffers.ts";
-import type { EngineSettings } from "./options.ts";
+import { type EngineSettings, listedBlobFilesMaxOf } from "./options.ts";
 import { CachePreloader } from "./read/cache-preloader.ts";
 import { EmptyRangeCache } from "./read/empty-range-cache.ts";
 import { PointReader } from "./read/point-reader.ts";
@@ -105,6 +105,7 @@ export function createComponents(
         rollBytes: settings.tuning.manifestRollBytes,
         allocateFileNumber,
         getState: () => manifestState(state),
+        listedBlobFilesMax: () => listedBlobFilesMaxOf(settings),
       });
   const writePath = createWritePath(state, manifest);
   const { hashSeed } = recovered.identity;

@@ -28,7 +28,11 @@ import type {
 } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
-import { type HasFormatVersion, setFormatVersion } from "./base/format-version.ts";
+import {
+  type FormatVersion,
+  type HasFormatVersion,
+  setFormatVersion,
+} from "./base/format-version.ts";
 import type { ModifyFunction } from "./base/modify.ts";
 import { describeType } from "./base/text.ts";
 import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encoding.ts";
@@ -385,7 +389,7 @@ export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSum
     return this.close();
   }
 
-  [setFormatVersion](version: 2): void {
+  [setFormatVersion](version: FormatVersion): void {
     this.#components.settings.formatVersion = version;
   }
 

@@ -1,4 +1,5 @@
 /** Runs `compact()`: flushes, moves a key range down the levels, and frees its blob garbage. */
+import { formatVersionMax } from "./base/format-version.ts";
 import { levelCount } from "./base/limits.ts";
 import type { BlobFileUsage } from "./blob/usage.ts";
 import { collectBlobFiles } from "./compaction/blob-collector.ts";
@@ -38,8 +39,8 @@ export class ManualCompaction {
     const files = blobFilesWithGarbage(tree.tableSet.version, 0);
     await this.#collect(files.filter(({ number }) => this.#isFull || garbageFiles.has(number)));
     if (this.#isFull) await this.#collect(await this.#findOutdatedBlobFiles());
-    // An older release refuses a manifest if any of its edits has blob files.
-    if (this.#isFull && settings.formatVersion === 1) await scheduler.rollManifest();
+    // An older release refuses a manifest if any of its edits has a newer format.
+    if (this.#isFull && settings.formatVersion < formatVersionMax) await scheduler.rollManifest();
     if (scheduler.failure !== undefined) throw scheduler.failure;
   }
 

@@ -17,6 +17,7 @@ import type {
   UpdateOptions,
   WriteOptions,
 } from "./api.ts";
+import { type FormatVersion, formatVersionMax } from "./base/format-version.ts";
 import {
   cacheBytesMax,
   levelCount,
@@ -36,6 +37,7 @@ import {
   viewCodec,
 } from "./base/value-encoding.ts";
 import { argumentError, EngineError } from "./errors.ts";
+import { listedBlobFilesMaxDefault } from "./manifest/blob-file-ranges.ts";
 import type { TableFormat } from "./sstable/writer.ts";
 
 export interface LevelLimits {
@@ -53,7 +55,7 @@ export interface LevelLimits {
 export interface EngineSettings extends Required<EngineOptions<unknown>> {
   readonly compression: "auto" | readonly Codec[];
   /** A node raises this while the engine is open, once every member can read the new format. */
-  formatVersion: 1 | 2;
+  formatVersion: FormatVersion;
   readonly valueCodec: ValueCodec;
   readonly tuning: EngineTuning;
 }
@@ -80,6 +82,8 @@ export interface EngineTuning {
   readonly opensOnFullDisk: boolean;
   /** Size above which the manifest may be rewritten as a new file. */
   readonly manifestRollBytes: number;
+  /** The longest list of a table's blob files that a manifest of format 3 holds. */
+  readonly listedBlobFilesMax: number;
   readonly cachePolicy?: CachePolicy;
 }
 
@@ -132,6 +136,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
     reserveBytes: Math.min(64 << 20, 4 * memtableBytes),
     opensOnFullDisk: false,
     manifestRollBytes: 1 << 20,
+    listedBlobFilesMax: listedBlobFilesMaxDefault,
   };
 }
 
@@ -170,7 +175,8 @@ export function resolveEngineSettings(
     compression: parseCompression(options.compression ?? "auto"),
     blobValueBytesMin:
       integerOption(options, "blobValueBytesMin", 1, valueBytesMax) ?? defaultBlobValueBytesMin,
-    formatVersion: integerOption(options, "formatVersion", 1, 2) === 1 ? 1 : 2,
+    formatVersion: (integerOption(options, "formatVersion", 1, formatVersionMax) ??
+      formatVersionMax) as FormatVersion,
     workers: booleanOption("workers", options.workers, true),
     valueEncoding: options.valueEncoding ?? "view",
     valueCodec: resolveValueCodec(options.valueEncoding, viewCodec),
@@ -184,6 +190,11 @@ export function resolveEngineSettings(
  */
 export function blobFileBytesOf({ memtableBytes, tuning }: EngineSettings): number {
   return tuning.reserveBytes > 0 ? tuning.reserveBytes / 4 : memtableBytes;
+}
+
+/** Returns the longest list of a table's blob files to write to the manifest. */
+export function listedBlobFilesMaxOf({ formatVersion, tuning }: EngineSettings): number {
+  return formatVersion < 3 ? Number.POSITIVE_INFINITY : tuning.listedBlobFilesMax;
 }
 
 /**

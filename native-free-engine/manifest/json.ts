@@ -10,6 +10,11 @@ import { decodeBlobFiles, encodeBlobFiles } from "../blob/usage.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
 import {
+  type BlobFileRange,
+  listedBlobFilesMaxDefault,
+  type RecordedTable,
+} from "./blob-file-ranges.ts";
+import {
   type AddedTable,
   emptyVersion,
   type ManifestState,
@@ -39,6 +44,7 @@ const knownFields: readonly unknown[] = [
   "added",
   "removed",
   "blobFiles",
+  "blobFileRange",
 ];
 const numericTableFields = [
   "number",
@@ -50,7 +56,8 @@ const numericTableFields = [
   "firstExpiry",
 ] as const;
 
-export function encodeState(state: ManifestState): string {
+/** `listMax` is the longest list of blob files to include (blob-file-ranges.ts). */
+export function encodeState(state: ManifestState, listMax = listedBlobFilesMaxDefault): string {
   const added = state.version.levels.flatMap((tables, level) =>
     tables.map((table) => ({ level, table })),
   );
@@ -62,19 +69,20 @@ export function encodeState(state: ManifestState): string {
     lastSequence: state.lastSequence,
     logNumber: state.logNumber,
     sealedLogs: state.sealedLogs,
-    ...encodeAdded(added),
+    ...encodeAdded(added, listMax),
   });
 }
 
-export function encodeEdit(edit: VersionEdit): string {
+export function encodeEdit(edit: VersionEdit, listMax: number): string {
   const { added, removed, ...numbers } = edit;
-  return JSON.stringify({ ...numbers, ...encodeAdded(added), removed });
+  return JSON.stringify({ ...numbers, ...encodeAdded(added, listMax), removed });
 }
 
-/** A reader of engine format 1 must refuse a record with blob files, instead of deleting them. */
-function encodeAdded(added: readonly AddedTable[]): Record<string, unknown> {
-  const hasBlobFiles = added.some(({ table }) => table.blobFiles !== undefined);
-  return { added: added.map(encodeAddedTable), ...(hasBlobFiles && { must: ["blobFiles"] }) };
+/** A reader of an older format must refuse a record with blob files, instead of deleting them. */
+function encodeAdded(added: readonly AddedTable[], listMax: number): Record<string, unknown> {
+  const tables = added.map((table) => encodeAddedTable(table, listMax));
+  const must = ["blobFiles", "blobFileRange"].filter((name) => tables.some((one) => name in one));
+  return { added: tables, ...(must.length > 0 && { must }) };
 }
 
 export function parsePayload(json: string): ParsedPayload {
@@ -161,11 +169,13 @@ function readAddedTable(item: unknown): AddedTable | string {
     return "smallest or largest key is missing or is not valid base64";
   const rawBytes = fields.get("rawBytes");
   if (rawBytes !== undefined && !isUint(rawBytes)) return "rawBytes is not a non-negative integer";
-  const blobs = decodeBlobFiles(fields);
+  const range = fields.get("blobFileRange");
+  if (range !== undefined && !isRange(range)) return "blobFileRange is not a pair of file numbers";
+  const blobs = range === undefined ? decodeBlobFiles(fields) : { blobFileRange: range };
   if (typeof blobs === "string") return blobs;
   const { number, bytes, ...totals } = numbers;
   const raw = rawBytes !== undefined && { rawBytes };
-  const table: TableInfo = { number, bytes, ...raw, smallest, largest, ...totals, ...blobs };
+  const table: RecordedTable = { number, bytes, ...raw, smallest, largest, ...totals, ...blobs };
   const problem = findInconsistency(table);
   return problem === undefined ? { level, table } : `table ${table.number}: ${problem}`;
 }
@@ -204,17 +214,25 @@ function toFieldMap(value: unknown): PayloadFields | undefined {
   return new Map<string, unknown>(Object.entries(value));
 }
 
+function isRange(value: unknown): value is BlobFileRange {
+  return Array.isArray(value) && value.length === 2 && value.every(isUint);
+}
+
 function isUint(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
-function encodeAddedTable({ level, table }: AddedTable): Record<string, unknown> {
+function encodeAddedTable({ level, table }: AddedTable, listMax: number): Record<string, unknown> {
   const fields: Record<string, unknown> = { level };
   for (const name of numericTableFields) fields[name] = table[name];
   if (table.rawBytes !== undefined) fields["rawBytes"] = table.rawBytes;
   fields["smallest"] = toBase64(table.smallest);
   fields["largest"] = toBase64(table.largest);
-  if (table.blobFiles !== undefined) fields["blobFiles"] = encodeBlobFiles(table.blobFiles);
-  if (table.blobRawBytes !== undefined) fields["blobRawBytes"] = table.blobRawBytes;
+  const { blobFiles, blobRawBytes } = table;
+  if (blobFiles === undefined) return fields;
+  if (blobFiles.length > listMax)
+    return { ...fields, blobFileRange: [blobFiles[0]!.number, blobFiles.at(-1)!.number] };
+  fields["blobFiles"] = encodeBlobFiles(blobFiles);
+  if (blobRawBytes !== undefined) fields["blobRawBytes"] = blobRawBytes;
   return fields;
 }

@@ -47,6 +47,7 @@ import {
   writeFileHeader,
   writeRecordHeader,
 } from "../wal/record.ts";
+import { listedBlobFilesMaxDefault, resolveBlobFileRanges } from "./blob-file-ranges.ts";
 import {
   decodeEdit,
   decodeState,
@@ -94,6 +95,7 @@ export class ManifestWriter {
     directory: string,
     number: number,
     state: ManifestState,
+    listedBlobFilesMax = listedBlobFilesMaxDefault,
   ): Promise<ManifestWriter> {
     const path = pathIn(directory, manifestName(number));
     const header = new Uint8Array(fileHeaderBytes);
@@ -110,7 +112,7 @@ export class ManifestWriter {
       const writer = new ManifestWriter(number, file);
       writeFullySync(file, header, 0, header.length, 0);
       writer.#fileBytes = header.length;
-      await writer.#writeEdit(encodeState(state));
+      await writer.#writeEdit(encodeState(state, listedBlobFilesMax));
       await disk.syncDirectory(directory);
       writer.#initialFileBytes = writer.#fileBytes;
       return writer;
@@ -134,8 +136,8 @@ export class ManifestWriter {
    * Resolves once the edit is durable. DISK_FULL means that the edit was not written, and the next
    * append overwrites any part of it. After another failure, every append rejects with that error.
    */
-  append(edit: VersionEdit): Promise<void> {
-    return this.#enqueue("write", () => this.#writeEdit(encodeEdit(edit)));
+  append(edit: VersionEdit, listedBlobFilesMax = listedBlobFilesMaxDefault): Promise<void> {
+    return this.#enqueue("write", () => this.#writeEdit(encodeEdit(edit, listedBlobFilesMax)));
   }
 
   /** Syncs the final record and closes the file. Called on clean shutdown. */
@@ -209,7 +211,11 @@ export function readManifest(disk: Disk, directory: string, number: number): Man
   const bytes = readFile(disk, directory, file);
   if (bytes === undefined) return { kind: "missing" };
   const header = readFileHeader(bytes, bytes.length, { magic: manifestMagic, number });
-  if (header.kind === "header") return readEdits(bytes, number);
+  if (header.kind === "header") {
+    const found = readEdits(bytes, number);
+    if (found.kind !== "ok") return found;
+    return { ...found, state: resolveBlobFileRanges(disk, directory, found.state) };
+  }
   if (header.kind === "damaged") return corruptAt(number, 0, header.what);
   return { kind: "tooNew", what: `has format version ${header.version}` };
 }
@@ -366,6 +372,7 @@ interface RollingManifestOptions {
   readonly allocateFileNumber: () => number;
   /** Returns the current state, before the pending edit is applied. */
   readonly getState: () => ManifestState;
+  readonly listedBlobFilesMax: () => number;
 }
 
 /** Appends edits to the manifest. Starts a new manifest when the current one grows too large. */
@@ -391,7 +398,7 @@ export class RollingManifest {
     let writer = this.#activeWriter;
     if (writer === undefined || this.isRollDue || writer.shouldRoll(this.#options.rollBytes))
       writer = await this.#switchToNewManifest();
-    await writer.append(edit);
+    await writer.append(edit, this.#options.listedBlobFilesMax());
   }
 
   async finish(): Promise<void> {
@@ -404,11 +411,11 @@ export class RollingManifest {
 
   async #switchToNewManifest(): Promise<ManifestWriter> {
     const previous = this.#activeWriter;
-    const { disk, directory } = this.#options;
+    const { disk, directory, getState, listedBlobFilesMax } = this.#options;
     const number = this.#options.allocateFileNumber();
     let next: ManifestWriter | undefined;
     try {
-      next = await ManifestWriter.create(disk, directory, number, this.#options.getState());
+      next = await ManifestWriter.create(disk, directory, number, getState(), listedBlobFilesMax());
       await switchCurrent(disk, directory, number);
     } catch (error) {
       next?.close();

@@ -252,4 +252,6 @@ export interface ManifestState {
   readonly logNumber: number;
   /** WAL files synced by a clean close or by recovery, with their lengths. */
   readonly sealedLogs: readonly SealedLog[];
+  /** Set if the manifest that was read has engine format 3. */
+  readonly hasBlobFileRanges?: true;
 }

@@ -31,7 +31,7 @@ import {
   type Version,
 } from "../manifest/version.ts";
 import { Memtable, type Segment } from "../memtable/memtable.ts";
-import type { EngineSettings } from "../options.ts";
+import { type EngineSettings, listedBlobFilesMaxOf } from "../options.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
 import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts";
@@ -136,17 +136,24 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   const { logNumber, end } = activeSegment.memtable;
   const sealedLogs = rewritten.activeSegment === undefined ? [] : [{ number: logNumber, end }];
   const number = allocateFileNumber();
-  const manifest = await ManifestWriter.create(disk, directory, number, {
+  const next = {
     ...start,
     version,
     nextFile,
     lastSequence: activeSegment.memtable.firstSequence,
     logNumber,
     sealedLogs,
-  }).catch((error: unknown) => {
-    discardSegment(deps, activeSegment);
-    throw error;
-  });
+  };
+  // A node raises its format only after the open, so keep format 3 where it is in use.
+  const listMax = listedBlobFilesMaxOf(
+    start.hasBlobFileRanges ? { ...settings, formatVersion: 3 } : settings,
+  );
+  const manifest = await ManifestWriter.create(disk, directory, number, next, listMax).catch(
+    (error: unknown) => {
+      discardSegment(deps, activeSegment);
+      throw error;
+    },
+  );
   try {
     await switchCurrent(disk, directory, number);
   } catch (error) {

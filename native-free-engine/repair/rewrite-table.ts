@@ -56,7 +56,8 @@ export async function rewriteTable(
     path: tablePath(directory, number),
     number,
     format: tableFormatFor(settings, { hashSeed, level, databaseBytes }),
-    blobFileBytes: (file) => blobFiles.get(file)?.bytes,
+    // A table with damaged properties may refer to a missing file. A later read reports that file.
+    blobFileBytes: (file) => blobFiles.get(file)?.bytes ?? 1,
   });
   const relocates = damagedBlobs.areReferencedBy(table);
   const filter = metadata?.filter;

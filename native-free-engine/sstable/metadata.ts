@@ -235,6 +235,37 @@ export function describeTable(disk: Disk, path: string, number: number) {
   }
 }
 
+/** Reads only the footer and the properties, which are a small part of the metadata. */
+export function readTableProperties(
+  disk: Disk,
+  path: string,
+  number: number,
+): Pick<TableMetadata, "hashSeed" | "properties"> {
+  const file = openTableFile(disk, path, number);
+  const corruptAt = (offset: number, problem: string) =>
+    corruptionError({ file: tableName(number), offset }, problem);
+  const read = (offset: number, length: number): Uint8Array => {
+    const bytes = new Uint8Array(length);
+    if (offset >= 0 && readFullySync(file, bytes, 0, length, offset) === length) return bytes;
+    throw corruptAt(Math.max(0, offset), "unexpected end of file in the table metadata");
+  };
+  try {
+    const footerAt = file.bytesSync() - footerBytes;
+    const footer = readFooter(read(footerAt, footerBytes), 0, number, footerAt);
+    const { offset, bytes, checksum: expected } = footer.properties;
+    const encoded = read(offset, bytes);
+    if (checksum(encoded, 0, bytes, locationSeed(number, offset)) !== expected)
+      throw corruptAt(offset, "properties checksum does not match");
+    const properties = decodeProperties(encoded, 0, bytes);
+    if (typeof properties === "string") throw corruptAt(offset, properties);
+    return { hashSeed: footer.hashSeed, properties };
+  } catch (cause) {
+    throw tableReadError(number, 0, cause);
+  } finally {
+    file.closeSync();
+  }
+}
+
 /** Wraps a system error as an IO error. Engine errors are returned unchanged. */
 export function tableReadError(number: number, offset: number, cause: unknown): EngineError {
   return fileReadError({ file: tableName(number), offset }, cause);

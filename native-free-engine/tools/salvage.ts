@@ -376,14 +376,23 @@ class Salvage {
     this.#disk.syncDirectorySync(this.#directory);
     const number = this.#nextFileNumber++;
     const logNumber = this.#nextFileNumber++;
-    const manifest = await ManifestWriter.create(this.#disk, this.#directory, number, {
+    const state = {
       ...this.#inventory.identity,
       version: applyEdit(emptyVersion, { added: this.#tables, removed: [] }),
       nextFile: this.#nextFileNumber,
       lastSequence: alignedSequence(this.#highestSequence),
       logNumber,
       sealedLogs: [],
-    });
+    };
+    // The directory may belong to a node that can still roll back, so avoid engine format 3.
+    const listMax = Number.POSITIVE_INFINITY;
+    const manifest = await ManifestWriter.create(
+      this.#disk,
+      this.#directory,
+      number,
+      state,
+      listMax,
+    );
     await manifest.finish();
     await switchCurrent(this.#disk, this.#directory, number);
   }

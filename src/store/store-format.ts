@@ -6,7 +6,10 @@
  * `formatVersion: 1`, which older releases can read. The functions here raise it when that is safe.
  */
 
-import { raiseFormatVersion } from "../../native-free-engine/base/format-version.ts";
+import {
+  formatVersionMax,
+  raiseFormatVersion,
+} from "../../native-free-engine/base/format-version.ts";
 import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
 import { savedRingVersion } from "../core/base/protocol-version.ts";
 import { ClusterError } from "../errors.ts";
@@ -20,6 +23,8 @@ const versionMin = 2;
 const versionMax = 5;
 /** The store version of cluster protocol 3, in which every member reads engine format 2. */
 const blobFilesVersion = 4;
+/** The store version of cluster protocol 4, in which every member reads engine format 3. */
+const blobFileRangesVersion = 5;
 /** The first store version that only releases with a key index can open. */
 const keyIndexVersion = 4;
 /** The first store version that only releases that maintain headers in the key index can open. */
@@ -69,11 +74,12 @@ export async function hasIndexHeaders(engine: Engine): Promise<boolean> {
 export async function raiseEngineFormatIfAllowed(engine: Engine): Promise<void> {
   const format = await detectStoreFormat(engine);
   if (format.kind === "store") matchEngineFormat(engine, format.version);
-  else raiseFormatVersion(engine);
+  else raiseFormatVersion(engine, formatVersionMax);
 }
 
 function matchEngineFormat(engine: Engine, storeVersion: number): void {
-  if (storeVersion >= blobFilesVersion) raiseFormatVersion(engine);
+  if (storeVersion >= blobFileRangesVersion) raiseFormatVersion(engine, 3);
+  else if (storeVersion >= blobFilesVersion) raiseFormatVersion(engine, 2);
 }
 
 /**

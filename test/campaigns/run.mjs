@@ -30,7 +30,12 @@ const scripts = {
   sweep: "./sweep.mjs",
 };
 /** Campaigns in TypeScript, with the folder of each main.ts. */
-const programs = { fuzz: "fuzz", kills: "simulator/kills", scale: "simulator/scale" };
+const programs = {
+  fuzz: "fuzz",
+  kills: "simulator/kills",
+  "manifest-size": "engine/manifest-size",
+  scale: "simulator/scale",
+};
 const names = Object.keys({ ...scripts, ...programs }).sort();
 
 // The campaign runs in this process, so it receives signals and reads its flags from `argv`.

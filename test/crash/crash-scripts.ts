@@ -50,6 +50,7 @@ function generateSetup(seed: number): Setup {
       idleMs: pick(random, 2) === 0 ? 100 : 1e12,
       reserveBytes: 0,
       manifestRollBytes: pick(random, 3) === 0 ? 1 << 20 : 0,
+      listedBlobFilesMax: seed % 3,
     },
   };
 }

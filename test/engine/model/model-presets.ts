@@ -114,7 +114,7 @@ export const presets: readonly Preset[] = [
   {
     name: "most values in blob files, few descriptors",
     options: { ...plain, blobValueBytesMin: 40, maxOpenFiles: 14 },
-    tuning: small,
+    tuning: { ...small, listedBlobFilesMax: 2 },
     key: numbered(80),
     valueBytes: upTo(300),
     weights: { expiring: 20, advance: 10, snapshot: 6 },
@@ -135,6 +135,7 @@ export const presets: readonly Preset[] = [
       options: { ...plain, memtableBytes: 32 << 10, blobValueBytesMin: hasBlobs ? 1024 : 1 << 20 },
       tuning: {
         ...small,
+        listedBlobFilesMax: 8,
         limits: { ...tiny, l0Trigger: 4, baseBytes: 128 << 10, tableBytes: 64 << 10 },
       },
       key: numbered(2000),
