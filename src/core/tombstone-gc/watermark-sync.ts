@@ -180,7 +180,10 @@ export class WatermarkSync {
   #updatePendingChecks(now: Millis, ring: RingView): void {
     if (ring !== this.#lastRing) this.#trackGainedPartitions(now, ring);
     for (const [partition, { deadline, owners }] of this.#pendingChecks) {
-      const isAwaited = [...owners].some((owner) => this.#deps.liveness.isLive(owner));
+      // A node that has given up the partition no longer reports its round.
+      const mayReport = (owner: NodeId): boolean =>
+        this.#deps.liveness.isLive(owner) && ring.replicas(partition).includes(owner);
+      const isAwaited = [...owners].some(mayReport);
       if (now >= deadline || !isAwaited) this.#pendingChecks.delete(partition);
     }
   }

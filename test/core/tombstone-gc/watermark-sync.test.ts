@@ -141,6 +141,15 @@ describe("a partition regained before its old data was dropped", () => {
     expect(harness.sync.isCurrent(partition)).toBe(true);
   });
 
+  test("is served once the owners that have not reported no longer hold it", () => {
+    const harness = regained();
+    harness.advance(10);
+    harness.sync.receive(harness.now, 1, roundsMessage(0));
+    harness.ring = ringOf(4, [1, 3]);
+    harness.advance(10);
+    expect(harness.sync.isCurrent(partition)).toBe(true);
+  });
+
   test("is served after a timeout if no owner replies", () => {
     const harness = regained();
     harness.advance(10);
