@@ -50,6 +50,7 @@ import { Coordinator } from "./requests/coordinator.ts";
 import { LocalWriteBatcher } from "./requests/local-write-batcher.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { OwnerProbes } from "./requests/owner-probes.ts";
+import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
 import { ReadBatcher } from "./requests/read-batcher.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
 import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
@@ -70,6 +71,8 @@ export interface NodeOptions {
   readonly w: number;
   /** Overrides tombstone GC timing, so that tests need not wait ten minutes for a round. */
   readonly gcTuning?: Partial<GcTuning> | undefined;
+  /** Overrides the timeouts and limits of requests, so that small tests can reach them. */
+  readonly quorumTuning?: Partial<QuorumTuning> | undefined;
   /** The initial rate limit of partition transfers. Default: 0, for no limit. */
   readonly transferBytesPerSecond?: number | undefined;
   /** Returns the expiry times that `status` reports for this node. Default: none. */
@@ -235,6 +238,7 @@ export class Node implements EffectSink {
       r,
       w,
       hasOlderPeers: () => this.#gossip.hasOlderPeers(),
+      tuning: { ...quorumDefaults, ...options.quorumTuning },
       ...context,
     });
     this.#replicaHandler = new ReplicaHandler({ watermarks, replicaState, ...context });

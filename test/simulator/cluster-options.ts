@@ -2,6 +2,7 @@
 
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
+import type { QuorumTuning } from "../../src/core/requests/pending-request.ts";
 import { planOwners } from "../../src/core/ring/planner.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
@@ -35,6 +36,7 @@ export interface SimClusterOptions {
   readonly selfHealing?: boolean;
   /** Overrides the timing of tombstone GC. */
   readonly gcTuning?: Partial<GcTuning>;
+  readonly quorumTuning?: Partial<QuorumTuning>;
   /** The data centre of each initial node. Default: the same for all. */
   readonly dcOf?: (id: NodeId) => string;
 }
@@ -48,7 +50,15 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
     selfHealing: false,
     durability: "sync" as const,
   };
-  return { ...defaults, ...engine, gcTuning: {}, protocol: protocolVersionMax, dcOf, ...options };
+  return {
+    ...defaults,
+    ...engine,
+    gcTuning: {},
+    quorumTuning: {},
+    protocol: protocolVersionMax,
+    dcOf,
+    ...options,
+  };
 }
 
 /** Builds a ring that already contains all nodes, so that tests need no joins. */

@@ -14,6 +14,7 @@ import type { Result } from "../../src/core/commands.ts";
 import type { Event, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { Node } from "../../src/core/node.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
+import type { QuorumTuning } from "../../src/core/requests/pending-request.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
 import { ClusterError } from "../../src/errors.ts";
@@ -84,6 +85,7 @@ export interface IncarnationDeps {
   readonly r: number;
   readonly w: number;
   readonly gcTuning: Partial<GcTuning>;
+  readonly quorumTuning: Partial<QuorumTuning>;
   /** The ring to start with if the data directory has no stored ring. */
   readonly ring: RingState;
   onDamage(partition: Partition | undefined): void;
@@ -220,8 +222,17 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   host.image = { disk, nodeId, started };
   const random = seededRandom(seed * 1_000_003 + deps.incarnation);
   const ring = storedRing ?? deps.ring;
-  const { gcTuning } = deps;
-  const node: Node = new Node({ self: host.id, started, ring, random, r, w, gcTuning });
+  const { gcTuning, quorumTuning } = deps;
+  const node: Node = new Node({
+    self: host.id,
+    started,
+    ring,
+    random,
+    r,
+    w,
+    gcTuning,
+    quorumTuning,
+  });
   return { node, store, engine, engineClock, clock, pendingReplies: new Map() };
 }
 

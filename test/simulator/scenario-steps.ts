@@ -23,10 +23,19 @@ export async function put(
   at: NodeId,
   key: string,
   value: string | undefined,
-  { context, w, ttlMs = 0, strict = false }: PutOptions = {},
+  options?: PutOptions,
 ): Promise<Result | undefined> {
+  return cluster.runRequest(at, putCommand(cluster, key, value, options));
+}
+
+export function putCommand(
+  cluster: SimCluster,
+  key: string,
+  value: string | undefined,
+  { context, w, ttlMs = 0, strict = false }: PutOptions = {},
+): Command {
   operations += 1;
-  return cluster.runRequest(at, {
+  return {
     kind: "put",
     key: keyFrom(key),
     context,
@@ -37,7 +46,7 @@ export async function put(
     strict,
     deadlineMs: 2_000,
     trace: false,
-  });
+  };
 }
 
 /** Builds a put to key "a" with a fixed operation ID, to simulate retries. */

@@ -162,6 +162,8 @@ export function chooseSituation(options: RunOptions): Situation {
       durability: pick("durability", ["sync", "sync", "sync", "os"] as const),
       selfHealing: pick("healing", [true, false, false]),
       gcTuning: gcTunings[gc],
+      // A few callers cannot reach the default limit.
+      quorumTuning: pick("backlog", [{}, {}, {}, { replicaBacklogMax: 2 }]),
     },
     seconds: options.seconds ?? pick("seconds", [6, 8, 12]),
     idleDays: options.idleDays ?? (gc === "default" && stream("idle").below(100) === 0 ? 1 : 0),

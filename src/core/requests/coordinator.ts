@@ -41,6 +41,7 @@ import { PendingRange } from "./range.ts";
 import { lacksReplica } from "./read-replies.ts";
 import { ReadRotation } from "./read-rotation.ts";
 import { PendingRelay, type RelayedWrite } from "./relay.ts";
+import { ReplicaBacklogs } from "./replica-backlogs.ts";
 import { PendingScan } from "./scan.ts";
 import { coordinateSet, type SetDeps } from "./set.ts";
 import { TimerWheel } from "./timer-wheel.ts";
@@ -100,6 +101,7 @@ export class Coordinator {
       ...deps,
       tuning,
       readRotation: new ReadRotation(),
+      backlogs: new ReplicaBacklogs(tuning),
       table: {
         onAnswered: () => this.#onAnswered(),
         remove: (id) => void this.#pendingRequests.take(id),
@@ -138,6 +140,7 @@ export class Coordinator {
       if (message.deadlineMs > 0) this.#relay(now, from, message);
       return;
     }
+    if (message.kind === "write-reply") this.#deps.backlogs.onAcknowledged(now, from);
     const pending = this.#pendingRequests.get(message.request);
     if (pending !== undefined) pending.receive(now, from, message);
     else if (message.kind === "read-reply") this.#recordLateReply(now, from, message.request);
@@ -176,6 +179,7 @@ export class Coordinator {
     this.deliverDeferred(now);
     this.#loadShedder.tick(now);
     this.#advanceTimers(now);
+    this.#deps.backlogs.tick(now);
   }
 
   /** Rejects further forwarded and relayed writes, so that their senders try another owner. */
@@ -189,6 +193,7 @@ export class Coordinator {
     return (
       this.#deps.probes.isDrained &&
       this.#unansweredCount === 0 &&
+      !this.#deps.backlogs.hasHeldResults &&
       this.#pendingRequests.keys().every(isRead)
     );
   }

@@ -14,6 +14,7 @@ import type { KeyTask } from "./key-queues.ts";
 import type { OwnerProbes } from "./owner-probes.ts";
 import type { PlacementCache, VersionedLiveness } from "./placement-cache.ts";
 import type { ReadRotation } from "./read-rotation.ts";
+import type { ReplicaBacklogs } from "./replica-backlogs.ts";
 import type { QuorumCommand } from "./validate.ts";
 
 export const quorumDefaults = {
@@ -34,6 +35,9 @@ export const quorumDefaults = {
   requestsMax,
   /** Maximum requests that may keep waiting for replicas after the client has its result. */
   backgroundRequestsMax: 8_192,
+  /** See `BacklogTuning`. */
+  replicaBacklogMax: 1_024,
+  backPressureMsMax: 500,
 };
 
 export type QuorumTuning = Readonly<typeof quorumDefaults>;
@@ -58,6 +62,7 @@ export interface RequestDeps extends CoordinatorDeps {
   readonly hedgeBudget: HedgeBudget;
   readonly placements: PlacementCache;
   readonly readRotation: ReadRotation;
+  readonly backlogs: ReplicaBacklogs;
   readonly table: RequestTable;
 }
 
@@ -116,10 +121,10 @@ export abstract class PendingCommand<C extends QuorumCommand> extends PendingReq
     this.answer = answer;
   }
 
-  protected reply(result: Result): void {
+  protected reply(result: Result, send = this.answer): void {
     this.isAnswered = true;
     this.deps.table.onAnswered();
-    this.answer(result);
+    send(result);
   }
 
   /**

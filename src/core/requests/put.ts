@@ -24,6 +24,7 @@ import {
 } from "./pending-request.ts";
 import { targetsOf, type WritePlacement } from "./placement.ts";
 import { RemoteReplicas } from "./remote-replicas.ts";
+import { backlogWeightOf } from "./replica-backlogs.ts";
 import { Trace } from "./trace.ts";
 import { WriteReplicas } from "./write-replicas.ts";
 
@@ -40,6 +41,8 @@ export class PendingPut extends PendingCommand<PutCommand> {
   /** The nodes that refused the write with DISK_FULL. */
   #fullNodes: readonly NodeId[] = noNodes;
   #mayBeStoredLocally = false;
+  /** The nodes that have this write in their backlog, because it was answered before they replied. */
+  #laggingNodes: readonly NodeId[] = noNodes;
 
   constructor(deps: RequestDeps, id: RequestId, command: PutCommand, answer: ResultCallback) {
     super(deps, id, command, answer);
@@ -106,6 +109,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     this.#replicas?.acknowledge(now, from, refusal);
     this.#remoteReplicas?.acknowledge(now, from, refusal);
     this.#checkQuorum(now);
+    this.#leaveBacklog(from);
   }
 
   onTimer(now: Millis): Millis {
@@ -172,7 +176,12 @@ export class PendingPut extends PendingCommand<PutCommand> {
         siblingsMax: isLww ? Number.POSITIVE_INFINITY : siblingsMax,
         siblingBytesMax: isLww ? Number.POSITIVE_INFINITY : siblingBytesMax,
       },
-      (outcome, at) => this.#onStoreOutcome(at, outcome),
+      (outcome, at) => {
+        this.#onStoreOutcome(at, outcome);
+        if (outcome.kind === "written") return;
+        this.deps.backlogs.onAcknowledged(at, this.deps.self);
+        this.#leaveBacklog(this.deps.self);
+      },
     );
   }
 
@@ -229,7 +238,34 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const acks = replicas.ackCount();
     this.#trace?.add(now, this.deps.self, `answers after ${acks} acks`);
     const trace = this.#trace?.text();
-    this.reply({ kind: "stored", context: this.#context, fastest: this.deps.self, acks, trace });
+    const { backlogs, self } = this.deps;
+    const result: Result = { kind: "stored", context: this.#context, fastest: self, acks, trace };
+    const lagging: NodeId[] = [];
+    let overrun: NodeId | undefined;
+    for (const { node, state } of replicas.writes) {
+      if (state !== "waiting") continue;
+      lagging.push(node);
+      if (backlogs.isOverrun(now, node)) overrun = node;
+      backlogs.add(node, backlogWeightOf(this.command.value));
+    }
+    this.#laggingNodes = lagging;
+    const remainingMs = this.startedAt + this.command.deadlineMs - now;
+    if (overrun === undefined) this.reply(result);
+    else
+      this.reply(result, () => backlogs.hold(now, overrun, remainingMs, () => this.answer(result)));
+  }
+
+  #leaveBacklog(node: NodeId): void {
+    const lagging = this.#laggingNodes;
+    if (!lagging.includes(node)) return;
+    this.#laggingNodes = lagging.length === 1 ? noNodes : lagging.filter((other) => other !== node);
+    this.deps.backlogs.remove(node, backlogWeightOf(this.command.value));
+  }
+
+  /** The local write stays in its backlog until the store reports, which can be after the end. */
+  protected override end(): void {
+    super.end();
+    for (const node of this.#laggingNodes) if (node !== this.deps.self) this.#leaveBacklog(node);
   }
 
   /** Replies with DISK_FULL if every replica refuses for that reason, so it may wait for more replies. */
@@ -279,9 +315,9 @@ export class PendingPut extends PendingCommand<PutCommand> {
     this.end();
   }
 
-  protected override reply(result: Result): void {
+  protected override reply(result: Result, send?: ResultCallback): void {
     this.#replicas?.stopUsingFallbacks();
-    super.reply(result);
+    super.reply(result, send);
   }
 }
 

@@ -1,0 +1,92 @@
+/**
+ * Applies back-pressure from the slowest replica. A write is answered at its quorum, so callers can
+ * outrun the other replicas. Their writes would pile up in memory, and then become hints. Results
+ * therefore wait while such a replica is far behind, unless it has stopped acknowledging altogether.
+ */
+import type { Millis, NodeId } from "../base/ids.ts";
+
+export interface BacklogTuning {
+  /** Answered writes that a replica may leave unacknowledged before results wait for it. */
+  readonly replicaBacklogMax: number;
+  /** Limit on that wait. A replica that acknowledges nothing for this long delays no result. */
+  readonly backPressureMsMax: Millis;
+}
+
+interface HeldResult {
+  readonly until: Millis;
+  readonly release: () => void;
+}
+
+interface Backlog {
+  weight: number;
+  acknowledgedAt: Millis;
+  held: HeldResult[];
+}
+
+/** A write counts once more for each of these in its value. */
+const bytesPerWeight = 4 << 10;
+
+export function backlogWeightOf(value: Uint8Array | undefined): number {
+  return 1 + Math.floor((value?.length ?? 0) / bytesPerWeight);
+}
+
+export class ReplicaBacklogs {
+  readonly #tuning: BacklogTuning;
+  readonly #byNode = new Map<NodeId, Backlog>();
+
+  constructor(tuning: BacklogTuning) {
+    this.#tuning = tuning;
+  }
+
+  get hasHeldResults(): boolean {
+    return [...this.#byNode.values()].some(({ held }) => held.length > 0);
+  }
+
+  /** Counts an answered write that `node` has not acknowledged. */
+  add(node: NodeId, weight: number): void {
+    this.#backlogOf(node).weight += weight;
+  }
+
+  remove(node: NodeId, weight: number): void {
+    const backlog = this.#backlogOf(node);
+    backlog.weight -= weight;
+    if (backlog.held.length > 0 && backlog.weight <= this.#tuning.replicaBacklogMax)
+      for (const { release } of backlog.held.splice(0)) release();
+  }
+
+  onAcknowledged(now: Millis, node: NodeId): void {
+    this.#backlogOf(node).acknowledgedAt = now;
+  }
+
+  isOverrun(now: Millis, node: NodeId): boolean {
+    const { weight, acknowledgedAt } = this.#backlogOf(node);
+    const { replicaBacklogMax, backPressureMsMax } = this.#tuning;
+    return weight > replicaBacklogMax && now - acknowledgedAt < backPressureMsMax;
+  }
+
+  /** Calls `release` when `node` has caught up, and after a quarter of `remainingMs` at the latest. */
+  hold(now: Millis, node: NodeId, remainingMs: Millis, release: () => void): void {
+    const until = now + Math.min(this.#tuning.backPressureMsMax, remainingMs / 4);
+    this.#backlogOf(node).held.push({ until, release });
+  }
+
+  tick(now: Millis): void {
+    for (const [node, backlog] of this.#byNode) {
+      if (backlog.held.length === 0) continue;
+      const { held } = backlog;
+      const isOverrun = this.isOverrun(now, node);
+      const isDue = ({ until }: HeldResult): boolean => !isOverrun || now >= until;
+      backlog.held = held.filter((result) => !isDue(result));
+      for (const { release } of held.filter(isDue)) release();
+    }
+  }
+
+  #backlogOf(node: NodeId): Backlog {
+    let backlog = this.#byNode.get(node);
+    if (backlog === undefined) {
+      backlog = { weight: 0, acknowledgedAt: Number.NEGATIVE_INFINITY, held: [] };
+      this.#byNode.set(node, backlog);
+    }
+    return backlog;
+  }
+}

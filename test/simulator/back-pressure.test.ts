@@ -1,0 +1,67 @@
+/** Tests that a load slows down for a replica that cannot keep up, but not for a frozen one. */
+import { expect, test } from "vitest";
+import { SimCluster } from "./cluster.ts";
+import { putCommand } from "./scenario-steps.ts";
+
+async function startCluster(): Promise<SimCluster> {
+  const quorumTuning = { replicaBacklogMax: 16, backgroundRequestsMax: 128 };
+  const cluster = new SimCluster({ seed: 3, nodes: 3, diskMsMax: 1, tickMs: 10, quorumTuning });
+  await cluster.start();
+  return cluster;
+}
+
+/** Writes through node 1 with `callers` callers for `ms`. Returns each latency. */
+async function load(cluster: SimCluster, callers: number, ms: number): Promise<number[]> {
+  const { timeline } = cluster;
+  const endAt = timeline.now + ms;
+  const latencies: number[] = [];
+  let count = 0;
+  const runCaller = async (): Promise<void> => {
+    while (timeline.now < endAt) {
+      const startedAt = timeline.now;
+      const result = await cluster.request(
+        1,
+        putCommand(cluster, `key ${endAt} ${count++}`, "x".repeat(500)),
+      );
+      expect(result?.kind).toBe("stored");
+      latencies.push(timeline.now - startedAt);
+    }
+  };
+  await cluster.settle(Promise.all(Array.from({ length: callers }, runCaller)));
+  return latencies;
+}
+
+const hintCount = (cluster: SimCluster) =>
+  cluster.notices.filter(({ notice }) => notice.kind === "hint-kept").length;
+
+test("a load that overruns a replica slows down and leaves no hints", async () => {
+  const cluster = await startCluster();
+  cluster.network.throttle(3, 100);
+  await load(cluster, 4, 2_000);
+  await cluster.run(3_000);
+  expect(hintCount(cluster)).toBe(0);
+});
+
+test("a coordinator with a slow disk does not accept writes faster than it stores them", async () => {
+  const cluster = await startCluster();
+  await load(cluster, 1, 10);
+  cluster.setDiskSlowdown(1, 200);
+  const latencies = await load(cluster, 4, 1_000);
+  // Each sync takes 100 ms on average, and admits about 20 more writes.
+  expect(latencies.length).toBeLessThan(400);
+});
+
+test("a slow replica delays no write of a light load", async () => {
+  const cluster = await startCluster();
+  cluster.setDiskSlowdown(3, 20);
+  expect(Math.max(...(await load(cluster, 1, 300)))).toBeLessThan(20);
+});
+
+test("a frozen replica delays writes once, by at most half a second", async () => {
+  const cluster = await startCluster();
+  await load(cluster, 2, 50);
+  cluster.freeze(3);
+  const delayed = (await load(cluster, 2, 1_000)).filter((ms) => ms > 50);
+  expect(delayed.length).toBeLessThanOrEqual(2);
+  expect(Math.max(...delayed)).toBeLessThan(550);
+});
