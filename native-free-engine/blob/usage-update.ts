@@ -39,6 +39,18 @@ export function updateBlobUsage(
   return newFiles.size === 0 ? updated : [...updated, ...newFiles.values()].sort(byNumber);
 }
 
+/** Returns the `files` that are not among `others`. Both lists are ordered by number. */
+export function withoutFiles(
+  files: readonly BlobFileUsage[],
+  others: readonly BlobFileUsage[],
+): BlobFileUsage[] {
+  let next = 0;
+  return files.filter(({ number }) => {
+    while (next < others.length && others[next]!.number < number) next++;
+    return others[next]?.number !== number;
+  });
+}
+
 export function byNumber(a: BlobFileUsage, b: BlobFileUsage): number {
   return a.number - b.number;
 }

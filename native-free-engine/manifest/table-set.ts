@@ -1,17 +1,19 @@
 /**
  * A `TableSet` holds the table handles of one version. It is immutable and reference counted. A
  * table file is deleted when neither the manifest nor any live `TableSet` refers to the table. A blob
- * file is deleted with the last table that refers to it.
+ * file is deleted with the last `TableSet` that refers to it.
  */
 
 import { blobName, pathIn, tableName, tablePath } from "../base/file-names.ts";
 import { openTablesMax } from "../base/limits.ts";
 import { BlobReader } from "../blob/reader.ts";
+import type { BlobFileUsage } from "../blob/usage.ts";
+import { withoutFiles } from "../blob/usage-update.ts";
 import { KeyIndex } from "../sstable/key-index.ts";
 import type { CloneableMetadata, MetadataByTable } from "../sstable/metadata.ts";
 import { Table, type TableOptions } from "../sstable/table.ts";
 import { type TableInfo, writtenFileNames } from "../sstable/table-info.ts";
-import { sortedRunsOf, type Version } from "./version.ts";
+import { liveBlobFiles, sortedRunsOf, type Version } from "./version.ts";
 
 type TableCacheDeps = Omit<TableOptions, "path" | "info"> & {
   readonly directory: string;
@@ -36,7 +38,6 @@ export class TableHandle {
   constructor(tableCache: TableCache, info: TableInfo, metadata: CloneableMetadata | undefined) {
     this.#tableCache = tableCache;
     this.info = info;
-    tableCache.retainBlobFiles(info);
     this.fullyExpiredAt = metadata?.fullyExpiredAt ?? Number.POSITIVE_INFINITY;
     if (metadata !== undefined) {
       this.#table = Table.fromMetadata(tableCache.tableOptions(info), metadata);
@@ -101,8 +102,8 @@ export class TableCache {
   readonly blobs: BlobReader;
   readonly #deps: TableCacheDeps;
   readonly #openHandles = new Set<TableHandle>();
-  /** For each blob file, the number of table handles that refer to it. */
-  readonly #blobRefCounts = new Map<number, number>();
+  /** The blob files of each live table set, oldest set first. */
+  readonly #blobFilesBySet = new Map<TableSet, readonly BlobFileUsage[]>();
   readonly #pendingRemovals = new Set<Promise<void>>();
   /**
    * Whether to delete the file of a released table. Set to false when the engine closes, because
@@ -118,10 +119,19 @@ export class TableCache {
     this.blobs = new BlobReader(deps);
   }
 
-  /** Keeps a table's blob files until the table is discarded. */
-  retainBlobFiles({ blobFiles = [] }: TableInfo): void {
-    for (const { number } of blobFiles)
-      this.#blobRefCounts.set(number, (this.#blobRefCounts.get(number) ?? 0) + 1);
+  retainBlobFiles(set: TableSet): void {
+    this.#blobFilesBySet.set(set, liveBlobFiles(set.version));
+  }
+
+  /** Closes and deletes the blob files that no other table set refers to. */
+  releaseBlobFiles(set: TableSet): void {
+    let unused = this.#blobFilesBySet.get(set)!;
+    this.#blobFilesBySet.delete(set);
+    for (const files of this.#blobFilesBySet.values()) unused = withoutFiles(unused, files);
+    for (const { number } of unused) {
+      this.blobs.close(number);
+      if (this.deletesObsoleteFiles) this.removeInBackground(blobName(number));
+    }
   }
 
   /** Registers an open table. Above the limit, closes the least recently used tables. */
@@ -139,16 +149,6 @@ export class TableCache {
   discard(handle: TableHandle): void {
     this.#close(handle);
     if (this.deletesObsoleteFiles) this.removeInBackground(tableName(handle.info.number));
-    for (const { number } of handle.info.blobFiles ?? []) this.#releaseBlobFile(number);
-  }
-
-  #releaseBlobFile(number: number): void {
-    const count = this.#blobRefCounts.get(number)! - 1;
-    this.#blobRefCounts.set(number, count);
-    if (count > 0) return;
-    this.#blobRefCounts.delete(number);
-    this.blobs.close(number);
-    if (this.deletesObsoleteFiles) this.removeInBackground(blobName(number));
   }
 
   /** Deletes the files of a new table that was never installed. */
@@ -231,6 +231,7 @@ export class TableSet {
       tables: infos.map((info) => handles.get(info.number)!),
     }));
     for (const handle of handles.values()) handle.refCount += 1;
+    cache.retainBlobFiles(this);
   }
 
   handle(number: number): TableHandle | undefined {
@@ -253,6 +254,7 @@ export class TableSet {
       handle.refCount -= 1;
       if (handle.refCount === 0) this.#cache.discard(handle);
     }
+    this.#cache.releaseBlobFiles(this);
   }
 }
 

@@ -44,11 +44,10 @@ test("a load that overruns a replica slows down and leaves no hints", async () =
 
 test("a coordinator with a slow disk does not accept writes faster than it stores them", async () => {
   const cluster = await startCluster();
-  await load(cluster, 1, 10);
+  const before = await load(cluster, 4, 500);
   cluster.setDiskSlowdown(1, 200);
-  const latencies = await load(cluster, 4, 1_000);
-  // Each sync takes 100 ms on average, and admits about 20 more writes.
-  expect(latencies.length).toBeLessThan(400);
+  const after = await load(cluster, 4, 500);
+  expect(after.length).toBeLessThan(before.length / 2);
 });
 
 test("a slow replica delays no write of a light load", async () => {

@@ -29,12 +29,13 @@ const rows = [10, 50, 100].map((gigabytes) => {
   const { version, nextFile: number } = state;
   // No file is opened or deleted, so the cache needs no disk.
   const cache = new TableCache({} as never);
+  cache.deletesObsoleteFiles = false;
   const tableSet = new TableSet(cache, version);
   liveBlobFiles(version);
   const install = (edit: VersionEdit): void => {
     const edited = applyEdit(version, edit);
     encodeEdit(edit, listedBlobFilesMaxDefault);
-    new TableSet(cache, edited, undefined, tableSet);
+    new TableSet(cache, edited, undefined, tableSet).release();
     estimateUncompressedBytes(edited);
   };
   const blobFiles = [{ number, bytes: 16 << 20, referencedBytes: 16 << 20 }];
