@@ -1,6 +1,6 @@
 /**
  * Runs jobs in Piscina worker threads. All engines in a process share at most two threads, which
- * start on demand and stop when the last engine closes. Memtables are passed in shared
+ * start on demand, and stop when they are idle or the last engine closes. Memtables are passed in shared
  * memory. Idle threads do not keep the process alive.
  */
 import { availableParallelism } from "node:os";
@@ -23,6 +23,11 @@ const threadsMax = Math.min(2, availableParallelism());
 const pingTimeoutMs = 20_000;
 /** How long the extra thread for parallel compactions stays alive after its last job. */
 const secondaryIdleTimeoutMs = 500;
+/**
+ * The same for the first thread. An idle thread collects no garbage, so it would keep its buffers
+ * and the memtables that it has flushed.
+ */
+const primaryIdleTimeoutMs = 10_000;
 
 /**
  * A Piscina pool with exactly one thread, destroyed when that thread exits. Piscina must never add
@@ -37,7 +42,27 @@ interface Pool {
 class SharedThread {
   /** Number of compactions assigned to this thread, including any that have not started yet. */
   activeCompactions = 0;
+  readonly #idleTimeoutMs: number;
   #pool: Promise<Pool> | undefined;
+  #activeJobs = 0;
+  #idleTimer: NodeJS.Timeout | undefined;
+
+  constructor(idleTimeoutMs: number) {
+    this.#idleTimeoutMs = idleTimeoutMs;
+  }
+
+  /** Keeps the thread during `work`, and stops it if no other job follows. */
+  async use<T>(work: () => Promise<T>): Promise<T> {
+    clearTimeout(this.#idleTimer);
+    this.#activeJobs += 1;
+    try {
+      return await work();
+    } finally {
+      this.#activeJobs -= 1;
+      if (this.#activeJobs === 0 && this.#pool !== undefined)
+        this.#idleTimer = setTimeout(() => void this.close(), this.#idleTimeoutMs).unref();
+    }
+  }
 
   /** Returns the pool, starting the thread if necessary. */
   pool(): Promise<Pool> {
@@ -53,6 +78,7 @@ class SharedThread {
   }
 
   async close(): Promise<void> {
+    clearTimeout(this.#idleTimer);
     const last = this.#pool;
     this.#pool = undefined;
     // A startup failure has already been reported to the job that needed the pool.
@@ -64,9 +90,8 @@ class SharedThread {
  * Flushes and compactions share the primary thread, which leaves a core for the application on a
  * two-core machine. The secondary thread is used only for urgent or parallel compactions.
  */
-const primaryThread = new SharedThread();
-const secondaryThread = new SharedThread();
-let secondaryIdleTimer: NodeJS.Timeout | undefined;
+const primaryThread = new SharedThread(primaryIdleTimeoutMs);
+const secondaryThread = new SharedThread(secondaryIdleTimeoutMs);
 let openEngineCount = 0;
 
 /** Whether the worker script exists. Bundlers usually omit it. */
@@ -93,7 +118,7 @@ export function threadWorkers(): Workers {
     },
     async run(job: Job): Promise<JobResult> {
       assert(open, "cannot run a job after the workers are closed");
-      return job.kind === "flush" ? runInPool(await primaryThread.pool(), job) : runCompaction(job);
+      return job.kind === "flush" ? runOn(primaryThread, job) : runCompaction(job);
     },
     async close(): Promise<void> {
       if (!open) return;
@@ -113,23 +138,21 @@ async function runCompaction(job: CompactionJob): Promise<JobResult> {
       : primaryThread;
   thread.activeCompactions += 1;
   try {
-    // Fall back to the primary thread if the secondary cannot start.
-    const pool =
-      thread === primaryThread
-        ? primaryThread.pool()
-        : secondaryThread.pool().catch(() => primaryThread.pool());
-    return await runInPool(await pool, job);
+    return await runOn(thread, job);
   } finally {
     thread.activeCompactions -= 1;
-    if (thread === secondaryThread) closeSecondaryWhenIdle();
   }
 }
 
-function closeSecondaryWhenIdle(): void {
-  clearTimeout(secondaryIdleTimer);
-  secondaryIdleTimer = setTimeout(() => {
-    if (secondaryThread.activeCompactions === 0) void secondaryThread.close();
-  }, secondaryIdleTimeoutMs).unref();
+function runOn(thread: SharedThread, job: Job): Promise<JobResult> {
+  return thread.use(() =>
+    thread.pool().then(
+      (pool) => runInPool(pool, job),
+      // Fall back to the primary thread if the secondary cannot start.
+      (error: unknown) =>
+        thread === primaryThread ? Promise.reject(error) : runOn(primaryThread, job),
+    ),
+  );
 }
 
 async function runInPool({ threads, watchdog }: Pool, job: Job): Promise<JobResult> {

@@ -274,6 +274,17 @@ describe("the pool", () => {
     expect((await workers.run(flushInto(2))).entriesOut).toBe(3000);
   });
 
+  test("stops the first thread when it is idle, and starts it for the next job", async () => {
+    const started = threads.length;
+    const workers = open();
+    useFakeTimers("setTimeout", "clearTimeout");
+    await workers.run(flushInto(1));
+    const exit = once(threads[started]!, "exit");
+    vi.advanceTimersByTime(10_000);
+    await exit;
+    expect((await workers.run(flushInto(2))).entriesOut).toBe(3000);
+  });
+
   test("is shared by all engines and keeps running when one closes", async () => {
     const started = threads.length;
     const [first, second] = [open(), open()];
