@@ -7,6 +7,8 @@ export interface NodeStatsReply {
   readonly uptimeMs: number;
   readonly cpuMs: number;
   readonly residentBytes: number;
+  /** Since the node's start. Absent before release 0.4.0. */
+  readonly eventLoop?: { readonly stalls: number; readonly longestDelayMs: number };
   readonly engine: {
     readonly cacheBytes: number;
     readonly cacheBytesMax: number;

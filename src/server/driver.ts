@@ -4,7 +4,7 @@
  * logged and fails only the current event, so remote input cannot crash the node.
  */
 
-import { clearInterval, setInterval } from "../../native-free-engine/base/real-timers.ts";
+import { clearInterval, performance, setInterval } from "../../native-free-engine/base/real-timers.ts";
 import { failed } from "../core/base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
 import type { Command, Result } from "../core/commands.ts";
@@ -60,7 +60,10 @@ export class Driver {
   #eventQueue: Event[] = [];
   #isHandlingEvent = false;
   readonly #logRefusal: (refused: { readonly what: string; readonly why: string }) => void;
-  readonly #ticker = new Ticker((everyMs) => this.#tick(everyMs));
+  readonly #ticker = new Ticker(
+    (everyMs) => this.#tick(everyMs),
+    (delayMs) => this.#deps.counters.recordTickDelay(delayMs),
+  );
   #isStopped = false;
   #cachedTime: Millis = 0;
   #isTimeCached = false;
@@ -308,12 +311,15 @@ const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["ki
 class Ticker {
   readonly #tick: (everyMs: Millis) => void;
   #timer: NodeJS.Timeout | undefined;
+  readonly #onDelay: (ms: Millis) => void;
   #intervalMs = 0;
+  #dueAt = 0;
   #ticksSinceActivity = 0;
 
-  /** Calls `tick` periodically. `everyMs` is the time until the next call. */
-  constructor(tick: (everyMs: Millis) => void) {
+  /** Calls `tick` periodically. `everyMs` is the time until the next call. `onDelay` receives how late each call is. */
+  constructor(tick: (everyMs: Millis) => void, onDelay: (ms: Millis) => void) {
     this.#tick = tick;
+    this.#onDelay = onDelay;
   }
 
   start(): void {
@@ -333,10 +339,14 @@ class Ticker {
   #schedule(everyMs: Millis): void {
     clearInterval(this.#timer);
     this.#intervalMs = everyMs;
+    this.#dueAt = performance.now() + everyMs;
     this.#timer = setInterval(() => this.#onTimer(), everyMs);
   }
 
   #onTimer(): void {
+    const now = performance.now();
+    this.#onDelay(now - this.#dueAt);
+    this.#dueAt = now + this.#intervalMs;
     this.#ticksSinceActivity += 1;
     const idleTickMs = idleTickMsByCount.get(this.#ticksSinceActivity);
     if (idleTickMs !== undefined && this.#intervalMs > 0) this.#schedule(idleTickMs);

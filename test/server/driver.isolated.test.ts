@@ -93,7 +93,17 @@ test("requests, messages to others and notices are counted by kind", async () =>
     requests: { admin: 2 },
     sent: { ping: 4 },
     notices: { hedged: 2 },
+    eventLoop: { stalls: 0, longestDelayMs: 0 },
   });
+});
+
+test("a blocked event loop is counted as a stall", async () => {
+  const { driver, counts } = createDriver(() => []);
+  driver.start();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150);
+  await expect.poll(() => counts.snapshot().eventLoop.stalls).toBeGreaterThan(0);
+  driver.stop();
+  expect(counts.snapshot().eventLoop.longestDelayMs).toBeGreaterThan(100);
 });
 
 test("every store outcome, synchronous or not, is delivered with its ticket", async () => {

@@ -45,9 +45,29 @@ export async function measureMemory(cluster: ScaleCluster): Promise<Figure[]> {
   return [
     figure("peak RSS", highest(peaks), "MiB"),
     figure("settled RSS", highest(stats.map(({ residentBytes }) => residentBytes)), "MiB"),
-    figure("settled RSS without cache", highest(others), "MiB", "flat"),
+    figure("settled RSS without cache", highest(others), "MiB", "< 300 MiB"),
     figure("cache limit", highest(stats.map(({ engine }) => engine.cacheBytesMax)), "MiB"),
     figure("disk / data", disk / cluster.dataBytes, ""),
+  ];
+}
+
+/** Reports the worst event-loop delays of the nodes at `endpoints` since their start. */
+export async function measureStalls(
+  group: string,
+  endpoints: readonly string[],
+): Promise<Figure[]> {
+  const loops = (await fetchNodeStats(endpoints)).flatMap(({ eventLoop }) => eventLoop ?? []);
+  if (loops.length === 0) return [];
+  const figure = figureGroup(group);
+  const longestMs = Math.max(...loops.map(({ longestDelayMs }) => longestDelayMs));
+  return [
+    figure("longest event-loop delay", longestMs, "ms", "< 100 ms"),
+    figure(
+      "event-loop delays over 100 ms",
+      Math.max(...loops.map(({ stalls }) => stalls)),
+      "",
+      "0",
+    ),
   ];
 }
 
@@ -74,6 +94,7 @@ export async function measureRestart(cluster: ScaleCluster, windowMs: number): P
     figure("bytes read / data", (100 * readBytes) / cluster.dataBytes, "%", "< 5 %"),
     figure(`CPU ${window}`, cpuMs / 1000, "s", "flat"),
     figure("peak RSS", peakBytes / mebibyte, "MiB"),
+    ...(await measureStalls("clean restart", [cluster.lastNode.address])),
   ];
 }
 
@@ -134,6 +155,7 @@ export async function measureRebuild(
     figure("foreground p99.9", load.latency.p999Ms, "ms", `< ${p999MsMax} ms`),
     figure("foreground failures", load.failures, "", "0"),
     figure("sampled keys on the new node", verified, "", "all"),
+    ...(await measureStalls("rebuild, new node", [address])),
   ];
 }
 

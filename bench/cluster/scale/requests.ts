@@ -3,6 +3,7 @@ import type { Bucket } from "../../../src/index.ts";
 import { keyAt, keyBytes, Permutation, Xorshift32 } from "../../lib/keys.ts";
 import { batchCallers, keysPerBatch } from "../plan.ts";
 import { requestTimeoutMs, type ScaleCluster, totalUsage, type Usage } from "./cluster.ts";
+import { measureStalls } from "./nodes.ts";
 import { type Figure, figureGroup } from "./table.ts";
 
 const smallBucket = "small";
@@ -51,6 +52,7 @@ export async function measureLoad(
     figure("rate", n / seconds, "keys/s", "≥ 20,100 keys/s"),
     figure("server CPU a key", (1000 * cpuMs) / n, "µs"),
     figure("hinted handoff afterwards", (performance.now() - startedAt) / 1000 - seconds, "s"),
+    ...(await measureStalls("load with putMany", cluster.endpoints)),
   ];
 }
 

@@ -5,6 +5,9 @@
 
 import type { Message } from "../../core/messages.ts";
 
+/** A timer tick that is this late counts as a stall of the event loop. */
+const stallMsMin = 100;
+
 class CountsByKind extends Map<string, number> {
   increment(kind: string, count = 1): void {
     this.set(kind, (this.get(kind) ?? 0) + count);
@@ -20,6 +23,14 @@ export class NodeCounters {
   readonly notices = new CountsByKind();
   /** Hints that their target acknowledged. `notices` counts only the batches. */
   hintsDelivered = 0;
+  #stalls = 0;
+  #longestDelayMs = 0;
+
+  /** The delay includes any time in which the OS gave the process no CPU. */
+  recordTickDelay(ms: number): void {
+    if (ms > stallMsMin) this.#stalls += 1;
+    this.#longestDelayMs = Math.max(this.#longestDelayMs, Math.round(ms));
+  }
 
   /** Counts a message. The entries of a batch also count under their own kind. */
   recordSent(message: Message): void {
@@ -37,6 +48,7 @@ export class NodeCounters {
       requests: Object.fromEntries(this.requests),
       sent: Object.fromEntries(this.sent),
       notices: Object.fromEntries(this.notices),
+      eventLoop: { stalls: this.#stalls, longestDelayMs: this.#longestDelayMs },
     };
   }
 }
