@@ -5,7 +5,8 @@ import type { EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
 import { nextFilesToFree, tablesReferringTo } from "./blob-relocation.ts";
 import { planRewrite } from "./picker.ts";
-import { compactionSpaceError, type JobScheduler } from "./scheduler.ts";
+import type { JobScheduler } from "./scheduler.ts";
+import { compactionSpaceError } from "./space-limiter.ts";
 
 export interface BlobCollectorDeps {
   readonly settings: EngineSettings;

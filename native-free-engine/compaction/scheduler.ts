@@ -9,7 +9,7 @@ import { type BlobFileUsage, referencedBlobBytes, totalReferencedBytes } from ".
 import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { DirectoryGuard } from "../env/directory-guard.ts";
-import { type DiskSpaceMonitor, formatMebibytes, isDiskFullError } from "../env/disk-space.ts";
+import { type DiskSpaceMonitor, isDiskFullError } from "../env/disk-space.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
 import {
   EngineError,
@@ -28,7 +28,6 @@ import {
   type KeyBounds,
   overlaps,
   totalTableBytes,
-  type Version,
   type VersionEdit,
 } from "../manifest/version.ts";
 import type { SpareBuffers } from "../memtable/buffers.ts";
@@ -41,11 +40,13 @@ import type { GroupCommit } from "../write/group-commit.ts";
 import { createDeferred, type Deferred } from "../write/wal-syncer.ts";
 import { selectRelocations } from "./blob-relocation.ts";
 import { withoutExpiredTables } from "./expired-inputs.ts";
+import { IdleDetector } from "./idle-detector.ts";
 import type { Job, JobResult } from "./job.ts";
 import { level0Backlog, writePressure } from "./level-sizes.ts";
 import type { CompactionPlan } from "./picker.ts";
 import { CompactionPolicy, type PickedCompaction } from "./policy.ts";
 import { SkippedBlobFiles } from "./skipped-blob-files.ts";
+import { CompactionSpaceLimiter } from "./space-limiter.ts";
 import { runSubcompactions, splitCompaction } from "./subcompactions.ts";
 import type { Workers } from "./workers.ts";
 
@@ -673,96 +674,4 @@ export class JobScheduler {
       this.scheduleCompaction();
     });
   }
-}
-
-/**
- * An idle period ends once this fraction of a memtable is written. Keep it small: a steady load that
- * counts as idle rewrites the base level after every flush, instead of after every eighth.
- */
-const idleWriteFraction = 1 / 1024;
-
-/** Detects periods with few writes, which the scheduler uses for extra compaction work. */
-class IdleDetector {
-  readonly #deps: JobSchedulerDeps;
-  /** Time and sequence number at the start of the current low-write period. */
-  #periodStartMs = 0;
-  #periodStartSequence = 0;
-
-  constructor(deps: JobSchedulerDeps) {
-    this.#deps = deps;
-  }
-
-  /**
-   * True after a period with few writes and no pending flush. An empty flush queue is not enough,
-   * because flushes can be 0.5 s apart under full load. Treating those gaps as idle time made puts
-   * 30% slower, and raised the write amplification of sequential puts from 3.2 to 4.8.
-   */
-  get isIdle(): boolean {
-    const { tree, settings, clock } = this.#deps;
-    const now = clock.elapsed();
-    const written = tree.sequence - this.#periodStartSequence;
-    if (tree.sealedSegments.length > 0 || written > settings.memtableBytes * idleWriteFraction) {
-      this.#periodStartSequence = tree.sequence;
-      this.#periodStartMs = now;
-    }
-    return now - this.#periodStartMs >= settings.tuning.idleMs * settings.tuning.idlePeriods;
-  }
-}
-
-/** Maximum number of subcompactions on a nearly full disk. Each one reopens the input tables. */
-const lowSpaceSubcompactionsMax = 256;
-
-export interface CompactionDiskBudget {
-  readonly subcompactionBytesMax: number;
-  /** Throws DISK_FULL if the next subcompaction (1/`count` of the input) may not fit on disk. */
-  readonly checkFreeSpace: (count: number) => Promise<void>;
-}
-
-/**
- * Limits compaction on a nearly full disk. A compaction deletes its inputs only after writing all
- * outputs, so it may need as much free space as its input size. With less space, the compaction
- * runs as small subcompactions, and is cancelled if the next subcompaction may not fit.
- */
-class CompactionSpaceLimiter {
-  readonly #diskSpace: DiskSpaceMonitor;
-  /**
-   * The table set (version) at the last compaction attempt on a nearly full disk. Automatic
-   * compaction is not retried until the tables change, because it would run out of space again.
-   */
-  #lastAttemptVersion: Version | undefined;
-
-  constructor(space: DiskSpaceMonitor) {
-    this.#diskSpace = space;
-  }
-
-  /**
-   * Returns the disk budget for compacting `bytes` of tables, or throws DISK_FULL. On a nearly full
-   * disk, automatic compaction gets one attempt per `version`. Manual compaction can always retry.
-   */
-  async budgetFor(
-    bytes: number,
-    version: Version,
-    isManual: boolean,
-  ): Promise<CompactionDiskBudget> {
-    const freeBytes = await this.#diskSpace.compactionBytesAvailable(isManual);
-    const checkFreeSpace = async (count: number): Promise<void> => {
-      const left = await this.#diskSpace.compactionBytesAvailable(isManual);
-      if (left < bytes / count) throw compactionSpaceError(bytes, left);
-    };
-    if (bytes <= freeBytes)
-      return { subcompactionBytesMax: Number.POSITIVE_INFINITY, checkFreeSpace };
-    // Give each subcompaction half of the free space, because two may run concurrently.
-    const subcompactionBytesMax = freeBytes / 2;
-    const wasTried = !isManual && version === this.#lastAttemptVersion;
-    if (wasTried || bytes > lowSpaceSubcompactionsMax * subcompactionBytesMax)
-      throw compactionSpaceError(bytes, freeBytes);
-    this.#lastAttemptVersion = version;
-    return { subcompactionBytesMax, checkFreeSpace };
-  }
-}
-
-export function compactionSpaceError(bytes: number, freeBytes: number): EngineError {
-  const left = formatMebibytes(Math.max(0, freeBytes));
-  const problem = `cannot compact ${formatMebibytes(bytes)}: only ${left} is free`;
-  return new EngineError("DISK_FULL", `${problem}, excluding reserved space; free some disk space`);
 }
