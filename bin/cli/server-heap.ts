@@ -1,9 +1,23 @@
 /** Tunes V8's garbage collector for a process that only serves requests. */
-import { setFlagsFromString } from "node:v8";
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { availableMemoryBytes } from "../../native-free-engine/base/memory.ts";
+import { setInterval } from "../../native-free-engine/base/real-timers.ts";
 
 /** With less memory, the heap keeps V8's slower growth. */
 const largeMemoryBytes = 2 * 2 ** 30;
+const idleCheckMs = 5_000;
+/** Below this share of a core, the process serves few requests and runs no compaction. */
+const idleCpuFractionMax = 0.08;
+const growthBytesMin = 48 << 20;
+
+interface HeapProbe {
+  /** CPU time of all threads. */
+  cpuMs(): number;
+  /** Size of the heap and of the buffers that it refers to. */
+  heldBytes(): number;
+  collect(): void;
+}
 
 export function tuneServerHeap(): void {
   if ("bun" in process.versions || "deno" in process.versions) return;
@@ -14,4 +28,41 @@ export function tuneServerHeap(): void {
   // A node's live heap is small, so by default a bulk load starts a major collection every few
   // thousand keys.
   if (availableMemoryBytes() >= largeMemoryBytes) setFlagsFromString("--heap-growing-percent=300");
+  setInterval(createIdleCollector(processHeap), idleCheckMs).unref();
 }
+
+/**
+ * Returns a function to call every `idleCheckMs`. After a load, V8 may run no major collection for
+ * minutes, and the garbage includes flushed memtables: 50 to 130 MiB in all.
+ */
+export function createIdleCollector({ cpuMs, heldBytes, collect }: HeapProbe): () => void {
+  let lastCpuMs = cpuMs();
+  let settledBytes = heldBytes();
+  return () => {
+    const isIdle = cpuMs() - lastCpuMs < idleCpuFractionMax * idleCheckMs;
+    if (isIdle && heldBytes() > settledBytes + growthBytesMin) {
+      collect();
+      // Buffers are freed in the background, so the next check sets the new level.
+      settledBytes = Number.POSITIVE_INFINITY;
+    } else settledBytes = Math.min(settledBytes, heldBytes());
+    lastCpuMs = cpuMs();
+  };
+}
+
+const processHeap: HeapProbe = {
+  cpuMs() {
+    const { user, system } = process.cpuUsage();
+    return (user + system) / 1000;
+  },
+  heldBytes() {
+    const { total_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
+    return heapBytes + bufferBytes;
+  },
+  collect() {
+    // The flag adds `gc` to new contexts. Switch it off, so that worker threads do not get it.
+    setFlagsFromString("--expose-gc");
+    const gc: () => void = runInNewContext("gc");
+    setFlagsFromString("--no-expose-gc");
+    gc();
+  },
+};
