@@ -130,17 +130,19 @@ export class Operator {
       }
     }
     await this.#retryPendingJoins(cluster);
-    // Voters that lost their votes at the same time wait for each other.
-    if (this.#pendingJoins.size > 0 && this.lossBudget.allowsDataLoss) {
-      await this.#forceRing(cluster);
-      await this.#retryPendingJoins(cluster);
-    }
+    if (await this.#stabilize(cluster)) return true;
+    if (!this.lossBudget.allowsDataLoss) return false;
+    // Voters that lost their votes at the same time wait for each other. With a quorum, this is refused.
+    await this.#forceRing(cluster);
+    await this.#retryPendingJoins(cluster);
+    return this.#stabilize(cluster);
+  }
+
+  async #stabilize(cluster: SimCluster): Promise<boolean> {
+    if (this.#pendingJoins.size > 0) return false;
     for (let i = 0; i < 10 && cluster.ring.staged.length > 0; i++)
       await this.command(cluster, cluster.serving[i % cluster.serving.length], "abort", {});
-    return cluster.pollUntil(
-      () => cluster.isStable && this.#pendingJoins.size === 0,
-      stabilizeTimeoutMs,
-    );
+    return cluster.pollUntil(() => cluster.isStable, stabilizeTimeoutMs);
   }
 
   async #retryPendingJoins(cluster: SimCluster): Promise<void> {
