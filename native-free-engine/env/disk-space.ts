@@ -24,6 +24,8 @@ interface DiskSpaceDeps {
   readonly reserveBytes: number;
   readonly clock: Clock;
   readonly budget: EventLoopBudget;
+  /** Total size of the writes so far. */
+  readonly writtenBytes: () => number;
 }
 
 export class DiskSpaceMonitor {
@@ -33,6 +35,8 @@ export class DiskSpaceMonitor {
   #diskFullError: EngineError | undefined;
   #rejectsDeletes = false;
   #loanCount = 0;
+  /** The last measurement. During a loan, `freeBytes` includes the space that the borrower holds. */
+  #last = { freeBytes: 0, writtenBytes: 0 };
   #pendingRefresh: Promise<void> | undefined;
   #refreshedAt = Number.NEGATIVE_INFINITY;
 
@@ -92,13 +96,19 @@ export class DiskSpaceMonitor {
     const { disk, directory, clock, reserveBytes } = this.#deps;
     this.#refreshedAt = clock.elapsed();
     try {
+      const writtenBytes = this.#deps.writtenBytes();
       const free = await disk.freeBytes(directory);
-      const isLent = this.#loanCount > 0;
-      const putFraction = this.#diskFullError !== undefined ? resumeRatio : isLent ? 1 / 2 : 1;
-      const requiredBytes = reserveBytes * putFraction;
-      const hasSpace = free >= requiredBytes && !this.isRecoveryPending;
-      this.#diskFullError = hasSpace ? undefined : this.#createDiskFullError(free);
-      const mayDeleteOnLoan = isLent && !this.#rejectsDeletes;
+      // During a loan, only writes count as having taken space.
+      const unlent = this.#last.freeBytes - (writtenBytes - this.#last.writtenBytes);
+      const credited = this.#loanCount > 0 ? Math.max(free, unlent) : free;
+      this.#last = { freeBytes: credited, writtenBytes };
+      const hasSpace =
+        this.#diskFullError === undefined
+          ? credited >= reserveBytes && free >= reserveBytes / 2
+          : free >= resumeRatio * reserveBytes;
+      this.#diskFullError =
+        hasSpace && !this.isRecoveryPending ? undefined : this.#createDiskFullError(free);
+      const mayDeleteOnLoan = credited >= reserveBytes / 2 && !this.#rejectsDeletes;
       this.#rejectsDeletes =
         free < reserveBytes * (mayDeleteOnLoan ? minimumReserveFraction / 2 : 1 / 2);
     } catch {
