@@ -4,6 +4,7 @@
  */
 import { getPriority, setPriority } from "node:os";
 import { loadHash } from "../base/hash.ts";
+import { releaseVersion } from "../base/release.ts";
 import { nodeDisk } from "../env/node-disk.ts";
 import { systemClock } from "../env/system-clock.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
@@ -19,7 +20,7 @@ export type WorkerTask =
   | { readonly kind: "job"; readonly job: Job; readonly heartbeat: Int32Array };
 
 export type WorkerReply =
-  | { readonly kind: "pong" }
+  | { readonly kind: "pong"; readonly release: string }
   | { readonly kind: "done"; readonly result: JobResult }
   | { readonly kind: "failed"; readonly failure: SerializedError };
 
@@ -52,7 +53,7 @@ export async function handleMessage(task: Envelope<WorkerTask>): Promise<Envelop
 export async function runTask(task: WorkerTask): Promise<WorkerReply> {
   await Promise.all([loadHash(), loadFilterPackage()]);
   lowerThreadPriority();
-  if (task.kind === "ping") return { kind: "pong" };
+  if (task.kind === "ping") return { kind: "pong", release: releaseVersion };
   try {
     const sliceMs = task.job.kind === "flush" ? flushSliceMs : jobSliceMs;
     const onStep = () => Atomics.add(task.heartbeat, 0, 1);

@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url";
 import type { Piscina } from "piscina";
 import { assert } from "../base/assert.ts";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../base/real-timers.ts";
+import { releaseVersion } from "../base/release.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError, errorMessage, isEngineError, workerInitFailedCode } from "../errors.ts";
 import type { CompactionJob, Job, JobResult } from "./job.ts";
@@ -229,7 +230,11 @@ async function ping(threads: Piscina): Promise<void> {
     timer = setTimeout(() => reject(new Error(message)), pingTimeoutMs);
   });
   try {
-    await Promise.race([threads.run(wrap<WorkerTask>({ kind: "ping" })), timeout]);
+    const pong = threads.run(wrap<WorkerTask>({ kind: "ping" }));
+    const reply: WorkerReply = unwrap(await Promise.race([pong, timeout]));
+    // The package may have been upgraded in place, and jobs differ between releases.
+    if (reply.kind !== "pong" || reply.release !== releaseVersion)
+      throw new Error(`the installed release is no longer ${releaseVersion}; restart the program`);
   } finally {
     clearTimeout(timer);
   }

@@ -1,7 +1,6 @@
 /** The release and protocol versions of this build. */
 
-/** Equals `version` in package.json; a test checks it. */
-export const releaseVersion = "0.4.0";
+export { releaseVersion } from "../../../native-free-engine/base/release.ts";
 
 /** The newest protocol version. Every version from 1 up to this one is supported. */
 export const protocolVersionMax = 4;

@@ -1,0 +1,2 @@
+/** Equals `version` in package.json; a test checks it. */
+export const releaseVersion = "0.4.0";
