@@ -432,6 +432,8 @@ export type Notice =
   | { readonly kind: "elected"; readonly partition: Partition }
   | { readonly kind: "condition-refused" }
   | { readonly kind: "hedged"; readonly node: NodeId }
+  /** A result waits, because `node` is far behind with its acknowledgements. */
+  | { readonly kind: "back-pressure"; readonly node: NodeId }
   /** A mutating admin command finished. `outcome` is `ok` or an error code. */
   | {
       readonly kind: "audit";

@@ -249,10 +249,14 @@ export class PendingPut extends PendingCommand<PutCommand> {
       backlogs.add(node, backlogWeightOf(this.command.value));
     }
     this.#laggingNodes = lagging;
-    const remainingMs = this.startedAt + this.command.deadlineMs - now;
     if (overrun === undefined) this.reply(result);
-    else
-      this.reply(result, () => backlogs.hold(now, overrun, remainingMs, () => this.answer(result)));
+    else this.reply(result, () => this.#holdResult(now, overrun, result));
+  }
+
+  #holdResult(now: Millis, node: NodeId, result: Result): void {
+    const remainingMs = this.startedAt + this.command.deadlineMs - now;
+    this.deps.effects.notice({ kind: "back-pressure", node });
+    this.deps.backlogs.hold(now, node, remainingMs, () => this.answer(result));
   }
 
   #leaveBacklog(node: NodeId): void {
