@@ -37,11 +37,15 @@ export class ManualCompaction {
       await scheduler.withBorrowedReserve(() => this.#compactTables());
     });
     const files = blobFilesWithGarbage(tree.tableSet.version, 0);
-    await this.#collect(files.filter(({ number }) => this.#isFull || garbageFiles.has(number)));
+    const isWanted = ({ number }: BlobFileUsage) => this.#isFull || garbageFiles.has(number);
+    await this.#collect(files.filter(isWanted));
     if (this.#isFull) await this.#collect(await this.#findOutdatedBlobFiles());
     // An older release refuses a manifest if any of its edits has a newer format.
     if (this.#isFull && settings.formatVersion < formatVersionMax) await scheduler.rollManifest();
     if (scheduler.failure !== undefined) throw scheduler.failure;
+    const { version } = tree.tableSet;
+    const damage = scheduler.skippedBlobFiles.errorIn(version, isWanted);
+    if (damage !== undefined) throw damage;
   }
 
   /** On a disk that is too full for a flush, first frees the garbage that is already known. */
@@ -78,11 +82,9 @@ export class ManualCompaction {
 
   async #collect(files: readonly BlobFileUsage[]): Promise<void> {
     if (files.length === 0) return;
-    const { scheduler, reclaimer, tree } = this.#components;
+    const { reclaimer } = this.#components;
     await collectBlobFiles(this.#components, files, () => reclaimer.isActive);
     this.#checkOpen();
-    const damage = scheduler.skippedBlobFiles.errorIn(tree.tableSet.version);
-    if (damage !== undefined) throw damage;
   }
 
   /** In format 1, every blob file is outdated. */

@@ -42,11 +42,18 @@ export async function isBlobFileOutdated(
   settings: EngineSettings,
   codec: Codec,
 ): Promise<boolean> {
-  const bytes = new Uint8Array(Math.min(fileBytes, sampledBytesMax));
-  const end = await readFully(blobs.open(number), bytes, bytes.length, 0).catch((cause) => {
-    throw fileReadError({ file: blobName(number), offset: 0 }, cause);
-  });
-  for (let at = 0, i = 0; i < sampledRecordsMax && at + recordHeaderBytes < end; i++) {
+  const read = async (length: number): Promise<Uint8Array> => {
+    const buffer = new Uint8Array(Math.min(fileBytes, length));
+    const end = await readFully(blobs.open(number), buffer, buffer.length, 0).catch((cause) => {
+      throw fileReadError({ file: blobName(number), offset: 0 }, cause);
+    });
+    return buffer.subarray(0, end);
+  };
+  let bytes = await read(sampledBytesMax);
+  // The start of a value may compress although the whole does not, so judge only whole records.
+  if (recordLength(bytes, 0) > bytes.length) bytes = await read(recordLength(bytes, 0));
+  for (let at = 0, i = 0; i < sampledRecordsMax && at + recordHeaderBytes < bytes.length; i++) {
+    if (at + recordLength(bytes, at) > bytes.length) break;
     const valueBytes = recordValueBytes(bytes, at);
     if (valueBytes < settings.blobValueBytesMin) return true;
     const stored = bytes.subarray(at + recordHeaderBytes, at + recordLength(bytes, at));

@@ -7,7 +7,7 @@
  * A compaction that drops a blob reference leaves the value as garbage in its blob file. That amount
  * is known exactly, and every check then collects the blob files that have enough of it.
  *
- * A program that closes the engine before the first full check gets a smaller check in `close()`.
+ * Writes that no full check has seen get a smaller check in `close()`.
  *
  * Each compaction either drops entries or moves them down a level, so the work ends after writes do.
  */
@@ -87,6 +87,8 @@ export class SpaceReclaimer {
   #lastCheckSequence = 0;
   #lastFullCheckSequence: number;
   readonly #openedSequence: number;
+  /** The writes below this sequence number precede the open, or a full check without heavy writes. */
+  #checkedSequence: number;
   #fullCheckCount = 0;
   /** The last full check that found no work. Checks are skipped while its result still holds. */
   #cleanCheck: { version: Version; readState: string; nextExpiry: number } | undefined;
@@ -97,6 +99,7 @@ export class SpaceReclaimer {
     this.#deps = deps;
     this.#estimator = new GarbageEstimator(deps.tree, deps.hashSeed, deps.repair);
     this.#openedSequence = deps.tree.sequence;
+    this.#checkedSequence = deps.tree.sequence;
     this.#lastFullCheckSequence = deps.tree.sequence;
   }
 
@@ -113,7 +116,7 @@ export class SpaceReclaimer {
   }
 
   /**
-   * Frees garbage in a program that ends before the first full check. Call after `stop`. Never
+   * Frees garbage in a program that ends before the next full check. Call after `stop`. Never
    * rejects, because the work is optional.
    */
   async checkBeforeClose(): Promise<void> {
@@ -121,9 +124,11 @@ export class SpaceReclaimer {
     const state = this.#garbageState("closing");
     const hasExpired = (table: TableInfo): boolean => hasExpiredEntries(table, clock.now());
     const mayHaveGarbage =
-      tree.sequence > this.#openedSequence || state.version.levels.flat().some(hasExpired);
+      tree.sequence > this.#checkedSequence ||
+      state.version.levels.flat().some(hasExpired) ||
+      selectBlobFiles(state).length > 0;
     // A node's directory has repair hooks, and its restart must not take longer with more data.
-    if (this.#fullCheckCount > 0 || repair !== undefined || !mayHaveGarbage) return;
+    if (repair !== undefined || !mayHaveGarbage) return;
     if (databaseBytes(state.version) < garbageBytesFloor(state)) return;
     this.#isStopped = false;
     await scheduler.finishWith(() => this.#reclaimInSteps()).catch(() => {});
@@ -214,6 +219,7 @@ export class SpaceReclaimer {
     if (isFull) this.#lastFullCheckSequence = tree.sequence;
     const load = isBusy ? "busy" : (isFull && isQuiet) || diskSpace.rejectsPuts ? "idle" : "normal";
     await this.#checkTables(load, isFull);
+    if (isFull && !isBusy && this.isActive) this.#checkedSequence = this.#lastFullCheckSequence;
     await this.#checkBlobFiles(load);
   }
 

@@ -11,9 +11,9 @@ import { liveBlobFiles, type Version } from "../manifest/version.ts";
 export class SkippedBlobFiles {
   readonly #byNumber = new Map<number, { referencedBytes: number; error: EngineError }>();
 
-  /** The error of any file that is still skipped. */
-  errorIn(version: Version): EngineError | undefined {
-    const [file] = this.#skipped(version);
+  /** The error of a wanted file that is still skipped. */
+  errorIn(version: Version, isWanted: (file: BlobFileUsage) => boolean): EngineError | undefined {
+    const file = this.#skipped(version).find(isWanted);
     return file && this.#byNumber.get(file.number)!.error;
   }
 

@@ -1,6 +1,8 @@
 /** Tests that the space of blob files returns, and what that costs. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { EngineOptions } from "../../../native-free-engine/api.ts";
+import { DiskSpaceMonitor } from "../../../native-free-engine/env/disk-space.ts";
+import { EventLoopBudget } from "../../../native-free-engine/env/event-loop-budget.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 import { memtableBytes, newValue, openSmall, reserveBytes, valueBytes } from "./space-fixture.ts";
@@ -56,6 +58,14 @@ test("a program that deletes most keys and closes frees their space", async () =
   expect(directoryBytes()).toBeLessThan(totalBytes / 6);
 });
 
+test("close() frees what was deleted after the last full check", async () => {
+  const { db, wait, directoryBytes } = await openInterleaved();
+  await wait(14);
+  await db.clear({ lt: "tb" });
+  await db.close();
+  expect(directoryBytes()).toBeLessThan(totalBytes / 6);
+});
+
 test("an ordinary compaction frees blob files that are almost all garbage", async () => {
   const { db, directoryBytes } = await openSmall();
   for (let flush = 0; flush < 60; flush++) {
@@ -99,6 +109,13 @@ test("compact() decompresses values, and moves them to blob files", async () => 
   ).toBeGreaterThan(1);
   const { db } = await reopenJson({ blobValueBytesMin: 1 << 20 }, {});
   expect(db.stats().blobFiles).toBeGreaterThan(0);
+});
+
+test("compact() leaves a large value of which only the start compresses", async () => {
+  const { db, writtenDuring } = await openSmall({ compression: "deflate" });
+  await db.put("large", Buffer.concat([Buffer.alloc(60_000), newValue(600_000)]));
+  await db.compact();
+  expect(await writtenDuring(() => db.compact())).toBeLessThan(10_000);
 });
 
 test("compact() of a range frees the range's garbage, and no other", async () => {
@@ -181,6 +198,23 @@ test("collection rejects no put or delete on a disk that is almost at its reserv
   expect(directoryBytes()).toBeLessThan(0.85 * totalBytes);
 });
 
+test("puts during a loan of the reserve leave the space for deletes", async () => {
+  const disk = new MemoryDisk();
+  const clock = new ModelClock();
+  let [free, written] = [1_100, 0];
+  disk.freeBytes = async () => free;
+  const deps = { disk, clock, directory: "/db", budget: new EventLoopBudget(clock) };
+  const space = new DiskSpaceMonitor({ ...deps, reserveBytes: 1_000, writtenBytes: () => written });
+  await space.lendReserve(async () => {
+    free -= 300;
+    for (await space.refresh(); !space.rejectsPuts; await space.refresh())
+      [free, written] = [free - 10, written + 10];
+    free += 300;
+  });
+  expect(written).toBe(110);
+  expect(space.hasReservedSpace).toBe(true);
+});
+
 test("damage in an overwritten value stops neither writes nor collection", async () => {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(() => warn.mockRestore());
@@ -200,4 +234,26 @@ test("damage in an overwritten value stops neither writes nor collection", async
   expect(warn.mock.calls).toMatchObject([[expect.any(String), { code: "EVERWRITE_BLOB_DAMAGED" }]]);
   await db.compact();
   expect(disk.files()).not.toContain(path);
+});
+
+test("compact() of a range does not report a damaged blob file outside it", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const { db, disk } = await openSmall();
+  for (const prefix of ["a", "b"]) {
+    for (let i = 0; i < 10; i++) await db.put(`${prefix}${i}`, newValue());
+    await db.flush();
+  }
+  const path = disk
+    .files()
+    .filter((one) => one.endsWith(".blob"))
+    .sort()[0]!;
+  const bytes = Buffer.from(disk.bytesOf(path));
+  bytes[100]! ^= 1;
+  disk.replace(path, bytes);
+  await db.delete("a5");
+  await expect(db.compact()).rejects.toMatchObject({ code: "CORRUPTION" });
+  await db.delete("b5");
+  await db.compact({ prefix: "b" });
+  expect(db.stats().blobGarbageBytes).toBeLessThan(1.5 * valueBytes);
 });
