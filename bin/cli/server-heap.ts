@@ -2,7 +2,6 @@
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { availableMemoryBytes } from "../../native-free-engine/base/memory.ts";
-import { setInterval } from "../../native-free-engine/base/real-timers.ts";
 
 /** With less memory, the heap keeps V8's slower growth. */
 const largeMemoryBytes = 2 * 2 ** 30;

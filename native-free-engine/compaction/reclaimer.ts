@@ -123,10 +123,11 @@ export class SpaceReclaimer {
     const { tree, clock, scheduler, repair } = this.#deps;
     const state = this.#garbageState("closing");
     const hasExpired = (table: TableInfo): boolean => hasExpiredEntries(table, clock.now());
+    const hasKnownGarbage =
+      state.version.levels.flat().some(hasExpired) || selectBlobFiles(state).length > 0;
+    // A program that runs for longer leaves known garbage to its next run, and closes sooner.
     const mayHaveGarbage =
-      tree.sequence > this.#checkedSequence ||
-      state.version.levels.flat().some(hasExpired) ||
-      selectBlobFiles(state).length > 0;
+      tree.sequence > this.#checkedSequence || (this.#fullCheckCount === 0 && hasKnownGarbage);
     // A node's directory has repair hooks, and its restart must not take longer with more data.
     if (repair !== undefined || !mayHaveGarbage) return;
     if (databaseBytes(state.version) < garbageBytesFloor(state)) return;
