@@ -24,7 +24,7 @@ export interface EntryReaderOptions {
 }
 
 const defaultHighWaterMarkBytes = 16 << 10;
-/** Maximum entries per read-ahead. Limits memory use if entries are larger than estimated. */
+/** Maximum entries per read-ahead. Limits memory use if keys are longer than estimated. */
 const readAheadEntriesMax = 128;
 /** Entries per read in all(), which ignores `highWaterMarkBytes`. */
 const readAllChunkEntries = 1024;
@@ -132,14 +132,16 @@ export class EntryReader {
   /** Reads about `bytesLeft` bytes. The entry count is estimated from the average entry size. */
   #readAhead(remaining: number, bytesLeft: number): Promise<void> {
     const estimatedCount = Math.floor(bytesLeft / this.#averageEntryBytes) + 1;
-    return this.#read(Math.min(remaining, estimatedCount, readAheadEntriesMax));
+    const bytesMax = this.#convertValue === undefined ? undefined : bytesLeft + 1;
+    return this.#read(Math.min(remaining, estimatedCount, readAheadEntriesMax), bytesMax);
   }
 
-  async #read(count: number): Promise<void> {
+  /** Reads `count` entries, or fewer once their values reach `bytesMax`. */
+  async #read(count: number, bytesMax = Number.POSITIVE_INFINITY): Promise<void> {
     this.#isFirstRead = false;
     let pairs: readonly Pair[];
     try {
-      pairs = await this.#scan.nextMany(count);
+      pairs = await this.#scan.nextMany(count, bytesMax);
     } catch (error) {
       throw toLevelError(error);
     }
@@ -147,9 +149,9 @@ export class EntryReader {
     if (this.#signal?.aborted) throw abortError(this.#signal.reason);
     this.#buffer = pairs;
     this.#bufferIndex = 0;
-    if (pairs.length < count) this.#ended = true;
-    if (pairs.length === 0) return;
     const bytes = pairs.reduce((sum, pair) => sum + this.#returnedBytes(pair), 0);
+    if (pairs.length < count && bytes < bytesMax) this.#ended = true;
+    if (pairs.length === 0) return;
     this.#averageEntryBytes = Math.max(1, bytes / pairs.length);
   }
 

@@ -103,6 +103,16 @@ describe("prefetching", () => {
     expect(await countPrefetched(60)).toBe(10);
   });
 
+  test("stops at the first large value after small ones", async () => {
+    const db = await openWithNumberedKeys(1);
+    for (let i = 0; i < 30; i++) await db.put(`large ${i}`, "x".repeat(20_000));
+    const iterator = db.iterator() as InternalIterator;
+    await iterator.next();
+    await iterator.next();
+    expect(iterator.cached).toBe(0);
+    expect(await iterator.all()).toHaveLength(29);
+  });
+
   test("serves nextv() and all() from prefetched entries first", async () => {
     const db = await openWithFourKeys();
     const iterator = db.keys();
