@@ -306,8 +306,9 @@ export class Leader {
     options: BatchOptions,
     { tasks, outcome, versions, gcRound }: InterruptedWrite,
   ): void {
-    // A later GC round may have removed another leader's tombstone.
-    if (stored.round !== gcRound || !mayResumeWrite(versions, stored.versions)) {
+    // A later GC round may have removed another leader's tombstone, which leaves no record.
+    const mayBeDeleted = stored.round !== gcRound && stampOf(stored.versions) === undefined;
+    if (mayBeDeleted || !mayResumeWrite(versions, stored.versions)) {
       this.#abandonWrite(now, batch.queue);
       this.#schedule(batch.queue);
       return;
@@ -315,7 +316,7 @@ export class Leader {
     this.#interrupted.delete(batch.queue);
     const { record } = applyBatch(merge(stored.versions, versions), [], options);
     assert(record !== undefined, "a record of an earlier term is restamped");
-    this.#write(now, { ...batch, tasks, isResumed: true }, outcome, record, gcRound);
+    this.#write(now, { ...batch, tasks, isResumed: true }, outcome, record, stored.round);
   }
 
   /** Fails the tasks of an interrupted write that changed the key, and queues the others again. */
