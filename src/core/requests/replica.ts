@@ -131,11 +131,13 @@ export class ReplicaHandler {
     result: StoreOutcome,
   ): ReadReply {
     const isFound = result.kind === "versions";
+    // The partition may have moved away during the read.
+    const isReplica = targets.length === 0 && this.#deps.ring().holds(partition);
     return {
       kind: "read-reply",
       request: message.request,
       // A fallback node has only hints, so its "not found" is not authoritative.
-      replicaState: targets.length === 0 ? this.#deps.replicaState.of(partition) : "rebuilding",
+      replicaState: isReplica ? this.#deps.replicaState.of(partition) : "rebuilding",
       round: isFound ? result.round : 0,
       digest: isFound ? digestOf(result.versions) : zeroHash,
       versions: isFound && message.full ? result.versions : undefined,
