@@ -1,9 +1,12 @@
 /** Tests replica-side handling of write, read and list requests. */
 import { describe, expect, test } from "vitest";
-import type { ReplicaMessage } from "../../../src/core/messages.ts";
+import type { Message, ReplicaMessage } from "../../../src/core/messages.ts";
+import { ReplicaHandler } from "../../../src/core/requests/replica.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
+import { MemoryStore } from "../harness/memory-store.ts";
+import { stubContext } from "../harness/node-context.ts";
 import { replicaWrite } from "../harness/replica-write.ts";
-import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
+import { keyNamed, QuorumCluster, quorumRingOf } from "./quorum-cluster.ts";
 
 const write = replicaWrite();
 const { key: cart, versions } = write;
@@ -95,6 +98,28 @@ describe("a read", () => {
     expect(deliver(cluster, 4, read)).toEqual(["n4 > n1 has nothing, rebuilding"]);
     cluster.node(4).store.storeHint(2, { key: cart, versions });
     expect(deliver(cluster, 4, read)).toEqual(["n4 > n1 has milk {n1:1}, rebuilding"]);
+  });
+
+  test("reports the state as rebuilding if the partition moves away meanwhile", () => {
+    let ring = quorumRingOf({ nodes: 4 }, 2);
+    const sent: Message[] = [];
+    const replica = new ReplicaHandler({
+      ...stubContext(),
+      self: 2,
+      ring: () => ring,
+      replicaState: { of: () => "catching-up" },
+      watermarks: { isCurrent: () => true },
+      effects: {
+        send: (_to, message) => void sent.push(message),
+        store: (work, done) => {
+          ring = quorumRingOf({ nodes: 4 }, 4);
+          done(new MemoryStore().run(work), 0);
+        },
+        notice: () => {},
+      },
+    });
+    replica.receive(0, 1, read);
+    expect(sent).toMatchObject([{ replicaState: "rebuilding", failure: undefined }]);
   });
 
   test("of corrupt data fails with CORRUPTION", () => {
