@@ -147,8 +147,15 @@ class KeyRules {
     // Under last-write-wins, any write hides a concurrent one.
     if (other === write) return false;
     // An integer that is written beside a counter replaces the counter's start value.
-    if (other.kind === "put" && write.kind !== "increment" && this.#isCounter) return true;
+    if (other.kind === "put" && this.#isCounter && this.#mayBeInStartValue(write)) return true;
     return mayFollow && (isLww || this.#overwrites(other));
+  }
+
+  /** A `modify` stores the whole total, with the earlier increments, as the start value. */
+  #mayBeInStartValue(write: KeyCall): boolean {
+    const mayInclude = (one: KeyCall): boolean =>
+      one.kind === "modify" && this.#latestEffectOf(one) >= write.start;
+    return write.kind !== "increment" || this.#writes.some(mayInclude);
   }
 
   /** Returns a write after which `read` must not contain `write`. */
