@@ -7,7 +7,7 @@
  * 3. A second epoch makes the bucket consistent, or restores its earlier state.
  *
  * Fewer members than a write quorum may be unreachable, because every acknowledged write is then on
- * a member that answered. Any voter can run steps 2 and 3, and does so if the creator has failed.
+ * a member that answered. A data centre with fewer owners than w has a smaller quorum. Any voter can run steps 2 and 3, and does so if the creator has failed.
  *
  * Step 2 also raises the home's ballots above those of the other data centres. Their tombstones from
  * an earlier bucket of this name would otherwise replace new writes.
@@ -161,8 +161,10 @@ export class BucketCreations {
       const onAnswers = (answers: Answers): void => {
         const holder = nodes.find((node) => answers.get(node)?.hasValue);
         const silent = members.map(({ id }) => id).filter((node) => !answers.has(node));
+        const small = findSilentDataCentre(ring(), silent, w);
         if (holder !== undefined) done(notEmptyError(bucket, holder, place));
         else if (silent.length >= w) done(unreachableError(bucket, silent, w));
+        else if (small !== undefined) done(silentDataCentreError(bucket, small));
         else next(answers);
       };
       if (!surveys.ask(this.#now, question, tuning.surveyMs, onAnswers, nodes))
@@ -184,6 +186,28 @@ function fenceFor(ring: RingView, bucket: string, answers: Answers): Ballot | un
   const others = [...answers].filter(([node]) => ring.dcOf(node) !== home);
   const highest = highestBallot(others.map(([, { promised }]) => promised ?? noBallot));
   return highest < ballotAbove(noBallot, ring.state.epoch + 1, 0) ? undefined : highest;
+}
+
+/** Returns a data centre whose silent members can acknowledge a write among themselves. */
+function findSilentDataCentre(
+  ring: RingView,
+  silent: readonly NodeId[],
+  w: number,
+): string | undefined {
+  const countIn = (dc: string | undefined, nodes: readonly NodeId[]): number =>
+    nodes.filter((node) => ring.dcOf(node) === dc).length;
+  const hasQuorum = (dc: string | undefined): boolean =>
+    ring.state.owners.some((row) => {
+      const owners = countIn(dc, row);
+      return owners > 0 && countIn(dc, silent) >= Math.min(w, owners);
+    });
+  return silent.map((node) => ring.dcOf(node)).find(hasQuorum);
+}
+
+function silentDataCentreError(bucket: string, dc: string): Failed {
+  const problem = `cannot check that bucket ${JSON.stringify(bucket)} has no data`;
+  const cause = `no reply from data centre ${JSON.stringify(dc)}, which accepts writes on its own`;
+  return failed("QUORUM_UNAVAILABLE", `${problem}: ${cause}; start its nodes, or remove them`);
 }
 
 function notEmptyError(bucket: string, node: NodeId, place: "hints" | "data"): Failed {
