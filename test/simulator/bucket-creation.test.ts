@@ -65,6 +65,18 @@ async function runAll(cluster: SimCluster, requests: Promise<Result | undefined>
 }
 
 describe("creating a consistent bucket", () => {
+  test("is refused while a data centre of one node is down", async () => {
+    const cluster = await startCluster({ dcOf: (id) => (id === 3 ? "north" : "east") });
+    cluster.crash(3);
+    await cluster.run(6_000);
+    const result = await cluster.runRequest(1, createCommand());
+    expect(result).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+    expect(JSON.stringify(result)).toContain("north");
+    await cluster.restart(3);
+    await cluster.run(3_000);
+    await cluster.admin(1, "bucket-create", consistent);
+  });
+
   test("replaces the settings of an empty bucket, and only its TTL can change", async () => {
     const cluster = await startCluster();
     await cluster.admin(1, "bucket-create", { name: "locks", resolver: "lww", w: 3 });
