@@ -126,6 +126,8 @@ export class Conditions {
     for (const { id, state, dc } of ring.members) {
       const host = cluster.hostOf(id);
       if (state !== "member" || this.restarting.has(id)) report("unavailable", id);
+      // Clients may use a node that has left until it stops.
+      if (state === "left" && host?.backlog !== undefined) report("paused", id);
       if (state === "left") continue;
       dcs.add(dc);
       const conditions = {
