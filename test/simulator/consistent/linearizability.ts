@@ -7,6 +7,8 @@ import { type Call, expire, initialState, type State, step } from "./model.ts";
 
 /** A search that needs more states counts as a failure. */
 const statesMax = 300_000;
+/** A call can take no virtual time. It is still concurrent with those that start at the same instant. */
+const durationMsMin = 0.001;
 
 /** A node of the search. */
 interface Position {
@@ -84,7 +86,8 @@ function candidatesAt({ first, ahead }: Position, completed: readonly Call[]) {
   for (let i = first; i < completed.length && completed[i]!.start < until; i++) {
     if (ahead.includes(i)) continue;
     indexes.push(i);
-    until = Math.min(until, completed[i]!.end);
+    const { start, end } = completed[i]!;
+    until = Math.min(until, Math.max(end, start + durationMsMin));
   }
   return { indexes, until };
 }
