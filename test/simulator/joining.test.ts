@@ -1,16 +1,10 @@
 /** Nodes join a cluster that serves requests. */
 import { expect, test } from "vitest";
-import type { NodeId } from "../../src/core/base/ids.ts";
-import { Ring } from "../../src/core/ring/ring.ts";
 import { SimCluster } from "./cluster.ts";
 import { startClient } from "./load.ts";
 import { keyFrom } from "./workload.ts";
 
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
-
-function _ringAt(cluster: SimCluster, node: NodeId): Ring {
-  return new Ring(cluster.ringOf(node), node);
-}
 
 test("a new node does not report existing keys as missing", async () => {
   const cluster = new SimCluster({ seed: 22, nodes: 3 });

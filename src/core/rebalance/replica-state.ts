@@ -123,7 +123,10 @@ export class ReplicaState implements ReplicaStateView {
 
   /** True if the replica is complete, and has everything that the partition's move requires. */
   isSynced(partition: Partition): boolean {
-    if (this.#lastRingState !== this.#deps.ring().state) return false;
+    const ring = this.#deps.ring();
+    if (this.#lastRingState !== ring.state) return false;
+    // As an owner, a node that still awaits hints would make reads of absent keys degraded.
+    if (!this.#catchUp.isDone && !ring.owners(partition).includes(ring.self)) return false;
     return this.#isComplete(partition) && this.#moveSyncs.get(partition)?.isDone !== false;
   }
 
