@@ -27,7 +27,7 @@ import { LateCheck } from "../requests/late-writes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf, homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { quorumsOf } from "../ring/move-rule.ts";
-import { highestBallotIn, stampOf } from "../versions/ballots.ts";
+import { highestBallotIn, leaderOf, stampOf } from "../versions/ballots.ts";
 import { digestOf } from "../versions/digest.ts";
 import { merge, type Versions } from "../versions/versions.ts";
 import type { Elections, Term } from "./elections.ts";
@@ -82,6 +82,7 @@ interface InterruptedWrite {
   readonly tasks: KeyTask[];
   readonly outcome: BatchOutcome;
   readonly versions: Versions;
+  readonly term: Term;
   readonly gcRound: number;
   /** The result of the tasks that changed the key, if the write cannot be resumed. */
   readonly failure: Failed;
@@ -304,11 +305,13 @@ export class Leader {
     batch: Batch,
     stored: Stored,
     options: BatchOptions,
-    { tasks, outcome, versions, gcRound }: InterruptedWrite,
+    interrupted: InterruptedWrite,
   ): void {
-    // A later GC round may have removed another leader's tombstone, which leaves no record.
-    const mayBeDeleted = stored.round !== gcRound && stampOf(stored.versions) === undefined;
-    if (mayBeDeleted || !mayResumeWrite(versions, stored.versions)) {
+    const { tasks, outcome, versions } = interrupted;
+    if (
+      this.#mayBeCollected(batch, stored, interrupted) ||
+      !mayResumeWrite(versions, stored.versions)
+    ) {
       this.#abandonWrite(now, batch.queue);
       this.#schedule(batch.queue);
       return;
@@ -317,6 +320,20 @@ export class Leader {
     const { record } = applyBatch(merge(stored.versions, versions), [], options);
     assert(record !== undefined, "a record of an earlier term is restamped");
     this.#write(now, { ...batch, tasks, isResumed: true }, outcome, record, stored.round);
+  }
+
+  /**
+   * Whether a later GC round may have removed another leader's tombstone. That leaves no record, and
+   * puts the leader's ballot in the watermark. Within one epoch, only this data centre writes the key.
+   */
+  #mayBeCollected(batch: Batch, stored: Stored, { term, gcRound }: InterruptedWrite): boolean {
+    if (stored.round === gcRound || stampOf(stored.versions) !== undefined) return false;
+    if (stored.watermark === undefined || term.epoch !== batch.term.epoch) return true;
+    const ring = this.#deps.ring();
+    const ownDc = ring.dcOf(ring.self);
+    return [...stored.watermark.keys()].some(
+      (ballot) => ballot > term.ballot && (ring.dcOf(leaderOf(ballot)) ?? ownDc) === ownDc,
+    );
   }
 
   /** Fails the tasks of an interrupted write that changed the key, and queues the others again. */
@@ -387,7 +404,7 @@ export class Leader {
           outcome.hasChanged.includes(true)
         ) {
           const failure = uncertainWriteFailureOf(round);
-          this.#interrupted.set(queue, { tasks, outcome, versions, gcRound, failure });
+          this.#interrupted.set(queue, { tasks, outcome, versions, term, gcRound, failure });
           this.#parked.push(queue);
         } else this.#onWriteFailed(at, batch, round);
         elections.onWriteEnded(at, partition);

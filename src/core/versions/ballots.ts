@@ -116,6 +116,10 @@ function ballotOf(term: number, node: NodeId): Ballot {
   return ballotPrefix + term.toString(16).padStart(10, "0") + node.toString(16).padStart(4, "0");
 }
 
+export function leaderOf(ballot: Ballot): NodeId {
+  return Number.parseInt(ballot.slice(-4), 16);
+}
+
 function termOf(ballot: Ballot): number {
   return Number.parseInt(ballot.slice(ballotPrefix.length, -4), 16);
 }
