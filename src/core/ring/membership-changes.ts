@@ -94,7 +94,14 @@ export function finishLeaves(state: RingState, nodes: readonly NodeId[]): RingSt
  */
 export function forceGeneration(state: RingState, lost: readonly NodeId[]): RingState | Failed {
   const removals = [...new Set(lost)].map((node): StagedChange => ({ kind: "remove", node }));
-  const next = applyChanges(state, removals);
+  // If every survivor is leaving, they stay. Without a quorum, their leaves could not be aborted.
+  const isAnyStaying = state.members.some(
+    (one) => one.state === "member" && !lost.includes(one.id),
+  );
+  const members = state.members.map(
+    (one): Member => (isAnyStaying || one.state !== "leaving" ? one : { ...one, state: "member" }),
+  );
+  const next = applyChanges({ ...state, members }, removals);
   if ("kind" in next) return next;
   const epoch = state.epoch + 1 + epochsPerGeneration;
   return { ...next, epoch, generation: state.generation + 1 };

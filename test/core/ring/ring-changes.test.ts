@@ -4,6 +4,7 @@ import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor, isSameSet } from "../../../src/core/ring/check-ring.ts";
 import {
   admitNode,
+  applyChanges,
   createInitialRing,
   finishLeaves,
   finishMoves,
@@ -192,6 +193,14 @@ describe("a removed node", () => {
     const after = unwrap(forceGeneration(two, [1, 2]));
     expect(checkRing(after)).toEqual([]);
     expect(ownedBy(after, 3)).toBe(4);
+  });
+
+  test("keeps a leaving node if it is the only survivor", () => {
+    const leaving = unwrap(applyChanges(threeNodeRing(), [{ kind: "leave", node: 1 }]));
+    const state = unwrap(forceGeneration(leaving, [2, 3]));
+    expect(checkRing(state)).toEqual([]);
+    expect(state.members[0]).toMatchObject({ state: "member" });
+    expect(ownedBy(state, 1)).toBe(8);
   });
 });
 
