@@ -55,6 +55,7 @@ import { ReadBatcher } from "./requests/read-batcher.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
 import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
 import { storedReply } from "./requests/write-replies.ts";
+import { HeldMessages } from "./ring/held-messages.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
@@ -99,6 +100,7 @@ export class Node implements EffectSink {
   readonly #self: NodeId;
   #ring: Ring;
   #effects: Effect[] = [];
+  readonly #heldMessages = new HeldMessages();
   readonly #storeCallbacks = new NumberTable<StoreCallback>();
   readonly #evaluations = new NumberTable<(outcome: RedisOutcome, now: Millis) => void>();
   #lastTicket = 0;
@@ -374,6 +376,11 @@ export class Node implements EffectSink {
       default:
         unreachable(event);
     }
+    if (!this.#heldMessages.isEmpty) {
+      this.#heldMessages.release(now, this.#ring, ({ from, message, epoch }) =>
+        this.#receive(now, from, message, epoch),
+      );
+    }
     this.#consistentKeys.sendRequests(now);
     if (this.#liveness.takeChanged()) this.#onLivenessChange();
     return this.#takeEffects();
@@ -440,8 +447,10 @@ export class Node implements EffectSink {
   #receive(now: Millis, from: NodeId, message: Message, epoch: number): void {
     const isEpoch = message.kind === "ring" || message.kind === "ring-ask";
     if (!this.#ring.isMember(from) && !isEpoch) {
-      this.notice({ kind: "refused", what: message.kind, why: `node ${from} is not a member` });
-      // Send the ring, because the sender may not know that it was removed.
+      const isAhead = epoch > this.#ring.state.epoch;
+      if (!isAhead || !this.#heldMessages.add({ at: now, from, epoch, message }))
+        this.notice({ kind: "refused", what: message.kind, why: `node ${from} is not a member` });
+      // Send the ring. A removed sender learns of its removal, and a new one answers with its ring.
       this.#epochs.onPeerEpoch(now, from, 0);
       return;
     }
