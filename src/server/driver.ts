@@ -4,7 +4,11 @@
  * logged and fails only the current event, so remote input cannot crash the node.
  */
 
-import { clearInterval, performance, setInterval } from "../../native-free-engine/base/real-timers.ts";
+import {
+  clearInterval,
+  performance,
+  setInterval,
+} from "../../native-free-engine/base/real-timers.ts";
 import { failed } from "../core/base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
 import type { Command, Result } from "../core/commands.ts";
