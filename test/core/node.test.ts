@@ -49,6 +49,33 @@ test("a message from an unknown node is ignored", () => {
   expect(storeWorkKinds(startNode({}).step(event))).toEqual([]);
 });
 
+test.each([
+  { epoch: 6, ringAt: 3, work: ["replicate"], what: "is handled when the ring arrives" },
+  { epoch: 6, ringAt: 1_003, work: [], what: "is dropped after a second" },
+  { epoch: 5, ringAt: 3, work: [], what: "is dropped if its epoch is not newer" },
+])("a message from a new member $what", ({ epoch, ringAt, work }) => {
+  const node = startNode({});
+  const early = node.step({ kind: "message", now: 2, from: 4, epoch, message: replicaWrite() });
+  expect(storeWorkKinds(early)).toEqual([]);
+  const row = [1, 2, 3];
+  const state = ringWith(
+    [1, 2, 3, 4].map((id) => memberOf(id)),
+    [row, row],
+    { epoch: 6 },
+  );
+  const ring = { kind: "ring", state } as const;
+  const [save] = node
+    .step({ kind: "message", now: 2, from: 2, epoch: 6, message: ring })
+    .filter((effect) => effect.kind === "store");
+  const saved = {
+    kind: "stored",
+    ticket: save?.ticket ?? 0,
+    outcome: { kind: "durable" },
+  } as const;
+  const effects = node.step({ ...saved, now: ringAt });
+  expect(storeWorkKinds(effects).filter((kind) => kind === "replicate")).toEqual(work);
+});
+
 test("corruption renews the partition's actor, because writes may have been lost", () => {
   const effects = startNode({}).step({ kind: "damage", now: 2, partition: 1 });
   expect(effects).toContainEqual(
