@@ -1,7 +1,7 @@
 /**
  * Runs jobs in Piscina worker threads. All engines in a process share at most two threads, which
- * start on demand, and stop when they are idle or the last engine closes. Memtables are passed in shared
- * memory. Idle threads do not keep the process alive.
+ * start on demand, and stop when they are idle or the last engine closes. Memtables are passed in
+ * shared memory. Idle threads do not keep the process alive.
  */
 import { availableParallelism } from "node:os";
 import { dirname, join } from "node:path";

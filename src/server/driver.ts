@@ -320,7 +320,10 @@ class Ticker {
   #dueAt = 0;
   #ticksSinceActivity = 0;
 
-  /** Calls `tick` periodically. `everyMs` is the time until the next call. `onDelay` receives how late each call is. */
+  /**
+   * Calls `tick` periodically. `everyMs` is the time until the next call. `onDelay` receives how late
+   * each call is.
+   */
   constructor(tick: (everyMs: Millis) => void, onDelay: (ms: Millis) => void) {
     this.#tick = tick;
     this.#onDelay = onDelay;

@@ -7,7 +7,8 @@
  * 3. A second epoch makes the bucket consistent, or restores its earlier state.
  *
  * Fewer members than a write quorum may be unreachable, because every acknowledged write is then on
- * a member that answered. A data centre with fewer owners than w has a smaller quorum. Any voter can run steps 2 and 3, and does so if the creator has failed.
+ * a member that answered. A data centre with fewer owners than w has a smaller quorum.
+ * Any voter can run steps 2 and 3, and does so if the creator has failed.
  *
  * Step 2 also raises the home's ballots above those of the other data centres. Their tombstones from
  * an earlier bucket of this name would otherwise replace new writes.
