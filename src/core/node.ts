@@ -32,6 +32,7 @@ import { Gossip } from "./failure-detector/gossip.ts";
 import { Incarnations } from "./failure-detector/incarnations.ts";
 import { Liveness } from "./failure-detector/liveness.ts";
 import { StartupContact } from "./failure-detector/startup-contact.ts";
+import { HeldMessages } from "./held-messages.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
 import type {
   Heartbeat,
@@ -55,7 +56,6 @@ import { ReadBatcher } from "./requests/read-batcher.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
 import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
 import { storedReply } from "./requests/write-replies.ts";
-import { HeldMessages } from "./ring/held-messages.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";

@@ -2,8 +2,8 @@
  * Holds messages from a node that joined in an epoch that this node has not installed yet. If they
  * were dropped, the new node's first requests would wait for their timeouts.
  */
-import type { Millis, NodeId } from "../base/ids.ts";
-import type { Message } from "../messages.ts";
+import type { Millis, NodeId } from "./base/ids.ts";
+import type { Message } from "./messages.ts";
 
 /** Fetching the ring takes one round trip. After this time, the sender has asked another node. */
 const holdMsMax = 1_000;
