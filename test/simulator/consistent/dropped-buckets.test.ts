@@ -16,7 +16,12 @@ const common = { strict: false, deadlineMs: 4_000, trace: false };
 let nonce = 1 << 20;
 
 /** Sets the key in a bucket of either kind, or deletes it. */
-async function overwrite(cluster: SimCluster, at: NodeId, value?: string): Promise<void> {
+async function overwrite(
+  cluster: SimCluster,
+  at: NodeId,
+  value?: string,
+  w?: number,
+): Promise<void> {
   const command: PutCommand = {
     kind: "put",
     key,
@@ -25,7 +30,7 @@ async function overwrite(cluster: SimCluster, at: NodeId, value?: string): Promi
     readFirst: { r: undefined, isOnlyAttempt: true },
     operation: { at: Math.floor(cluster.timeline.now), nonce: ++nonce, retried: false },
     ttlMs: undefined,
-    w: undefined,
+    w,
     ...common,
   };
   expect(await cluster.runRequest(at, command)).toMatchObject({ kind: "stored" });
@@ -84,19 +89,24 @@ test.each([
 });
 
 test("a new consistent bucket is empty although its home missed the drop", async () => {
-  const dcOf = (id: NodeId): string => (id === 1 ? "east" : "west");
-  const cluster = new SimCluster({ seed: 1, nodes: 4, partitions: 4, dcOf });
+  const dcOf = (id: NodeId): string => (id <= 2 ? "east" : "west");
+  const cluster = new SimCluster({ seed: 1, nodes: 5, partitions: 4, dcOf });
   await cluster.start();
-  await overwrite(cluster, 1, "dropped");
+  // In the east, only node 1 gets the value, and neither node gets its tombstone.
+  cluster.intercept = (from, to, message) =>
+    from !== to && to <= 2 && (message.kind === "write" || "entries" in message);
+  await overwrite(cluster, 1, "dropped", 1);
   await cluster.run(1_000);
   cluster.crash(1);
   await cluster.run(1_000);
-  await overwrite(cluster, 2);
-  await cluster.admin(2, "bucket-create", { name: "locks", consistent: true, home: "east" });
-  cluster.intercept = (_from, to, message) => to === 1 && "entries" in message;
+  await overwrite(cluster, 3);
+  await cluster.admin(3, "bucket-create", { name: "locks", consistent: true, home: "east" });
+  cluster.intercept = (_from, to, message) =>
+    to <= 2 && "entries" in message && message.kind !== "range-reply";
   await cluster.restart(1);
   await cluster.run(3_000);
   expect((await storedValues(cluster))[0]).toEqual(["dropped"]);
+  expect(isEmpty(await versionsAt(cluster, 2, key))).toBe(true);
   const range = { gte: new Uint8Array(0), lt: undefined };
   const query = { bucket: "locks", range, reverse: false, keysOnly: false, limit: 10 };
   const page = await cluster.runRequest(1, { kind: "range", ...query, deadlineMs: 4_000 });
