@@ -30,14 +30,22 @@ export async function converge(
   keys: readonly string[],
 ): Promise<ConvergenceResult> {
   const startedAt = cluster.timeline.now;
-  for (;;) {
+  for (let isRepeat = false; ; ) {
     const replicas = await readReplicas(cluster, keys);
-    const reasons = await findDivergence(cluster, replicas);
+    const found = await findDivergence(cluster, replicas);
+    // Former owners keep their data for a grace period, in case the partition move is reverted.
+    const reasons = found.filter((reason) => !reason.endsWith("left over"));
     const tookMs = cluster.timeline.now - startedAt;
     if (reasons.length === 0) {
       if (keys.length > 0) await cluster.run(observationMs);
       const later = await readAfterGcRound(cluster, keys);
-      const violations = [...changesBetween(replicas, later), ...findDuplicates(later)];
+      const changes = changesBetween(replicas, later);
+      // A former owner may have handed over a write that only it had. The history check judges it.
+      if (changes.length > 0 && found.length > 0 && !isRepeat) {
+        isRepeat = true;
+        continue;
+      }
+      const violations = [...changes, ...findDuplicates(later)];
       return { replicas: later, tookMs, violations };
     }
     if (tookMs >= convergenceMs) {
@@ -81,9 +89,7 @@ async function findDivergence(cluster: SimCluster, replicas: ReplicasByKey): Pro
   // A write that was answered can still become a hint for a replica that has not replied.
   const busy = cluster.live.filter((id) => !cluster.coreOf(id).isDrained("coordinator"));
   if (busy.length > 0) return [`nodes ${busy} still coordinate requests`];
-  // Ignore data left on former owners. They keep it for a grace period, in case the partition move
-  // is reverted.
-  return (await checkQuiescence(cluster)).filter((reason) => !reason.endsWith("left over"));
+  return checkQuiescence(cluster);
 }
 
 function changesBetween(before: ReplicasByKey, after: ReplicasByKey): string[] {
