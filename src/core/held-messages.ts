@@ -37,8 +37,4 @@ export class HeldMessages {
     this.#held = recent.filter(({ from }) => !ring.isMember(from));
     for (const held of recent) if (ring.isMember(held.from)) deliver(held);
   }
-
-  get isEmpty(): boolean {
-    return this.#held.length === 0;
-  }
 }

@@ -322,6 +322,7 @@ export class Node implements EffectSink {
 
   step(event: Event): readonly Effect[] {
     const { now } = event;
+    const ringBefore = this.#ring;
     if (now - this.#lastEventAt > pauseMsMin) this.#resumedAt = now;
     this.#lastEventAt = now;
     switch (event.kind) {
@@ -376,7 +377,7 @@ export class Node implements EffectSink {
       default:
         unreachable(event);
     }
-    if (!this.#heldMessages.isEmpty) {
+    if (this.#ring !== ringBefore || event.kind === "tick") {
       this.#heldMessages.release(now, this.#ring, ({ from, message, epoch }) =>
         this.#receive(now, from, message, epoch),
       );
