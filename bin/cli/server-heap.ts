@@ -32,7 +32,7 @@ export function tuneServerHeap(): void {
 
 /**
  * Returns a function to call every `idleCheckMs`. After a load, V8 may run no major collection for
- * minutes, and the garbage includes flushed memtables: 50 to 130 MiB in all.
+ * minutes, and the garbage includes flushed memtables.
  */
 export function createIdleCollector({ cpuMs, heldBytes, collect }: HeapProbe): () => void {
   let lastCpuMs = cpuMs();

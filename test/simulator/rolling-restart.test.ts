@@ -84,7 +84,7 @@ test("a restarted node waits up to 2 minutes for peers that accept its connectio
   expect(cluster.coreOf(3).isConnecting).toBe(false);
 });
 
-test("a restarted node stops waiting for peers whose connections close", async () => {
+test("a restarted node stops waiting for a peer when its connection closes", async () => {
   cluster.crash(3);
   for (const peer of [1, 2]) cluster.network.cut(peer, 3);
   await cluster.restart(3);

@@ -52,7 +52,7 @@ test("hints for the same key are merged, and paging returns each key once", asyn
   await closeStore(opened);
 });
 
-test("a hint in a bucket whose name starts with U+FEFF is read and deleted", async () => {
+test("a hint is read and deleted if its bucket name starts with U+FEFF", async () => {
   const opened = await openStore();
   const { store } = opened;
   const key = keyFrom("cart", "\ufefforders");

@@ -65,7 +65,7 @@ describe("modify", () => {
       expect(seen).toEqual([1, undefined]);
     }));
 
-  test("succeeds through a node whose clock has expired the value early", () =>
+  test("succeeds through a node with a fast clock that sees the value as expired", () =>
     runInBucket("siblings", {}, async (s) => {
       const [, second] = s.ownersOf("k");
       const bucket = await s.via([second]);
@@ -129,7 +129,7 @@ describe.each(["siblings", "counter"] as const)("in a %s bucket", (kind) => {
     }),
   );
 
-  test("set resets a counter whose owner is paused, within a short timeout", () =>
+  test("set resets a counter within a short timeout while the owner is paused", () =>
     runInBucket(kind, {}, async (s) => {
       const [first, second] = s.ownersOf("k");
       const bucket = await s.via([second]);

@@ -151,7 +151,7 @@ test("a late delete does not remove a later value", () =>
     expect(await s.valueIn(other)).toBe("new");
   }));
 
-test.each([-24 * hourMs, -3_000, hourMs])("a client whose clock is %i ms ahead can write", (ms) =>
+test.each([-24 * hourMs, -3_000, hourMs])("a client can write with a clock offset of %i ms", (ms) =>
   run({ nodes: 14 }, async (s) => {
     const right = await s.lww([1]);
     const wrong = (await s.network.connect({ timeoutMs: 2_000 })).bucket("lww", utf8);

@@ -267,7 +267,7 @@ function doClocksAgree(cluster: SimCluster): boolean {
   );
 }
 
-/** A client may retry in another data centre, whose quorums do not overlap with the first's. */
+/** A client may retry in another data centre. Quorums of different data centres do not overlap. */
 function doStrictQuorumsOverlap({ newestRing, monitor }: SimCluster): boolean {
   const hasOneDc = new Set(newestRing.members.map(({ dc }) => dc)).size === 1;
   return hasOneDc && monitor.replies.checksStrictReads;

@@ -89,7 +89,7 @@ test("an expired key stays expired under a leader with a slower clock", async ()
   await expectFinalValue(scenario, b, undefined);
 });
 
-test("an increment whose reply is lost is not repeated", async () => {
+test("an increment is not repeated after a lost reply", async () => {
   const scenario = await Scenario.start();
   const [a, b] = scenario.owners;
   await scenario.call(b, increment);
@@ -198,7 +198,7 @@ test.each([
   await expectFinalValue(scenario, unaware, undefined);
 });
 
-test("a delayed copy does not undo a delete whose tombstone was collected", async () => {
+test("a delayed copy does not undo a delete after tombstone GC", async () => {
   const dcOf = (id: NodeId): string => (id <= 3 ? "west" : "east");
   const scenario = await Scenario.start({ nodes: 4, dcOf, gcTuning: gcTunings.eager });
   const { cluster } = scenario;
