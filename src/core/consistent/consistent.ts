@@ -66,6 +66,7 @@ export class ConsistentKeys {
     });
     this.#fence = new RebuildFence({
       rounds,
+      elections: this.#elections,
       unfencedRebuilds: () => replicaState.unfencedRebuilds(),
       ...deps,
     });

@@ -11,7 +11,7 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
-import { isSameSet } from "../ring/check-ring.ts";
+import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { predecessorsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
 import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
@@ -108,7 +108,6 @@ export class Elections {
     const { rounds, ring, self, effects, probes } = this.#deps;
     const election: Leadership["election"] = { phase: "claim" };
     const deadlineAt = now + tuning.electionMs;
-    const formerOwners = now < (state.formerOwners?.until ?? 0) ? state.formerOwners!.nodes : [];
     state.election = election;
     const lose = (at: Millis): void => {
       if (state.election === election) this.#backOff(at, state);
@@ -134,7 +133,7 @@ export class Elections {
       });
     rounds.start(now, {
       request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
-      others: [...predecessorsOf(ring(), partition), ...formerOwners],
+      others: [...predecessorsOf(ring(), partition), ...this.formerOwnersOf(now, partition)],
       deadlineAt,
       isDone: (at, round) => round.hasMajority(ring()) && hasAllReplies(at, round, probes),
       onEnd: (at, round, isMet) => {
@@ -147,12 +146,18 @@ export class Elections {
     });
   }
 
+  /** The partition's recent owners, which may still have writes in flight. Every claim goes to them. */
+  formerOwnersOf(now: Millis, partition: Partition): readonly NodeId[] {
+    const former = this.#partitions[partition]?.formerOwners;
+    return former !== undefined && now < former.until ? former.nodes : [];
+  }
+
   onRingChanged(now: Millis, previous: RingView): void {
     const ring = this.#deps.ring();
     for (const partition of ring.heldPartitions()) {
-      const nodes = previous.owners(partition);
-      if (!isSameSet(nodes, ring.owners(partition)))
-        this.#stateOf(partition).formerOwners = { nodes, until: now + tuning.formerOwnersMs };
+      if (isSameSet(previous.owners(partition), ring.owners(partition))) continue;
+      const nodes = unionOf(previous.owners(partition), this.formerOwnersOf(now, partition));
+      this.#stateOf(partition).formerOwners = { nodes, until: now + tuning.formerOwnersMs };
     }
   }
 

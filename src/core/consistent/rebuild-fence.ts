@@ -9,12 +9,13 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { NodeContext, UnfencedRebuild } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { type Ballot, fenceAbove, noBallot } from "../versions/ballots.ts";
-import { hasAllReplies, promisedIn } from "./elections.ts";
+import { type Elections, hasAllReplies, promisedIn } from "./elections.ts";
 import type { Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
 
 export interface RebuildFenceDeps extends NodeContext {
   readonly rounds: Rounds;
+  readonly elections: Elections;
   readonly probes: OwnerProbes;
   unfencedRebuilds(): Iterable<UnfencedRebuild>;
 }
@@ -43,13 +44,13 @@ export class RebuildFence {
   }
 
   #claim(now: Millis, rebuild: UnfencedRebuild): void {
-    const { rounds, probes, ring, self } = this.#deps;
+    const { rounds, elections, probes, ring, self } = this.#deps;
     const { partition } = rebuild;
     const { epoch } = ring().state;
     this.#running.add(partition);
     rounds.start(now, {
       request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
-      others: [self, ...rebuild.sources],
+      others: [self, ...rebuild.sources, ...elections.formerOwnersOf(now, partition)],
       deadlineAt: now + attemptMs,
       isDone: (at, round) =>
         (this.#meetsEveryMajority(round) && hasAllReplies(at, round, probes)) || undefined,
