@@ -52,6 +52,26 @@ test("shrinking from three owners to one in two steps keeps a write", async () =
   await expectValueAfterMoves(scenario, 1);
 });
 
+test("the fence of a second move waits for the write of a leader that the first removed", async () => {
+  const scenario = await start("aaa");
+  const { cluster } = scenario;
+  scenario.name = scenario.keyIn(cluster.ring.owners.findIndex(([first]) => first === 3));
+  scenario.drop((_from, _to, { kind }) => kind === "filled");
+  await cluster.admin(1, "leave", { node: 3 });
+  await cluster.run(2_000);
+  await scenario.call(3, set(1));
+  let isFencing = false;
+  scenario.drop((from, _to, message) => {
+    if (message.kind !== "ballot-requests") return false;
+    isFencing ||= from === 1;
+    return from === 3 && !isFencing;
+  });
+  const write = scenario.recorder.send(3, scenario.name, increment, 20_000);
+  await cluster.pollUntil(() => cluster.ring.moves.length === 0, 20_000);
+  await cluster.admin(1, "leave", { node: 2 });
+  expect(await scenario.settle(write)).toMatchObject({ outcome: "ok", result: 2 });
+});
+
 test("a leave after a removal keeps a write that one of two owners has", async () => {
   const scenario = await start("aaa");
   const { cluster } = scenario;
