@@ -251,6 +251,12 @@ describe("the engine", () => {
   });
 });
 
+test("only the codec and the ring's validation compare a protocol version with a number", () => {
+  const comparison = /protocol(Of\(.*\)|Version)? (<|>|<=|>=) \d/i;
+  const exempt = /^(?!bin|src)|^src\/core\/(protocol\/|ring\/check-ring\.ts)/;
+  expect(offendingLines(comparison).filter((place) => !exempt.test(place))).toEqual([]);
+});
+
 describe("names and comments", () => {
   test("file names are specific and in kebab-case", () => {
     const banned = /utils?|helpers?|common|misc|manager|base-class/;

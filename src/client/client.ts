@@ -43,7 +43,7 @@ import {
   lenientOptions,
   resolveConnectOptions,
 } from "./input.ts";
-import { requireUpdates } from "./key-requests.ts";
+import { requireFeature } from "./key-requests.ts";
 import { OutageRetries } from "./outage-retries.ts";
 import { ConnectionPool, type ConnectionPoolOptions } from "./pool.ts";
 import { unexpectedReplyError } from "./results.ts";
@@ -188,7 +188,8 @@ class ClusterClient
   ): Promise<void> {
     checkBucket(name);
     const checked = checkedNewBucketProperties(properties);
-    if (checked.consistent) requireUpdates(this.#pool.ring, "a consistent bucket");
+    if (checked.consistent)
+      requireFeature(this.#pool.ring, "consistentBuckets", "a consistent bucket");
     await this.admin("bucket-create", { ...checked, name }, options);
   }
 

@@ -17,7 +17,8 @@ import {
 } from "../core/commands.ts";
 import type { ClientMessage, Message } from "../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
-import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
+import { protocolSupports, supports } from "../core/ring/features.ts";
+import type { RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
 import {
   type DialOptions,
@@ -263,7 +264,8 @@ export class Connection {
       case "ring-news":
         this.#hasRing = true;
         this.#supportsBatches =
-          Math.min(this.#socket.version, clusterProtocolOf(message.state)) >= 3;
+          protocolSupports(this.#socket.version, "requestBatches") &&
+          supports(message.state, "requestBatches");
         this.#minRoundTripMs = Math.min(this.#minRoundTripMs, performance.now() - this.#openedAt);
         this.#deps.onRingUpdate(message.state, message.down);
         break;

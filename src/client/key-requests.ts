@@ -3,7 +3,8 @@
 import type { Key } from "../core/base/key.ts";
 import type { ExpiringValue, KeyCommand, PutCommand } from "../core/commands.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
-import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
+import { checkSupport, type Feature, supports } from "../core/ring/features.ts";
+import type { RingState } from "../core/ring/ring-state.ts";
 import type { Update } from "../core/updates/update.ts";
 import { ClusterError } from "../errors.ts";
 import type {
@@ -62,7 +63,7 @@ export interface ReadWriter {
   /** Whether the bucket is consistent, according to the client's ring. The ring may be stale. */
   readonly isConsistent: boolean;
   get(key: BytesInput, options: ReadOptions): Promise<Found>;
-  /** Applies an update at the key's owner. Requires `supportsUpdates`. */
+  /** Applies an update at the key's owner. Requires the feature `ownerUpdates`. */
   update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult>;
   /**
    * Takes a validated key and value, and does not copy them. An undefined value deletes the values
@@ -76,19 +77,13 @@ export interface ReadWriter {
   ): Promise<Stored>;
 }
 
-export function supportsUpdates(ring: RingState | undefined): boolean {
-  return ring !== undefined && clusterProtocolOf(ring) >= 3;
-}
-
-/** Whether the owner of an ordinary key applies a set once, and checks the condition of `modify`. */
-export function supportsOwnerSets(ring: RingState | undefined): boolean {
-  return ring !== undefined && clusterProtocolOf(ring) >= 4;
-}
-
-export function requireUpdates(ring: RingState | undefined, feature: string): void {
-  if (supportsUpdates(ring)) return;
-  const message = `${feature} needs cluster protocol 3; upgrade every node to 0.3.0 or later`;
-  throw new ClusterError("PROTOCOL_UNSUPPORTED", message);
+export function requireFeature(
+  ring: RingState | undefined,
+  feature: Feature,
+  subject: string,
+): void {
+  const refusal = checkSupport(ring, feature, subject);
+  if (refusal !== undefined) throw new ClusterError("PROTOCOL_UNSUPPORTED", refusal.message);
 }
 
 /** Converts the expiry options of an update to their wire form. */
@@ -112,8 +107,7 @@ export class KeyRequests implements ReadWriter {
   }
 
   get supportsReadFirst(): boolean {
-    const ring = this.#deps.ring();
-    return ring !== undefined && clusterProtocolOf(ring) >= 2;
+    return supports(this.#deps.ring(), "readFirst");
   }
 
   /** The home data centre, if the bucket is consistent. */
@@ -251,9 +245,7 @@ export class KeyRequests implements ReadWriter {
   #checkedExpiresAt({ expiresAt, ttlMs }: PutOptions): number | undefined {
     if (expiresAt === undefined) return undefined;
     checkExpiry({ expiresAt, ttlMs });
-    const ring = this.#deps.ring();
-    if (ring !== undefined && clusterProtocolOf(ring) >= 2) return toWireExpiry(expiresAt);
-    const problem = "expiresAt and putSiblings need cluster protocol 2";
-    throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use ttlMs`);
+    requireFeature(this.#deps.ring(), "explicitTimes", "a write with expiresAt, or putSiblings,");
+    return toWireExpiry(expiresAt);
   }
 }

@@ -7,7 +7,7 @@ import { type Key, partitionOf } from "../core/base/key.ts";
 import { keyRangeOf } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
 import type { PageEntry } from "../core/commands.ts";
-import { clusterProtocolOf } from "../core/ring/ring-state.ts";
+import { supports } from "../core/ring/features.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import { ClusterError, invalidArgument, invalidType, isClusterError } from "../errors.ts";
 import type {
@@ -135,7 +135,7 @@ async function* bucketPages(
   const resumed = { ...scan, after: position.after };
   const mayUseTokenOrder = (): boolean => !scan.needsKeyOrder && position.after === undefined;
   const ring = deps.ring();
-  if (position.order === "key" && ring !== undefined && clusterProtocolOf(ring) >= 3) {
+  if (position.order === "key" && supports(ring, "keyOrderScans")) {
     let hasYielded = false;
     try {
       for await (const entries of keyOrderPages(deps, resumed, bucket)) {

@@ -6,7 +6,7 @@ import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
-import { clusterProtocolOf } from "../core/ring/ring-state.ts";
+import { supports } from "../core/ring/features.ts";
 import { addToDecimal, isPnCounter } from "../core/updates/counter.ts";
 import { readDigestOf } from "../core/updates/read-digest.ts";
 import type { Condition, Update as OwnerUpdate } from "../core/updates/update.ts";
@@ -34,9 +34,7 @@ import {
 } from "./input.ts";
 import {
   type ReadWriter,
-  requireUpdates,
-  supportsOwnerSets,
-  supportsUpdates,
+  requireFeature,
   type UpdateResult,
   type WriteOptions,
   wireExpiryOf,
@@ -111,7 +109,7 @@ export class Update {
 
   /** In a consistent bucket, the context is the condition. Below protocol 4, there is no other. */
   async #writeIfUnchanged(value: Uint8Array | undefined, found: Found): Promise<Stored> {
-    if (!supportsOwnerSets(this.#deps.ring()) || isFromConsistentKey(found.context))
+    if (!supports(this.#deps.ring(), "ownerSets") || isFromConsistentKey(found.context))
       return this.#write(value, found);
     const condition = { kind: "unchanged", digest: readDigestOf(found) } as const;
     const expiry = value === undefined ? {} : await this.#defaultExpiry(found);
@@ -133,14 +131,14 @@ export class Update {
   async increment(entry: QueuedUpdate, by: number): Promise<number> {
     const ring = this.#deps.ring();
     const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
-    if (initialTtlMs !== undefined) requireUpdates(ring, "initialTtlMs");
+    if (initialTtlMs !== undefined) requireFeature(ring, "ownerUpdates", "initialTtlMs");
     const { context } = this.#options;
     if (
       context &&
       (this.#bucketOrSession.isConsistent || isFromConsistentKey(checkedContext(context)!))
     )
       return this.#incrementIfUnchanged(by);
-    if (supportsUpdates(ring)) {
+    if (supports(ring, "ownerUpdates")) {
       const update = {
         kind: "increment",
         by,
@@ -207,7 +205,7 @@ export class Update {
     condition?: Condition,
   ): Promise<Stored> {
     const ring = this.#deps.ring();
-    if (condition !== undefined) requireUpdates(ring, "a conditional write");
+    if (condition !== undefined) requireFeature(ring, "ownerUpdates", "a conditional write");
     const atOwner = async (): Promise<Stored> =>
       (await this.#applyAtOwner(replacementOf(value, expiry, condition))).stored;
     const isQueued =
@@ -230,7 +228,7 @@ export class Update {
     }
     // Outside the owner's queue, a concurrent increment would keep all the earlier counts.
     return this.#readThenWrite((found) =>
-      found.values.some(isPnCounter) && supportsOwnerSets(ring)
+      found.values.some(isPnCounter) && supports(ring, "ownerSets")
         ? atOwner()
         : this.#write(value, found, expiry),
     );
@@ -273,7 +271,7 @@ export class Update {
   /** In an ordinary bucket, the owner's read can miss a write that a session has seen. */
   get #mayReplaceAtOwner(): boolean {
     const { supportsReadFirst, isConsistent } = this.#bucketOrSession;
-    return supportsUpdates(this.#deps.ring()) && (supportsReadFirst || isConsistent);
+    return supports(this.#deps.ring(), "ownerUpdates") && (supportsReadFirst || isConsistent);
   }
 
   /** Starts again after a contention error, as `#readThenWrite` does. */
@@ -299,8 +297,7 @@ export class Update {
    * rewritten value would hide a value that another client wrote after the read.
    */
   #timestampToKeep({ written }: Found): number | undefined {
-    const ring = this.#deps.ring();
-    if (!this.isLww || ring === undefined || clusterProtocolOf(ring) < 2) return undefined;
+    if (!this.isLww || !supports(this.#deps.ring(), "explicitTimes")) return undefined;
     return Math.max(...written.map(({ time }) => time));
   }
 
@@ -444,7 +441,7 @@ export class Update {
       throw new ClusterError("CONFLICT", `${problem}; retry the update, or pass ttlMs`);
     }
     if (expiresAt === Number.POSITIVE_INFINITY) return { ttlMs: expiresAt };
-    if (ring !== undefined && clusterProtocolOf(ring) >= 2) return { expiresAt };
+    if (supports(ring, "explicitTimes")) return { expiresAt };
     return { ttlMs: Math.min(ttlMsMax, Math.max(1, expiresAt - dateNow())) };
   }
 

@@ -56,6 +56,7 @@ import { ReadBatcher } from "./requests/read-batcher.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
 import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
 import { storedReply } from "./requests/write-replies.ts";
+import { supports } from "./ring/features.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
@@ -388,7 +389,7 @@ export class Node implements EffectSink {
   }
 
   send(to: NodeId, message: Message): void {
-    const mayBatch = clusterProtocolOf(this.#ring.state) >= 2;
+    const mayBatch = supports(this.#ring.state, "replicaBatches");
     if (mayBatch && message.kind === "read") this.#readBatcher.add(to, message);
     else if (mayBatch && isBatchable(message)) this.#writeBatcher.add(to, message);
     else this.#effects.push({ kind: "send", to, message });

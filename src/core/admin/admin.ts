@@ -9,7 +9,8 @@ import type { ResultCallback } from "../commands.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
-import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
+import { checkSupport, supports } from "../ring/features.ts";
+import type { Member, RingState } from "../ring/ring-state.ts";
 import { BucketCreations } from "./bucket-creation.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import { adminCommandEntry } from "./command-table.ts";
@@ -84,11 +85,11 @@ export class Admin {
     else this.#run(command, send);
   }
 
-  /** Returns a live voter if this node is not one, as while it joins. Protocol 4 added passing. */
+  /** Returns a live voter if this node is not one, as while it joins. */
   #findOtherVoter(): NodeId | undefined {
     const { self, liveness, ring } = this.#deps;
     const voters = votersOf(ring().state);
-    if (voters.includes(self) || clusterProtocolOf(ring().state) < 4) return undefined;
+    if (voters.includes(self) || !supports(ring().state, "passedCommands")) return undefined;
     // A leaving voter may lose its vote first. The voter's data centre is a new bucket's default home.
     const rank = ({ state, dc }: Member): number =>
       2 * Number(state === "leaving") + Number(dc !== ring().dcOf(self));
@@ -110,7 +111,9 @@ export class Admin {
 
   #run(command: PassedCommand, send: ResultCallback): void {
     const { name, deadlineMs } = command;
-    const { protocol = 1, protocolRefusal, run } = adminCommandEntry(name);
+    const { feature, unsupportedCode, run } = adminCommandEntry(name);
+    const refusal =
+      feature && checkSupport(this.#deps.ring().state, feature, `the ${name} command`);
     const now = this.#now;
     const args = tryParseJson(command.arguments || "{}");
     if (!isObject(args)) {
@@ -118,9 +121,8 @@ export class Admin {
     } else if (run === undefined) {
       // Keep this text: clients match it to detect an older server (client/scan.ts).
       send(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(name)}`));
-    } else if (clusterProtocolOf(this.#deps.ring().state) < protocol) {
-      const message = `this command needs protocol ${protocol}; upgrade every node first`;
-      send(protocolRefusal ?? failed("PROTOCOL_UNSUPPORTED", message));
+    } else if (refusal !== undefined) {
+      send({ ...refusal, code: unsupportedCode ?? refusal.code });
     } else {
       run(this.#handlerDeps, { now, deadlineMs, args, answer: (value) => send(toResult(value)) });
     }

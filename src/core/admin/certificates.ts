@@ -2,7 +2,8 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
-import { clusterProtocolOf, type MemberCertificate, type RingState } from "../ring/ring-state.ts";
+import { supports } from "../ring/features.ts";
+import type { MemberCertificate, RingState } from "../ring/ring-state.ts";
 import type { AdminRequest } from "./handler.ts";
 import type { MembershipDeps } from "./membership.ts";
 
@@ -27,7 +28,7 @@ export function bindCertificate(
   node: NodeId,
   certificate: MemberCertificate | undefined,
 ): RingState | Failed {
-  if (clusterProtocolOf(state) < 2) {
+  if (!supports(state, "memberCertificates")) {
     return failed("NOT_READY", "recording certificates requires protocol 2; upgrade every node");
   }
   const member = state.members.find((one) => one.id === node && one.state !== "left");

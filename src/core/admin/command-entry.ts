@@ -2,6 +2,7 @@
 
 import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { Feature } from "../ring/features.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
 import type { BucketDeps } from "./buckets.ts";
 import type { AdminArguments, AdminRequest } from "./handler.ts";
@@ -25,10 +26,10 @@ export interface AdminCommandEntry<Reply = object> {
   readonly audit?: true;
   /** The command proposes a ring, so a node that is not a voter passes it to one. */
   readonly needsVoter?: true;
-  /** The lowest cluster protocol in which the command runs. Default: 1. */
-  readonly protocol?: number;
-  /** Replaces the PROTOCOL_UNSUPPORTED failure, for a command released with another code. */
-  readonly protocolRefusal?: Failed;
+  /** The command runs only once the cluster supports this feature. */
+  readonly feature?: Feature;
+  /** Replaces PROTOCOL_UNSUPPORTED, for a command released with another code. */
+  readonly unsupportedCode?: "NOT_READY";
   /** The server receives the command instead of the core (server/requests/local-commands.ts). */
   readonly isServerCommand?: true;
   readonly run?: Handler<Reply>;

@@ -6,7 +6,7 @@
 import { failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { setBucket } from "../ring/bucket-changes.ts";
-import { clusterProtocolOf } from "../ring/ring-state.ts";
+import { supports } from "../ring/features.ts";
 import type { ActivityReply } from "./activity.ts";
 import type { BucketListing } from "./bucket-listing.ts";
 import {
@@ -36,13 +36,7 @@ import { buildStatus } from "./status.ts";
 import { membersSince, selectMembers, storageReply } from "./storage.ts";
 import { parseQuestion, previousStatusOf } from "./survey-schema.ts";
 
-const scrubProtocol = {
-  protocol: 2,
-  protocolRefusal: failed(
-    "NOT_READY",
-    "verify needs protocol 2; retry when every member is upgraded",
-  ),
-};
+const scrubFeature = { feature: "storageSurveys", unsupportedCode: "NOT_READY" } as const;
 
 const adminCommands = {
   // The cluster's state.
@@ -64,7 +58,7 @@ const adminCommands = {
       question: ({ args }) =>
         parseQuestion("activity", { lastMs: args["lastMs"] }) ??
         failed("INVALID_ARGUMENT", '"lastMs" must be a number of milliseconds'),
-      recipients: ({ deps, state }) => membersSince(3, state, deps.self),
+      recipients: ({ deps, state }) => membersSince("activitySurveys", state, deps.self),
       reply: (reports, { args }): ActivityReply => ({
         nodes: byNode(reports).map(({ node, samples, events }) =>
           args["withEvents"] === false ? { node, samples } : { node, samples, events },
@@ -101,7 +95,7 @@ const adminCommands = {
   "transfer-rate": {
     role: "admin",
     audit: true,
-    protocol: 3,
+    feature: "transferRate",
     run: survey({
       question: ({ args }) =>
         parseQuestion("transfer-rate", { bytesPerSecond: args["bytesPerSecond"] }) ??
@@ -140,7 +134,7 @@ const adminCommands = {
       // In protocol 1, all partitions are repaired, and the reply has no `partitions`.
       question: ({ args, state }) =>
         parseQuestion("repair", {
-          partitions: clusterProtocolOf(state) >= 2 ? args["partitions"] : undefined,
+          partitions: supports(state, "partialRepair") ? args["partitions"] : undefined,
         }) ?? failed("INVALID_ARGUMENT", '"partitions" must be a list of partition numbers'),
       reply: (reports, { question }) => ({
         nodes: byNode(reports),
@@ -148,10 +142,15 @@ const adminCommands = {
       }),
     }),
   },
-  storage: { role: "admin", protocol: 2, run: storageSurvey({ compact: false }) },
-  compact: { role: "admin", audit: true, protocol: 2, run: storageSurvey({ compact: true }) },
-  scrub: { role: "admin", audit: true, ...scrubProtocol, run: scrubSurvey("start") },
-  "scrub-progress": { role: "admin", ...scrubProtocol, run: scrubSurvey("poll") },
+  storage: { role: "admin", feature: "storageSurveys", run: storageSurvey({ compact: false }) },
+  compact: {
+    role: "admin",
+    audit: true,
+    feature: "storageSurveys",
+    run: storageSurvey({ compact: true }),
+  },
+  scrub: { role: "admin", audit: true, ...scrubFeature, run: scrubSurvey("start") },
+  "scrub-progress": { role: "admin", ...scrubFeature, run: scrubSurvey("poll") },
   checkpoint: {
     role: "admin",
     audit: true,
@@ -196,7 +195,7 @@ const adminCommands = {
     unscopedAction: "drop buckets",
     audit: true,
     needsVoter: true,
-    protocol: 2,
+    feature: "bucketDrops",
     run: dropBucket,
   },
 

@@ -23,7 +23,7 @@ export function listBuckets(
     return;
   }
   const timeoutMs = withUsage ? deadlineMs / 2 : deadlineMs;
-  const members = membersSince(2, state, deps.self).map(({ id }) => id);
+  const members = membersSince("storageSurveys", state, deps.self).map(({ id }) => id);
   deps.runSurvey(
     question,
     timeoutMs,

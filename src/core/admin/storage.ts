@@ -1,8 +1,10 @@
 /** The `storage` and `compact` commands: engine statistics and manual compaction of running nodes. */
+
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { StorageReport } from "../events.ts";
-import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
+import { type Feature, supports } from "../ring/features.ts";
+import type { Member, RingState } from "../ring/ring-state.ts";
 
 /** Returns the member with this ID or address, or all members if `node` is undefined. */
 export function selectMembers({ members }: RingState, node?: unknown): readonly Member[] | Failed {
@@ -18,9 +20,9 @@ export function selectMembers({ members }: RingState, node?: unknown): readonly 
   );
 }
 
-/** Returns the recipients of a question that needs `protocol`: all members, or before that only `self`. */
-export function membersSince(protocol: number, state: RingState, self: NodeId): readonly Member[] {
-  const isSupported = clusterProtocolOf(state) >= protocol;
+/** Returns the recipients of a question that needs `feature`: all members, or before that only `self`. */
+export function membersSince(feature: Feature, state: RingState, self: NodeId): readonly Member[] {
+  const isSupported = supports(state, feature);
   return state.members.filter((one) => (isSupported ? one.state !== "left" : one.id === self));
 }
 

@@ -12,7 +12,7 @@ import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { clusterProtocolOf } from "../ring/ring-state.ts";
+import { supports } from "../ring/features.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
 import { countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
 import type { TransferThrottle } from "./throttle.ts";
@@ -104,7 +104,7 @@ export class InboundTransfer {
       this.#skippedLeaves = outcome.leaves;
       this.#leafHashes = undefined;
       const occupied = countSetLeaves(outcome.leaves);
-      if (occupied > 0 && clusterProtocolOf(this.#deps.ring().state) >= 3)
+      if (occupied > 0 && supports(this.#deps.ring().state, "transferLeaves"))
         this.#probeLeaves(source);
       else if (leavesPerTree - occupied < emptyLeavesMin) this.#end(now, "skipped");
       else this.#sendRequest(now);

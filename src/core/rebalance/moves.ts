@@ -10,6 +10,7 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { CompletenessView, NodeContext, Propose } from "../node-context.ts";
+import { supports } from "../ring/features.ts";
 import { finishLeaves, finishMoves } from "../ring/membership-changes.ts";
 import { moveSyncOf } from "../ring/move-rule.ts";
 import {
@@ -18,7 +19,7 @@ import {
   reassignOwners,
   redirectMoves,
 } from "../ring/reassign.ts";
-import { clusterProtocolOf, type Move, type RingState } from "../ring/ring-state.ts";
+import type { Move, RingState } from "../ring/ring-state.ts";
 import { groupByNode } from "./peer-completeness.ts";
 
 const tuning = {
@@ -152,7 +153,7 @@ export class MoveCoordinator {
     const { isReadyToOwn, liveness } = this.#deps;
     const ring = this.#deps.ring();
     // An older release reports a complete replica although the move must wait for the upgrade.
-    const mayAwaitUpgrade = clusterProtocolOf(ring.state) < 4;
+    const mayAwaitUpgrade = !supports(ring.state, "servingDcMoves");
     return to.filter((node) => {
       if (isReadyToOwn(now, node, partition))
         return mayAwaitUpgrade && moveSyncOf(ring, partition, node)?.awaitsUpgrade === true;

@@ -20,7 +20,8 @@ import {
 import type { ReplicaMessage } from "../messages.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { type Consistency, clusterProtocolOf } from "../ring/ring-state.ts";
+import { supports } from "../ring/features.ts";
+import type { Consistency } from "../ring/ring-state.ts";
 import { ForwardReceiver, PendingForward } from "./forward.ts";
 import { PendingGet } from "./get.ts";
 import { coordinateLatePut, mayBeLate } from "./late-put.ts";
@@ -85,7 +86,7 @@ export class Coordinator {
     lateCheck: this.#lateCheck,
     now: () => this.#now,
     wallTime: () => this.#deps.wallTime(this.#now),
-    hasOwnerSets: () => clusterProtocolOf(this.#deps.ring().state) >= 4,
+    hasOwnerSets: () => supports(this.#deps.ring().state, "ownerSets"),
     run: (command, answer) => this.#routeRequest(this.#now, command, answer, true),
     runAtOwner: (command, answer) =>
       this.#routeToOwner(this.#now, command, undefined, answer, true),

@@ -2,10 +2,12 @@
  * Tracks which owners answer. An update that reaches a frozen or stopping node cannot be sent again,
  * so requests avoid such a node before the failure detector suspects it.
  */
+
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { clusterProtocolOf, currentMemberIds } from "../ring/ring-state.ts";
+import { supports } from "../ring/features.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
 
 const tuning = {
   /** A node that has not replied for this long is probed before it gets a request. */
@@ -106,7 +108,7 @@ export class OwnerProbes {
   /** Tells the peers to forward no more updates. */
   drain(now: Millis): void {
     const { self, liveness, ring } = this.#deps;
-    if (clusterProtocolOf(ring().state) < 3) return;
+    if (!supports(ring().state, "ownerUpdates")) return;
     const peers = currentMemberIds(ring().state).filter((id) => id !== self && liveness.isLive(id));
     this.#drain = { endsAt: now + tuning.drainMs, unconfirmed: new Set(peers) };
     for (const node of peers) this.#sendProbe(now, node, this.#ownerOf(node));

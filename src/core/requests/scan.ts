@@ -6,7 +6,7 @@ import { matchesFilter, type ScanFilter } from "../base/scan-filter.ts";
 import type { CommandOf } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { clusterProtocolOf } from "../ring/ring-state.ts";
+import { supports } from "../ring/features.ts";
 import { compareKeys, type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
 import {
   type ListingQuorum,
@@ -44,7 +44,7 @@ export class PendingScan extends PendingPage<ScanCommand> {
     const request = { kind: "list", request: this.id, partition, after } as const;
     const isSelective = filter.bucket !== undefined || filter.prefix.length > 0;
     if (!isSelective && !filter.keysOnly) return { ...request, limit };
-    if (clusterProtocolOf(this.deps.ring().state) >= 3) return { ...request, limit, filter };
+    if (supports(this.deps.ring().state, "scanFilters")) return { ...request, limit, filter };
     // Older replicas cannot filter. The coordinator may discard most keys, so request a full page.
     return { ...request, limit: filter.bucket || filter.prefix.length > 0 ? pageKeysMax : limit };
   }

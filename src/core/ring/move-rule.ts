@@ -8,11 +8,12 @@
  * synced the earlier writes (`moveSyncOf`). A removal has no move, so a replica that could break the
  * rule stops counting until it is rebuilt (`mustRebuildAfterRemoval`).
  */
+
 import type { NodeId, Partition } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
 import { consistentBucketsOf, servingDcOf } from "./consistent-buckets.ts";
+import { supports } from "./features.ts";
 import type { RingView } from "./ring.ts";
-import { clusterProtocolOf } from "./ring-state.ts";
 
 /** The owners or pending owners of a partition in one data centre. */
 export type OwnerGroup = readonly NodeId[];
@@ -90,7 +91,7 @@ export function moveSyncOf(
   const dcs = [...new Set(owners.map((owner) => ring.dcOf(owner)))].filter(isSource);
   if (dcs.length === 0) return undefined;
   const sources = dcs.map((other) => inDc(ring, owners, other).toSorted());
-  const awaitsUpgrade = changes.length > 0 && clusterProtocolOf(ring.state) < 4;
+  const awaitsUpgrade = changes.length > 0 && !supports(ring.state, "servingDcMoves");
   const id = JSON.stringify([sources, inDc(ring, next, dc).toSorted(), changes, awaitsUpgrade]);
   return { id, sources, awaitsUpgrade };
 }

@@ -2,6 +2,7 @@
  * The two ring changes that create a consistent bucket (admin/bucket-creation.ts). Between them the
  * bucket is pending: it refuses requests, and its record keeps the earlier properties.
  */
+
 import { type Failed, failed } from "../base/failure.ts";
 import {
   type BucketUpdate,
@@ -13,7 +14,8 @@ import {
   withBucket,
 } from "./bucket-changes.ts";
 import { findBucket } from "./buckets.ts";
-import { clusterProtocolOf, type RingState } from "./ring-state.ts";
+import { checkSupport } from "./features.ts";
+import type { RingState } from "./ring-state.ts";
 
 /**
  * Makes the bucket pending. Changes nothing if it is already pending, or consistent with these
@@ -25,10 +27,8 @@ export function beginCreation(
   defaultHome: string,
 ): RingState | Failed {
   const { name, r = 0, w = 0, resolver = "siblings", ttlMs = 0, home = defaultHome } = update;
-  if (clusterProtocolOf(state) < 3) {
-    const message = "a consistent bucket needs protocol 3; upgrade every node first";
-    return failed("PROTOCOL_UNSUPPORTED", message);
-  }
+  const refusal = checkSupport(state, "consistentBuckets", "a consistent bucket");
+  if (refusal !== undefined) return refusal;
   const consistency = { home };
   const error = validateBucket(state, { name, r, w, resolver, ttlMs, consistency });
   if (error !== undefined) return error;

@@ -2,15 +2,12 @@
  * Decides whether a certificate from the cluster's CA may authenticate a given member. The ring
  * records each member's certificate, so the result is the same on every node and after a restart.
  */
+
 import { createHash, type X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import type { NodeId } from "../../core/base/ids.ts";
-import {
-  clusterProtocolOf,
-  type Member,
-  type MemberCertificate,
-  type RingState,
-} from "../../core/ring/ring-state.ts";
+import { supports } from "../../core/ring/features.ts";
+import type { Member, MemberCertificate, RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
 import type { Refusal } from "../../transport/refusal.ts";
 import { parseCertificateIdentity } from "./certificates.ts";
@@ -55,7 +52,7 @@ export function checkMemberCertificate(
   if (bound?.name === certificate.name || bound?.keyHash === certificate.keyHash) return undefined;
   // A member may turn on TLS and change its address in one restart, and then records its
   // certificate. Protocol 1 has no such records, so there the address must always match.
-  if (bound === undefined && clusterProtocolOf(ring) >= 2) return undefined;
+  if (bound === undefined && supports(ring, "memberCertificates")) return undefined;
   const alternative = bound === undefined ? "" : ` or has the name ${bound.name}`;
   return refusal(
     `certificate ${certificate.name} does not belong to node ${node}; ` +

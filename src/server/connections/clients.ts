@@ -8,6 +8,7 @@ import { type Failed, failed } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
 import { type Command, isRead, opOf, type Result } from "../../core/commands.ts";
 import type { Message, MessageOf } from "../../core/messages.ts";
+import { protocolSupports } from "../../core/ring/features.ts";
 import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
@@ -231,7 +232,7 @@ class WebSocketRequest implements ClientRequest {
     this.command = withImpliedWatermark(command);
     this.context = signedContext;
     this.writeAges = writeAges;
-    this.knowsConsistentBuckets = connection.protocolVersion >= 3;
+    this.knowsConsistentBuckets = protocolSupports(connection.protocolVersion, "consistentBuckets");
     this.#connection = connection;
     this.#id = request;
     this.#stats = caller.principal.role === "newcomer" ? undefined : stats[opOf(command)];

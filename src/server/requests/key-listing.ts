@@ -2,6 +2,7 @@
  * Fills the pages of a listing for callers that have no Everwrite client. Keys are in key order.
  * Token order serves the cursors of release 0.2.0, and clusters that have no key index yet.
  */
+
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { deadlineAfter } from "../../client/input.ts";
 import {
@@ -11,7 +12,7 @@ import {
   rangeAfter,
 } from "../../core/base/key-range.ts";
 import type { CommandOf, ResultOf } from "../../core/commands.ts";
-import { clusterProtocolOf } from "../../core/ring/ring-state.ts";
+import { supports } from "../../core/ring/features.ts";
 import { type Entry, payloadBytesOf } from "../../core/versions/versions.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../../errors.ts";
 import {
@@ -111,7 +112,7 @@ export async function listPage(
       "invalid cursor; pass the `next` of a page with the same bucket and prefix, bounds and direction",
     );
   }
-  if (clusterProtocolOf(node.ring()) >= 3) {
+  if (supports(node.ring(), "keyOrderScans")) {
     try {
       return await fill(keyOrder, stepInKeyOrder, start);
     } catch (error) {

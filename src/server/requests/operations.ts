@@ -27,7 +27,7 @@ import type {
 } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { clusterProtocolOf } from "../../core/ring/ring-state.ts";
+import { checkSupport, supports } from "../../core/ring/features.ts";
 import type { RedisUpdate } from "../../core/updates/redis-update.ts";
 import type { Condition, Update } from "../../core/updates/update.ts";
 import { formatVersion, isBallot } from "../../core/versions/ballots.ts";
@@ -189,10 +189,12 @@ export class Operations {
 
   /** The result's `count` is the new total. */
   async increment(increment: Increment, options: CallOptions): Promise<SignedResult<"stored">> {
-    if (!this.#hasUpdates) {
-      const problem = "an increment over HTTP needs cluster protocol 3";
-      throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node`);
-    }
+    const refusal = checkSupport(
+      this.#requests.node.ring(),
+      "ownerUpdates",
+      "an increment over HTTP",
+    );
+    if (refusal !== undefined) throw toError(refusal);
     const update: Update = {
       kind: "increment",
       by: increment.by,
@@ -250,11 +252,6 @@ export class Operations {
     return statusJson(await this.admin("status"));
   }
 
-  /** Whether the cluster has the `update` command. */
-  get #hasUpdates(): boolean {
-    return clusterProtocolOf(this.#requests.node.ring()) >= 3;
-  }
-
   /** Reads the key and supersedes the values that it finds. */
   async #overwrite(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
     const { key, value } = write;
@@ -263,7 +260,7 @@ export class Operations {
     const sent = this.#sendTimeOf(write, options);
     const readFirst = { r, isOnlyAttempt: true } as const;
     // A delete waits in the owner's queue, so that a concurrent increment does not undo it.
-    const isQueued = value === undefined && this.#hasUpdates;
+    const isQueued = value === undefined && supports(this.#requests.node.ring(), "ownerUpdates");
     const { stored, isSuperseded } = await this.#requests.overwriteRetries.run({
       group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(key)}`,
       timeoutMs,

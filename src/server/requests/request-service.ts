@@ -2,6 +2,7 @@
  * The path from every listener to the core. Authorizes each command, verifies and signs its causal
  * context, and tracks the requests in flight so that shutdown can wait for them.
  */
+
 import {
   clearTimeout,
   dateNow,
@@ -27,7 +28,8 @@ import { contextFor } from "../../core/consistent/register.ts";
 import type { BatchedRequest } from "../../core/events.ts";
 import type { ContextPayload } from "../../core/protocol/signed-context.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { clusterProtocolOf, type RingState } from "../../core/ring/ring-state.ts";
+import { supports } from "../../core/ring/features.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
 import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { contextOf, emptyContext } from "../../core/versions/versions.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
@@ -276,7 +278,7 @@ export class RequestService {
    * of a consistent key holds only the newest version, so the session must not decode it.
    */
   #payloadForOlderClient({ context, fastest }: ContextPayload): ContextPayload {
-    const isOpaque = isConsistentContext(context) && clusterProtocolOf(this.node.ring()) >= 4;
+    const isOpaque = isConsistentContext(context) && supports(this.node.ring(), "opaqueContexts");
     return { context, fastest, isOpaque };
   }
 

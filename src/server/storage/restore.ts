@@ -24,7 +24,8 @@ import {
 } from "../../core/failure-detector/incarnations.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
-import { clusterProtocolOf, type RingState } from "../../core/ring/ring-state.ts";
+import { supports } from "../../core/ring/features.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { markIncomplete } from "../../store/mark-incomplete.ts";
@@ -138,7 +139,7 @@ export async function updateRestoredMetadata(
   options: RestoreOptions,
 ): Promise<Membership> {
   const saved = await readMembership(engine, options.checkpoint);
-  if (clusterProtocolOf(saved.ring) >= 3) {
+  if (supports(saved.ring, "consistentBuckets")) {
     const key = metaKey(promisesRecordName);
     await engine.put(key, promisesAfterRestore(await engine.get(key), saved.ring, dateNow()));
   }

@@ -1,0 +1,64 @@
+/**
+ * The protocol version that introduced each feature. A node or client uses a feature only after the
+ * cluster has switched to that version. Only the codec compares version numbers itself.
+ */
+import { type Failed, failed } from "../base/failure.ts";
+import { clusterProtocolOf, type RingState } from "./ring-state.ts";
+
+const protocolOfFeature = {
+  replicaBatches: 2,
+  /** A put may carry `readFirst`. */
+  readFirst: 2,
+  /** A put may carry `expiresAt`, `writtenAt` and `olderSiblings`. */
+  explicitTimes: 2,
+  memberCertificates: 2,
+  partialRepair: 2,
+  /** The surveys of storage, compaction, scrubbing and buckets. */
+  storageSurveys: 2,
+  bucketDrops: 2,
+
+  /** The `update` command, and the probes between owners. */
+  ownerUpdates: 3,
+  consistentBuckets: 3,
+  requestBatches: 3,
+  keyOrderScans: 3,
+  scanFilters: 3,
+  /** A transfer skips the Merkle leaves that both nodes have. */
+  transferLeaves: 3,
+  transferRate: 3,
+  activitySurveys: 3,
+
+  /** The owner of an ordinary key applies a set once, and checks the condition of `modify`. */
+  ownerSets: 4,
+  /** A node without a vote passes ring changes to a voter. */
+  passedCommands: 4,
+  /** A leader's writes wait for the data centre that will serve its bucket. */
+  servingDcMoves: 4,
+  opaqueContexts: 4,
+} as const;
+
+export type Feature = keyof typeof protocolOfFeature;
+
+const firstReleaseOfProtocol = { 2: "0.2.0", 3: "0.3.0", 4: "0.4.0" } as const;
+
+/** False for a client that has no ring yet. */
+export function supports(ring: RingState | undefined, feature: Feature): boolean {
+  return ring !== undefined && protocolSupports(clusterProtocolOf(ring), feature);
+}
+
+/** Like `supports`, for the protocol of one connection. */
+export function protocolSupports(protocol: number, feature: Feature): boolean {
+  return protocol >= protocolOfFeature[feature];
+}
+
+/** Returns an error unless the cluster supports the feature. `subject` names what the caller used. */
+export function checkSupport(
+  ring: RingState | undefined,
+  feature: Feature,
+  subject: string,
+): Failed | undefined {
+  if (supports(ring, feature)) return undefined;
+  const protocol = protocolOfFeature[feature];
+  const remedy = `upgrade every node to ${firstReleaseOfProtocol[protocol]} or later`;
+  return failed("PROTOCOL_UNSUPPORTED", `${subject} needs cluster protocol ${protocol}; ${remedy}`);
+}
