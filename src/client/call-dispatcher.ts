@@ -26,7 +26,7 @@ import {
   commandForAttempt,
   connectionLostFailure,
   hasSideEffects,
-  isRepeatable,
+  isRepeatableCall,
   isServedByFirstOwner,
   type NodeConnection,
   retryPolicyOf,
@@ -167,7 +167,7 @@ export class CallDispatcher {
   #onFailure(call: Call, attempt: CallAttempt, failed: Failed, now: number): void {
     call.lastFailure = failed;
     if (failed.applied !== "no") call.mayBeApplied = true;
-    const maySendAgain = !call.mayBeApplied || isRepeatable(call);
+    const maySendAgain = !call.mayBeApplied || isRepeatableCall(call);
     // Do not wait for the other attempts, because their nodes may be paused.
     if (maySendAgain && isLateWriteRefusal(failed) && !attempt.isRepeat) {
       this.#send(call, attempt.connection, now, true);
@@ -209,7 +209,7 @@ export class CallDispatcher {
     if (hasSideEffects(call)) call.mayBeApplied = true;
     if (call.attempts.length > 0) return;
     const hasAttemptsLeft = call.attemptCount < attemptsMax || this.#outageRetries !== undefined;
-    if (hasAttemptsLeft && isRepeatable(call)) this.#tryDispatch(call, performance.now());
+    if (hasAttemptsLeft && isRepeatableCall(call)) this.#tryDispatch(call, performance.now());
     else this.#fail(call, callFailedError(call, failed));
   }
 
@@ -277,7 +277,7 @@ export class CallDispatcher {
     const last = call.attempts.at(-1);
     if (last === undefined || !isServedByFirstOwner(call.request)) return false;
     const silentMs = Math.min(last.connection.checkSilence(now), now - last.sentAt);
-    if (silentMs < silentMsMax || isRepeatable(call) || this.#outageRetries !== undefined)
+    if (silentMs < silentMsMax || isRepeatableCall(call) || this.#outageRetries !== undefined)
       return false;
     // Failing early helps only if the caller's next call can go to another node.
     const next = this.#connections.choose(call.request, [last.connection], now);

@@ -7,8 +7,7 @@ import { type Failed, retryableCodes } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
-import { type Command, copyPut, copyUpdate, isWrite } from "../core/commands.ts";
-import { isDeduplicated } from "../core/updates/update.ts";
+import { type Command, copyPut, copyUpdate, isRepeatable, isWrite } from "../core/commands.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { NodeReply, ReplyListener } from "./connection.ts";
 
@@ -202,10 +201,8 @@ export function isServedByFirstOwner({ command, bucket }: Partial<CallRequest>):
   return command?.kind === "update" || bucket?.home !== undefined;
 }
 
-/** Whether the call may be sent again after an attempt that may have been applied. */
-export function isRepeatable({ request: { command, bucket } }: Call): boolean {
-  if (!isWrite(command)) return true;
-  return bucket?.home === undefined && (command.kind === "put" || isDeduplicated(command.update));
+export function isRepeatableCall({ request: { command, bucket } }: Call): boolean {
+  return isRepeatable(command, bucket?.home !== undefined);
 }
 
 export function silentNodeError(): ClusterError {

@@ -11,7 +11,7 @@ import { commandTraits } from "../core/commands.ts";
 import {
   type Call,
   type ConnectionSource,
-  isRepeatable,
+  isRepeatableCall,
   isServedByFirstOwner,
   type NodeConnection,
 } from "./call.ts";
@@ -44,7 +44,7 @@ export class Hedging {
     const { command, timeoutMs } = call.request;
     const last = call.attempts.at(-1);
     const { hedge } = commandTraits[command.kind];
-    if (last === undefined || hedge === "never" || !isRepeatable(call)) return undefined;
+    if (last === undefined || hedge === "never" || !isRepeatableCall(call)) return undefined;
     if (call.attempts.length >= concurrentAttemptsMax || now < call.nextAttemptAt) return undefined;
 
     const { connection, sentAt } = last;

@@ -7,7 +7,7 @@
 
 import { performance } from "../../native-free-engine/base/real-timers.ts";
 import { type Failed, retryableCodes } from "../core/base/failure.ts";
-import { type Call, hasSideEffects, isRepeatable } from "./call.ts";
+import { type Call, hasSideEffects, isRepeatableCall } from "./call.ts";
 
 const outageCodes = new Set(["READ_TIMEOUT", "WRITE_TIMEOUT", "QUORUM_UNAVAILABLE"]);
 
@@ -30,6 +30,8 @@ export class OutageRetries {
   /** Limits an attempt, so that a lost message leaves time for a retry. Some calls get no retry. */
   attemptTimeoutMs(call: Call, remainingMs: number): number {
     const isAdmin = call.request.command.kind === "admin" && hasSideEffects(call);
-    return isAdmin || !isRepeatable(call) ? remainingMs : Math.min(remainingMs, this.#attemptMs);
+    return isAdmin || !isRepeatableCall(call)
+      ? remainingMs
+      : Math.min(remainingMs, this.#attemptMs);
   }
 }

@@ -5,7 +5,7 @@ import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
 import type { RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
-import { conditionOf, type Update } from "./updates/update.ts";
+import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, Entry } from "./versions/versions.ts";
 
@@ -254,6 +254,13 @@ export function isWrite(command: Command): command is WriteCommand {
 export function isReadOnly(command: Command): boolean {
   if (command.kind !== "update") return isRead(command);
   return command.update.kind === "redis" && command.update.isReadOnly;
+}
+
+/** Whether the command may be sent again after an attempt that may have been applied. */
+export function isRepeatable(command: Command, isConsistent: boolean): boolean {
+  if (!isWrite(command) || isReadOnly(command)) return true;
+  // Only an ordinary key remembers operation IDs.
+  return !isConsistent && (command.kind === "put" || isDeduplicated(command.update));
 }
 
 /** The commands that a batch can carry. */

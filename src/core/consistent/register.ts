@@ -207,9 +207,7 @@ function refuseIfLate(
   writtenAt: Millis,
   check: LateCheck,
 ): Failed | undefined {
-  if (sent === undefined) return undefined;
-  const mayUndo = check.mayBeAbandoned(sent) && check.mayFollow(writtenAt, sent);
-  return mayUndo || check.isAbandoned(sent, false) ? check.refusal(sent) : undefined;
+  return sent && check.refusesConsistentWrite(sent, writtenAt) ? check.refusal(sent) : undefined;
 }
 
 function writeTimeOf({ siblings, vector }: Versions): Millis {

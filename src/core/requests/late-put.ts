@@ -4,15 +4,12 @@
  */
 
 import type { Millis } from "../base/ids.ts";
-import { deadlineMsMax, deadlineMsMin, recentOperationsMax } from "../base/limits.ts";
+import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
 import type { PutCommand, Result, ResultCallback, ResultOf, SendTime } from "../commands.ts";
-import { containsOperation, isNewerThanAll, type Operation } from "../versions/operations.ts";
+import { containsOperation } from "../versions/operations.ts";
 import { emptyContext } from "../versions/versions.ts";
-import { type LateCheck, silentOwnerMs } from "./late-writes.ts";
+import { type LateCheck, lwwAgeMsMax, silentOwnerMs } from "./late-writes.ts";
 import type { QuorumCommand } from "./validate.ts";
-
-/** Under last-write-wins, a put is late after this time. */
-const lwwAgeMsMax = 50;
 
 export interface LatePutDeps {
   readonly isLww: boolean;
@@ -53,11 +50,8 @@ export function coordinateLatePut(
     const isDuplicate = containsOperation(stored.context.operations, operation);
     // With a context, a duplicate does not replace the siblings of a last-write-wins key.
     const context = isDuplicate ? (put.context ?? emptyContext) : put.context;
-    const mayUndo =
-      check.isAbandoned(sent, true) ||
-      check.mayUndoWrite(operation, sent, stored) ||
-      (deps.isLww && mayRepeatEvictedWrite(operation, sent, stored, check.now));
-    if (!isDuplicate && mayUndo) refuse();
+    const write = { operation, sent, isDeduplicated: true, isLww: deps.isLww, followsWrite: false };
+    if (!isDuplicate && check.refusesOrdinaryWrite(write, stored)) refuse();
     else deps.run({ ...put, context, deadlineMs: remainingMs() }, answer);
   };
 
@@ -79,16 +73,4 @@ export function coordinateLatePut(
       else decide(stored);
     });
   }
-}
-
-/** Whether another attempt may have succeeded, and later writes may have evicted its ID. */
-export function mayRepeatEvictedWrite(
-  operation: Operation,
-  sent: SendTime,
-  { context: { operations } }: ResultOf<"found">,
-  now: Millis,
-): boolean {
-  if (sent.isAwaited || now - sent.at <= lwwAgeMsMax) return false;
-  const oldestRecent = operations[recentOperationsMax - 1];
-  return oldestRecent !== undefined && !isNewerThanAll(operation, [oldestRecent]);
 }

@@ -5,8 +5,10 @@
  * Ages are measured on monotonic clocks. A write is refused, and never dropped or backdated, because
  * its send time is only an estimate. A caller that is still waiting repeats it.
  */
+
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import { recentOperationsMax } from "../base/limits.ts";
 import {
   isWrite,
   type KeyCommand,
@@ -20,6 +22,8 @@ import { isNewerThanAll, type Operation } from "../versions/operations.ts";
 /** A forwarding node can give up on a silent owner after 800 ms, and a client after 1,600 ms. */
 export const silentOwnerMs = 750;
 const silentNodeMs = 1_500;
+/** Under last-write-wins, a put is late after this time. */
+export const lwwAgeMsMax = 50;
 const never = Number.POSITIVE_INFINITY;
 
 interface DelayLimits {
@@ -37,6 +41,15 @@ const delayLimits: Record<WriteCaller, DelayLimits> = {
   unknown: { checkMs: -1, refuseMs: never },
 };
 
+interface OrdinaryWrite {
+  readonly operation: Operation;
+  readonly sent: SendTime;
+  readonly isDeduplicated: boolean;
+  readonly isLww: boolean;
+  /** An earlier update of the same batch has changed the key. */
+  readonly followsWrite: boolean;
+}
+
 export type LateCheckDeps = Pick<NodeContext, "wallTime" | "resumedAt" | "clockSkewMs">;
 
 /** Checks writes as of one instant, so that repeating a check gives the same answer. */
@@ -51,6 +64,23 @@ export class LateCheck {
     this.now = now;
     this.#deps = deps;
     this.#resumedAt = deps.resumedAt();
+  }
+
+  /** Whether a write must be refused, given a read of its key that does not include it. */
+  refusesOrdinaryWrite(write: OrdinaryWrite, found: ResultOf<"found">): boolean {
+    const { operation, sent } = write;
+    return (
+      this.isAbandoned(sent, write.isDeduplicated) ||
+      (write.followsWrite && this.mayBeAbandoned(sent)) ||
+      this.mayUndoWrite(operation, sent, found) ||
+      (write.isLww && this.#mayRepeatEvictedWrite(operation, sent, found))
+    );
+  }
+
+  /** Whether a write must be refused, given the timestamp of its key's latest write. */
+  refusesConsistentWrite(sent: SendTime, writtenAt: Millis): boolean {
+    const mayUndo = this.mayBeAbandoned(sent) && this.#mayFollow(writtenAt, sent);
+    return mayUndo || this.isAbandoned(sent, false);
   }
 
   /** The time that the write spent in the network or in a paused node, but not in a key's queue. */
@@ -72,7 +102,7 @@ export class LateCheck {
   }
 
   /** Whether a write with this timestamp, by any member's wall clock, may follow the send time. */
-  mayFollow(writtenAt: Millis, sent: SendTime): boolean {
+  #mayFollow(writtenAt: Millis, sent: SendTime): boolean {
     this.#slowestOffsetMs ??= this.#deps.wallTime(0) - this.#deps.clockSkewMs();
     return writtenAt >= Math.floor(sent.at + this.#slowestOffsetMs);
   }
@@ -84,7 +114,14 @@ export class LateCheck {
     const { vector, operations } = found.context;
     const times = [...vector, ...found.written].map(({ time }) => time);
     const writtenAt = Math.max(operations[0]?.at ?? 0, ...times);
-    return !isNewerThanAll(operation, operations) || this.mayFollow(writtenAt, sent);
+    return !isNewerThanAll(operation, operations) || this.#mayFollow(writtenAt, sent);
+  }
+
+  /** Whether another attempt may have succeeded, and later writes may have evicted its ID. */
+  #mayRepeatEvictedWrite(operation: Operation, sent: SendTime, found: ResultOf<"found">): boolean {
+    if (sent.isAwaited || this.now - sent.at <= lwwAgeMsMax) return false;
+    const oldestRecent = found.context.operations[recentOperationsMax - 1];
+    return oldestRecent !== undefined && !isNewerThanAll(operation, [oldestRecent]);
   }
 
   /**

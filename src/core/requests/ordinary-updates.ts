@@ -32,7 +32,6 @@ import {
   type Operation,
 } from "../versions/operations.ts";
 import { type KeyQueue, KeyQueues, type KeyTask, latestDeadlineOf } from "./key-queues.ts";
-import { mayRepeatEvictedWrite } from "./late-put.ts";
 import { LateCheck } from "./late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "./pending-request.ts";
 import { failedReadPrefix } from "./set.ts";
@@ -134,7 +133,8 @@ export class OrdinaryUpdates {
       add: (values, by) => this.#counterWriters.add(name, isOwner, values, by),
     };
     const check = new LateCheck(this.#deps, now());
-    const read = stateOf(found, resolver === "lww");
+    const isLww = resolver === "lww";
+    const read = stateOf(found, isLww);
     let state = read;
     let digest: string | undefined;
     let mustWrite = false;
@@ -152,13 +152,9 @@ export class OrdinaryUpdates {
         mustWrite = true;
         return { kind: "applied", state, count: 1 };
       }
-      const isLate =
-        sent !== undefined &&
-        (check.isAbandoned(sent, isRemembered) ||
-          (mustWrite && check.mayBeAbandoned(sent)) ||
-          check.mayUndoWrite(operation, sent, found) ||
-          (resolver === "lww" && mayRepeatEvictedWrite(operation, sent, found, check.now)));
-      if (isLate) return check.refusal(sent);
+      const write = { operation, isDeduplicated: isRemembered, isLww, followsWrite: mustWrite };
+      if (sent !== undefined && check.refusesOrdinaryWrite({ sent, ...write }, found))
+        return check.refusal(sent);
       if (maySupersedeNewerSet(command, found))
         return failed("CONFLICT", "the key may have been written after this set began");
       const outcome = applyUpdate(state, update, context);

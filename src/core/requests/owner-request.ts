@@ -2,14 +2,20 @@
  * Carries an update, or a read of a consistent key, to the key's first usable owner. The request
  * moves on to the next owner only if it was certainly not applied, or can be repeated safely.
  */
+
 import { type Failed, failed, retryableCodes } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import { isReadOnly, type OwnerCommand, type Result, type ResultCallback } from "../commands.ts";
+import {
+  isReadOnly,
+  isRepeatable,
+  type OwnerCommand,
+  type Result,
+  type ResultCallback,
+} from "../commands.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { homeOwnersOf } from "../ring/consistent-buckets.ts";
-import { isDeduplicated } from "../updates/update.ts";
 import type { KeyTask } from "./key-queues.ts";
 import { LateCheck } from "./late-writes.ts";
 import type { OwnerProbes } from "./owner-probes.ts";
@@ -97,9 +103,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   get #isRepeatable(): boolean {
-    const { command } = this;
-    if (command.kind === "get" || isReadOnly(command)) return true;
-    return this.#route.home === undefined && isDeduplicated(command.update);
+    return isRepeatable(this.command, this.#route.home !== undefined);
   }
 
   /** A refusal with a retry delay comes from an owner that works, so no other should take over. */

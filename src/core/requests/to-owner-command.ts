@@ -1,8 +1,10 @@
 /** Checks a command against its bucket's kind. A put in a consistent bucket becomes an update. */
+
 import { type Failed, failed } from "../base/failure.ts";
 import type { KeyCommand, OwnerCommand, PutCommand, UpdateCommand } from "../commands.ts";
+import { isRepeatable } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
-import { type Condition, conditionOf, isDeduplicated, type Update } from "../updates/update.ts";
+import { type Condition, conditionOf, type Update } from "../updates/update.ts";
 import { formatVersion, isBallot, noBallot } from "../versions/ballots.ts";
 import type { CausalContext } from "../versions/versions.ts";
 
@@ -12,7 +14,7 @@ export function checkOrdinaryUpdate(
 ): UpdateCommand | Failed {
   const { update } = command;
   if (update.kind === "redis") return ordinaryBucketRefusal(command.key.bucket);
-  if (command.operation.retried && !isDeduplicated(update)) return repeatRefusal();
+  if (command.operation.retried && !isRepeatable(command, false)) return repeatRefusal();
   if ((conditionOf(update)?.kind ?? "unchanged") !== "unchanged") {
     const problem = "only a consistent bucket has compare-and-set";
     return failed(
@@ -28,7 +30,7 @@ export function checkOrdinaryUpdate(
 export function toConsistentCommand(command: KeyCommand): OwnerCommand | Failed {
   if (command.kind === "get") return command;
   // A client that does not know the bucket's kind may hedge or repeat a write.
-  if (command.operation.retried) return repeatRefusal();
+  if (command.operation.retried && !isRepeatable(command, true)) return repeatRefusal();
   if (command.kind === "update") return command;
   if (command.olderSiblings?.length)
     return failed("INVALID_ARGUMENT", "a consistent bucket has no siblings; write one value");
