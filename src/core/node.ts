@@ -46,6 +46,7 @@ import type { NodeContext, Propose } from "./node-context.ts";
 import { isInGroup } from "./protocol/kinds.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
+import { redisEvaluator } from "./redis/evaluator.ts";
 import type { RedisOutcome } from "./redis/run.ts";
 import { Coordinator } from "./requests/coordinator.ts";
 import { LocalWriteBatcher } from "./requests/local-write-batcher.ts";
@@ -60,6 +61,7 @@ import { supports } from "./ring/features.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
+import { valueEvaluator } from "./updates/evaluator.ts";
 
 export interface NodeOptions {
   readonly self: NodeId;
@@ -218,6 +220,10 @@ export class Node implements EffectSink {
     const { watermarks } = this.#tombstoneGc;
     const probes = new OwnerProbes(context);
     this.#probes = probes;
+    const redis = redisEvaluator(context.random, (job, done) => {
+      this.#evaluations.add(++this.#lastTicket, done);
+      this.#effects.push({ kind: "evaluate", ticket: this.#lastTicket, job });
+    });
     this.#consistentKeys = new ConsistentKeys({
       probes,
       replicaState,
@@ -227,10 +233,7 @@ export class Node implements EffectSink {
       onGcRoundMismatch: (now, peer, partition, round) =>
         watermarks.reconcile(now, peer, { partition, round }),
       scheduleFlush: () => this.#effects.push({ kind: "schedule-flush" }),
-      evaluate: (job, done) => {
-        this.#evaluations.add(++this.#lastTicket, done);
-        this.#effects.push({ kind: "evaluate", ticket: this.#lastTicket, job });
-      },
+      evaluatorOf: (update) => (update?.kind === "redis" ? redis : valueEvaluator),
       ...context,
     });
     this.#coordinator = new Coordinator({

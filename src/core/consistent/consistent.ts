@@ -15,7 +15,7 @@ import { Rounds } from "./rounds.ts";
 
 export interface ConsistentDeps
   extends NodeContext,
-    Pick<LeaderDeps, "isRingOutdated" | "onGcRoundMismatch" | "scheduleFlush" | "evaluate"> {
+    Pick<LeaderDeps, "isRingOutdated" | "onGcRoundMismatch" | "scheduleFlush" | "evaluatorOf"> {
   readonly probes: OwnerProbes;
   readonly replicaState: ReplicaStateView & { unfencedRebuilds(): Iterable<UnfencedRebuild> };
   /** True once enough peers have reported whether this node's data directory was rolled back. */

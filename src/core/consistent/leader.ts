@@ -3,7 +3,7 @@
  * requests in progress:
  *
  * 1. Read the local record. Unless this leader wrote it in this term, also read a majority.
- * 2. Apply the batch (register.ts). Redis scripts run in a thread, while the key's queue waits.
+ * 2. Evaluate the batch (updates/evaluator.ts). If that runs in a thread, the key's queue waits.
  * 3. Write the new record to a majority. If nothing must be written, a majority must still confirm
  *    the ballot, because another leader may have written the key.
  *
@@ -16,7 +16,6 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
-import { needsThread, type RedisJob, type RedisOutcome, runJob } from "../redis/run.ts";
 import {
   type KeyQueue,
   KeyQueues,
@@ -27,6 +26,7 @@ import { LateCheck } from "../requests/late-writes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf, homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { quorumsOf } from "../ring/move-rule.ts";
+import type { BatchUpdate, Evaluator, Steps } from "../updates/evaluator.ts";
 import { highestBallotIn, leaderOf, stampOf } from "../versions/ballots.ts";
 import { digestOf } from "../versions/digest.ts";
 import { merge, type Versions } from "../versions/versions.ts";
@@ -44,10 +44,10 @@ import {
   applyBatch,
   type BatchOptions,
   type BatchOutcome,
+  batchUpdateOf,
+  evaluatorInputOf,
   isSettled,
   mayResumeWrite,
-  redisJobOf,
-  redisUpdateOf,
 } from "./register.ts";
 import { hasJointMajority, type Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
@@ -63,8 +63,7 @@ export interface LeaderDeps extends NodeContext {
   onGcRoundMismatch(now: Millis, peer: NodeId, partition: Partition, round: number): void;
   /** Requests a call of `startBatches` at the end of this event-loop turn. */
   scheduleFlush(): void;
-  /** Runs the job outside the event loop. Never calls `done` synchronously. */
-  evaluate(job: RedisJob, done: (outcome: RedisOutcome, now: Millis) => void): void;
+  evaluatorOf(update: BatchUpdate): Evaluator;
 }
 
 interface Batch {
@@ -168,7 +167,7 @@ export class Leader {
         partition,
         term,
         home,
-        tasks: isResuming ? [] : takeTasks(queue, now < this.#shortOfSpaceUntil),
+        tasks: isResuming ? [] : this.#takeTasks(queue, now < this.#shortOfSpaceUntil),
       };
     else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
@@ -176,6 +175,24 @@ export class Leader {
       this.#parked.push(queue);
     }
     return undefined;
+  }
+
+  /**
+   * A batch has one evaluator. On full disks it ends with a delete, because only a tombstone may use
+   * the reserved space.
+   */
+  #takeTasks({ tasks }: KeyQueue, endsWithDelete: boolean): KeyTask[] {
+    const evaluator = this.#evaluatorOf(tasks[0]);
+    const end = tasks.findIndex(
+      (task, i) =>
+        this.#evaluatorOf(task) !== evaluator ||
+        (endsWithDelete && i > 0 && isDelete(tasks[i - 1]!)),
+    );
+    return tasks.splice(0, end === -1 ? tasks.length : end);
+  }
+
+  #evaluatorOf(task: KeyTask | undefined): Evaluator {
+    return this.#deps.evaluatorOf(task && batchUpdateOf(task.command));
   }
 
   /** A node that cannot save a promise cannot win an election, and would only depose the leader. */
@@ -259,7 +276,7 @@ export class Leader {
 
   /** Applies the batch. Returns its outcome if it is ready and needs no write. */
   #apply(now: Millis, batch: Batch, stored: Stored): BatchOutcome | undefined {
-    const { self, wallTime, random, evaluate } = this.#deps;
+    const { self, wallTime } = this.#deps;
     const { versions } = stored;
     const ring = this.#deps.ring();
     // A merge would discard this term's writes. A record can outlast every promise of its ballot
@@ -285,18 +302,15 @@ export class Leader {
       this.#resumeWrite(now, batch, stored, options, interrupted);
       return undefined;
     }
-    if (commands[0] === undefined || redisUpdateOf(commands[0]) === undefined)
-      return this.#commit(now, batch, stored, options);
-    const job = redisJobOf(versions, commands, options, random.below(2 ** 32));
-    if (!needsThread(job)) return this.#commit(now, batch, stored, options, runJob(job));
-    evaluate(job, (redis, later) => {
+    const input = evaluatorInputOf(batch.queue.key, versions, commands, options);
+    const steps = this.#evaluatorOf(batch.tasks[0]).evaluate(input, (laterSteps, later) => {
       // A task that has timed out was reported as not applied, so the outcome must not be stored.
       if (!this.#isLeading(batch) || batch.tasks.some(({ isAnswered }) => isAnswered))
         return this.#retry(batch);
-      const outcome = this.#commit(later, batch, stored, options, redis);
+      const outcome = this.#commit(later, batch, stored, options, laterSteps);
       if (outcome !== undefined) this.#confirm(later, [[batch, outcome]]);
     });
-    return undefined;
+    return steps && this.#commit(now, batch, stored, options, steps);
   }
 
   /** Writes the interrupted record under this term's ballot. `stored` is the merge of a majority. */
@@ -317,7 +331,7 @@ export class Leader {
       return;
     }
     this.#interrupted.delete(batch.queue);
-    const { record } = applyBatch(merge(stored.versions, versions), [], options);
+    const { record } = applyBatch(merge(stored.versions, versions), [], [], options);
     assert(record !== undefined, "a record of an earlier term is restamped");
     this.#write(now, { ...batch, tasks, isResumed: true }, outcome, record, stored.round);
   }
@@ -352,12 +366,13 @@ export class Leader {
     batch: Batch,
     { versions, round }: Stored,
     options: BatchOptions,
-    redis?: RedisOutcome,
+    steps: Steps,
   ): BatchOutcome | undefined {
-    if (redis !== undefined && redis.results.length < batch.tasks.length)
-      batch.queue.tasks = [...batch.tasks.splice(redis.results.length), ...batch.queue.tasks];
+    assert(steps.length > 0 || batch.tasks.length === 0, "an evaluator makes progress");
+    if (steps.length < batch.tasks.length)
+      batch.queue.tasks = [...batch.tasks.splice(steps.length), ...batch.queue.tasks];
     const commands = batch.tasks.map(({ command }) => command);
-    const outcome = applyBatch(versions, commands, options, redis);
+    const outcome = applyBatch(versions, commands, steps, options);
     if (outcome.record === undefined) return outcome;
     this.#write(now, batch, outcome, outcome.record, round);
     return undefined;
@@ -505,19 +520,6 @@ export class Leader {
   #schedule(queue: KeyQueue): void {
     if (this.#ready.push(queue) === 1) this.#deps.scheduleFlush();
   }
-}
-
-/**
- * A batch holds either Redis updates or other requests. On full disks it ends with a delete, because
- * only a tombstone may use the reserved space.
- */
-function takeTasks({ tasks }: KeyQueue, endsWithDelete: boolean): KeyTask[] {
-  const isRedis = ({ command }: KeyTask): boolean => redisUpdateOf(command) !== undefined;
-  const end = tasks.findIndex(
-    (task, i) =>
-      isRedis(task) !== isRedis(tasks[0]!) || (endsWithDelete && i > 0 && isDelete(tasks[i - 1]!)),
-  );
-  return tasks.splice(0, end === -1 ? tasks.length : end);
 }
 
 function isDelete({ command }: KeyTask): boolean {

@@ -1,14 +1,12 @@
-/** Applies a batch of requests to the record of a consistent key. Has no effects. */
+/** Converts between the record of a consistent key and an evaluator's states. Has no effects. */
+
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { toBinary } from "../base/binary.ts";
-import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { OwnerCommand, Result, ResultOf, SendTime } from "../commands.ts";
-import type { RedisJob, RedisOutcome } from "../redis/run.ts";
+import type { Key } from "../base/key.ts";
+import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
-import { addToDecimal } from "../updates/counter.ts";
-import type { RedisUpdate } from "../updates/redis-update.ts";
-import { absentKey, applyUpdate, type KeyState, type UpdateContext } from "../updates/update.ts";
+import type { BatchUpdate, EvaluatorInput, Steps } from "../updates/evaluator.ts";
+import { absentKey } from "../updates/update.ts";
 import { type Ballot, formatVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
 import {
   type CausalContext,
@@ -66,109 +64,82 @@ export function mayResumeWrite(written: Versions, stored: Versions): boolean {
   return formatVersion(value.dot) === formatVersion(storedValue.dot);
 }
 
-export function redisUpdateOf(command: OwnerCommand): RedisUpdate | undefined {
-  return command.kind === "update" && command.update.kind === "redis" ? command.update : undefined;
+export function batchUpdateOf(command: OwnerCommand): BatchUpdate {
+  return command.kind === "update" ? command.update : undefined;
 }
 
-/** Returns the job for a batch of Redis updates. Pass its outcome to `applyBatch`, with the same time. */
-export function redisJobOf(
+/** Pass the evaluator's steps to `applyBatch`, with the same options. */
+export function evaluatorInputOf(
+  key: Key,
   stored: Versions,
   commands: readonly OwnerCommand[],
   { wallTime, lateCheck, bucketTtlMs }: BatchOptions,
-  seed: number,
-): RedisJob {
-  const now = Math.floor(wallTime);
+): EvaluatorInput {
+  const time = Math.floor(wallTime);
   const found = storedValueOf(stored);
-  const hasExpired = found !== undefined && isExpired(found, now);
+  const hasExpired = found !== undefined && isExpired(found, time);
   const current = hasExpired ? undefined : found;
-  const updates = commands.map((command) => {
-    assert(command.kind === "update" && command.update.kind === "redis", "not a Redis update");
-    const isLate = refuseIfLate(command.sent, writeTimeOf(stored), lateCheck) !== undefined;
-    return isLate ? { ...command.update, transactions: [] } : command.update;
-  });
+  const revision = hasExpired ? undefined : revisionOf(current?.dot ?? stampOf(stored));
   return {
-    key: toBinary(commands[0]!.key.bytes),
-    value: current?.value,
-    expiresAt: current?.expiresAt ?? 0,
-    revision: hasExpired ? undefined : revisionOf(current?.dot ?? stampOf(stored)),
-    now,
+    key,
+    state: current ? { values: [current.value], expiresAt: current.expiresAt } : absentKey,
+    version: current && revision,
+    revision,
+    now: wallTime,
     bucketTtlMs,
-    seed,
-    updates,
+    updates: commands.map(batchUpdateOf),
+    refusalOf: (index, followsWrite) => {
+      const command = commands[index]!;
+      const sent = command.kind === "update" ? command.sent : undefined;
+      const writtenAt = followsWrite ? time : writeTimeOf(stored);
+      const isLate = sent !== undefined && lateCheck.refusesConsistentWrite(sent, writtenAt);
+      return isLate ? lateCheck.refusal(sent) : undefined;
+    },
   };
 }
 
-/** With `redis`, the commands are the Redis updates that have a result in it. */
+/** Gives each write of the batch its version, and returns the results and the new record. */
 export function applyBatch(
   stored: Versions,
   commands: readonly OwnerCommand[],
+  steps: Steps,
   options: BatchOptions,
-  redis?: RedisOutcome,
 ): BatchOutcome {
+  assert(steps.length === commands.length, "each command has one step");
   const { term, leader, acks } = options;
   const time = Math.floor(options.wallTime);
   const found = storedValueOf(stored);
   const hasExpired = found !== undefined && isExpired(found, time);
   let current = hasExpired ? undefined : found;
   let lastWrite: Dot | undefined;
-  const context: UpdateContext = {
-    now: options.wallTime,
-    bucketTtlMs: options.bucketTtlMs,
-    version: () => current && formatVersion(current.dot),
-    add: addToDecimal,
-  };
   // An earlier leader's write may be on a minority, and a later leader's clock may be slower. So a
   // value or an expiry is revealed only after this leader has written it.
   const mustRestamp = hasExpired || (!isEmpty(stored) && !isSettled(stored, term.ballot));
-  const hasChanged = commands.map(() => false);
-  const write = (index: number, value: Uint8Array | undefined, expiresAt: Millis): Dot => {
-    const dot = term.nextDot();
-    current = value && { dot, operation: undefined, time, expiresAt, value };
-    lastWrite = dot;
-    hasChanged[index] = true;
-    return dot;
-  };
-  const redisResult = (index: number, { transactions }: RedisUpdate): Result => {
-    const { replies, isChanged } = redis!.results[index]!;
-    // Only the last write of the batch is stored, so each can have the final value.
-    if (isChanged) write(index, redis!.written!.value, redis!.written!.expiresAt);
-    const isWatch = transactions.length === 0;
-    // A revision must be that of the record after this batch.
-    if (isWatch && mustRestamp) lastWrite ??= term.nextDot();
-    const version = isWatch ? revisionOf(current?.dot ?? lastWrite ?? stampOf(stored)) : undefined;
-    const context = emptyContext;
-    return { kind: "stored", context, fastest: leader, acks, version, replies, trace: undefined };
-  };
-  const results = commands.map((command, index): Result => {
-    if (command.kind === "get") return foundResult(current, leader);
-    // `redisJobOf` has already decided which Redis updates run.
-    const writtenAt = lastWrite && redis === undefined ? time : writeTimeOf(stored);
-    const refusal = refuseIfLate(command.sent, writtenAt, options.lateCheck);
-    if (refusal !== undefined) return refusal;
-    if (command.update.kind === "redis") return redisResult(index, command.update);
-    const state: KeyState = current
-      ? { values: [current.value], expiresAt: current.expiresAt }
-      : absentKey;
-    const outcome = applyUpdate(state, command.update, context);
-    if (outcome.kind === "failed") return outcome;
-    const { values, expiresAt } = outcome.state;
-    const version =
-      outcome.state === state ? undefined : formatVersion(write(index, values[0], expiresAt));
-    return {
-      kind: "stored",
-      context: contextFor(current),
-      fastest: leader,
-      acks,
-      count: outcome.count,
-      version,
-      trace: undefined,
-    };
+  const hasChanged = steps.map((step) => step.kind === "step" && step.written !== undefined);
+  const results = steps.map((step, index): Result => {
+    if (step.kind === "failed") return step;
+    if (commands[index]!.kind === "get") return foundResult(current, leader);
+    const { written, reports, count, replies } = step;
+    let version: string | undefined;
+    if (written !== undefined) {
+      const { values, expiresAt } = written;
+      const dot = term.nextDot();
+      current = values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
+      lastWrite = dot;
+      if (reports === "version") version = formatVersion(dot);
+    } else if (reports === "revision") {
+      // A revision must be that of the record after this batch.
+      if (mustRestamp) lastWrite ??= term.nextDot();
+      version = revisionOf(current?.dot ?? lastWrite ?? stampOf(stored));
+    }
+    const context = reports === "version" ? contextFor(current) : emptyContext;
+    const trace = undefined;
+    return { kind: "stored", context, fastest: leader, acks, count, version, replies, trace };
   });
   const stamp = lastWrite ?? (mustRestamp ? term.nextDot() : undefined);
   return { results, hasChanged, record: stamp && recordOf(stored, current, stamp, time) };
 }
 
-/** Unlike a version, a revision also changes when a key is created and deleted again. */
 function revisionOf(dot: Dot | undefined): string {
   return dot === undefined ? "" : formatVersion(dot);
 }
@@ -199,15 +170,6 @@ function recordOf(
     operations: noVersions.operations,
     siblings: value === undefined ? noVersions.siblings : [value],
   };
-}
-
-/** Refuses a write whose caller has given up, or may have if the key was written since. */
-function refuseIfLate(
-  sent: SendTime | undefined,
-  writtenAt: Millis,
-  check: LateCheck,
-): Failed | undefined {
-  return sent && check.refusesConsistentWrite(sent, writtenAt) ? check.refusal(sent) : undefined;
 }
 
 function writeTimeOf({ siblings, vector }: Versions): Millis {

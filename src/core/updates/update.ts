@@ -53,7 +53,7 @@ export interface KeyState {
 export interface UpdateContext {
   readonly now: Millis;
   readonly bucketTtlMs: Millis;
-  /** The version of the current value, in a consistent bucket. */
+  /** The version of the current value, in a consistent bucket. Undefined if it is not yet stored. */
   version(): string | undefined;
   /** The digest of the current values, in an ordinary bucket. Undefined if they are not yet stored. */
   digest?(): string | undefined;
@@ -85,7 +85,7 @@ export function applyUpdate(
   const { values } = state;
   const exists = values.length > 0;
   const condition = conditionOf(update);
-  const refusal = condition && checkCondition(condition, context);
+  const refusal = condition && checkCondition(condition, exists, context);
   if (refusal !== undefined) return refusal;
   const after = (ttlMs: number): Millis => (ttlMs === 0 ? 0 : Math.ceil(context.now + ttlMs));
   switch (update.kind) {
@@ -124,17 +124,23 @@ export function isDeduplicated(update: Update | RedisUpdate): boolean {
   return (conditionOf(update)?.kind ?? "unchanged") === "unchanged";
 }
 
-function checkCondition(condition: Condition, context: UpdateContext): Failed | undefined {
+function checkCondition(
+  condition: Condition,
+  exists: boolean,
+  context: UpdateContext,
+): Failed | undefined {
   const refuse = (problem: string): Failed => failed("PRECONDITION_FAILED", problem);
   if (condition.kind === "unchanged")
     return context.digest?.() === condition.digest
       ? undefined
       : refuse("the key has changed since it was read");
-  const version = context.version();
   if (condition.kind === "absent")
-    return version === undefined ? undefined : refuse("the key already has a value");
-  if (version === undefined) return refuse("the key has no value");
-  if (condition.kind !== "version" || condition.versions.includes(version)) return undefined;
+    return exists ? refuse("the key already has a value") : undefined;
+  if (!exists) return refuse("the key has no value");
+  if (condition.kind !== "version") return undefined;
+  const version = context.version();
+  if (version === undefined) return refuse("the key has changed; read it again");
+  if (condition.versions.includes(version)) return undefined;
   return refuse(`the key is at version ${version}; read it again`);
 }
 

@@ -1,0 +1,73 @@
+/**
+ * The interface between a key's leader and the meaning of its updates. The leader orders requests and
+ * replicates states. An evaluator turns a state and a batch of updates into the following states.
+ */
+import { assert } from "../../../native-free-engine/base/assert.ts";
+import type { Failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
+import { addToDecimal } from "./counter.ts";
+import type { RedisUpdate, TransactionReplies } from "./redis-update.ts";
+import { applyUpdate, type KeyState, type Update, type UpdateContext } from "./update.ts";
+
+/** Undefined stands for a read. */
+export type BatchUpdate = Update | RedisUpdate | undefined;
+
+export interface EvaluatorInput {
+  readonly key: Key;
+  /** Has at most one value, and none if it has expired. */
+  readonly state: KeyState;
+  readonly version: string | undefined;
+  /** Unlike the version, also changes when the key is created and deleted again. */
+  readonly revision: string | undefined;
+  readonly now: Millis;
+  readonly bucketTtlMs: Millis;
+  readonly updates: readonly BatchUpdate[];
+  /** Returns an error if the update is late. `followsWrite` means that the batch changed the key. */
+  refusalOf(index: number, followsWrite: boolean): Failed | undefined;
+}
+
+/** The effect of one update. */
+export interface Step {
+  readonly kind: "step";
+  /** Undefined if the key is unchanged. */
+  readonly written: KeyState | undefined;
+  /** What the result says about the key: the version of this write, its revision, or nothing. */
+  readonly reports: "version" | "revision" | "nothing";
+  readonly count?: number | undefined;
+  readonly replies?: readonly TransactionReplies[];
+}
+
+/** One entry for each leading update, and at least one. The leader queues the other updates again. */
+export type Steps = readonly (Step | Failed)[];
+
+export interface Evaluator {
+  /** Returns undefined if the work runs in a thread, and then calls `done` in a later event. */
+  evaluate(input: EvaluatorInput, done: (steps: Steps, now: Millis) => void): Steps | undefined;
+}
+
+const readStep: Step = { kind: "step", written: undefined, reports: "nothing" };
+
+/** Evaluates reads, and the updates of the client and of HTTP. */
+export const valueEvaluator: Evaluator = {
+  evaluate(input) {
+    let { state } = input;
+    let followsWrite = false;
+    const context: UpdateContext = {
+      now: input.now,
+      bucketTtlMs: input.bucketTtlMs,
+      version: () => (followsWrite ? undefined : input.version),
+      add: addToDecimal,
+    };
+    return input.updates.map((update, index): Step | Failed => {
+      if (update === undefined) return readStep;
+      assert(update.kind !== "redis", "a batch has one evaluator");
+      const outcome = input.refusalOf(index, followsWrite) ?? applyUpdate(state, update, context);
+      if (outcome.kind === "failed") return outcome;
+      const written = outcome.state === state ? undefined : outcome.state;
+      followsWrite ||= written !== undefined;
+      state = outcome.state;
+      return { kind: "step", written, reports: "version", count: outcome.count };
+    });
+  },
+};
