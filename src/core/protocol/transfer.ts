@@ -1,6 +1,8 @@
 /** Encodes and decodes partition transfer messages. */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import type { Message, MessageOf, TransferMessage } from "../messages.ts";
+import type { Hash } from "../base/ids.ts";
+import type { TransferMessage } from "../messages.ts";
 import { readCursor, readHash, writeCursor, writeHash } from "./key.ts";
 import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
@@ -39,29 +41,13 @@ export function writeTransfer(writer: WireWriter, message: TransferMessage): voi
   }
 }
 
-/** Writes the extension field that compares Merkle leaves. Returns false if there is none. */
-export function writeTransferLeaves(
-  writer: WireWriter,
-  message: MessageOf<"transfer-ask" | "transfer-close">,
-): boolean {
-  if (message.kind === "transfer-close") {
-    if (message.equalLeaves !== undefined) writer.block(message.equalLeaves);
-    return message.equalLeaves !== undefined;
-  }
-  if (message.leafHashes === undefined) return false;
-  writer.count(message.leafHashes.length);
-  for (const hash of message.leafHashes) writeHash(writer, hash);
-  return true;
+export function writeLeafHashes(writer: WireWriter, hashes: readonly Hash[]): void {
+  writer.count(hashes.length);
+  for (const hash of hashes) writeHash(writer, hash);
 }
 
-/** Reads that field into `message`. Returns false if its kind has no such field. */
-export function readTransferLeaves(reader: WireReader, message: Message): boolean {
-  if (message.kind === "transfer-close") Object.assign(message, { equalLeaves: reader.block() });
-  else if (message.kind === "transfer-ask") {
-    const length = reader.count(8, leavesMax);
-    Object.assign(message, { leafHashes: Array.from({ length }, () => readHash(reader)) });
-  } else return false;
-  return true;
+export function readLeafHashes(reader: WireReader): Hash[] {
+  return reader.list(readHash, 8, leavesMax);
 }
 
 export function readTransfer(reader: WireReader, kind: TransferMessage["kind"]): TransferMessage {

@@ -1,0 +1,242 @@
+/** The table of extension fields. docs/formats/protocol.md describes each tag. */
+
+import { siblingSetMax } from "../base/limits.ts";
+import {
+  type Command,
+  isWrite,
+  type Result,
+  type WriteCommand,
+  writeCallers,
+} from "../commands.ts";
+import type { Message, MessageOf } from "../messages.ts";
+import type { RingState } from "../ring/ring-state.ts";
+import { toSortedDots } from "../versions/gc-watermark.ts";
+import { readBucket, readKey, writeKey } from "./key.ts";
+import type { MessageKind } from "./kinds.ts";
+import type { WireReader } from "./reader.ts";
+import { readRedisReplies, writeRedisReplies } from "./redis.ts";
+import { readConsistency, writeConsistency } from "./ring.ts";
+import { readDots, writeDots } from "./tombstone-gc.ts";
+import { readLeafHashes, writeLeafHashes } from "./transfer.ts";
+import { readInteger, writeInteger } from "./update.ts";
+import type { WireWriter } from "./writer.ts";
+
+export interface Field {
+  readonly tag: number;
+  readonly kinds: readonly MessageKind[];
+  /** Writes the field's content. Returns false if the message does not set the field. */
+  write(writer: WireWriter, message: Message): boolean;
+  /** Returns false, and reads nothing, if the message cannot have the field. */
+  read(reader: WireReader, message: Message): boolean;
+}
+
+/** The object in a message that a field extends. */
+interface Part<T> {
+  readonly kinds: readonly MessageKind[];
+  of(message: Message): T | undefined;
+}
+
+interface Codec<V, T = unknown> {
+  write(writer: WireWriter, value: V): void;
+  read(reader: WireReader, part: T): V;
+}
+
+const flag: Codec<true> = { write: () => undefined, read: () => true };
+const varint: Codec<number> = { write: (w, value) => w.varint(value), read: (r) => r.varint() };
+const time: Codec<number> = { ...varint, write: (w, at) => w.varint(Math.max(0, Math.round(at))) };
+
+const ring: Part<RingState> = {
+  kinds: ["promise", "accept", "ring", "ring-news"],
+  of: ringStateOf,
+};
+const put = command("put");
+const forwardedWrite = writeIn("forward");
+const sendTime = { kinds: forwardedWrite.kinds, of: (m: Message) => forwardedWrite.of(m)?.sent };
+
+/** A tag appears once for each part that it extends. */
+export const extensionFields: readonly Field[] = [
+  property(1, result("found"), "expiries", {
+    write: (w, times) => {
+      for (const at of times) w.varint(at);
+    },
+    read: (r, { values }) => values.map(() => r.varint()),
+  }),
+  property(2, ring, "protocol", varint),
+  property(3, command("scan"), "keysOnly", flag),
+  property(4, put, "expiresAt", varint),
+  property(5, put, "writtenAt", varint),
+  property(6, put, "olderSiblings", {
+    write: (w, siblings) => {
+      w.count(siblings.length);
+      for (const { expiresAt, value } of siblings) {
+        w.varint(expiresAt);
+        w.block(value);
+      }
+    },
+    read: (r) => r.list(() => ({ expiresAt: r.varint(), value: r.block() }), 2, siblingSetMax),
+  }),
+  property(8, put, "readFirst", {
+    write: (w, { r = 0 }) => w.varint(r),
+    read: (r) => ({ r: r.varint() || undefined }),
+  }),
+  property(9, result("stored"), "degraded", flag),
+  property(11, message("pong", "watch-ring"), "wallTime", varint),
+  property(13, forwardedWrite, "sent", {
+    write: (w, { at, deadlineAt }) => {
+      time.write(w, at);
+      time.write(w, deadlineAt);
+    },
+    read: (r) => {
+      const [at, deadlineAt] = [r.varint(), r.varint()];
+      // Releases before 0.4.0 omit the caller, and send no time to wait if it may have given up.
+      const caller = deadlineAt > at ? "waiting" : "unknown";
+      return { at, deadlineAt, arrivedAt: at, caller, isAwaited: false } as const;
+    },
+  }),
+  property(15, command("get"), "watermark", {
+    write: (w, watermark) => w.u8(Number(watermark === "wanted")),
+    read: (r) => (r.u8Below(2, "watermark flag") ? "wanted" : "unwanted"),
+  }),
+  property(15, message("read"), "wantsWatermark", flag),
+  property(15, message("read-reply"), "watermark", {
+    write: (w, watermark) => writeDots(w, toSortedDots(watermark)),
+    read: (r) => new Map(readDots(r).map((dot) => [dot.actor, dot.counter])),
+  }),
+  property(17, message("list"), "filter", {
+    write: (w, { bucket, prefix, keysOnly }) => {
+      w.u8(Number(keysOnly) | (bucket === undefined ? 0 : 2));
+      if (bucket !== undefined) w.text(bucket);
+      w.block(prefix);
+    },
+    read: (r) => {
+      const flags = r.u8Below(4, "filter flags");
+      const bucket = (flags & 2) === 0 ? undefined : readBucket(r);
+      return { bucket, prefix: r.block(), keysOnly: (flags & 1) !== 0 };
+    },
+  }),
+  property(19, message("list-reply"), "scannedTo", { write: writeKey, read: (r) => readKey(r) }),
+  property(25, message("transfer-ask"), "leafHashes", {
+    write: writeLeafHashes,
+    read: readLeafHashes,
+  }),
+  property(25, message("transfer-close"), "equalLeaves", {
+    write: (w, leaves) => w.block(leaves),
+    read: (r) => r.block(),
+  }),
+  field(27, ring, ({ buckets }) => buckets.some(({ consistency }) => consistency), {
+    write: writeConsistency,
+    read: readConsistency,
+  }),
+  property(29, result("found", "stored"), "version", {
+    write: (w, version) => w.text(version),
+    read: (r) => r.text(),
+  }),
+  property(31, result("stored"), "count", { write: writeInteger, read: readInteger }),
+  property(33, result("stored"), "replies", { write: writeRedisReplies, read: readRedisReplies }),
+  property(35, message("forward", "probe", "pong", "watch-ring"), "clock", time),
+  property(35, writeIn("request"), "clientClock", time),
+  property(37, sendTime, "caller", {
+    write: (w, caller) => w.u8(writeCallers.indexOf(caller)),
+    read: (r) => writeCallers[r.u8Below(writeCallers.length, "caller")]!,
+  }),
+  property(39, command("get"), "atOwner", flag),
+  property(41, message("filled"), "syncing", {
+    write: (w, partitions) => w.varints(partitions),
+    read: (r) => r.varints(),
+  }),
+  property(43, message("rounds"), "wantsReply", flag),
+  property(51, command("scan", "range"), "wantsContexts", flag),
+  field(51, result("page"), ({ entries }) => entries[0]?.signedContext !== undefined, {
+    write: (w, { entries }) => {
+      for (const { signedContext } of entries) w.block(signedContext!);
+    },
+    read: (r, { entries }) => {
+      for (const entry of entries) Object.assign(entry, { signedContext: r.block() });
+    },
+  }),
+];
+
+function field<T>(
+  tag: number,
+  { kinds, of }: Part<T>,
+  isSet: (part: T) => boolean,
+  codec: { write(writer: WireWriter, part: T): void; read(reader: WireReader, part: T): void },
+): Field {
+  return {
+    tag,
+    kinds,
+    write: (writer, message) => {
+      const part = of(message);
+      if (part === undefined || !isSet(part)) return false;
+      codec.write(writer, part);
+      return true;
+    },
+    read: (reader, message) => {
+      const part = of(message);
+      if (part !== undefined) codec.read(reader, part);
+      return part !== undefined;
+    },
+  };
+}
+
+/** A field that carries one property, unless that is undefined or false. */
+function property<T, K extends keyof T>(
+  tag: number,
+  part: Part<T>,
+  name: K,
+  codec: NoInfer<Codec<Exclude<T[K], undefined | false>, T>>,
+): Field {
+  return field(tag, part, (one) => (one[name] ?? false) !== false, {
+    write: (writer, one) => codec.write(writer, one[name] as Exclude<T[K], undefined | false>),
+    read: (reader, one) => {
+      one[name] = codec.read(reader, one);
+    },
+  });
+}
+
+/** The caller selects fields by the kind of message, so the part is the message itself. */
+function message<K extends MessageKind>(...kinds: K[]): Part<MessageOf<K>> {
+  return { kinds, of: (one) => one as MessageOf<K> };
+}
+
+function command<K extends Command["kind"]>(...kinds: K[]): Part<Extract<Command, { kind: K }>> {
+  return { kinds: ["request", "forward"], of: (one) => ifKind(commandOf(one), kinds) };
+}
+
+function writeIn(kind: "request" | "forward"): Part<WriteCommand> {
+  const of = (one: Message): WriteCommand | undefined => {
+    const found = commandOf(one);
+    return found && isWrite(found) ? found : undefined;
+  };
+  return { kinds: [kind], of };
+}
+
+function result<K extends Result["kind"]>(...kinds: K[]): Part<Extract<Result, { kind: K }>> {
+  const of = (one: Message) => ifKind("result" in one ? one.result : undefined, kinds);
+  return { kinds: ["result", "forward-reply"], of };
+}
+
+function ifKind<T extends { kind: string }, K extends T["kind"]>(
+  value: T | undefined,
+  kinds: readonly K[],
+): Extract<T, { kind: K }> | undefined {
+  const isMatch = value !== undefined && kinds.includes(value.kind as K);
+  return isMatch ? (value as Extract<T, { kind: K }>) : undefined;
+}
+
+export function commandOf(message: Message): Command | undefined {
+  return message.kind === "request" || message.kind === "forward" ? message.command : undefined;
+}
+
+export function ringStateOf(message: Message): RingState | undefined {
+  switch (message.kind) {
+    case "promise":
+      return message.accepted?.state;
+    case "accept":
+    case "ring":
+    case "ring-news":
+      return message.state;
+    default:
+      return undefined;
+  }
+}
