@@ -26,6 +26,7 @@ export interface RuleContext {
 export const replicationMs = 1_000;
 /** Expiry times are rounded, and a node reads its wall clock once per tick. */
 const expiryToleranceMs = 5;
+const hedgeDelayMsMin = 25;
 const never = Number.POSITIVE_INFINITY;
 
 export function checkKey(bucket: ModelBucket, key: ModelKey, context: RuleContext): string[] {
@@ -174,8 +175,10 @@ class KeyRules {
 
   #replacesInOrdinaryBucket(later: KeyCall, write: KeyCall, read: KeyCall): boolean {
     const conditions = this.#conditions;
-    if (later.kind === "put" && conditions.held("wrong-clock", write.start, later.end))
-      return false;
+    // A hedged set orders itself by operation IDs, which hold wall times.
+    const mayBeHedged = later.kind === "set" && later.end - later.start >= hedgeDelayMsMin;
+    const usesClocks = later.kind === "put" || mayBeHedged;
+    if (usesClocks && conditions.held("wrong-clock", write.start, later.end)) return false;
     if (later.kind === "clear" && !this.#isListedReliably()) return false;
     const isVisible = read.isFinal || conditions.isHealthy(later.start, read.end);
     const wasSeen =
