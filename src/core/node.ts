@@ -19,6 +19,7 @@ import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
 import { ConsistentKeys } from "./consistent/consistent.ts";
+import { Coordinator } from "./coordinator/coordinator.ts";
 import type {
   DrainRole,
   Effect,
@@ -44,19 +45,18 @@ import type {
 } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
 import { isInGroup } from "./protocol/kinds.ts";
+import { LocalWriteBatcher } from "./quorum/local-write-batcher.ts";
+import { ReadBatcher } from "./quorum/read-batcher.ts";
+import { ReplicaHandler } from "./quorum/replica.ts";
+import { isBatchable, WriteBatcher } from "./quorum/write-batcher.ts";
+import { storedReply } from "./quorum/write-replies.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
 import { redisEvaluator } from "./redis/evaluator.ts";
 import type { RedisOutcome } from "./redis/run.ts";
-import { Coordinator } from "./requests/coordinator.ts";
-import { LocalWriteBatcher } from "./requests/local-write-batcher.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { OwnerProbes } from "./requests/owner-probes.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
-import { ReadBatcher } from "./requests/read-batcher.ts";
-import { ReplicaHandler } from "./requests/replica.ts";
-import { isBatchable, WriteBatcher } from "./requests/write-batcher.ts";
-import { storedReply } from "./requests/write-replies.ts";
 import { supports } from "./ring/features.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { Message } from "../../src/core/messages.ts";
-import { ReplicaHandler } from "../../src/core/requests/replica.ts";
+import { ReplicaHandler } from "../../src/core/quorum/replica.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move } from "../../src/core/ring/ring-state.ts";
 import { MemoryStore } from "./harness/memory-store.ts";

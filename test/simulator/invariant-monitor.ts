@@ -9,7 +9,7 @@ import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { Notice, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
-import { storedReply } from "../../src/core/requests/write-replies.ts";
+import { storedReply } from "../../src/core/quorum/write-replies.ts";
 import { consistentBucketsOf } from "../../src/core/ring/consistent-buckets.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Effect } from "../../src/core/events.ts";
-import { emptyDigest } from "../../src/core/requests/read-replies.ts";
+import { emptyDigest } from "../../src/core/quorum/read-replies.ts";
 import { SimCluster } from "./cluster.ts";
 import { checkHistory } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";

@@ -7,7 +7,7 @@
 import { failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Result, ResultCallback } from "../commands.ts";
-import type { ScanCommand } from "../requests/scan.ts";
+import type { ScanCommand } from "../pages/scan.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
 import { type AdminRequest, isObject } from "./handler.ts";
 import { keyFromHex } from "./report.ts";

@@ -8,7 +8,7 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { errorCodeOf } from "../requests/page-replica.ts";
+import { errorCodeOf } from "../pages/page-replica.ts";
 import { type Ballot, noBallot } from "../versions/ballots.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import type { Promises } from "./promises.ts";

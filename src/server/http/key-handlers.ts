@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { z } from "zod";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
-import { failedReadPrefix } from "../../core/requests/set.ts";
+import { failedReadPrefix } from "../../core/quorum/set.ts";
 import { counterFailure, numberOf } from "../../core/updates/counter.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Operations, parseContext } from "../requests/operations.ts";

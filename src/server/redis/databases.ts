@@ -2,7 +2,7 @@
 import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed, retryableCodes } from "../../core/base/failure.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
-import { ordinaryBucketRefusal } from "../../core/requests/to-owner-command.ts";
+import { ordinaryBucketRefusal } from "../../core/owner/to-owner-command.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { isClusterError } from "../../errors.ts";

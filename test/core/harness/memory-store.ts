@@ -7,7 +7,7 @@ import { MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";
 import type { Hash, NodeId, Partition } from "../../../src/core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../../../src/core/base/key.ts";
 import type { KeyRead, StoreOutcome, StoreWork, StoreWorkOf } from "../../../src/core/events.ts";
-import { compareKeys } from "../../../src/core/requests/merge-pages.ts";
+import { compareKeys } from "../../../src/core/pages/merge-pages.ts";
 import { digestOf, isSameHash } from "../../../src/core/versions/digest.ts";
 import {
   applyWrite,

@@ -1,6 +1,6 @@
 /** Tests load shedding: a node rejects a request if it cannot answer before the deadline. */
 import { describe, expect, test } from "vitest";
-import { LoadShedder } from "../../../src/core/requests/load-shedding.ts";
+import { LoadShedder } from "../../../src/core/coordinator/load-shedding.ts";
 import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
 const deadlineMs = 2_000;

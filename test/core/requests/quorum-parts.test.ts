@@ -8,7 +8,8 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import { matchesFilter } from "../../../src/core/base/scan-filter.ts";
-import { compareKeys, mergePages } from "../../../src/core/requests/merge-pages.ts";
+import { TimerWheel } from "../../../src/core/coordinator/timer-wheel.ts";
+import { compareKeys, mergePages } from "../../../src/core/pages/merge-pages.ts";
 import {
   currentOwnersBit,
   liveFallbacksOf,
@@ -17,7 +18,6 @@ import {
   readCandidatesOf,
   tallyOf,
 } from "../../../src/core/requests/placement.ts";
-import { TimerWheel } from "../../../src/core/requests/timer-wheel.ts";
 import { Trace } from "../../../src/core/requests/trace.ts";
 import { toFoundResult, withoutHidden } from "../../../src/core/requests/visible.ts";
 import {

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { Effect } from "../../../src/core/events.ts";
 import type { MessageOf } from "../../../src/core/messages.ts";
-import { ReadBatcher } from "../../../src/core/requests/read-batcher.ts";
+import { ReadBatcher } from "../../../src/core/quorum/read-batcher.ts";
 import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
 function readOf(request: number, overrides: Partial<MessageOf<"read">> = {}): MessageOf<"read"> {

@@ -6,7 +6,7 @@
 import { expect, test } from "vitest";
 import type { RejectedWrite } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import { ReplicaHandler } from "../../../src/core/requests/replica.ts";
+import { ReplicaHandler } from "../../../src/core/quorum/replica.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext, stubEffects } from "../harness/node-context.ts";
 import { replicaWrite } from "../harness/replica-write.ts";

@@ -17,12 +17,16 @@ import {
   type ResultCallback,
 } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
+import { LateCheck } from "../requests/late-writes.ts";
+import {
+  type CoordinatorDeps,
+  PendingCommand,
+  timeoutCheckIntervalMs,
+} from "../requests/pending-request.ts";
+import { readCandidatesOf } from "../requests/placement.ts";
+import { Trace } from "../requests/trace.ts";
+import type { DataCommand } from "../requests/validate.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { LateCheck } from "./late-writes.ts";
-import { type CoordinatorDeps, PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
-import { readCandidatesOf } from "./placement.ts";
-import { Trace } from "./trace.ts";
-import type { DataCommand } from "./validate.ts";
 
 /** Forwards a client's write to one owner after another, until one of them coordinates it. */
 export class PendingForward extends PendingCommand<PutCommand> {

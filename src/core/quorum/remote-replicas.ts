@@ -4,7 +4,7 @@
  * data centre, addressed to the first owner there. Hinted handoff also delivers through a relay.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { RequestDeps } from "./pending-request.ts";
+import type { RequestDeps } from "../requests/pending-request.ts";
 import type { WritePayload, WriteRequest } from "./write-replicas.ts";
 
 /** Relay attempts per data centre before the write is stored as a hint. */

@@ -10,6 +10,8 @@ import type { Key } from "../base/key.ts";
 import { pageKeysMax } from "../base/limits.ts";
 import type { CommandOf } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { requestDefaultsOf } from "../requests/pending-request.ts";
+import { liveByLatency } from "../requests/placement.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
 import {
@@ -19,8 +21,6 @@ import {
   type PageSource,
   PendingPage,
 } from "./pending-page.ts";
-import { requestDefaultsOf } from "./pending-request.ts";
-import { liveByLatency } from "./placement.ts";
 
 /** How long a listing waits for the first build of the key index, which is short on a small node. */
 const indexWaitMsMax = 1_000;

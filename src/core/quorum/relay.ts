@@ -7,8 +7,12 @@
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
-import { PendingRequest, type RequestDeps, timeoutCheckIntervalMs } from "./pending-request.ts";
-import { addOwners } from "./placement.ts";
+import {
+  PendingRequest,
+  type RequestDeps,
+  timeoutCheckIntervalMs,
+} from "../requests/pending-request.ts";
+import { addOwners } from "../requests/placement.ts";
 import { WriteReplicas } from "./write-replicas.ts";
 
 export type RelayedWrite = MessageOf<"write">;

@@ -23,12 +23,12 @@ import {
   type ResultOf,
   type UpdateCommand,
 } from "../commands.ts";
+import type { LateCheck } from "../requests/late-writes.ts";
+import type { QuorumCommand } from "../requests/validate.ts";
 import { isPnCounter } from "../updates/counter.ts";
 import { operationAheadMsMax } from "../versions/future-operations.ts";
 import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
-import type { LateCheck } from "./late-writes.ts";
-import type { QuorumCommand } from "./validate.ts";
 
 /** Starts the message of a set whose read failed, because lowering `w` alone would not help. */
 export const failedReadPrefix = "the read before the write failed: ";

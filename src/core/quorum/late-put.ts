@@ -6,10 +6,10 @@
 import type { Millis } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
 import type { PutCommand, Result, ResultCallback, ResultOf, SendTime } from "../commands.ts";
+import { type LateCheck, lwwAgeMsMax, silentOwnerMs } from "../requests/late-writes.ts";
+import type { QuorumCommand } from "../requests/validate.ts";
 import { containsOperation } from "../versions/operations.ts";
 import { emptyContext } from "../versions/versions.ts";
-import { type LateCheck, lwwAgeMsMax, silentOwnerMs } from "./late-writes.ts";
-import type { QuorumCommand } from "./validate.ts";
 
 export interface LatePutDeps {
   readonly isLww: boolean;

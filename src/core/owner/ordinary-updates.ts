@@ -14,6 +14,15 @@ import type {
   ResultOf,
   UpdateCommand,
 } from "../commands.ts";
+import { failedReadPrefix } from "../quorum/set.ts";
+import {
+  type KeyQueue,
+  KeyQueues,
+  type KeyTask,
+  latestDeadlineOf,
+} from "../requests/key-queues.ts";
+import { LateCheck } from "../requests/late-writes.ts";
+import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
 import { isPnCounter } from "../updates/counter.ts";
 import { CounterWriters } from "../updates/counter-writers.ts";
 import { readDigestOf } from "../updates/read-digest.ts";
@@ -31,10 +40,6 @@ import {
   joinOperations,
   type Operation,
 } from "../versions/operations.ts";
-import { type KeyQueue, KeyQueues, type KeyTask, latestDeadlineOf } from "./key-queues.ts";
-import { LateCheck } from "./late-writes.ts";
-import { type CoordinatorDeps, requestDefaultsOf } from "./pending-request.ts";
-import { failedReadPrefix } from "./set.ts";
 
 export interface OrdinaryUpdatesDeps extends CoordinatorDeps {
   now(): Millis;

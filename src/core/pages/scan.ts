@@ -5,6 +5,8 @@ import { pageKeysMax } from "../base/limits.ts";
 import { matchesFilter, type ScanFilter } from "../base/scan-filter.ts";
 import type { CommandOf } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { requestDefaultsOf } from "../requests/pending-request.ts";
+import { liveByLatency } from "../requests/placement.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import { compareKeys, type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
@@ -16,8 +18,6 @@ import {
   type PageSource,
   PendingPage,
 } from "./pending-page.ts";
-import { requestDefaultsOf } from "./pending-request.ts";
-import { liveByLatency } from "./placement.ts";
 
 export type ScanCommand = CommandOf<"scan"> & {
   /** If set, the scan ignores `bucket` and covers all buckets. Never sent over the network. */

@@ -7,14 +7,14 @@ import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.
 import type { KeyRead, StoreOutcome } from "../events.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { Message, MessageOf } from "../messages.ts";
-import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { digestOf } from "../versions/digest.ts";
 import {
   errorCodeOf,
   type ReplicaDeps,
   servePartitionPage,
   serveRangePage,
-} from "./page-replica.ts";
+} from "../pages/page-replica.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { digestOf } from "../versions/digest.ts";
 import { WriteReplies } from "./write-replies.ts";
 
 /** Read repairs are dropped while this many store operations are pending. */

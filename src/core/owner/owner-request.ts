@@ -15,12 +15,16 @@ import {
 } from "../commands.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import type { KeyTask } from "../requests/key-queues.ts";
+import { LateCheck } from "../requests/late-writes.ts";
+import type { OwnerProbes } from "../requests/owner-probes.ts";
+import {
+  PendingRequest,
+  type RequestDeps,
+  timeoutCheckIntervalMs,
+} from "../requests/pending-request.ts";
+import { Trace } from "../requests/trace.ts";
 import { homeOwnersOf } from "../ring/consistent-buckets.ts";
-import type { KeyTask } from "./key-queues.ts";
-import { LateCheck } from "./late-writes.ts";
-import type { OwnerProbes } from "./owner-probes.ts";
-import { PendingRequest, type RequestDeps, timeoutCheckIntervalMs } from "./pending-request.ts";
-import { Trace } from "./trace.ts";
 
 export interface OwnerRoute {
   readonly probes: OwnerProbes;

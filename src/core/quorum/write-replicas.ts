@@ -6,9 +6,7 @@
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import type { RingView } from "../ring/ring.ts";
-import type { Versions } from "../versions/versions.ts";
-import type { RequestDeps } from "./pending-request.ts";
+import type { RequestDeps } from "../requests/pending-request.ts";
 import {
   ackCountOf,
   assignFallback,
@@ -19,9 +17,11 @@ import {
   targetsOf,
   updateOwners,
   type WritePlacement,
-} from "./placement.ts";
-import { evaluateJointQuorum, type QuorumStatus, type QuorumTally } from "./quorum.ts";
-import type { Trace } from "./trace.ts";
+} from "../requests/placement.ts";
+import { evaluateJointQuorum, type QuorumStatus, type QuorumTally } from "../requests/quorum.ts";
+import type { Trace } from "../requests/trace.ts";
+import type { RingView } from "../ring/ring.ts";
+import type { Versions } from "../versions/versions.ts";
 
 /** What replicas receive: the key's new versions, and the sender's tombstone GC round number. */
 export interface WritePayload {

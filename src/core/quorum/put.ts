@@ -11,21 +11,21 @@ import type { ExpiringValue, PutCommand, Result, ResultCallback } from "../comma
 import type { StoreOutcome } from "../events.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import { bucketPending } from "../ring/bucket-changes.ts";
-import { unionOf } from "../ring/check-ring.ts";
-import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { type CausalContext, type Change, emptyContext } from "../versions/versions.ts";
 import {
   PendingCommand,
   type RequestDefaults,
   type RequestDeps,
   requestDefaultsOf,
   timeoutCheckIntervalMs,
-} from "./pending-request.ts";
-import { targetsOf, type WritePlacement } from "./placement.ts";
+} from "../requests/pending-request.ts";
+import { targetsOf, type WritePlacement } from "../requests/placement.ts";
+import { backlogWeightOf } from "../requests/replica-backlogs.ts";
+import { Trace } from "../requests/trace.ts";
+import { bucketPending } from "../ring/bucket-changes.ts";
+import { unionOf } from "../ring/check-ring.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { type CausalContext, type Change, emptyContext } from "../versions/versions.ts";
 import { RemoteReplicas } from "./remote-replicas.ts";
-import { backlogWeightOf } from "./replica-backlogs.ts";
-import { Trace } from "./trace.ts";
 import { WriteReplicas } from "./write-replicas.ts";
 
 const noNodes: readonly NodeId[] = [];

@@ -18,36 +18,36 @@ import {
   shiftSendTime,
 } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import { bucketPending } from "../ring/bucket-changes.ts";
-import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { supports } from "../ring/features.ts";
-import type { Consistency } from "../ring/ring-state.ts";
-import { ForwardReceiver, PendingForward } from "./forward.ts";
-import { PendingGet } from "./get.ts";
-import { coordinateLatePut, mayBeLate } from "./late-put.ts";
-import { LateCheck } from "./late-writes.ts";
-import { LoadShedder } from "./load-shedding.ts";
-import { OrdinaryUpdates } from "./ordinary-updates.ts";
-import { PendingOwnerRequest } from "./owner-request.ts";
+import { OrdinaryUpdates } from "../owner/ordinary-updates.ts";
+import { PendingOwnerRequest } from "../owner/owner-request.ts";
+import { checkOrdinaryUpdate, toConsistentCommand } from "../owner/to-owner-command.ts";
+import { PendingRange } from "../pages/range.ts";
+import { PendingScan } from "../pages/scan.ts";
+import { ForwardReceiver, PendingForward } from "../quorum/forward.ts";
+import { PendingGet } from "../quorum/get.ts";
+import { coordinateLatePut, mayBeLate } from "../quorum/late-put.ts";
+import { PendingPut } from "../quorum/put.ts";
+import { lacksReplica } from "../quorum/read-replies.ts";
+import { PendingRelay, type RelayedWrite } from "../quorum/relay.ts";
+import { coordinateSet, type SetDeps } from "../quorum/set.ts";
+import { LateCheck } from "../requests/late-writes.ts";
 import {
   type CoordinatorDeps,
   type PendingRequest,
   quorumDefaults,
   type RequestDeps,
   requestDefaultsOf,
-} from "./pending-request.ts";
-import { PlacementCache } from "./placement-cache.ts";
-import { PendingPut } from "./put.ts";
-import { PendingRange } from "./range.ts";
-import { lacksReplica } from "./read-replies.ts";
-import { ReadRotation } from "./read-rotation.ts";
-import { PendingRelay, type RelayedWrite } from "./relay.ts";
-import { ReplicaBacklogs } from "./replica-backlogs.ts";
-import { PendingScan } from "./scan.ts";
-import { coordinateSet, type SetDeps } from "./set.ts";
+} from "../requests/pending-request.ts";
+import { PlacementCache } from "../requests/placement-cache.ts";
+import { ReadRotation } from "../requests/read-rotation.ts";
+import { ReplicaBacklogs } from "../requests/replica-backlogs.ts";
+import { type DataCommand, type QuorumCommand, validateCommand } from "../requests/validate.ts";
+import { bucketPending } from "../ring/bucket-changes.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { supports } from "../ring/features.ts";
+import type { Consistency } from "../ring/ring-state.ts";
+import { LoadShedder } from "./load-shedding.ts";
 import { TimerWheel } from "./timer-wheel.ts";
-import { checkOrdinaryUpdate, toConsistentCommand } from "./to-owner-command.ts";
-import { type DataCommand, type QuorumCommand, validateCommand } from "./validate.ts";
 
 /** Number of request start times to keep. They are used to measure the latency of late replies. */
 const startTimeHistorySize = 4_096;

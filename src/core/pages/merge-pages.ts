@@ -3,10 +3,10 @@
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
 import { hasOwnToken, type Key } from "../base/key.ts";
+import { withOneValue, withoutHidden } from "../requests/visible.ts";
 import type { BucketResolver, Consistency } from "../ring/ring-state.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
-import { withOneValue, withoutHidden } from "./visible.ts";
 
 export interface ReplicaPage {
   readonly entries: readonly Entry[];

@@ -11,18 +11,24 @@ import { failed } from "../base/failure.ts";
 import type { Hash, Millis, NodeId } from "../base/ids.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
-import { unionOf } from "../ring/check-ring.ts";
-import type { RingView } from "../ring/ring.ts";
-import { mergerFor } from "../versions/lww-merge.ts";
-import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
-import { withWatermark } from "../versions/watermark-context.ts";
-import { PendingCommand, requestDefaultsOf, timeoutCheckIntervalMs } from "./pending-request.ts";
+import {
+  PendingCommand,
+  requestDefaultsOf,
+  timeoutCheckIntervalMs,
+} from "../requests/pending-request.ts";
 import {
   hasSameQuorums,
   liveFallbacksOf,
   type ReadCandidates,
   readCandidatesOf,
-} from "./placement.ts";
+} from "../requests/placement.ts";
+import { Trace } from "../requests/trace.ts";
+import { toFoundResult } from "../requests/visible.ts";
+import { unionOf } from "../ring/check-ring.ts";
+import type { RingView } from "../ring/ring.ts";
+import { mergerFor } from "../versions/lww-merge.ts";
+import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
+import { withWatermark } from "../versions/watermark-context.ts";
 import {
   countReplies,
   countStrictVotes,
@@ -38,8 +44,6 @@ import {
   type VoteCount,
   watermarkOf,
 } from "./read-replies.ts";
-import { Trace } from "./trace.ts";
-import { toFoundResult } from "./visible.ts";
 
 type ReadReply = MessageOf<"read-reply">;
 

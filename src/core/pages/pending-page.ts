@@ -8,11 +8,11 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { PendingCommand, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { MergedPage, ReplicaPage } from "./merge-pages.ts";
-import { PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
 
 export interface ListingQuorum {
   readonly owners: readonly NodeId[];
