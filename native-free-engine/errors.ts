@@ -117,7 +117,7 @@ export function isEngineError(error: unknown, code?: EngineCode): error is Engin
 }
 
 /** Whether the read of a table or blob file failed because of bad content or a bad sector. */
-export function isTableDamage(error: unknown): error is EngineError {
+export function isFileDamage(error: unknown): error is EngineError {
   if (!isEngineError(error)) return false;
   if (error.code === "CORRUPTION") return true;
   return /\.(sst|blob)$/.test(error.place?.file ?? "") && hasCode(error.cause, "EIO");

@@ -210,7 +210,7 @@ describe("imports", () => {
   test("the client loads neither the engine nor the server", () => {
     const loaded = transitiveImports("src/client/client.ts");
     const heavy =
-      /^(native-free-engine\/(?!base\/)|src\/(store|core\/(requests|anti-entropy|consensus|redis))\/)/;
+      /^(native-free-engine\/(?!base\/)|src\/(store|core\/(coordinator|quorum|pages|owner|requests|anti-entropy|consensus|redis))\/)/;
     const servers = /^src\/server\//;
     expect(loaded.filter((path) => heavy.test(path) || servers.test(path))).toEqual([
       // errors.ts is the one allowed exception: it is small, and the engine's base/ folder imports

@@ -11,7 +11,7 @@ import { hash32 } from "../base/hash.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import { referencedBlobBytes } from "../blob/usage.ts";
-import { EngineError, isResourceShortage, isTableDamage } from "../errors.ts";
+import { EngineError, isFileDamage, isResourceShortage } from "../errors.ts";
 import type { VersionRetention } from "../iterator/visibility.ts";
 import { overlappingTables, overlaps, type Version } from "../manifest/version.ts";
 import { sampleMemtable } from "../memtable/sample.ts";
@@ -147,7 +147,7 @@ export class GarbageEstimator {
       return await read(handle.table());
     } catch (error) {
       if (!(error instanceof EngineError) || isResourceShortage(error)) throw error;
-      if (isTableDamage(error)) this.#repair?.report(error);
+      if (isFileDamage(error)) this.#repair?.report(error);
       if (error.code === "CORRUPTION") this.#corruptTables.add(table);
       else this.#unreadableTables.add(table);
       return undefined;

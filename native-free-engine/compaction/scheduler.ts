@@ -14,8 +14,8 @@ import { ShortageRetries } from "../env/shortage-retries.ts";
 import {
   EngineError,
   errorMessage,
+  isFileDamage,
   isResourceShortage,
-  isTableDamage,
   resourceShortageError,
   wrapSystemError,
 } from "../errors.ts";
@@ -498,7 +498,7 @@ export class JobScheduler {
     } catch (error) {
       const { tree, repair } = this.#deps;
       // With online repair, a quarantine replaces the file instead.
-      if (!isTableDamage(error) || repair?.report(error)) throw error;
+      if (!isFileDamage(error) || repair?.report(error)) throw error;
       if (!this.skippedBlobFiles.add(tree.tableSet.version, relocations, error)) throw error;
       await this.#executePlan(plan);
     }
@@ -597,7 +597,7 @@ export class JobScheduler {
         retries.reset();
         return result;
       } catch (error) {
-        if (isTableDamage(error)) this.#deps.repair?.report(error);
+        if (isFileDamage(error)) this.#deps.repair?.report(error);
         if (!isResourceShortage(error)) throw wrapSystemError(error, job.kind);
         // Free file descriptors, then retry. The failed job has already removed its output files.
         this.#deps.descriptorCache.shrink();
@@ -650,7 +650,7 @@ export class JobScheduler {
     if (this.#failure !== undefined) return;
     const { repair } = this.#deps;
     // A damaged table is not fatal if it will be quarantined.
-    if (isTableDamage(error) && repair?.report(error)) {
+    if (isFileDamage(error) && repair?.report(error)) {
       this.isCompactionPaused = true;
       return;
     }

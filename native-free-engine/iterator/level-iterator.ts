@@ -3,14 +3,14 @@
  * delegate to the current table's cursor, which is faster than copying a dozen fields on every step.
  */
 import { atEnd, blocked, type Cursor } from "../base/cursor.ts";
-import type { KeyIndex } from "../sstable/key-index.ts";
+import type { FirstKeyIndex } from "../sstable/first-key-index.ts";
 import type { Table } from "../sstable/table.ts";
 import type { TableCursorOptions } from "../sstable/table-cursor.ts";
 import { emptyEntry } from "./merging-iterator.ts";
 
 /** The parts of a `SortedRun` that the iterator uses. Each table is opened on first use. */
 interface LazyRun {
-  readonly index: KeyIndex;
+  readonly index: FirstKeyIndex;
   readonly tables: readonly {
     readonly isOpen: boolean;
     table(): Table;

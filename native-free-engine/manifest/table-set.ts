@@ -9,7 +9,7 @@ import { openTablesMax } from "../base/limits.ts";
 import { BlobReader } from "../blob/reader.ts";
 import type { BlobFileUsage } from "../blob/usage.ts";
 import { withoutFiles } from "../blob/usage-update.ts";
-import { KeyIndex } from "../sstable/key-index.ts";
+import { FirstKeyIndex } from "../sstable/first-key-index.ts";
 import type { CloneableMetadata, MetadataByTable } from "../sstable/metadata.ts";
 import { Table, type TableOptions } from "../sstable/table.ts";
 import { type TableInfo, writtenFileNames } from "../sstable/table-info.ts";
@@ -195,7 +195,7 @@ export class TableCache {
 
 /** The tables of one level, or of one sublevel of level 0: disjoint and in key order. */
 export interface SortedRun {
-  readonly index: KeyIndex;
+  readonly index: FirstKeyIndex;
   readonly infos: readonly TableInfo[];
   readonly tables: readonly TableHandle[];
 }
@@ -226,7 +226,7 @@ export class TableSet {
     this.#cache = cache;
     this.#handles = handles;
     this.runs = sortedRunsOf(version).map((infos) => ({
-      index: KeyIndex.of(infos.map((info) => info.smallest)),
+      index: FirstKeyIndex.of(infos.map((info) => info.smallest)),
       infos,
       tables: infos.map((info) => handles.get(info.number)!),
     }));

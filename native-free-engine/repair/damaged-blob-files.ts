@@ -9,7 +9,7 @@ import { BlobReader } from "../blob/reader.ts";
 import { type BlobReference, readReference } from "../blob/reference.ts";
 import { blobUsage } from "../blob/usage.ts";
 import type { EngineComponents } from "../components.ts";
-import { isTableDamage } from "../errors.ts";
+import { isFileDamage } from "../errors.ts";
 import type { BlockColumns } from "../sstable/block-columns.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { TableWriter } from "../sstable/writer.ts";
@@ -90,7 +90,7 @@ export class DamagedBlobFiles {
       await this.#reader.read(reference, value);
       return value;
     } catch (error) {
-      if (!isTableDamage(error)) throw error;
+      if (!isFileDamage(error)) throw error;
       if (error.code === "CORRUPTION") return undefined;
       if (this.#badSectors.has(number)) throw error;
     }
@@ -106,7 +106,7 @@ export class DamagedBlobFiles {
       const current = this.#components.reader.findBlobReference(key);
       return current?.number === number && current.offset === offset;
     } catch (error) {
-      if (isTableDamage(error)) return true;
+      if (isFileDamage(error)) return true;
       throw error;
     }
   }

@@ -13,7 +13,7 @@ import { checksum } from "../base/hash.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { EngineComponents } from "../components.ts";
 import { type Disk, readWholeFile, replaceFile } from "../env/disk.ts";
-import { type EngineError, isTableDamage } from "../errors.ts";
+import { type EngineError, isFileDamage } from "../errors.ts";
 import type { Version } from "../manifest/version.ts";
 import { openScan } from "../read/open-scan.ts";
 
@@ -106,7 +106,7 @@ export class MetadataCopy {
     try {
       return this.#components.reader.getSync(key, undefined);
     } catch (error) {
-      if (!isTableDamage(error)) throw error;
+      if (!isFileDamage(error)) throw error;
       const copied = readCopy(error);
       return copied === undefined ? undefined : Buffer.from(copied, "base64");
     }

@@ -10,7 +10,7 @@ import type { RepairHooks } from "../base/repair-hooks.ts";
 import { type BlobFileUsage, blobUsage } from "../blob/usage.ts";
 import type { EngineComponents } from "../components.ts";
 import type { Clock } from "../env/clock.ts";
-import { corruptionError, type DamageLocation, EngineError, isTableDamage } from "../errors.ts";
+import { corruptionError, type DamageLocation, EngineError, isFileDamage } from "../errors.ts";
 import { type LiveFile, liveFiles, type Version } from "../manifest/version.ts";
 import { removeTrimmedFiles } from "../recovery/lost-directory.ts";
 import { checkFileSize } from "../recovery/recovery.ts";
@@ -224,7 +224,7 @@ export class TableRepair implements RepairHooks {
     } catch (error) {
       // A compaction may have deleted the file in the meantime.
       if (!this.#isLive(file)) return undefined;
-      if (!isTableDamage(error)) throw error;
+      if (!isFileDamage(error)) throw error;
       this.report(error);
       return { file, problem: error.message };
     }
@@ -238,7 +238,7 @@ export class TableRepair implements RepairHooks {
   }
 
   #onReadError(error: unknown): void {
-    if (isTableDamage(error)) this.report(error);
+    if (isFileDamage(error)) this.report(error);
     else this.#options.onError(error);
   }
 

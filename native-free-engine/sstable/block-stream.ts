@@ -3,7 +3,7 @@
 import { type BlockBody, compactionReadBytes, type ReadBufferPool } from "./block-body.ts";
 import type { BlockColumns, KeySpan } from "./block-columns.ts";
 import type { BlockRange, BlockReader } from "./block-reader.ts";
-import type { KeyIndex } from "./key-index.ts";
+import type { FirstKeyIndex } from "./first-key-index.ts";
 import { hasCompressedValues, unpackBody } from "./packed-block.ts";
 
 export interface BlockStreamOptions {
@@ -28,7 +28,7 @@ export class BlockStream {
   #decompressedEnd = 0;
 
   /** Keeps the table open until `close` is called. */
-  constructor(reader: BlockReader, index: KeyIndex, options: BlockStreamOptions) {
+  constructor(reader: BlockReader, index: FirstKeyIndex, options: BlockStreamOptions) {
     const { keyRange } = options;
     const { low, high } = keyRange;
     this.#reader = reader;

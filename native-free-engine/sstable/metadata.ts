@@ -11,8 +11,8 @@ import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { corruptionError, type EngineError, fileReadError, hasCode } from "../errors.ts";
 import { filterHeaderBytes, readFilter, type TableFilter, writeFilter } from "./bloom-filter.ts";
+import { encodeKeyIndex, FirstKeyIndex, type KeyIndexData } from "./first-key-index.ts";
 import { type Footer, footerBytes, readFooter, trailerBytes, writeFooter } from "./format.ts";
-import { encodeKeyIndex, KeyIndex, type KeyIndexData } from "./key-index.ts";
 import {
   decodeProperties,
   encodeProperties,
@@ -23,7 +23,7 @@ import {
 import type { TableInfo } from "./table-info.ts";
 
 export interface TableMetadata {
-  readonly index: KeyIndex;
+  readonly index: FirstKeyIndex;
   /** File offset of each block, followed by the end offset of the last block. */
   readonly offsets: Uint32Array;
   readonly filter: TableFilter;
@@ -124,7 +124,7 @@ export function decodeMetadata(
   const offsets = readOffsets(encoded, footer);
   if (typeof offsets === "string") throw corruptAt(metadataAt, offsets);
   const keysAt = 4 * offsets.length;
-  const index = KeyIndex.read(encoded, keysAt, footer.index.bytes - keysAt);
+  const index = FirstKeyIndex.read(encoded, keysAt, footer.index.bytes - keysAt);
   if (typeof index === "string") throw corruptAt(metadataAt, index);
   if (index.count !== footer.blockCount)
     throw corruptAt(metadataAt, "the index and the footer have different block counts");

@@ -21,7 +21,7 @@ import {
 } from "./block.ts";
 import { allocateBody, type BlockBody, copyBody } from "./block-body.ts";
 import type { BlockRange, BlockReader } from "./block-reader.ts";
-import type { KeyIndex } from "./key-index.ts";
+import type { FirstKeyIndex } from "./first-key-index.ts";
 import { hasCompressedValues, unpackLookupResult } from "./packed-block.ts";
 
 /** Entries that are copied singly after a seek. Copying a block costs as much as five entries. */
@@ -60,7 +60,7 @@ export class TableCursor implements Cursor {
   /** The six key bytes after the scan's common prefix, as a number for fast comparison. */
   head = 0;
   readonly #reader: BlockReader;
-  readonly #index: KeyIndex;
+  readonly #index: FirstKeyIndex;
   readonly #commonPrefixLength: number;
   readonly #allowsSyncRead: () => boolean;
   /** The current block, or the block that a blocked move is waiting for. */
@@ -84,7 +84,7 @@ export class TableCursor implements Cursor {
   #seekKeyLength = 0;
   #closed = false;
 
-  constructor(reader: BlockReader, index: KeyIndex, options: TableCursorOptions) {
+  constructor(reader: BlockReader, index: FirstKeyIndex, options: TableCursorOptions) {
     this.#reader = reader;
     this.#index = index;
     this.#commonPrefixLength = options.commonPrefixLength;

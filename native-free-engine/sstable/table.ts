@@ -16,7 +16,7 @@ import type { KeySpan } from "./block-columns.ts";
 import { BlockReader, type BlockReaderOptions } from "./block-reader.ts";
 import { BlockStream, type BlockStreamOptions } from "./block-stream.ts";
 import { mayContain } from "./bloom-filter.ts";
-import { KeyIndex } from "./key-index.ts";
+import { FirstKeyIndex } from "./first-key-index.ts";
 import {
   type CloneableMetadata,
   openTableFile,
@@ -96,7 +96,7 @@ export class Table {
   /** Creates a `Table` from the metadata of a newly written file. The first read opens the file. */
   static fromMetadata(options: TableOptions, cloned: CloneableMetadata): Table {
     const { offsets, filter, properties, hashSeed, footerAt, bytes } = cloned;
-    const index = new KeyIndex(cloned.index);
+    const index = new FirstKeyIndex(cloned.index);
     return new Table(options, { index, offsets, filter, properties, hashSeed, footerAt, bytes });
   }
 

@@ -77,7 +77,7 @@ import {
 } from "./results.ts";
 import { scanBucket } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
-import { Update, type UpdateDeps } from "./update.ts";
+import { KeyUpdate, type UpdateDeps } from "./update.ts";
 
 type WithEncoding<Options> = Options & Partial<EncodingOption>;
 
@@ -378,8 +378,8 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     return queueOverwrite(this.#deps.updateQueue, this.#newUpdate(key, options), write);
   }
 
-  #newUpdate(key: Key, options: IncrementOptions): Update {
-    return new Update(this.#deps, this.#requests, key, options);
+  #newUpdate(key: Key, options: IncrementOptions): KeyUpdate {
+    return new KeyUpdate(this.#deps, this.#requests, key, options);
   }
 
   #keyOf(input: BytesInput): Key {

@@ -6,7 +6,7 @@ import { setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import type { IncrementOptions } from "./api.ts";
 import { abortedError } from "./call.ts";
-import type { Update } from "./update.ts";
+import type { KeyUpdate } from "./update.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
 export interface Increment {
@@ -16,7 +16,7 @@ export interface Increment {
   readonly session: object | undefined;
 }
 
-type NewUpdate = (signal: AbortSignal | undefined) => Update;
+type NewUpdate = (signal: AbortSignal | undefined) => KeyUpdate;
 
 interface Waiter {
   readonly by: number;
@@ -60,7 +60,7 @@ class IncrementBatch implements QueuedUpdate {
   readonly name: string;
   readonly waitMs: number;
   readonly signal = undefined;
-  readonly #update: Update;
+  readonly #update: KeyUpdate;
   readonly #first: Increment;
   readonly #waiters = new Set<Waiter>();
   /** Stops the write once every caller has aborted, so that it is not repeated after later writes. */

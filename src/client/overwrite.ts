@@ -8,7 +8,7 @@
 import type { Condition } from "../core/updates/update.ts";
 import type { SetOptions, Stored } from "./api.ts";
 import { Context } from "./context.ts";
-import type { Update } from "./update.ts";
+import type { KeyUpdate } from "./update.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
 interface Overwrite {
@@ -26,7 +26,7 @@ const sharedOptions = ["r", "w", "strict", "trace", "timeoutMs", "signal"] as co
 
 export function queueOverwrite(
   queue: UpdateQueue,
-  update: Update,
+  update: KeyUpdate,
   write: Overwrite,
 ): Promise<Stored> {
   const last = queue.lastQueued(update.name);
@@ -43,7 +43,7 @@ class QueuedOverwrite implements QueuedUpdate {
   #write: Overwrite;
   #isWaiting = true;
 
-  constructor(queue: UpdateQueue, update: Update, write: Overwrite) {
+  constructor(queue: UpdateQueue, update: KeyUpdate, write: Overwrite) {
     const { name, waitMs, signal } = update.queueEntry();
     this.name = name;
     this.waitMs = waitMs;

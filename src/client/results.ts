@@ -5,7 +5,7 @@ import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts
 import type { PageEntry, Result } from "../core/commands.ts";
 import { findBucket } from "../core/ring/buckets.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
-import { formatVersion, isBallot } from "../core/versions/ballots.ts";
+import { formatKeyVersion, isBallot } from "../core/versions/ballots.ts";
 import { areAllEqual } from "../core/versions/equal-siblings.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError } from "../errors.ts";
@@ -37,7 +37,7 @@ export function foundFromScan({ versions: { siblings }, signedContext }: PageEnt
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
   const context = signedContext ? new Context(copyForCaller(signedContext)) : missingScanContext;
   const dot = siblings.at(-1)?.dot;
-  const version = dot !== undefined && isBallot(dot.actor) ? formatVersion(dot) : undefined;
+  const version = dot !== undefined && isBallot(dot.actor) ? formatKeyVersion(dot) : undefined;
   return new FoundValues({ written, expiries, version }, values, context, undefined, values);
 }
 

@@ -9,9 +9,9 @@ import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import { supports } from "../core/ring/features.ts";
 import { addToDecimal, isPnCounter } from "../core/updates/counter.ts";
 import { readDigestOf } from "../core/updates/read-digest.ts";
-import type { Condition, Update as OwnerUpdate } from "../core/updates/update.ts";
+import type { Condition, Update } from "../core/updates/update.ts";
 import {
-  formatVersion,
+  formatKeyVersion,
   isBallot,
   isConsistentContext,
   noBallot,
@@ -69,7 +69,7 @@ type SiblingMerger = (found: Found) => Uint8Array | undefined;
 type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
 
 /** Reads a key, applies the caller's change, writes the result and merges any new siblings. */
-export class Update {
+export class KeyUpdate {
   /** The bucket name and key as one string, used to look up the client's per-key state. */
   readonly name: string;
   readonly #deps: UpdateDeps;
@@ -173,7 +173,7 @@ export class Update {
     if (!context || !isFromConsistentKey(found.context)) return;
     const { dots } = decodeUnverifiedContext(checkedContext(context)!.bytes);
     const dot = dots.find(({ actor }) => isBallot(actor) && actor !== noBallot);
-    if ((dot && formatVersion(dot)) === found.version) return;
+    if ((dot && formatKeyVersion(dot)) === found.version) return;
     const problem = "the key has changed since the context was read";
     throw new ClusterError("PRECONDITION_FAILED", `${problem}; read it again`);
   }
@@ -275,7 +275,7 @@ export class Update {
   }
 
   /** Starts again after a contention error, as `#readThenWrite` does. */
-  async #applyAtOwner(update: OwnerUpdate): Promise<UpdateResult> {
+  async #applyAtOwner(update: Update): Promise<UpdateResult> {
     const { r, w, strict, trace, signal } = this.#options;
     for (;;) {
       const startedAt = performance.now();
@@ -461,7 +461,7 @@ function replacementOf(
   value: Uint8Array | undefined,
   expiry: Expiry,
   condition: Condition | undefined,
-): OwnerUpdate {
+): Update {
   if (value === undefined) return { kind: "delete", condition };
   return { kind: "set", value, condition, ...wireExpiryOf(expiry) };
 }

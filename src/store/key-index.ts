@@ -10,7 +10,7 @@
 
 import { parseFileName } from "../../native-free-engine/base/file-names.ts";
 import { setTimeout } from "../../native-free-engine/base/real-timers.ts";
-import { isTableDamage } from "../../native-free-engine/errors.ts";
+import { isFileDamage } from "../../native-free-engine/errors.ts";
 import { type BatchOperation, type Engine, isEngineError } from "../../native-free-engine/index.ts";
 import type { TableLoss } from "../../native-free-engine/online-repair.ts";
 import type { IndexState } from "../core/events.ts";
@@ -100,7 +100,7 @@ export class KeyIndex {
         if (isEngineError(error, "CLOSED")) return;
         this.#onError(error);
         // The repair of a table opens a new store, which starts another build.
-        if (isTableDamage(error)) return;
+        if (isFileDamage(error)) return;
         await new Promise((resolve) => setTimeout(resolve, retryMs));
       }
     }

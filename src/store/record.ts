@@ -15,7 +15,7 @@
  * has about 12 bytes of overhead.
  */
 import { append } from "../core/base/append.ts";
-import { noOperations, type Operation, type Operations } from "../core/versions/operations.ts";
+import { noOperations, type Operation, type OperationList } from "../core/versions/operations.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
 import type { Dot, Sibling, Versions } from "../core/versions/versions.ts";
 import type { ActorIndex } from "./actor-table.ts";
@@ -149,7 +149,7 @@ function writeDot({ actor, counter }: Dot, actors: ActorIndex): void {
 }
 
 /** Writes the operation IDs. Delta encoding shrinks each timestamp from 7 bytes to about 2. */
-function writeOperations(operations: Operations): void {
+function writeOperations(operations: OperationList): void {
   writer.varint(operations.length);
   let previousAt = 0;
   for (const { at, nonce, retried } of operations) {
@@ -205,7 +205,7 @@ function readDots(actors: ActorIndex): readonly Dot[] {
   return dots;
 }
 
-function readOperations(): Operations {
+function readOperations(): OperationList {
   const operations: Operation[] = [];
   const count = reader.checkCount(reader.varint());
   let at = 0;

@@ -8,7 +8,7 @@
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
 import { dateNow, performance, setTimeout } from "../../native-free-engine/base/real-timers.ts";
-import { type EngineError, isTableDamage } from "../../native-free-engine/errors.ts";
+import { type EngineError, isFileDamage } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
@@ -164,7 +164,7 @@ export class Store {
       ? undefined
       : new StartupScan({
           onDamage: (partition, error) => {
-            if (isTableDamage(error)) this.#healing?.onCorruption(error);
+            if (isFileDamage(error)) this.#healing?.onCorruption(error);
             onDamage(partition, error);
           },
           onScanned: (partition) => this.#gc.resumeSweep(partition),
@@ -435,7 +435,7 @@ export class Store {
   }
 
   #reportIfFatal(error: unknown): void {
-    if (this.#healing !== undefined && isTableDamage(error)) {
+    if (this.#healing !== undefined && isFileDamage(error)) {
       this.#healing.onCorruption(error);
       return;
     }

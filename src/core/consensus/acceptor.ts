@@ -30,7 +30,7 @@ type ReplyCallback = (answer: AcceptorReply, now: Millis) => void;
 
 const voteRecordName = "vote";
 
-export class Acceptor {
+export class RingAcceptor {
   readonly #deps: AcceptorDeps;
   #savedVote: Vote | undefined;
   #isLoaded = false;

@@ -20,7 +20,7 @@ import { decodeRing, encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { forceGeneration } from "../ring/membership-changes.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
-import { Acceptor } from "./acceptor.ts";
+import { RingAcceptor } from "./acceptor.ts";
 import { Proposer, votersOf } from "./proposer.ts";
 import { VoteRecovery } from "./vote-recovery.ts";
 
@@ -42,7 +42,7 @@ const resendIntervalMs = 200;
 
 export class Epochs {
   readonly #deps: EpochDeps;
-  readonly #acceptor: Acceptor;
+  readonly #acceptor: RingAcceptor;
   readonly recovery: VoteRecovery;
   readonly #proposer: Proposer;
   /** The newest ring that is being written to disk. */
@@ -59,7 +59,7 @@ export class Epochs {
   constructor(deps: EpochDeps) {
     this.#deps = deps;
     const onVotesLost = (epoch: number): void => this.recovery.begin(epoch);
-    this.#acceptor = new Acceptor({ onVotesLost, ...deps });
+    this.#acceptor = new RingAcceptor({ onVotesLost, ...deps });
     this.recovery = new VoteRecovery(deps, this.#acceptor);
     this.#proposer = new Proposer({
       acceptor: this.#acceptor,

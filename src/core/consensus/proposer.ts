@@ -13,13 +13,13 @@ import type { NodeContext, RingCallback, RingChange } from "../node-context.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
-import type { Acceptor } from "./acceptor.ts";
+import type { RingAcceptor } from "./acceptor.ts";
 import { type AcceptedProposal, compareBallots, latestAccepted } from "./vote.ts";
 
 export type ProposerMessage = Extract<EpochMessage, { kind: "promise" | "accepted" | "rejected" }>;
 
 export interface ProposerDeps extends NodeContext {
-  readonly acceptor: Acceptor;
+  readonly acceptor: RingAcceptor;
   /** False if this node must abstain because it may have forgotten an earlier vote. */
   mayVote(): boolean;
   /** Saves a ring that a majority accepted, then calls `onInstalled` or `onSaveFailed`. */

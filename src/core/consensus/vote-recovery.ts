@@ -18,7 +18,7 @@ import type { Ballot, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { tryDecode, type WireReader } from "../protocol/reader.ts";
 import { encodeVersioned } from "../protocol/writer.ts";
-import type { Acceptor } from "./acceptor.ts";
+import type { RingAcceptor } from "./acceptor.ts";
 import { votersOf } from "./proposer.ts";
 import { type AcceptedProposal, compareBallots, latestAccepted } from "./vote.ts";
 
@@ -42,7 +42,7 @@ const ballotRoundMax = 1 << 30;
 
 export class VoteRecovery {
   readonly #deps: NodeContext;
-  readonly #acceptor: Acceptor;
+  readonly #acceptor: RingAcceptor;
   #isLoaded = false;
   /** The generation that `ring force` is about to create, if one was announced. */
   #announcedGeneration: number | undefined;
@@ -56,7 +56,7 @@ export class VoteRecovery {
   #isSaving = false;
   #saveRetryAt: Millis = 0;
 
-  constructor(deps: NodeContext, acceptor: Acceptor) {
+  constructor(deps: NodeContext, acceptor: RingAcceptor) {
     this.#deps = deps;
     this.#acceptor = acceptor;
   }

@@ -29,7 +29,7 @@ type RequestOf<K> = Extract<BallotRequest, { kind: K }>;
 const noTargets: readonly NodeId[] = [];
 const refusedWritesMax = 4_096;
 
-export class Acceptor {
+export class BallotAcceptor {
   readonly #deps: AcceptorDeps;
   #pendingStoreOps = 0;
   #isDraining = false;

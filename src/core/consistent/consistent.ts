@@ -6,7 +6,7 @@ import type { NodeContext, ReplicaStateView, UnfencedRebuild } from "../node-con
 import type { KeyTask } from "../requests/key-queues.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
 import type { RingView } from "../ring/ring.ts";
-import { Acceptor } from "./acceptor.ts";
+import { BallotAcceptor } from "./acceptor.ts";
 import { Elections } from "./elections.ts";
 import { Leader, type LeaderDeps } from "./leader.ts";
 import { Promises } from "./promises.ts";
@@ -26,7 +26,7 @@ export interface ConsistentDeps
 export class ConsistentKeys {
   readonly #deps: ConsistentDeps;
   readonly #promises: Promises;
-  readonly #acceptor: Acceptor;
+  readonly #acceptor: BallotAcceptor;
   readonly #rounds: Rounds;
   readonly #elections: Elections;
   readonly #leader: Leader;
@@ -43,7 +43,7 @@ export class ConsistentKeys {
     const promises = new Promises(deps);
     this.#deps = deps;
     this.#promises = promises;
-    this.#acceptor = new Acceptor({
+    this.#acceptor = new BallotAcceptor({
       promises,
       isComplete,
       stepDown: (...args) => this.#elections.stepDown(...args),

@@ -7,7 +7,7 @@ import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { BatchUpdate, EvaluatorInput, Steps } from "../updates/evaluator.ts";
 import { absentKey } from "../updates/update.ts";
-import { type Ballot, formatVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
+import { type Ballot, formatKeyVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
 import {
   type CausalContext,
   contextOf,
@@ -58,10 +58,10 @@ export function isSettled(stored: Versions, ballot: Ballot): boolean {
 export function mayResumeWrite(written: Versions, stored: Versions): boolean {
   const [own, found] = [stampOf(written), stampOf(stored)];
   if (own === undefined) return false;
-  if (found === undefined || formatVersion(found) <= formatVersion(own)) return true;
+  if (found === undefined || formatKeyVersion(found) <= formatKeyVersion(own)) return true;
   const [value, storedValue] = [written.siblings.at(-1), stored.siblings.at(-1)];
   if (value === undefined || storedValue === undefined) return false;
-  return formatVersion(value.dot) === formatVersion(storedValue.dot);
+  return formatKeyVersion(value.dot) === formatKeyVersion(storedValue.dot);
 }
 
 export function batchUpdateOf(command: OwnerCommand): BatchUpdate {
@@ -126,7 +126,7 @@ export function applyBatch(
       const dot = term.nextDot();
       current = values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
       lastWrite = dot;
-      if (reports === "version") version = formatVersion(dot);
+      if (reports === "version") version = formatKeyVersion(dot);
     } else if (reports === "revision") {
       // A revision must be that of the record after this batch.
       if (mustRestamp) lastWrite ??= term.nextDot();
@@ -141,7 +141,7 @@ export function applyBatch(
 }
 
 function revisionOf(dot: Dot | undefined): string {
-  return dot === undefined ? "" : formatVersion(dot);
+  return dot === undefined ? "" : formatKeyVersion(dot);
 }
 
 /**
@@ -185,7 +185,7 @@ function foundResult(value: Sibling | undefined, leader: NodeId): ResultOf<"foun
     degraded: false,
     written: value ? [{ time: value.time, actor: value.dot.actor }] : [],
     expiries: value ? [value.expiresAt] : [],
-    version: value && formatVersion(value.dot),
+    version: value && formatKeyVersion(value.dot),
     trace: undefined,
   };
 }

@@ -10,12 +10,12 @@ import { liveByLatency } from "../requests/placement.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
-import type { Acceptor } from "./acceptor.ts";
+import type { BallotAcceptor } from "./acceptor.ts";
 import { hasJointMajority, Round, type RoundSpec, type Vote } from "./round.ts";
 
 export interface RoundsDeps extends NodeContext {
   readonly probes: OwnerProbes;
-  readonly acceptor: Pick<Acceptor, "serve">;
+  readonly acceptor: Pick<BallotAcceptor, "serve">;
   isRingOutdated(): boolean;
 }
 

@@ -5,7 +5,7 @@ import type { KeyCommand, OwnerCommand, PutCommand, UpdateCommand } from "../com
 import { isRepeatable } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
 import { type Condition, conditionOf, type Update } from "../updates/update.ts";
-import { formatVersion, isBallot, noBallot } from "../versions/ballots.ts";
+import { formatKeyVersion, isBallot, noBallot } from "../versions/ballots.ts";
 import type { CausalContext } from "../versions/versions.ts";
 
 export function checkOrdinaryUpdate(
@@ -69,5 +69,5 @@ function updateOf({ value, ttlMs, expiresAt, context }: PutCommand): Update {
 function conditionOfContext({ dots }: CausalContext): Condition {
   const versions = dots.filter(({ actor }) => isBallot(actor));
   if (versions[0]?.actor === noBallot) return { kind: "absent" };
-  return { kind: "version", versions: versions.map(formatVersion) };
+  return { kind: "version", versions: versions.map(formatKeyVersion) };
 }

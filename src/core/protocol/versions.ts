@@ -4,7 +4,7 @@
  */
 
 import type { Actor } from "../base/ids.ts";
-import { noOperations, type Operation, type Operations } from "../versions/operations.ts";
+import { noOperations, type Operation, type OperationList } from "../versions/operations.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../versions/vector.ts";
 import {
   type CausalContext,
@@ -171,7 +171,7 @@ function readDots(reader: WireReader, vector: Vector): readonly Dot[] {
   return dots;
 }
 
-function readOperations(reader: WireReader): Operations {
+function readOperations(reader: WireReader): OperationList {
   const count = reader.count(operationBytesMin);
   if (count === 0) return noOperations;
   const operations: Operation[] = [];

@@ -102,7 +102,7 @@ export function isRestamped(record: StampedRecord): boolean {
 }
 
 /** Formats the version that clients see. Later versions sort after earlier ones. */
-export function formatVersion({ actor, counter }: Dot): string {
+export function formatKeyVersion({ actor, counter }: Dot): string {
   return `${actor.slice(ballotPrefix.length)}${counter.toString(16).padStart(14, "0")}`;
 }
 

@@ -16,27 +16,30 @@ export interface Operation {
 }
 
 /** A list of operation IDs, sorted newest first. */
-export type Operations = readonly Operation[];
+export type OperationList = readonly Operation[];
 
-export const noOperations: Operations = [];
+export const noOperations: OperationList = [];
 
 export function isSameOperation(a: Operation, b: Operation): boolean {
   return a.nonce === b.nonce && a.at === b.at;
 }
 
-export function containsOperation(operations: Operations, operation: Operation): boolean {
+export function containsOperation(operations: OperationList, operation: Operation): boolean {
   for (const known of operations) if (isSameOperation(known, operation)) return true;
   return false;
 }
 
 /** Whether the operation is newer than every ID in the list, by start time and then nonce. */
-export function isNewerThanAll({ at, nonce }: Operation, operations: Operations): boolean {
+export function isNewerThanAll({ at, nonce }: Operation, operations: OperationList): boolean {
   const newest = operations[0];
   return newest === undefined || (at - newest.at || nonce - newest.nonce) > 0;
 }
 
 /** Whether every ID marked `retried` in `others` is also marked `retried` in `operations`. */
-export function containsAllRetriedOperations(operations: Operations, others: Operations): boolean {
+export function containsAllRetriedOperations(
+  operations: OperationList,
+  others: OperationList,
+): boolean {
   let i = 0;
   return others.every((other) => {
     if (!other.retried) return true;
@@ -50,7 +53,7 @@ export function containsAllRetriedOperations(operations: Operations, others: Ope
  * Returns the union of two lists of operation IDs, evicting the oldest IDs above the limits. The
  * result does not depend on merge order. `a` must be sorted and unique; `b` need not be.
  */
-export function joinOperations(a: Operations, b: readonly Operation[]): Operations {
+export function joinOperations(a: OperationList, b: readonly Operation[]): OperationList {
   if (a === b || b.length === 0) return a;
   if (a.length === 0 && b.length === 1) return b;
   const others = isSorted(b) ? b : [...b].sort(newestFirst);
@@ -73,7 +76,7 @@ export function joinOperations(a: Operations, b: readonly Operation[]): Operatio
 }
 
 /** Marks all operations as retried, so that their IDs are kept longer. */
-export function markAllRetried(operations: Operations): Operations {
+export function markAllRetried(operations: OperationList): OperationList {
   if (operations.every(({ retried }) => retried)) return operations;
   const marked = operations.map((known) => {
     return known.retried ? known : { at: known.at, nonce: known.nonce, retried: true };
@@ -94,7 +97,7 @@ function isSorted(operations: readonly Operation[]): boolean {
  * Keeps the newest `recentOperationsMax` IDs and the newest `retriedOperationsMax` retried IDs. The
  * first limit counts retried IDs too; otherwise the result would depend on merge order.
  */
-function evictOldest(sorted: readonly Operation[]): Operations {
+function evictOldest(sorted: readonly Operation[]): OperationList {
   let retried = 0;
   return sorted.filter((operation, rank) => {
     if (operation.retried) retried += 1;

@@ -19,7 +19,7 @@ import {
   markAllRetried,
   noOperations,
   type Operation,
-  type Operations,
+  type OperationList,
 } from "./operations.ts";
 import {
   counterOf,
@@ -54,7 +54,7 @@ export interface CausalContext {
   /** Dots that the vector does not cover, sorted by actor, then counter. */
   readonly dots: readonly Dot[];
   /** Client-assigned IDs of recent writes, used to detect duplicates caused by retries. */
-  readonly operations: Operations;
+  readonly operations: OperationList;
 }
 
 /** The stored state of a key. A non-empty context without siblings is a tombstone. */
@@ -328,7 +328,7 @@ export function compareDots(a: Dot, b: Dot): number {
 function normalize(
   vector: Vector,
   dots: readonly Dot[],
-  operations: Operations,
+  operations: OperationList,
   found: readonly Sibling[],
 ): Versions {
   let siblings: Sibling[] = [];
@@ -358,7 +358,7 @@ function normalize(
  * Merges two replicas' lists of overwritten operation IDs. First copies the `retried` flag from any
  * sibling with the same ID, because the flag delays that ID's eviction.
  */
-function mergeOperations(a: Versions, b: Versions): Operations {
+function mergeOperations(a: Versions, b: Versions): OperationList {
   const retried: Operation[] = [];
   for (const { siblings } of [a, b]) {
     for (const { operation } of siblings) {
@@ -398,7 +398,7 @@ function addsOperationInfo(
 }
 
 /** Returns the list without the operation. Copies the list only if it contains the operation. */
-function withoutOperation(operations: Operations, operation: Operation): Operations {
+function withoutOperation(operations: OperationList, operation: Operation): OperationList {
   if (!containsOperation(operations, operation)) return operations;
   return operations.filter((known) => !isSameOperation(known, operation));
 }

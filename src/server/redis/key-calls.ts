@@ -1,6 +1,6 @@
 /** Runs commands that name keys: groups them into one transaction per key, and combines the replies. */
 import { keyBytesMax } from "../../core/base/limits.ts";
-import { type KeyCommand, keysOf } from "../../core/redis/commands/command.ts";
+import { keysOf, type RedisKeyCommand } from "../../core/redis/commands/command.ts";
 import {
   commandError,
   ReplyError,
@@ -18,7 +18,7 @@ import { compileErrorText, sha1Of } from "./lua.ts";
 import type { Session } from "./session.ts";
 
 export interface KeyCall {
-  readonly command: KeyCommand;
+  readonly command: RedisKeyCommand;
   readonly argv: Argv;
   readonly bucket: string;
   /** Empty for a script without a key. */
@@ -58,7 +58,12 @@ export function severalKeysError(what: string): ReplyError {
 }
 
 /** Checks what does not depend on the key's value. Throws NOPERM before any other error. */
-export function checkKeyCall(session: Session, command: KeyCommand, argv: Argv, bucket: string) {
+export function checkKeyCall(
+  session: Session,
+  command: RedisKeyCommand,
+  argv: Argv,
+  bucket: string,
+) {
   const name = argv[0]!;
   if (command.access === "write") session.checkWriteAccess(name);
   const keys = keysOf(command, argv);

@@ -39,7 +39,7 @@ interface Entry {
   reject(error: Error): void;
 }
 
-interface KeyQueue {
+interface PipelinedKey {
   readonly name: string;
   readonly key: Key;
   readonly entries: Entry[];
@@ -53,8 +53,8 @@ const retryMs = 25;
 export class KeyPipeline {
   readonly #requests: RequestService;
   readonly #session: PipelineSession;
-  readonly #queues = new Map<string, KeyQueue>();
-  #unsent: KeyQueue[] = [];
+  readonly #queues = new Map<string, PipelinedKey>();
+  #unsent: PipelinedKey[] = [];
 
   constructor(requests: RequestService, session: PipelineSession) {
     this.#requests = requests;
@@ -84,7 +84,7 @@ export class KeyPipeline {
   }
 
   /** Waits for the rest of the input that has arrived, which may have more commands for the key. */
-  #schedule(queue: KeyQueue): void {
+  #schedule(queue: PipelinedKey): void {
     if (this.#unsent.push(queue) > 1) return;
     queueMicrotask(() => {
       const queues = this.#unsent;
@@ -93,7 +93,7 @@ export class KeyPipeline {
     });
   }
 
-  #send(queue: KeyQueue): void {
+  #send(queue: PipelinedKey): void {
     const { key, entries } = queue;
     const now = performance.now();
     while (entries.length > 0 && entries[0]!.deadlineAt - now < 2 * deadlineMsMin)
@@ -119,7 +119,12 @@ export class KeyPipeline {
     );
   }
 
-  #onResult(queue: KeyQueue, sent: readonly Entry[], update: RedisUpdate, result: Result): void {
+  #onResult(
+    queue: PipelinedKey,
+    sent: readonly Entry[],
+    update: RedisUpdate,
+    result: Result,
+  ): void {
     if (result.kind === "failed" && this.#mayRetry(update, result)) {
       queue.lastFailure = { ...result, applied: "no" };
       setTimeout(() => this.#send(queue), Math.max(retryMs, result.retryAfterMs));

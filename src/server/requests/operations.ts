@@ -30,7 +30,7 @@ import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { checkSupport, supports } from "../../core/ring/features.ts";
 import type { RedisUpdate } from "../../core/updates/redis-update.ts";
 import type { Condition, Update } from "../../core/updates/update.ts";
-import { formatVersion, isBallot } from "../../core/versions/ballots.ts";
+import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import type { Entry } from "../../core/versions/versions.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../../errors.ts";
@@ -234,7 +234,7 @@ export class Operations {
     const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
     const expiries = siblings.map(({ expiresAt }) => expiresAt);
     const dot = siblings.at(-1)?.dot;
-    const version = dot && isBallot(dot.actor) ? formatVersion(dot) : undefined;
+    const version = dot && isBallot(dot.actor) ? formatKeyVersion(dot) : undefined;
     return { values, version, ...this.#resolve(key.bucket, { values, written, expiries }) };
   }
 

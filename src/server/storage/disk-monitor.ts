@@ -9,7 +9,7 @@ import {
   performance,
   setInterval,
 } from "../../../native-free-engine/base/real-timers.ts";
-import { isTableDamage } from "../../../native-free-engine/errors.ts";
+import { isFileDamage } from "../../../native-free-engine/errors.ts";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { isFatal } from "../../store/outcomes.ts";
 import type { Log } from "../logging/log.ts";
@@ -56,7 +56,7 @@ export class DiskMonitor {
       blobGarbageBytes,
       backgroundError: error,
     } = this.#deps.engine.stats();
-    if (error !== undefined && isFatal(error) && !isTableDamage(error)) {
+    if (error !== undefined && isFatal(error) && !isFileDamage(error)) {
       this.#deps.onFatal(error);
       return;
     }

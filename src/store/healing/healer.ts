@@ -12,7 +12,7 @@
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { type EngineError, isTableDamage } from "../../../native-free-engine/errors.ts";
+import { type EngineError, isFileDamage } from "../../../native-free-engine/errors.ts";
 import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
 import { type TableLoss, TableRepair } from "../../../native-free-engine/online-repair.ts";
 import type {
@@ -190,7 +190,7 @@ export class Healer {
       if (!this.#isClosed) {
         state.store = await this.#openStore(state.options).catch(async (error: unknown) => {
           // Requests are queued, so quarantine more files only if the store cannot open otherwise.
-          if (!isTableDamage(error) || !this.repair.report(error)) throw error;
+          if (!isFileDamage(error) || !this.repair.report(error)) throw error;
           await this.recover(engine);
           for (const partition of affectedPartitions(this.#entries, partitions))
             onDataRemoved(partition);

@@ -21,7 +21,7 @@ import {
 } from "../../../native-free-engine/iterator/merging-iterator.ts";
 import type { SnapshotMark } from "../../../native-free-engine/iterator/visibility.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
-import { KeyIndex } from "../../../native-free-engine/sstable/key-index.ts";
+import { FirstKeyIndex } from "../../../native-free-engine/sstable/first-key-index.ts";
 import type { Table } from "../../../native-free-engine/sstable/table.ts";
 import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
@@ -68,7 +68,7 @@ function scanRuns(
         const table = () => openOne(info);
         return { info, isOpen: true, table, tableAsync: async () => table() };
       });
-      const index = KeyIndex.of(tables.map((info) => info.smallest));
+      const index = FirstKeyIndex.of(tables.map((info) => info.smallest));
       const options = { commonPrefixLength: 0, allowsSyncRead: () => true };
       return new LevelIterator({ index, tables: run }, 0, run.length - 1, options);
     });

@@ -1,7 +1,10 @@
 /** Checks the key index against a linear search. */
 import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
-import { encodeKeyIndex, KeyIndex } from "../../../native-free-engine/sstable/key-index.ts";
+import {
+  encodeKeyIndex,
+  FirstKeyIndex,
+} from "../../../native-free-engine/sstable/first-key-index.ts";
 import { randomBytes, seededIntegers, text } from "../table-fixture.ts";
 
 describe("floor finds the last key at or below the target", () => {
@@ -17,7 +20,7 @@ describe("floor finds the last key at or below the target", () => {
         keys.push(new Uint8Array([...text(prefix), ...rest]));
       }
       keys.sort(compare);
-      const index = KeyIndex.of(keys);
+      const index = FirstKeyIndex.of(keys);
       expect(index.count).toBe(keys.length);
       for (let i = 0; i < keys.length; i++) expect(index.key(i)).toEqual(keys[i]);
       for (let probe = 0; probe < 300; probe++) {
@@ -34,11 +37,11 @@ describe("floor finds the last key at or below the target", () => {
 
 test("a malformed index is rejected", () => {
   const good = encodeKeyIndex([text("aa"), text("ab"), text("b")]);
-  expect(KeyIndex.read(good, 0, good.length)).toBeInstanceOf(KeyIndex);
+  expect(FirstKeyIndex.read(good, 0, good.length)).toBeInstanceOf(FirstKeyIndex);
   for (let length = 0; length < good.length; length++) {
-    expect(KeyIndex.read(good, 0, length)).toBeTypeOf("string");
+    expect(FirstKeyIndex.read(good, 0, length)).toBeTypeOf("string");
   }
   const bad = good.slice();
   bad[12] = 200;
-  expect(KeyIndex.read(bad, 0, bad.length)).toBeTypeOf("string");
+  expect(FirstKeyIndex.read(bad, 0, bad.length)).toBeTypeOf("string");
 });

@@ -12,7 +12,7 @@ export type KeyPositions =
   /** The argument at `countAt` gives the number of keys that follow it. */
   | { readonly countAt: number };
 
-export interface KeyCommand {
+export interface RedisKeyCommand {
   /** The number of arguments, with the name. A negative number is a minimum. */
   readonly arity: number;
   /** A script may write, but needs write access only if it does. */
@@ -28,19 +28,27 @@ export interface KeyCommand {
   run(key: RedisKey, args: Argv, argv: Argv): Reply;
 }
 
-export type KeyCommands = Readonly<Record<string, KeyCommand>>;
-type Options = Partial<Pick<KeyCommand, "keys" | "combine" | "op" | "mayBeSlow">>;
+export type KeyCommands = Readonly<Record<string, RedisKeyCommand>>;
+type Options = Partial<Pick<RedisKeyCommand, "keys" | "combine" | "op" | "mayBeSlow">>;
 
 const oneKey: KeyPositions = { first: 1, last: 1, step: 1 };
 export const allKeys: KeyPositions = { first: 1, last: -1, step: 1 };
 
 export const mayBeSlow: Options = { mayBeSlow: true };
 
-export function read(arity: number, run: KeyCommand["run"], options?: Options): KeyCommand {
+export function read(
+  arity: number,
+  run: RedisKeyCommand["run"],
+  options?: Options,
+): RedisKeyCommand {
   return { arity, access: "read", keys: oneKey, run, ...options };
 }
 
-export function write(arity: number, run: KeyCommand["run"], options?: Options): KeyCommand {
+export function write(
+  arity: number,
+  run: RedisKeyCommand["run"],
+  options?: Options,
+): RedisKeyCommand {
   return { arity, access: "write", keys: oneKey, run, ...options };
 }
 
@@ -49,7 +57,7 @@ export function checkArity(name: string, arity: number, { length }: Argv): void 
 }
 
 /** Returns the keys that `argv` names. Call after `checkArity`. */
-export function keysOf({ keys, access }: KeyCommand, argv: Argv): Argv {
+export function keysOf({ keys, access }: RedisKeyCommand, argv: Argv): Argv {
   if ("first" in keys) {
     const { first, last, step } = keys;
     const range = argv.slice(first, last === -1 ? argv.length : last + 1);

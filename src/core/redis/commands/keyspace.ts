@@ -6,7 +6,14 @@ import { commandError, quote } from "../errors.ts";
 import { isInt64, parseInt64 } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import { status } from "../reply.ts";
-import { allKeys, type KeyCommand, type KeyCommands, optionName, read, write } from "./command.ts";
+import {
+  allKeys,
+  type KeyCommands,
+  optionName,
+  type RedisKeyCommand,
+  read,
+  write,
+} from "./command.ts";
 
 /** Seconds or milliseconds, from now or since 1970. Named after the options of `SET`. */
 export type TimeUnit = "ex" | "px" | "exat" | "pxat";
@@ -60,7 +67,7 @@ function deleteKey(key: RedisKey): number {
   return count;
 }
 
-function expire(unit: TimeUnit): KeyCommand {
+function expire(unit: TimeUnit): RedisKeyCommand {
   const run = (key: RedisKey, args: Argv, [name]: Argv): number => {
     const unknown = args.find((one, i) => i > 0 && !/^(nx|xx|gt|lt)$/.test(optionName(one)));
     if (unknown !== undefined) throw commandError(`Unsupported option ${quote(unknown)}`);
@@ -83,7 +90,7 @@ function expire(unit: TimeUnit): KeyCommand {
   return write(-3, run, { op: "expire" });
 }
 
-function readExpiry(unit: TimeUnit): KeyCommand {
+function readExpiry(unit: TimeUnit): RedisKeyCommand {
   return read(2, ({ exists, state: { expiresAt }, environment: { now } }) => {
     if (expiresAt === 0) return exists ? -1 : -2;
     const ms = isAbsolute(unit) ? expiresAt : expiresAt - now;

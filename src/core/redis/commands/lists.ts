@@ -5,7 +5,7 @@ import { arityError, commandError, syntaxError } from "../errors.ts";
 import { parseAtLeast, parseCount, parseInteger } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import { nullArray, ok, type Reply } from "../reply.ts";
-import { type KeyCommand, type KeyCommands, optionName, read, write } from "./command.ts";
+import { type KeyCommands, optionName, type RedisKeyCommand, read, write } from "./command.ts";
 import { parseMultiPop, sliceOf, withoutPositions } from "./members.ts";
 
 type End = "left" | "right";
@@ -61,7 +61,7 @@ function pop(key: RedisKey, end: End, count: number): readonly string[] {
   return end === "left" ? items.slice(0, count) : items.slice(-count).reverse();
 }
 
-function popCommand(end: End): KeyCommand {
+function popCommand(end: End): RedisKeyCommand {
   return write(-2, (key, args, [name]) => {
     if (args.length > 1) throw arityError(name!);
     if (args.length === 0) return pop(key, end, 1)[0] ?? null;

@@ -6,10 +6,10 @@ import { formatDouble, parseCount, parseDouble, parseInteger } from "../numbers.
 import type { RedisKey } from "../redis-key.ts";
 import { double, nullArray, type Reply } from "../reply.ts";
 import {
-  type KeyCommand,
   type KeyCommands,
   mayBeSlow,
   optionName,
+  type RedisKeyCommand,
   read,
   write,
 } from "./command.ts";
@@ -122,7 +122,7 @@ function insert(items: readonly string[], scores: ReadonlyMap<string, number>): 
   return merged.concat(items.slice(at));
 }
 
-function rankCommand(isReverse: boolean): KeyCommand {
+function rankCommand(isReverse: boolean): RedisKeyCommand {
   return read(3, (key, [member]) => {
     const items = key.items("zset");
     const at = memberFinder(items, 2, 1)(member!);
@@ -130,14 +130,14 @@ function rankCommand(isReverse: boolean): KeyCommand {
   });
 }
 
-function countCommand(kind: RangeKind): KeyCommand {
+function countCommand(kind: RangeKind): RedisKeyCommand {
   return read(4, (key, [min, max]) => {
     const [from, to] = parseRange(kind, min!, max!)(key.items("zset"));
     return to - from;
   });
 }
 
-function removeRangeCommand(kind: RangeKind): KeyCommand {
+function removeRangeCommand(kind: RangeKind): RedisKeyCommand {
   return write(4, (key, [min, max]) => {
     const range = parseRange(kind, min!, max!);
     const items = key.items("zset");
@@ -148,7 +148,7 @@ function removeRangeCommand(kind: RangeKind): KeyCommand {
 }
 
 /** `ZRANGE` takes the kind and the direction as options. The older commands fix them. */
-function rangeCommand(fixedKind?: RangeKind, fixedReverse?: boolean): KeyCommand {
+function rangeCommand(fixedKind?: RangeKind, fixedReverse?: boolean): RedisKeyCommand {
   return read(-4, (key, args) => {
     const options = parseRangeOptions(args.slice(2), fixedKind, fixedReverse);
     const { kind, isReverse, hasScores, offset, limit } = options;
@@ -202,7 +202,7 @@ function pop(key: RedisKey, isFromEnd: boolean, wanted: number): [string, Reply]
   return pairsOf(items, 0, count, isFromEnd);
 }
 
-function popCommand(isFromEnd: boolean): KeyCommand {
+function popCommand(isFromEnd: boolean): RedisKeyCommand {
   return write(-2, (key, args) => {
     if (args.length > 1) throw syntaxError();
     const items = pop(key, isFromEnd, parseCount(args[0] ?? "1")).flat();

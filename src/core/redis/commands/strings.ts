@@ -6,7 +6,14 @@ import { addLongDoubles, parseLongDouble } from "../long-double.ts";
 import { addInt64, int64Min, parseInt64, parseInteger } from "../numbers.ts";
 import { checkValueSize, type RedisKey } from "../redis-key.ts";
 import { ok, type Reply } from "../reply.ts";
-import { allKeys, type KeyCommand, type KeyCommands, optionName, read, write } from "./command.ts";
+import {
+  allKeys,
+  type KeyCommands,
+  optionName,
+  type RedisKeyCommand,
+  read,
+  write,
+} from "./command.ts";
 import { invalidExpiryError, persist, type TimeUnit, toExpiryTime } from "./keyspace.ts";
 
 interface SetOptions {
@@ -74,7 +81,7 @@ function setIfAbsent(key: RedisKey, args: Argv): number {
   return 1;
 }
 
-function setWithTtl(unit: TimeUnit): KeyCommand {
+function setWithTtl(unit: TimeUnit): RedisKeyCommand {
   return write(4, (key, [time, value], argv) => set(key, [value!, unit, time!], argv));
 }
 

@@ -3,7 +3,7 @@ import type { Millis } from "../../base/ids.ts";
 import type { Argv } from "../../updates/redis-update.ts";
 import { arityError, commandError } from "../errors.ts";
 import { type Reply, status } from "../reply.ts";
-import type { KeyCommand, KeyCommands } from "./command.ts";
+import type { KeyCommands, RedisKeyCommand } from "./command.ts";
 import { hashCommands } from "./hashes.ts";
 import { keyspaceCommands } from "./keyspace.ts";
 import { listCommands } from "./lists.ts";
@@ -12,7 +12,7 @@ import { sortedSetCommands } from "./sorted-sets.ts";
 import { stringCommands } from "./strings.ts";
 
 /** `RedisRun` runs scripts itself, so `run` is reached only from within one. */
-const script: KeyCommand = {
+const script: RedisKeyCommand = {
   arity: -3,
   access: "script",
   keys: { countAt: 2 },
@@ -31,7 +31,7 @@ export const keyCommandGroups: Readonly<Record<string, KeyCommands>> = {
   Scripts: { eval: script, eval_ro: script, evalsha: script, evalsha_ro: script },
 };
 
-export const keyCommands: ReadonlyMap<string, KeyCommand> = new Map(
+export const keyCommands: ReadonlyMap<string, RedisKeyCommand> = new Map(
   Object.values(keyCommandGroups).flatMap((group) => Object.entries(group)),
 );
 

@@ -1,9 +1,9 @@
 /** All Redis commands. This table also produces the replies to `COMMAND` and the reference page. */
 import {
   checkArity,
-  type KeyCommand,
   keysOf,
   optionName,
+  type RedisKeyCommand,
 } from "../../../core/redis/commands/command.ts";
 import { keyCommandGroups } from "../../../core/redis/commands/table.ts";
 import { arityError, commandError, quote } from "../../../core/redis/errors.ts";
@@ -16,7 +16,7 @@ import { scriptCommands } from "./scripting.ts";
 import { connectionCommand, type SessionCommand } from "./session-command.ts";
 import { unsupportedCommands } from "./unsupported.ts";
 
-export type RedisCommand = KeyCommand | SessionCommand;
+export type RedisCommand = RedisKeyCommand | SessionCommand;
 
 const transaction = (arity: number): SessionCommand => ({
   arity,

@@ -21,7 +21,7 @@ export interface KeyIndexData {
   readonly keyHeads: Float64Array;
 }
 
-export class KeyIndex {
+export class FirstKeyIndex {
   readonly count: number;
   readonly data: KeyIndexData;
   readonly #bytes: Uint8Array;
@@ -43,15 +43,15 @@ export class KeyIndex {
   }
 
   /** Builds an index of `keys`, which must be in ascending order. */
-  static of(keys: readonly Uint8Array[]): KeyIndex {
+  static of(keys: readonly Uint8Array[]): FirstKeyIndex {
     const bytes = encodeKeyIndex(keys);
-    const index = KeyIndex.read(bytes, 0, bytes.length);
+    const index = FirstKeyIndex.read(bytes, 0, bytes.length);
     if (typeof index === "string") throw new Error(`assertion failed: ${index}`);
     return index;
   }
 
   /** Decodes an index without copying its keys, or returns an error message. */
-  static read(bytes: Uint8Array, at: number, length: number): KeyIndex | string {
+  static read(bytes: Uint8Array, at: number, length: number): FirstKeyIndex | string {
     if (length < headerBytes) return `index of ${length} bytes is too short`;
     const count = readU32(bytes, at);
     const prefixLength = readU32(bytes, at + 4);
@@ -75,7 +75,7 @@ export class KeyIndex {
       keyHeads[i] = keyHead(bytes, keysAt + from, suffixEndOffsets[i]! - from);
       from = suffixEndOffsets[i]!;
     }
-    return new KeyIndex({ bytes, prefixAt, prefixLength, suffixEndOffsets, keyHeads });
+    return new FirstKeyIndex({ bytes, prefixAt, prefixLength, suffixEndOffsets, keyHeads });
   }
 
   key(i: number): Uint8Array {
