@@ -329,9 +329,10 @@ async function shutDown(
     scheduler.drain();
     const reclaimerStopped = components.reclaimer.stop();
     const preloaderStopped = components.cachePreloader.stop();
+    const spaceChecksStopped = components.diskSpace.stop();
     if (components.repair !== undefined) await components.repair.beforeClose();
     for (const scan of scans.list()) await scan.close();
-    await Promise.allSettled([...calls, reclaimerStopped, preloaderStopped]);
+    await Promise.allSettled([...calls, reclaimerStopped, preloaderStopped, spaceChecksStopped]);
     await commit.waitForWrites();
     while (commit.hasStalledWrites && scheduler.failure === undefined) {
       // If the flush fails, reject the queued writes. Writes already in the WAL are still synced.

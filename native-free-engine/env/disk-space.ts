@@ -11,6 +11,8 @@ import type { EventLoopBudget } from "./event-loop-budget.ts";
 
 /** Interval between free-space checks while writes arrive. */
 const refreshIntervalMs = 100;
+/** Interval between checks while puts are rejected. A rejected write cannot wait for a check. */
+const recheckIntervalMs = 1_000;
 /** How long writes stay rejected after ENOSPC. Free space does not reflect an exceeded quota. */
 const outOfSpacePauseMs = 1_000;
 /** Hysteresis: puts resume once free space reaches this multiple of the reserve. */
@@ -39,6 +41,8 @@ export class DiskSpaceMonitor {
   #last = { freeBytes: 0, writtenBytes: 0 };
   #pendingRefresh: Promise<void> | undefined;
   #refreshedAt = Number.NEGATIVE_INFINITY;
+  #cancelRecheck: (() => void) | undefined;
+  #isStopped = false;
 
   constructor(deps: DiskSpaceDeps) {
     this.#deps = deps;
@@ -64,6 +68,14 @@ export class DiskSpaceMonitor {
     this.#diskFullError = error;
     this.#rejectsDeletes = true;
     this.#refreshedAt = this.#deps.clock.elapsed() + outOfSpacePauseMs;
+    this.#scheduleRecheck();
+  }
+
+  /** Ends the periodic checks. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#cancelRecheck?.();
+    await this.#pendingRefresh;
   }
 
   /** True if the last check rejected puts. */
@@ -116,7 +128,16 @@ export class DiskSpaceMonitor {
       this.#rejectsDeletes = false;
     } finally {
       this.#pendingRefresh = undefined;
+      this.#scheduleRecheck();
     }
+  }
+
+  #scheduleRecheck(): void {
+    this.#cancelRecheck?.();
+    this.#cancelRecheck =
+      this.#diskFullError === undefined || this.#isStopped
+        ? undefined
+        : this.#deps.clock.setBackgroundTimer?.(recheckIntervalMs, () => this.refresh());
   }
 
   /**

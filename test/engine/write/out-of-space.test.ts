@@ -67,6 +67,18 @@ describe.each([
   });
 });
 
+test("the first put succeeds if space was freed while the engine was idle", async () => {
+  const disk = new MemoryDisk();
+  const { db, clock } = await open(disk);
+  leaveFree(disk, 0);
+  await expect(db.put("a", "1")).rejects.toMatchObject(refused);
+  await clock.runFor(20);
+  disk.capacityBytes = unlimited;
+  await clock.runFor(1);
+  await db.put("a", "2");
+  expect(await db.get("a")).toBe("2");
+});
+
 test("a write larger than the memtable follows a rolled back first write", async () => {
   const disk = new MemoryDisk();
   const { db, freeSpace } = await open(disk, 4096);

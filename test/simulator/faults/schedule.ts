@@ -121,6 +121,8 @@ export async function healAndSettle(
   // Wait before restarting stopped nodes, because a node that hit a disk error may not have crashed
   // yet.
   await cluster.run(1_000);
+  // An engine without background timers checks its free space when asked, as by a node's monitor.
+  for (const id of cluster.live) cluster.hostOf(id)!.incarnation!.engine.stats();
   for (const id of cluster.stopped) await start(id);
   await cluster.run(ms);
 }
