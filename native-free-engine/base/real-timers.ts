@@ -47,6 +47,10 @@ export function bindToGlobals(): () => void {
   return () => bind(saved, savedDateNow);
 }
 
+export function sleep(ms: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}
+
 const resolved = Promise.resolve();
 
 export function queueMicrotask(callback: () => void): void {

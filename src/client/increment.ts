@@ -4,9 +4,10 @@
  * totals that it wrote. If a read returns different totals, the client switches to a new writer
  * name.
  */
+
 import { setBounded } from "../core/base/bounded-map.ts";
 import { type PnCounter, pnCounter } from "../core/crdt/pn-counter.ts";
-import { counterFailure, counterOf } from "../core/updates/counter.ts";
+import { counterFailure, counterOf, totalsOf } from "../core/updates/counter.ts";
 import { ClusterError } from "../errors.ts";
 
 /** Maximum PN-Counter keys to remember. An evicted key gets a new writer name on its next use. */
@@ -24,11 +25,10 @@ export class Incrementer {
     const current = counterOf(values);
     if (current === undefined) throw counterError(values, "INVALID_ARGUMENT");
     const last = this.#lastWrittenTotals.get(name);
-    const isCurrent =
-      last !== undefined && last.totals === formatWriterTotals(current, last.writer);
+    const isCurrent = last !== undefined && last.totals === totalsOf(current, last.writer);
     const writer = isCurrent ? last.writer : newWriterName();
     const counter = pnCounter.add(current, { by, writer });
-    const totals = formatWriterTotals(counter, writer);
+    const totals = totalsOf(counter, writer);
     setBounded(this.#lastWrittenTotals, name, { writer, totals }, countersMax);
     return counter;
   }
@@ -41,10 +41,6 @@ export function counterError(
 ): ClusterError {
   const failure = counterFailure(values);
   return new ClusterError(failure.code === "CONFLICT" ? "CONFLICT" : code, failure.message);
-}
-
-function formatWriterTotals({ up, down }: PnCounter, writer: string): string {
-  return `${up.get(writer)} ${down.get(writer)}`;
 }
 
 function newWriterName(): string {

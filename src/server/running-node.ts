@@ -4,7 +4,7 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { performance, setTimeout } from "../../native-free-engine/base/real-timers.ts";
+import { performance, sleep } from "../../native-free-engine/base/real-timers.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
 import type { NodeId } from "../core/base/ids.ts";
@@ -332,8 +332,7 @@ export class NodeServer implements RunningNode {
   /** Waits briefly for peers to see this node, so that /readyz succeeds once startup has ended. */
   async waitForPeerContact(): Promise<void> {
     const deadline = performance.now() + peerContactMsMax;
-    while (this.#phase() === "connecting" && performance.now() < deadline)
-      await new Promise((resolve) => setTimeout(resolve, 5));
+    while (this.#phase() === "connecting" && performance.now() < deadline) await sleep(5);
   }
 
   #phase(): NodePhase {
@@ -414,7 +413,7 @@ export class NodeServer implements RunningNode {
   async #drainCore(role: DrainRole, deadline: number): Promise<void> {
     this.#driver.drain(role);
     while (!this.#core.isDrained(role) && !this.#hasLogFailed && performance.now() < deadline)
-      await new Promise((resolve) => setTimeout(resolve, drainPollIntervalMs));
+      await sleep(drainPollIntervalMs);
   }
 
   async #shutDown(): Promise<void> {

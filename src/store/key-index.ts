@@ -9,7 +9,7 @@
  */
 
 import { parseFileName } from "../../native-free-engine/base/file-names.ts";
-import { setTimeout } from "../../native-free-engine/base/real-timers.ts";
+import { sleep } from "../../native-free-engine/base/real-timers.ts";
 import { isFileDamage } from "../../native-free-engine/errors.ts";
 import { type BatchOperation, type Engine, isEngineError } from "../../native-free-engine/index.ts";
 import type { TableLoss } from "../../native-free-engine/online-repair.ts";
@@ -101,7 +101,7 @@ export class KeyIndex {
         this.#onError(error);
         // The repair of a table opens a new store, which starts another build.
         if (isFileDamage(error)) return;
-        await new Promise((resolve) => setTimeout(resolve, retryMs));
+        await sleep(retryMs);
       }
     }
   }

@@ -7,7 +7,7 @@
  */
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
-import { dateNow, performance, setTimeout } from "../../native-free-engine/base/real-timers.ts";
+import { dateNow, performance, sleep } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isFileDamage } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
@@ -168,7 +168,7 @@ export class Store {
             onDamage(partition, error);
           },
           onScanned: (partition) => this.#gc.resumeSweep(partition),
-          sleep: options.sleep ?? ((ms) => new Promise((resolve) => setTimeout(resolve, ms))),
+          sleep: options.sleep ?? sleep,
           ...context,
         });
     this.#indexStarted = context.index.start();

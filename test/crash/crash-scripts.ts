@@ -3,7 +3,9 @@
  * needs only a few hundred disk operations. It covers WAL rotation, flush, compaction, blob
  * files, manifest rollover, checkpoint, close and reopen.
  */
+
 import type { Durability } from "../../native-free-engine/api.ts";
+import { nodeTuning } from "../../src/server/storage/data-directory.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 import { pick, randomFrom } from "../support/random.ts";
@@ -44,6 +46,7 @@ function generateSetup(seed: number): Setup {
       blobValueBytesMin: (seed % 5) % 2 === 0 ? 48 : 1024,
     },
     tuning: {
+      ...(seed % 7 < 3 && nodeTuning),
       blockBytes: 256 << pick(random, 3),
       limits: tinyLimits,
       sealedMax: 1 + pick(random, 3),

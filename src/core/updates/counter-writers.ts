@@ -3,11 +3,12 @@
  * so an increment is lost if the writer adds it to stale totals. The node takes a new name whenever
  * a read may lack its own last write, and otherwise keeps one name per counter until it restarts.
  */
+
 import { setBounded } from "../base/bounded-map.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
-import { counterFailure, counterOf, outOfRange } from "./counter.ts";
+import { counterFailure, counterOf, outOfRange, totalsOf } from "./counter.ts";
 import type { Sum } from "./update.ts";
 
 const rememberedKeysMax = 16_384;
@@ -52,8 +53,4 @@ export class CounterWriters {
   #newWriter(): string {
     return this.#prefix + (this.#nameCount++).toString(36);
   }
-}
-
-function totalsOf({ up, down }: PnCounter, writer: string): string {
-  return `${up.get(writer)} ${down.get(writer)}`;
 }

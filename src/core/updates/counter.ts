@@ -97,3 +97,8 @@ function parseDecimal(bytes: Uint8Array): number | undefined {
   const number = Number(text) + 0;
   return /^-?\d+$/.test(text) && Number.isSafeInteger(number) ? number : undefined;
 }
+
+/** Returns a writer's entry as text. A writer compares it with its last write before it adds to it. */
+export function totalsOf({ up, down }: PnCounter, writer: string): string {
+  return `${up.get(writer)} ${down.get(writer)}`;
+}

@@ -3,7 +3,7 @@
  * they have saved the ring. The barrier survives a crash, and never applies again once it opens.
  */
 
-import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import type { Member } from "../../core/ring/ring-state.ts";
@@ -75,10 +75,10 @@ export class BootstrapBarrier {
         nextLogAt = now + logIntervalMs;
         log.warn("bootstrap.waiting", { why });
       }
-      await pause();
+      await sleep(checkIntervalMs);
     }
     await deleteBarrierRecord(engine);
-    while (isConnecting() && fatal === undefined) await pause();
+    while (isConnecting() && fatal === undefined) await sleep(checkIntervalMs);
     if (fatal !== undefined) throw fatal;
     this.#isOpen = true;
   }
@@ -86,8 +86,4 @@ export class BootstrapBarrier {
 
 function deleteBarrierRecord(engine: Engine): Promise<void> {
   return engine.batch([{ type: "del", key: metaKey(bootstrappingRecordName) }], { sync: true });
-}
-
-function pause(): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, checkIntervalMs));
 }

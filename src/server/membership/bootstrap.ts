@@ -3,7 +3,7 @@
  * cluster or create one with them. bootstrap-decision.ts has the rules.
  */
 
-import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
 import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
 import { ClusterError } from "../../errors.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
@@ -74,6 +74,6 @@ export async function bootstrapWithSeeds(deps: BootstrapDeps): Promise<Membershi
       logged = { why, at: now };
       log.warn("bootstrap.waiting", { why });
     }
-    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+    await sleep(pollIntervalMs);
   }
 }

@@ -3,7 +3,7 @@
  * error, or the timeout expires. It never falls back to creating a new cluster.
  */
 
-import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
@@ -102,7 +102,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
       const reasons = hasNoMember ? [...tried, noClusterRemedy] : tried;
       throw new ClusterError(known, `could not join through any seed: ${reasons.join("; ")}`);
     }
-    await new Promise((resolve) => setTimeout(resolve, backoffMs));
+    await sleep(backoffMs);
     backoffMs = Math.min(backoffMsMax, 2 * backoffMs);
   }
 }

@@ -3,7 +3,7 @@
  * node connects as a member, so a refused copy of a data directory cannot affect the cluster.
  */
 
-import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
 import type { Member, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
@@ -54,7 +54,7 @@ export async function checkRestart(
     if (otherAddress === undefined) return reports;
     if (performance.now() > deadline) throw alreadyRunningError(settings, saved, otherAddress);
     targets.add(otherAddress);
-    await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
+    await sleep(retryDelayMs);
   }
 }
 

@@ -1,5 +1,5 @@
 /** Maps Redis databases to consistent buckets, and creates each on first use. */
-import { performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed, retryableCodes } from "../../core/base/failure.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
 import { ordinaryBucketRefusal } from "../../core/owner/to-owner-command.ts";
@@ -44,7 +44,7 @@ export class Databases {
         // The bucket may have been created, but the command has not run.
         throw failureError({ ...(failure ?? timeout), applied: "no" });
       }
-      await new Promise((resolve) => setTimeout(resolve, retryMs));
+      await sleep(retryMs);
     }
   }
 

@@ -4,7 +4,7 @@
  * siblings. Each function rejects with a ClusterError.
  */
 
-import { dateNow, performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import { dateNow, performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
 import { deleteScannedKeys } from "../../client/clear.ts";
 import { Context } from "../../client/context.ts";
 import { checkedKey, toWireTtl } from "../../client/input.ts";
@@ -334,7 +334,7 @@ export class Operations {
       const isRepeatable = isLateWriteRefusal(result) && result.applied === "no";
       if (!isRepeatable || command.sent?.caller !== "waiting") throw toError(result);
       // The delay also lets this node read a close that arrived with the refusal.
-      await new Promise((resolve) => setTimeout(resolve, result.retryAfterMs));
+      await sleep(result.retryAfterMs);
       const deadlineMs = Math.floor(deadlineAt - performance.now());
       if (deadlineMs < deadlineMsMin || hasCallerClosed?.() !== false) throw toError(result);
       const sent = this.#requests.sendTimeOf(deadlineMs, false);
@@ -379,7 +379,7 @@ async function retryIfOverloaded<T>(attempt: () => Promise<T>, options: CallOpti
     } catch (error) {
       const isRefused = isClusterError(error, "OVERLOADED") && error.applied === "no";
       if (!isRefused || performance.now() >= giveUpAt) throw error;
-      await new Promise((resolve) => setTimeout(resolve, overloadRetryMs));
+      await sleep(overloadRetryMs);
     }
   }
 }
