@@ -121,9 +121,10 @@ export async function healAndSettle(
   // Wait before restarting stopped nodes, because a node that hit a disk error may not have crashed
   // yet.
   await cluster.run(1_000);
-  // An engine without background timers checks its free space when asked, as by a node's monitor.
-  for (const id of cluster.live) cluster.hostOf(id)!.incarnation!.engine.stats();
   for (const id of cluster.stopped) await start(id);
+  // Poll as a node's disk monitor does. The check can wait behind the I/O of a disk that was slow.
+  const isFull = (id: NodeId) => cluster.hostOf(id)!.incarnation!.engine.stats().diskFull;
+  if (cluster.live.some(isFull)) await cluster.pollUntil(() => !cluster.live.some(isFull), 5_000);
   await cluster.run(ms);
 }
 
