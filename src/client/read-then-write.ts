@@ -1,0 +1,342 @@
+/**
+ * Changes a key in the client, with a read and then a put. It serves the callers' functions, sessions,
+ * and clusters whose owners cannot apply an update.
+ */
+
+import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
+import type { Key } from "../core/base/key.ts";
+import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
+import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
+import { pnCounter } from "../core/crdt/pn-counter.ts";
+import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
+import { supports } from "../core/ring/features.ts";
+import {
+  formatKeyVersion,
+  isBallot,
+  isConsistentContext,
+  noBallot,
+} from "../core/versions/ballots.ts";
+import { isLaterWrite } from "../core/versions/last-write-wins.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
+import type { BytesInput, Found, IncrementOptions, PutOptions, Stored } from "./api.ts";
+import type { Context } from "./context.ts";
+import { gSet } from "./crdt/g-set.ts";
+import { orSet } from "./crdt/or-set.ts";
+import { checkedContext, checkedTimeout, checkedValue, deadlineAfter } from "./input.ts";
+import type { ReadWriter, WriteOptions } from "./key-requests.ts";
+import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
+import { expiryOf, findBucketResolver, withDegraded, writtenValues } from "./results.ts";
+import { scanForKey } from "./scan.ts";
+import type { ClientDeps } from "./scan-pages.ts";
+import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
+
+/** Maximum read-merge-write rounds of one update while other clients keep creating siblings. */
+const mergeRoundsMax = 16;
+/** Maximum random backoff, as a multiple of the duration of the last read-write round. */
+const backoffFactorMax = 32;
+/** A backoff takes at most this fraction of the remaining time, so older calls retry sooner. */
+const backoffFractionMax = 1 / 8;
+/** A longer round has waited for an election or a move, and says little about the next one. */
+const usualRoundMsMax = 500;
+
+const crdts: readonly Crdt<unknown>[] = [pnCounter, gSet, orSet];
+
+type Deps = ClientDeps & { readonly updateQueue: UpdateQueue };
+/** A key's new value. Undefined deletes the key. */
+type NewValue = BytesInput | undefined;
+export type ChangeFunction = (found: Found) => NewValue | Promise<NewValue>;
+/** Merges siblings without reapplying the update. Returns undefined if they cannot be merged. */
+type SiblingMerger = (found: Found) => Uint8Array | undefined;
+export type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
+
+/** Reads a key, applies a change, writes the result and merges any new siblings. */
+export class ReadThenWrite {
+  /** The rest of the call's timeout. */
+  remainingMs: () => number;
+  /** Makes the key's first owner coordinate the reads. */
+  readsAtOwner: true | undefined;
+  readonly #deps: Deps;
+  readonly #bucketOrSession: ReadWriter;
+  readonly #key: Key;
+  readonly #options: IncrementOptions;
+  #backoffCount = 0;
+
+  constructor(deps: Deps, target: ReadWriter, key: Key, options: IncrementOptions) {
+    this.#deps = deps;
+    this.#bucketOrSession = target;
+    this.#key = key;
+    this.#options = options;
+    this.remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, deps.timeoutMs));
+  }
+
+  /** Whether this update uses the last-write-wins resolver, which keeps only one sibling. */
+  get #isLww(): boolean {
+    return this.#builtInResolver() === lww && !this.#bucketOrSession.isConsistent;
+  }
+
+  async changeAndMerge(entry: QueuedUpdate, change: ChangeFunction): Promise<Stored> {
+    const { stored, value } = await this.run(
+      async (found, value) => ({ stored: await this.write(value, found), value }),
+      change,
+    );
+    // A write with a version went to a consistent bucket, which has no siblings.
+    if (value === undefined || stored.version !== undefined) return stored;
+    // If the bucket's resolver accepts this value's format (JSON arrays for `union`, for
+    // example), reads will merge any siblings, so the update is complete.
+    const isAccepted = this.#builtInResolver()?.([{ value, time: 0, actor: "" }]) !== undefined;
+    if (isAccepted && this.#options.resolve === undefined) return stored;
+    const isResolved = isAccepted || isCustomResolver(this.#options.resolve);
+    const merge = isResolved ? (found: Found) => found.value : crdtMergeFor(value);
+    if (merge === undefined)
+      return this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
+    // Ignore a failure to merge siblings. The change is already stored, and an error could make
+    // the caller apply it twice.
+    return this.#mergeSiblings(entry, stored, value, merge).catch(() => stored);
+  }
+
+  /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */
+  async expire(entry: QueuedUpdate, ttlMs: number): Promise<boolean> {
+    const rewrite = async (found: Found) => {
+      const values = distinctValuesOldestFirst(found);
+      if (values.length === 0) return undefined;
+      const value = values.at(-1)!;
+      const options: WriteOptions = {
+        ...this.#writeOptions(found),
+        writtenAt: this.#timestampToKeep(found),
+      };
+      const expiresAt = dateNow() + ttlMs;
+      const siblings = values.map((value) => ({ value, expiresAt }));
+      const stored =
+        values.length === 1
+          ? await this.#bucketOrSession.put(this.#key, value, { ...options, ttlMs })
+          : await this.#bucketOrSession.putSiblings(this.#key.bytes, siblings, options);
+      return { value, stored };
+    };
+    const written = await this.run(rewrite);
+    if (written === undefined) return false;
+    if (this.#isLww) return true;
+    // Clients that change the TTL concurrently each write a copy of the value, so merge the
+    // copies. Ignore a failure to merge, because the new TTL is already stored.
+    await this.#mergeSiblings(entry, written.stored, written.value, mergeIdenticalValues).catch(
+      () => undefined,
+    );
+    return true;
+  }
+
+  /**
+   * Under last-write-wins, `expire` keeps the winner's timestamp. With a new timestamp, the
+   * rewritten value would hide a value that another client wrote after the read.
+   */
+  #timestampToKeep({ written }: Found): number | undefined {
+    if (!this.#isLww || !supports(this.#deps.ring(), "explicitTimes")) return undefined;
+    return Math.max(...written.map(({ time }) => time));
+  }
+
+  /** In a consistent bucket, the `context` option acts as `ifVersion`. */
+  #checkContext(found: Found): void {
+    const { context } = this.#options;
+    if (!context || !isFromConsistentKey(found.context)) return;
+    const { dots } = decodeUnverifiedContext(checkedContext(context)!.bytes);
+    const dot = dots.find(({ actor }) => isBallot(actor) && actor !== noBallot);
+    if ((dot && formatKeyVersion(dot)) === found.version) return;
+    const problem = "the key has changed since the context was read";
+    throw new ClusterError("PRECONDITION_FAILED", `${problem}; read it again`);
+  }
+
+  async #applyChange(change: ChangeFunction, found: Found): Promise<Uint8Array | undefined> {
+    const remainingMs = this.remainingMs();
+    const value = await change(found);
+    // Time spent in the caller's function does not count towards the timeout.
+    this.remainingMs = deadlineAfter(remainingMs);
+    return value === undefined ? undefined : checkedValue(value);
+  }
+
+  /** Reads the key and calls `write`. Starts again after a contention error or a version conflict. */
+  async run<T>(
+    write: (found: Found, changed: Uint8Array | undefined) => Promise<T>,
+    change?: ChangeFunction,
+  ): Promise<T> {
+    for (;;) {
+      const startedAt = performance.now();
+      const found = await this.read();
+      const readAt = performance.now();
+      this.#checkContext(found);
+      // An error from the caller's function is never retried, whatever its code.
+      const changed = change && (await this.#applyChange(change, found));
+      const changeMs = performance.now() - readAt;
+      try {
+        return await write(found, changed);
+      } catch (error) {
+        if (isClusterError(error, "PRECONDITION_FAILED") && error.applied === "no") {
+          // A round that the timeout interrupts would leave the outcome unknown.
+          const roundMs = performance.now() - startedAt - changeMs;
+          const marginMs = deadlineMsMin + 2 * Math.min(roundMs, usualRoundMsMax);
+          if (this.remainingMs() <= marginMs) throw versionConflictError(error);
+        } else if (!isContentionError(error) || this.remainingMs() <= deadlineMsMin) throw error;
+      }
+      await this.backOff(startedAt);
+    }
+  }
+
+  async #repeatUntilNoSiblings(first: Stored, change: ChangeFunction): Promise<Stored> {
+    let stored = first;
+    let found = await this.read();
+    for (let writes = 1; found.values.length > 1; writes++) {
+      if (writes === mergeRoundsMax) {
+        const problem = `other clients created siblings after each of ${mergeRoundsMax} merges`;
+        throw new ClusterError("CONFLICT", `${problem}; retry later, or use a resolver`);
+      }
+      const startedAt = performance.now();
+      stored = await this.write(await this.#applyChange(change, found), found);
+      found = await this.read();
+      if (found.values.length < 2) break;
+      await this.backOff(startedAt);
+      found = await this.read();
+    }
+    return { ...stored, context: found.context };
+  }
+
+  /**
+   * Replaces the key's siblings with their merged value, so that readers need no resolver. Leaves
+   * the merge to a later update if one is queued or has already overwritten the value `written`.
+   *
+   * `entry` must be at the head of the key's queue. A later call would otherwise read before the
+   * merge writes, and the merged value would survive that call.
+   */
+  async #mergeSiblings(
+    entry: QueuedUpdate,
+    first: Stored,
+    written: Uint8Array,
+    merge: SiblingMerger,
+  ): Promise<Stored> {
+    let stored = first;
+    let ownValue = written;
+    const ownValueHasSiblings = ({ values }: Found): boolean =>
+      values.length > 1 && values.some((value) => Buffer.compare(value, ownValue) === 0);
+    const { updateQueue } = this.#deps;
+    const isLast = (): boolean => updateQueue.lastQueued(entry.name) === entry;
+    for (let round = 1; round < mergeRoundsMax && isLast(); round++) {
+      const startedAt = performance.now();
+      if (!ownValueHasSiblings(await this.read()) || !isLast()) break;
+      await this.backOff(startedAt, updateQueue.nextQueued(entry.name));
+      if (!isLast()) break;
+      const found = await this.read();
+      const merged = isLast() && ownValueHasSiblings(found) ? merge(found) : undefined;
+      if (merged === undefined) break;
+      stored = await this.write(checkedValue(merged), found);
+      ownValue = merged;
+    }
+    return stored;
+  }
+
+  #builtInResolver(): Resolver | undefined {
+    const { resolve } = this.#options;
+    if (isCustomResolver(resolve)) return undefined;
+    if (resolve !== undefined) return builtInResolver(resolve);
+    return findBucketResolver(this.#deps.ring(), this.#key.bucket);
+  }
+
+  read(): Promise<Found> {
+    const { signal, strict, r, resolve } = this.#options;
+    const atOwner = this.readsAtOwner;
+    const options = { signal, strict, r, resolve, atOwner, timeoutMs: this.remainingMs() };
+    return this.#bucketOrSession.get(this.#key.bytes, options);
+  }
+
+  /** Replaces the values in `found`. The default expiry is that of the options, or else the key's. */
+  async write(value: Uint8Array | undefined, found: Found, expiry?: Expiry): Promise<Stored> {
+    // A delete has no expiry.
+    const { ttlMs, expiresAt } =
+      value === undefined ? {} : (expiry ?? (await this.defaultExpiry(found)));
+    const options = { ...this.#writeOptions(found), ttlMs, expiresAt };
+    return withDegraded(await this.#bucketOrSession.put(this.#key, value, options), found);
+  }
+
+  #writeOptions({ context }: Found): PutOptions {
+    const { w, strict, trace, signal } = this.#options;
+    return { w, strict, trace, signal, context, timeoutMs: this.remainingMs() };
+  }
+
+  async expiresAt(found: Found): Promise<number | undefined> {
+    // Under cluster protocol 1, `get` returns no expiry times. Read them with a scan instead.
+    const source = found.expiries
+      ? found
+      : await scanForKey(this.#deps, this.#key, this.remainingMs, this.#options.signal);
+    return source && expiryOf(source, this.#isLww);
+  }
+
+  async defaultExpiry(found: Found): Promise<Expiry> {
+    const setsExpiry = this.#options.ttlMs !== undefined || this.#options.expiresAt !== undefined;
+    if (setsExpiry || found.values.length === 0) return this.#options;
+    const ring = this.#deps.ring();
+    const expiresAt = await this.expiresAt(found).catch(throwExpiryLookupError);
+    if (expiresAt === undefined) {
+      const problem = "the key expired, was deleted or has not reached its owners yet";
+      throw new ClusterError("CONFLICT", `${problem}; retry the update, or pass ttlMs`);
+    }
+    if (expiresAt === Number.POSITIVE_INFINITY) return { ttlMs: expiresAt };
+    if (supports(ring, "explicitTimes")) return { expiresAt };
+    return { ttlMs: Math.min(ttlMsMax, Math.max(1, expiresAt - dateNow())) };
+  }
+
+  backOff(roundStartedAt: number, wakeUp?: Promise<void>): Promise<void> {
+    const roundMs = performance.now() - roundStartedAt;
+    this.#backoffCount += 1;
+    const ms = roundMs * Math.min(backoffFactorMax, 2 ** this.#backoffCount);
+    return this.#deps.updateQueue.sleep(
+      Math.random() * Math.min(ms, backoffFractionMax * this.remainingMs()),
+      this.#options.signal,
+      wakeUp,
+    );
+  }
+}
+
+export function isFromConsistentKey({ bytes }: Context): boolean {
+  return isConsistentContext(decodeUnverifiedContext(bytes));
+}
+
+export function isContentionError(error: unknown): boolean {
+  if (!isClusterError(error) || error.applied !== "no") return false;
+  return error.code === "TOO_MANY_SIBLINGS" || error.code === "CONFLICT";
+}
+
+function versionConflictError(cause: ClusterError): ClusterError {
+  const problem = "other clients changed the key after every read until the timeout";
+  return new ClusterError("CONFLICT", `${problem}; retry, or raise timeoutMs`, { cause });
+}
+
+/** Keeps the newest of identical values, so the last-write-wins winner comes last. */
+function distinctValuesOldestFirst(found: Found): Uint8Array[] {
+  const values = [...writtenValues(found)]
+    .sort((a, b) => Number(isLaterWrite(a, b)) - Number(isLaterWrite(b, a)))
+    .map(({ value }) => value);
+  return values.filter(
+    (value, i) => !values.some((other, j) => j > i && Buffer.compare(value, other) === 0),
+  );
+}
+
+function mergeIdenticalValues(found: Found): Uint8Array | undefined {
+  const values = distinctValuesOldestFirst(found);
+  return values.length === 1 ? values[0] : undefined;
+}
+
+function crdtMergeFor(value: Uint8Array): SiblingMerger | undefined {
+  const crdt = crdts.find((type) => type.decode(value) !== undefined);
+  if (crdt === undefined) return undefined;
+  return ({ values }) => {
+    const state = fromSiblings(crdt, values);
+    return state === undefined ? undefined : crdt.encode(state);
+  };
+}
+
+/** Rethrows with `applied: "yes"`, because the update's first write has already succeeded. */
+function throwAsApplied(error: unknown): never {
+  if (!isClusterError(error)) throw error;
+  throw new ClusterError(error.code, error.message, { applied: "yes", cause: error.cause });
+}
+
+function throwExpiryLookupError(cause: unknown): never {
+  if (!isClusterError(cause)) throw cause;
+  const problem = `cannot read the key's expiry from a 0.1.0 node: ${cause.message}`;
+  throw new ClusterError(cause.code, `${problem}; pass ttlMs`, { applied: "no", cause });
+}
