@@ -68,7 +68,7 @@ export class DiskSpaceMonitor {
     this.#diskFullError = error;
     this.#rejectsDeletes = true;
     this.#refreshedAt = this.#deps.clock.elapsed() + outOfSpacePauseMs;
-    this.#scheduleRecheck();
+    this.#scheduleRecheck(outOfSpacePauseMs);
   }
 
   /** Ends the periodic checks. */
@@ -128,16 +128,16 @@ export class DiskSpaceMonitor {
       this.#rejectsDeletes = false;
     } finally {
       this.#pendingRefresh = undefined;
-      this.#scheduleRecheck();
+      this.#scheduleRecheck(recheckIntervalMs);
     }
   }
 
-  #scheduleRecheck(): void {
+  #scheduleRecheck(delayMs: number): void {
     this.#cancelRecheck?.();
     this.#cancelRecheck =
       this.#diskFullError === undefined || this.#isStopped
         ? undefined
-        : this.#deps.clock.setBackgroundTimer?.(recheckIntervalMs, () => this.refresh());
+        : this.#deps.clock.setBackgroundTimer?.(delayMs, () => this.refresh());
   }
 
   /**

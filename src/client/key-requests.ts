@@ -245,7 +245,8 @@ export class KeyRequests implements ReadWriter {
   #checkedExpiresAt({ expiresAt, ttlMs }: PutOptions): number | undefined {
     if (expiresAt === undefined) return undefined;
     checkExpiry({ expiresAt, ttlMs });
-    requireFeature(this.#deps.ring(), "explicitTimes", "a write with expiresAt, or putSiblings,");
-    return toWireExpiry(expiresAt);
+    const refusal = checkSupport(this.#deps.ring(), "explicitTimes", "expiresAt or putSiblings");
+    if (refusal === undefined) return toWireExpiry(expiresAt);
+    throw new ClusterError("PROTOCOL_UNSUPPORTED", `${refusal.message}, or use ttlMs`);
   }
 }

@@ -210,7 +210,7 @@ test("a CPU profile is broken down by component without idle time", () => {
     frame("(idle)"),
     frame("(garbage collector)"),
     frame("decodeFrame", "file:///x/dist/src/core/protocol/codec.js"),
-    frame("put", "file:///x/dist/src/core/requests/put.js"),
+    frame("put", "file:///x/dist/src/core/quorum/put.js"),
     frame("sendFrame", "file:///x/node_modules/ws/lib/sender.js"),
     frame("writev", "node:internal/stream_base_commons"),
   ];

@@ -1,4 +1,5 @@
 /** The Latency page: request rate, errors and latency of the cluster or of one node. */
+import { protocolSupports } from "../../core/ring/features.ts";
 import { useState } from "preact/hooks";
 import { Loading, Notice } from "../components/feedback.tsx";
 import { NodeName } from "../components/node.tsx";
@@ -76,7 +77,7 @@ export function MissingNodes({ history, status }: { history: History; status: St
   return (
     <Notice tone="info">
       The charts and events omit {missing.length === 1 ? "node" : "nodes"} {ids}
-      {status.clusterProtocol < 3 ? " until every member is upgraded." : ", which did not answer."}
+      {!protocolSupports(status.clusterProtocol, "activitySurveys") ? " until every member is upgraded." : ", which did not answer."}
     </Notice>
   );
 }

@@ -113,13 +113,13 @@ export class Admin {
     const { name, deadlineMs } = command;
     const { feature, unsupportedCode, run } = adminCommandEntry(name);
     const refusal =
-      feature && checkSupport(this.#deps.ring().state, feature, `the ${name} command`);
+      feature && checkSupport(this.#deps.ring().state, feature, "this command");
     const now = this.#now;
     const args = tryParseJson(command.arguments || "{}");
     if (!isObject(args)) {
       send(failed("INVALID_ARGUMENT", `the arguments of ${name} must be a JSON object`));
     } else if (run === undefined) {
-      // Keep this text: clients match it to detect an older server (client/scan.ts).
+      // Keep this text: clients match it to detect an older server (client/scan-pages.ts).
       send(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(name)}`));
     } else if (refusal !== undefined) {
       send({ ...refusal, code: unsupportedCode ?? refusal.code });

@@ -225,7 +225,7 @@ function updateOf({ command }: KeyTask): UpdateCommand {
   return command;
 }
 
-/** Two retried sets must not supersede each other (set.ts). Counters come from increments. */
+/** Two retried sets must not supersede each other (quorum/set.ts). Counters come from increments. */
 function maySupersedeNewerSet({ update, operation }: UpdateCommand, found: Found): boolean {
   if (update.kind !== "set" || update.condition !== undefined || !operation.retried) return false;
   return !isNewerThanAll(operation, found.context.operations) && !found.values.every(isPnCounter);

@@ -1,6 +1,6 @@
 /**
- * Coordinates a put that arrived late (late-writes.ts). It could take the newest timestamp and hide
- * later writes, or bring back a deleted key. The coordinator therefore reads the key first.
+ * Coordinates a put that arrived late (requests/late-writes.ts). It could take the newest timestamp
+ * and hide later writes, or bring back a deleted key. The coordinator therefore reads first.
  */
 
 import type { Millis } from "../base/ids.ts";

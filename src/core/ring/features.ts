@@ -1,6 +1,6 @@
 /**
  * The protocol version that introduced each feature. A node or client uses a feature only after the
- * cluster has switched to that version. Only the codec compares version numbers itself.
+ * cluster has switched to that version.
  */
 import { type Failed, failed } from "../base/failure.ts";
 import { clusterProtocolOf, type RingState } from "./ring-state.ts";
