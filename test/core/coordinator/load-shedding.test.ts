@@ -1,7 +1,7 @@
 /** Tests load shedding: a node rejects a request if it cannot answer before the deadline. */
 import { describe, expect, test } from "vitest";
 import { LoadShedder } from "../../../src/core/coordinator/load-shedding.ts";
-import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
+import { keyNamed, QuorumCluster } from "../quorum/quorum-cluster.ts";
 
 const deadlineMs = 2_000;
 const cart = keyNamed("cart");

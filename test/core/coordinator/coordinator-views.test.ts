@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from "vitest";
 import type { Key } from "../../../src/core/base/key.ts";
-import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
+import { keyNamed, QuorumCluster } from "../quorum/quorum-cluster.ts";
 
 const cart = keyNamed("cart");
 

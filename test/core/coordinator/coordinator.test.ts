@@ -15,7 +15,7 @@ import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
 import { noVersions } from "../../../src/core/versions/versions.ts";
 import { seed } from "../harness/network.ts";
-import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
+import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "../quorum/quorum-cluster.ts";
 
 const cart = keyNamed("cart");
 
