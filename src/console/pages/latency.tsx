@@ -1,6 +1,7 @@
 /** The Latency page: request rate, errors and latency of the cluster or of one node. */
-import { protocolSupports } from "../../core/ring/features.ts";
+
 import { useState } from "preact/hooks";
+import { protocolSupports } from "../../core/ring/features.ts";
 import { Loading, Notice } from "../components/feedback.tsx";
 import { NodeName } from "../components/node.tsx";
 import { type Column, Table } from "../components/table.tsx";
@@ -77,7 +78,9 @@ export function MissingNodes({ history, status }: { history: History; status: St
   return (
     <Notice tone="info">
       The charts and events omit {missing.length === 1 ? "node" : "nodes"} {ids}
-      {!protocolSupports(status.clusterProtocol, "activitySurveys") ? " until every member is upgraded." : ", which did not answer."}
+      {!protocolSupports(status.clusterProtocol, "activitySurveys")
+        ? " until every member is upgraded."
+        : ", which did not answer."}
     </Notice>
   );
 }

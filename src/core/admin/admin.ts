@@ -112,8 +112,7 @@ export class Admin {
   #run(command: PassedCommand, send: ResultCallback): void {
     const { name, deadlineMs } = command;
     const { feature, unsupportedCode, run } = adminCommandEntry(name);
-    const refusal =
-      feature && checkSupport(this.#deps.ring().state, feature, "this command");
+    const refusal = feature && checkSupport(this.#deps.ring().state, feature, "this command");
     const now = this.#now;
     const args = tryParseJson(command.arguments || "{}");
     if (!isObject(args)) {
