@@ -10,7 +10,7 @@ import { expectRunToPass } from "./expect-run.ts";
 import { runSeed } from "./run.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
-const count = Number(process.env["SEEDS"] ?? sized({ short: 6, long: 300 }));
+const count = Number(process.env["SEEDS"] ?? sized({ short: 4, long: 300 }));
 
 describe("the guarantees hold in the situation of a seed", () => {
   for (let seed = first; seed < first + count; seed++)

@@ -284,7 +284,7 @@ describe("a running node", () => {
       "",
     ].join("\r\n");
     const workers = Array.from({ length: 8 }, async () => {
-      for (let round = 0; round < sized({ short: 4, long: 40 }); round++) {
+      for (let round = 0; round < sized({ short: 8, long: 40 }); round++) {
         const text = mutateText(upgrade);
         const socket = await openSocket(node.address, { from: nextSourceAddress() });
         let answer = "";
