@@ -52,6 +52,11 @@ export async function restoreCluster(
 function bucketAt({ start, end }: Checkpoint, { name, kind, keys }: ModelBucket): ModelBucket {
   const truncate = (key: ModelKey): ModelKey => {
     const copy = new ModelKey(key.name, key.encoding, key.firstAmount);
+    // A conditional write needs the version of the write that it followed.
+    const isNamed = (version: string | undefined): boolean =>
+      key.calls.some(
+        ({ condition }) => typeof condition === "object" && condition.version === version,
+      );
     for (const call of key.calls) {
       if (call.end < start) copy.calls.push(call);
       else if (call.start <= end && isWrite(call) && call.outcome !== "failed")
@@ -59,7 +64,7 @@ function bucketAt({ start, end }: Checkpoint, { name, kind, keys }: ModelBucket)
           ...call,
           outcome: "unknown",
           values: undefined,
-          version: undefined,
+          version: isNamed(call.version) ? call.version : undefined,
           existed: undefined,
         });
     }

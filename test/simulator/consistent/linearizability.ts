@@ -118,11 +118,11 @@ function groupUnknownWrites(history: readonly Call[]): Call[][] {
   const groups = new Map<string, Call[]>();
   for (const call of history) {
     if (call.outcome !== "unknown" || call.kind === "get") continue;
-    const { kind, value = 0, by, ttlMs, condition } = call;
+    const { kind, value = 0, by, ttlMs, condition, version } = call;
     const isUnseen =
       call.isUnseen ??
       (kind !== "set" || seen.every((one) => one < value || one > value + increments));
-    const name = JSON.stringify([kind, !isUnseen && (by ?? value), ttlMs, condition]);
+    const name = JSON.stringify([kind, !isUnseen && (by ?? value), ttlMs, condition, version]);
     groups.set(name, [...(groups.get(name) ?? []), call]);
   }
   return [...groups.values()];
