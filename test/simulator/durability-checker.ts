@@ -269,6 +269,11 @@ export class DurabilityChecker {
     tracked.locations.delete(node);
     const isDelivered = slot !== "own" && tracked.locations.get(slot)?.has("own") === true;
     if (tracked.requiredCopies === 0 && isDelivered) tracked.delivered += 1;
+    // A leaving node cannot know that the node which takes its hint has another hint of the write.
+    const sharesNode = (others: ReadonlySet<Slot>): boolean =>
+      others.has(slot) && others.size > 1 && !others.has("own");
+    if (tracked.requiredCopies > 1 && [...tracked.locations.values()].some(sharesNode))
+      tracked.requiredCopies -= 1;
     // Removing lost nodes can leave fewer owners than the write had acknowledgements.
     tracked.requiredCopies = Math.min(tracked.requiredCopies, this.#ownersOf(tracked.partition));
     if (tracked.locations.size + tracked.lost >= tracked.requiredCopies) return;
