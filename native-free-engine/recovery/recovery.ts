@@ -196,7 +196,17 @@ export async function recoverOrDefer(deps: RecoveryDeps): Promise<RecoveryResult
       const isNew = !oldNames.has(name) && parseFileName(name).number > 0;
       if (isNew) tryRemove(disk, `${directory}/${name}`);
     }
+    await syncLogs(disk, directory, [...oldNames]);
     return recoverReadOnly(deps);
+  }
+}
+
+/** A killed process leaves unsynced records. Reads must not return one that a power cut can undo. */
+async function syncLogs(disk: Disk, directory: string, names: readonly string[]): Promise<void> {
+  for (const name of names) {
+    if (parseFileName(name).kind !== "log") continue;
+    const file = disk.openSync(`${directory}/${name}`, "reuse");
+    await file.sync().finally(() => file.closeSync());
   }
 }
 

@@ -47,10 +47,10 @@ export class History {
     return { issued: this.issued, durable: this.#durable, acked: this.#acked };
   }
 
-  /** Keeps the writes that recovery found, marks them durable and discards the rest. */
-  truncate(writeCount: number): void {
+  /** Keeps the writes that recovery found, and discards the rest. */
+  truncate(writeCount: number, { durable } = { durable: true }): void {
     this.#rewind(writeCount);
-    this.#durable = writeCount;
+    if (durable) this.#durable = writeCount;
     this.#acked = writeCount;
   }
 

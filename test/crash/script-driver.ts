@@ -101,8 +101,11 @@ export class ScriptDriver {
 
   async open(clock?: Clock): Promise<void> {
     await this.#attempt(async () => {
+      const start = this.disk.journal.length;
       this.#engine = await openEngine(this.disk, this.setup, directory, clock);
-      if (this.errors.length > 0) await this.#reconcileHistory(this.#engine);
+      // On a full disk, recovery keeps the old WALs. No sync repairs one whose earlier sync failed.
+      const durable = this.disk.journal.includes("rename CURRENT.tmp -> CURRENT", start);
+      if (this.errors.length > 0) await this.#reconcileHistory(this.#engine, { durable });
     });
   }
 
@@ -220,13 +223,13 @@ export class ScriptDriver {
    * Called after the engine is reopened. Finds out which of the failed writes took effect, and
    * removes the others from the history.
    */
-  async #reconcileHistory(engine: LsmEngine): Promise<void> {
+  async #reconcileHistory(engine: LsmEngine, options: { durable: boolean }): Promise<void> {
     const { acked, issued } = this.history.counts;
     const contents = await readContents(engine, this.history.keys);
     const writeCount = this.history.findPrefix(contents, { from: acked, to: issued });
     if (writeCount < 0)
       this.violations.push(`reopened database matches no prefix of ${acked} to ${issued} writes`);
-    else this.history.truncate(writeCount);
+    else this.history.truncate(writeCount, options);
   }
 
   #issue(write: readonly Change[], sync: boolean | undefined, call: () => Promise<void>): void {

@@ -5,6 +5,7 @@ import type { LsmEngine } from "../../../native-free-engine/engine.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
+import { randomFrom } from "../../support/random.ts";
 import { collect } from "../memory-engine.ts";
 
 const refused = { code: "DISK_FULL", applied: "no" };
@@ -190,4 +191,16 @@ describe.each([0, 700, 1500])("with %i free bytes", (freeBytes) => {
     await db.put("c", "x", { sync: true });
     expect(await keysAfterReopening(disk.crash({ survival: 0 }))).toEqual(["a", "b", "c"]);
   });
+});
+
+test("what an engine shows after a kill and an open on a full disk survives a power cut", async () => {
+  const disk = new MemoryDisk();
+  await (await open(disk)).db.put("a", "unsynced");
+  const killed = disk.clone();
+  leaveFree(killed, 0);
+  const { db } = await open(killed);
+  expect(db.stats().diskFull).toBe(true);
+  expect(await keysOf(db)).toEqual(["a"]);
+  const cut = killed.crash({ survival: 0, random: randomFrom(1) });
+  expect(await keysAfterReopening(cut)).toEqual(["a"]);
 });
