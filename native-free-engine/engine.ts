@@ -75,6 +75,7 @@ import {
   toDeleteOperations,
   toPutOperations,
 } from "./write/bulk.ts";
+import { type HasStallQueue, type StallQueue, stallQueue } from "./write/stall-queue.ts";
 import { decodeCounter, Updater, type UpdateSettings } from "./write/updater.ts";
 
 const emptyValue = new Uint8Array(0);
@@ -83,7 +84,9 @@ const noOptions = {};
 /** Counters are stored as decimal text, which is the JSON form of an integer. */
 const counterCodec = resolveValueCodec("json", viewCodec);
 
-export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSummaryFile {
+export class LsmEngine
+  implements Engine, HasDirectGet, HasFormatVersion, HasStallQueue, HasSummaryFile
+{
   readonly #components: EngineComponents;
   readonly #syncByDefault: boolean;
   readonly #valueCodec: ValueCodec;
@@ -115,6 +118,10 @@ export class LsmEngine implements Engine, HasDirectGet, HasFormatVersion, HasSum
 
   [directGet](key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined> {
     return this.#components.reader.getDirect(key, this.#prepareRead(noOptions));
+  }
+
+  [stallQueue](): StallQueue | undefined {
+    return this.#components.commit.stallQueue;
   }
 
   async getNumber(

@@ -9,3 +9,4 @@ export {
   type TableLoss,
   TableRepair,
 } from "./repair/table-repair.ts";
+export { stallQueueOf } from "./write/stall-queue.ts";

@@ -25,6 +25,7 @@ import {
   toWriteEntry,
   type WriteEntry,
 } from "./batch.ts";
+import type { StallQueue } from "./stall-queue.ts";
 import {
   createDeferred,
   type Deferred,
@@ -62,6 +63,9 @@ interface StalledWrite {
   readonly bytes: number;
   readonly sync: boolean;
   readonly deferred: Deferred;
+  readonly queuedAt: number;
+  /** The value of `userBytes` before this write. */
+  readonly userBytesBefore: number;
 }
 
 /** The WAL record that is being built. */
@@ -153,6 +157,16 @@ export class GroupCommit {
     return this.#stalledWrites.length > 0;
   }
 
+  get stallQueue(): StallQueue | undefined {
+    const oldest = this.#stalledWrites[0];
+    if (oldest === undefined) return undefined;
+    return {
+      writeCount: this.#stalledWrites.length,
+      bytes: this.#userBytes - oldest.userBytesBefore,
+      waitedMs: this.#clock.elapsed() - oldest.queuedAt,
+    };
+  }
+
   /** Resolves when the writes that are stalled now have succeeded or failed. Never rejects. */
   async waitForStalledWrites(): Promise<void> {
     await this.#stalledWrites.at(-1)?.deferred.promise.catch(() => {});
@@ -202,15 +216,17 @@ export class GroupCommit {
     // Guard against reentry: `#makeRoom` can commit a group, which calls this method.
     if (this.#isResumingWrites || this.#stalledWrites.length === 0) return;
     this.#isResumingWrites = true;
-    for (let first = this.#stalledWrites[0]; first !== undefined; first = this.#stalledWrites[0]) {
-      const { writes, bytes, sync, deferred } = first;
+    let resumedCount = 0;
+    for (const { writes, bytes, sync, deferred } of this.#stalledWrites) {
       const hasRoom = this.#failure === undefined && this.#makeRoom(bytes);
       // Stop if the memtable is full. After a permanent failure, reject every queued write.
       if (!hasRoom && this.#failure === undefined) break;
-      this.#stalledWrites.shift();
+      resumedCount += 1;
       if (this.#failure !== undefined) deferred.reject(this.#failure);
       else this.#append(writes, sync).then(deferred.resolve, deferred.reject);
     }
+    // Remove them together, because each `shift` would copy a long queue.
+    this.#stalledWrites.splice(0, resumedCount);
     this.#isResumingWrites = false;
     if (this.#stalledWrites.length === 0)
       this.#host.recordStall(this.#clock.elapsed() - this.#stalledSince);
@@ -338,9 +354,12 @@ export class GroupCommit {
   #stall(writes: readonly WriteEntry[], bytes: number, sync: boolean): Promise<void> {
     // `#makeRoom` may have hit a WAL error. Reject the write, or it would stay queued forever.
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
-    if (this.#stalledWrites.length === 0) this.#stalledSince = this.#clock.elapsed();
+    const queuedAt = this.#clock.elapsed();
+    if (this.#stalledWrites.length === 0) this.#stalledSince = queuedAt;
     const deferred = createDeferred();
-    this.#stalledWrites.push({ writes: writes.map(copyWriteEntry), bytes, sync, deferred });
+    const copies = writes.map(copyWriteEntry);
+    const userBytesBefore = this.#userBytes - bytes;
+    this.#stalledWrites.push({ writes: copies, bytes, sync, deferred, queuedAt, userBytesBefore });
     return deferred.promise;
   }
 

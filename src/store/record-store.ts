@@ -9,7 +9,7 @@ import {
   valueBytesMax,
   type WriteOptions,
 } from "../../native-free-engine/index.ts";
-import { getDirect } from "../../native-free-engine/online-repair.ts";
+import { getDirect, stallQueueOf } from "../../native-free-engine/online-repair.ts";
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import { hasOwnToken, type Key, partitionOf } from "../core/base/key.ts";
 import { stampOf } from "../core/versions/ballots.ts";
@@ -44,6 +44,14 @@ export type WriteCause = "update" | "restamp" | "gc";
 /** Allows a write on a full disk. Used for tombstones and for writes that shrink a record. */
 const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
 const absentRecord: RecordState = { versions: noVersions, digest: undefined, bytes: 0 };
+/**
+ * A stall that exceeds both limits refuses further writes. Their coordinators store hints after this
+ * time and send more, so the engine's queue would grow for as long as the stall lasts.
+ */
+const stallMsMax = 2_000;
+const stalledBytesMax = 32 << 20;
+/** An allowance for the promises, callbacks and decoded versions of a stalled write. */
+const stalledWriteOverheadBytes = 2 << 10;
 
 export class RecordStore {
   readonly #deps: RecordStoreDeps;
@@ -80,7 +88,8 @@ export class RecordStore {
   }
 
   enqueue(task: KeyTask): void {
-    this.#queue.add(task);
+    if (!this.#isEngineOverrun()) this.#queue.add(task);
+    else task.fail(new ClusterError("OVERLOADED", "too many writes wait for a flush; retry later"));
   }
 
   /** Stores `next`, or deletes the record if it is empty. Call only from `KeyTask.run`. */
@@ -144,6 +153,12 @@ export class RecordStore {
 
   idle(): Promise<void> {
     return this.#queue.idle();
+  }
+
+  #isEngineOverrun(): boolean {
+    const queue = stallQueueOf(this.#deps.engine);
+    if (queue === undefined || queue.waitedMs < stallMsMax) return false;
+    return queue.bytes + queue.writeCount * stalledWriteOverheadBytes > stalledBytesMax;
   }
 
   #mayUseReserve(
