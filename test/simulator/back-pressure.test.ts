@@ -50,6 +50,24 @@ test("a coordinator with a slow disk does not accept writes faster than it store
   expect(after.length).toBeLessThan(before.length / 2);
 });
 
+test("a load waits for a replica in a write stall, and leaves no hints", async () => {
+  const cluster = await startCluster();
+  await load(cluster, 4, 50);
+  cluster.setDiskSlowdown(3, 900);
+  await load(cluster, 4, 2_000);
+  cluster.setDiskSlowdown(3, 1);
+  await cluster.run(3_000);
+  expect(hintCount(cluster)).toBe(0);
+});
+
+test("a replica whose disk hangs delays writes for five seconds at most", async () => {
+  const cluster = await startCluster();
+  await load(cluster, 2, 50);
+  cluster.setDiskSlowdown(3, 1e6);
+  await load(cluster, 2, 5_100);
+  expect(Math.max(...(await load(cluster, 2, 300)))).toBeLessThan(50);
+});
+
 test("a slow replica delays no write of a light load", async () => {
   const cluster = await startCluster();
   cluster.setDiskSlowdown(3, 20);

@@ -102,7 +102,13 @@ export class Coordinator {
       ...deps,
       tuning,
       readRotation: new ReadRotation(),
-      backlogs: new ReplicaBacklogs(tuning),
+      backlogs: new ReplicaBacklogs(tuning, {
+        watch: (now, node) => {
+          if (node !== deps.self && supports(deps.ring().state, "ownerUpdates"))
+            deps.probes.watch(now, node);
+        },
+        repliedAt: (now, node) => (node === deps.self ? now : deps.probes.repliedAt(node)),
+      }),
       table: {
         onAnswered: () => this.#onAnswered(),
         remove: (id) => void this.#pendingRequests.take(id),

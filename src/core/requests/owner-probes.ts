@@ -56,6 +56,10 @@ export class OwnerProbes {
     return now - repliedAt < tuning.idleMs ? started : undefined;
   }
 
+  repliedAt(node: NodeId): Millis {
+    return this.#ownerOf(node).repliedAt;
+  }
+
   /** Calls `onReply` if the node replies before it counts as unresponsive. */
   probe(now: Millis, node: NodeId, onReply: (now: Millis) => void): void {
     const owner = this.#ownerOf(node);

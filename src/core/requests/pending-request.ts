@@ -38,6 +38,7 @@ export const quorumDefaults = {
   /** See `BacklogTuning`. */
   replicaBacklogMax: 1_024,
   backPressureMsMax: 500,
+  writeStallMsMax: 5_000,
 };
 
 export type QuorumTuning = Readonly<typeof quorumDefaults>;

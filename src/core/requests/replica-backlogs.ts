@@ -1,15 +1,23 @@
 /**
  * Applies back-pressure from the slowest replica. A write is answered at its quorum, so callers can
  * outrun the other replicas. Their writes would pile up in memory, and then become hints. Results
- * therefore wait while such a replica is far behind, unless it has stopped acknowledging altogether.
+ * therefore wait while such a replica is far behind, unless it is frozen or its disk hangs.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 
 export interface BacklogTuning {
   /** Answered writes that a replica may leave unacknowledged before results wait for it. */
   readonly replicaBacklogMax: number;
-  /** Limit on that wait. A replica that acknowledges nothing for this long delays no result. */
+  /** Limit on that wait. A replica that is silent for this long delays no result. */
   readonly backPressureMsMax: Millis;
+  /** A replica that answers probes but no write is in a write stall, which may last this long. */
+  readonly writeStallMsMax: Millis;
+}
+
+export interface ReplicaProbes {
+  /** Probes the node if it has not replied recently. */
+  watch(now: Millis, node: NodeId): void;
+  repliedAt(now: Millis, node: NodeId): Millis;
 }
 
 interface HeldResult {
@@ -32,10 +40,12 @@ export function backlogWeightOf(value: Uint8Array | undefined): number {
 
 export class ReplicaBacklogs {
   readonly #tuning: BacklogTuning;
+  readonly #probes: ReplicaProbes;
   readonly #byNode = new Map<NodeId, Backlog>();
 
-  constructor(tuning: BacklogTuning) {
+  constructor(tuning: BacklogTuning, probes: ReplicaProbes) {
     this.#tuning = tuning;
+    this.#probes = probes;
   }
 
   get hasHeldResults(): boolean {
@@ -60,8 +70,9 @@ export class ReplicaBacklogs {
 
   isOverrun(now: Millis, node: NodeId): boolean {
     const { weight, acknowledgedAt } = this.#backlogOf(node);
-    const { replicaBacklogMax, backPressureMsMax } = this.#tuning;
-    return weight > replicaBacklogMax && now - acknowledgedAt < backPressureMsMax;
+    const { replicaBacklogMax, backPressureMsMax, writeStallMsMax } = this.#tuning;
+    if (weight <= replicaBacklogMax || now - acknowledgedAt >= writeStallMsMax) return false;
+    return now - Math.max(acknowledgedAt, this.#probes.repliedAt(now, node)) < backPressureMsMax;
   }
 
   /** Calls `release` when `node` has caught up, and after a quarter of `remainingMs` at the latest. */
@@ -72,6 +83,7 @@ export class ReplicaBacklogs {
 
   tick(now: Millis): void {
     for (const [node, backlog] of this.#byNode) {
+      if (backlog.weight > this.#tuning.replicaBacklogMax) this.#probes.watch(now, node);
       if (backlog.held.length === 0) continue;
       const { held } = backlog;
       const isOverrun = this.isOverrun(now, node);
