@@ -2,6 +2,9 @@
  * Coordinates one page of a listing. It queries owners until each partition of the page has a quorum
  * of replies. Fallback nodes are not queried, because they have only hints. The page starts again if
  * the owners change.
+ *
+ * While a partition moves, a page of a consistent bucket also needs replies from a majority of the
+ * pending owners, none from a newer epoch. They show that those owners have not taken over yet.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -10,13 +13,15 @@ import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { PendingCommand, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
 import { isSameSet } from "../ring/check-ring.ts";
-import { homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
+import { homeOwnersOf, majorityOf, servingDcOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { MergedPage, ReplicaPage } from "./merge-pages.ts";
 
 export interface ListingQuorum {
   readonly owners: readonly NodeId[];
   readonly size: number;
+  /** Set for a consistent bucket: its pending owners, or none if the partition is not moving. */
+  readonly pendingOwners?: readonly NodeId[];
 }
 
 /**
@@ -29,9 +34,15 @@ export function listingQuorumOf(
   r: number,
   home: string | undefined,
 ): ListingQuorum {
-  const owners =
-    home === undefined ? ring.localOwners(partition) : homeOwnersOf(ring, partition, home);
-  return { owners, size: home === undefined ? Math.min(r, owners.length) : majorityOf(owners) };
+  if (home === undefined) {
+    const owners = ring.localOwners(partition);
+    return { owners, size: Math.min(r, owners.length) };
+  }
+  const owners = homeOwnersOf(ring, partition, home);
+  const pending = ring.pendingOwners(partition) ?? [];
+  const pendingDc = servingDcOf(ring, pending, home);
+  const pendingOwners = pending.filter((node) => ring.dcOf(node) === pendingDc);
+  return { owners, size: majorityOf(owners), pendingOwners };
 }
 
 /** An owner, and the partitions of the page that it owns. */
@@ -43,8 +54,8 @@ export interface PageSource {
 export interface PagePlan {
   /** The live owners, in the order in which to query them. */
   readonly sources: readonly PageSource[];
-  /** The number of replies that each partition needs, indexed by partition. May be sparse. */
-  readonly quorums: readonly number[];
+  /** The replies that each partition needs, indexed by partition. */
+  readonly quorums: readonly ListingQuorum[];
 }
 
 export interface PageReply {
@@ -68,6 +79,7 @@ const requestsPerReplicaMax = 3;
 
 export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends PendingCommand<C> {
   readonly #queries: Query[] = [];
+  readonly #repliedNodes = new Set<NodeId>();
   #plan: PagePlan = { sources: [], quorums: [] };
   /** The ring of the plan. */
   #ring: RingView | undefined;
@@ -84,7 +96,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     this.startedAt = now;
     this.#ring = this.deps.ring();
     this.#plan = this.plan();
-    const missing = [...this.#plan.quorums];
+    this.isStrict = this.#plan.quorums.some(({ pendingOwners }) => pendingOwners !== undefined);
+    const missing = this.#plan.quorums.map(({ size }) => size);
     for (const { partitions } of this.#plan.sources) subtract(missing, partitions);
     if (missing.some(isPositive)) this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", missing);
     else this.#checkQuorum(now);
@@ -94,7 +107,10 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
     const query = this.#queries.find(({ node }) => node === from);
     if (this.isDone || query === undefined || query.reply !== undefined) return;
+    // At its deadline, a page of an outdated ring is not restarted, and must not complete either.
+    if (this.isStrict && (this.#restartIfMoved(now) || this.#ring !== this.deps.ring())) return;
     query.reply = this.replyOf(message, query);
+    if (query.reply !== undefined) this.#repliedNodes.add(from);
     this.#checkQuorum(now);
   }
 
@@ -118,7 +134,9 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     const deadlineMs = Math.floor(this.startedAt + this.command.deadlineMs - now);
     if (before === ring || deadlineMs <= 0) return false;
     const isSame = (owners: readonly NodeId[], partition: Partition): boolean =>
-      isSameSet(owners, ring.owners(partition));
+      isSameSet(owners, ring.owners(partition)) &&
+      (!this.isStrict ||
+        isSameSet(before?.pendingOwners(partition) ?? [], ring.pendingOwners(partition) ?? []));
     if (before?.state.owners.every(isSame)) {
       this.#ring = ring;
       return false;
@@ -156,12 +174,14 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   #checkQuorum(now: Millis): void {
     const missing = this.#missingReplies();
     const replies = this.#queries.flatMap(({ reply }) => reply ?? []);
+    this.#queryMoreOwners(now, [...missing]);
     if (!missing.some(isPositive)) {
-      const pages = replies.flatMap(({ page }) => page ?? []);
+      if (this.#unconfirmedMove !== undefined) return;
+      const owners = this.#queries.filter(({ partitions }) => partitions.length > 0);
+      const pages = owners.flatMap(({ reply }) => reply?.page ?? []);
       this.reply({ kind: "page", ...this.merge(pages, this.deps.wallTime(now)) });
       return;
     }
-    this.#queryMoreOwners(now, [...missing]);
     const isWaiting = this.#queries.some(
       ({ reply, node }) => (reply?.isStarting ?? true) && this.deps.liveness.isLive(node),
     );
@@ -179,15 +199,31 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       if (this.#queries.some((query) => query.node === node)) continue;
       if (!partitions.some((partition) => isPositive(missing[partition]))) continue;
       subtract(missing, partitions);
-      const query = { node, partitions, sentAt: now, isUnresponsive: false, reply: undefined };
-      this.#queries.push(query);
-      this.#send(now, query);
+      this.#addQuery(now, node, partitions);
     }
+    for (const node of this.#unconfirmedMove ?? []) {
+      if (this.#queries.some((query) => query.node === node)) continue;
+      this.#addQuery(now, node, this.#plan.sources.find((one) => one.node === node)?.partitions);
+    }
+  }
+
+  #addQuery(now: Millis, node: NodeId, partitions: readonly Partition[] = []): void {
+    const query = { node, partitions, sentAt: now, isUnresponsive: false, reply: undefined };
+    this.#queries.push(query);
+    this.#send(now, query);
+  }
+
+  /** The pending owners of a partition, if fewer than a majority of them have replied. */
+  get #unconfirmedMove(): readonly NodeId[] | undefined {
+    return this.#plan.quorums.find(({ pendingOwners = [] }) => {
+      const replied = pendingOwners.filter((node) => this.#repliedNodes.has(node));
+      return pendingOwners.length > 0 && replied.length < majorityOf(pendingOwners);
+    })?.pendingOwners;
   }
 
   /** Returns the number of replies that each partition still needs. */
   #missingReplies(): number[] {
-    const missing = [...this.#plan.quorums];
+    const missing = this.#plan.quorums.map(({ size }) => size);
     for (const { reply, partitions } of this.#queries) {
       if (reply?.page === undefined) continue;
       const excluded = new Set(reply.excluded);
@@ -205,7 +241,12 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   /** Reports the first partition that lacks a quorum. */
   #failQuorum(code: string, condition: string, missing: readonly number[]): void {
     const partition = missing.findIndex(isPositive);
-    const quorum = this.#plan.quorums[partition]!;
+    if (partition < 0) {
+      const move = `a partition is moving to nodes ${this.#unconfirmedMove?.join(", ")}`;
+      this.reply(failed(code, `${move}, and no majority of them ${condition}`));
+      return;
+    }
+    const quorum = this.#plan.quorums[partition]!.size;
     const failures = this.#queries.flatMap(({ node, reply }) =>
       reply?.failure === undefined ? [] : [`node ${node}: ${reply.failure}`],
     );

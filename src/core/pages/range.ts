@@ -15,6 +15,7 @@ import { liveByLatency } from "../requests/placement.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
 import {
+  type ListingQuorum,
   listingQuorumOf,
   type PagePlan,
   type PageReply,
@@ -31,11 +32,12 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const { r } = requestDefaultsOf(this.deps, this.command.bucket);
     const home = consistentBucketsOf(ring.state).get(this.command.bucket)?.home;
     const owned = new Map<NodeId, Partition[]>();
-    const quorums: number[] = [];
+    const quorums: ListingQuorum[] = [];
     for (let partition = 0; partition < ring.partitions; partition++) {
-      const { owners, size } = listingQuorumOf(ring, partition, r, home);
-      quorums.push(size);
-      for (const node of owners) owned.get(node)?.push(partition) ?? owned.set(node, [partition]);
+      const quorum = listingQuorumOf(ring, partition, r, home);
+      quorums.push(quorum);
+      for (const node of quorum.owners)
+        owned.get(node)?.push(partition) ?? owned.set(node, [partition]);
     }
     const nodes = liveByLatency([...owned.keys()], ring.self, this.deps.liveness);
     return { sources: nodes.map((node) => ({ node, partitions: owned.get(node)! })), quorums };

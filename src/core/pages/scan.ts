@@ -35,7 +35,7 @@ export class PendingScan extends PendingPage<ScanCommand> {
       node,
       partitions: quorums.flatMap((quorum, index) => (quorum.owners.includes(node) ? index : [])),
     }));
-    return { sources, quorums: quorums.map(({ size }) => size) };
+    return { sources, quorums };
   }
 
   protected requestFor(): ReplicaMessage {
