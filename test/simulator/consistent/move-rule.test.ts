@@ -252,6 +252,24 @@ test("listings of a consistent bucket read its home, or fail", async () => {
     expect(await cluster.runRequest(2, listing)).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
 });
 
+test("a former owner that missed the end of its move does not list the bucket alone", async () => {
+  const scenario = await start("aaa", 1);
+  const { cluster } = scenario;
+  const partition = cluster.ring.owners.findIndex(([first]) => first === 3);
+  scenario.name = scenario.keyIn(partition);
+  scenario.drop((_from, _to, { kind }) => kind === "filled");
+  await cluster.admin(1, "leave", { node: 3 });
+  await cluster.run(2_000);
+  scenario.drop((from, to) => from === 3 || to === 3);
+  const hasMoved = () => !cluster.ringOf(1).owners[partition]!.includes(3);
+  expect(await cluster.pollUntil(hasMoved, 20_000)).toBe(true);
+  expect(await scenario.call(1, set(10))).toMatchObject({ outcome: "ok" });
+  expect(await cluster.runRequest(3, scanOf("locks", partition))).toMatchObject({
+    code: "READ_TIMEOUT",
+    message: expect.stringContaining("a partition is moving"),
+  });
+});
+
 test("a leaving node that reaches no owner refuses a write with NOT_READY", async () => {
   const scenario = await start("aa", 1);
   const { cluster } = scenario;
