@@ -52,7 +52,9 @@ export class InvariantMonitor {
       const [newest] = [...this.#rings.values()].sort(
         (a, b) => b.generation - a.generation || b.epoch - a.epoch,
       );
-      return newest?.owners[partition]?.length ?? Number.POSITIVE_INFINITY;
+      if (newest === undefined) return Number.POSITIVE_INFINITY;
+      // Only one data centre acknowledges a write, so the owners in the others promise no copy.
+      return Math.min(newest.n, newest.owners[partition]?.length ?? newest.n);
     });
     this.replies = new ReplyChecker(this.durability, options.isCrossDc);
   }
