@@ -60,7 +60,7 @@ test("a load waits for a replica in a write stall, and leaves no hints", async (
   expect(hintCount(cluster)).toBe(0);
 });
 
-test("a replica whose disk hangs delays writes for five seconds at most", async () => {
+test("back-pressure from a hung disk ends after five seconds", async () => {
   const cluster = await startCluster();
   await load(cluster, 2, 50);
   cluster.setDiskSlowdown(3, 1e6);

@@ -1,4 +1,4 @@
-/** Tests a store whose engine cannot flush for a while. */
+/** Tests the limit on queued writes while flushes are blocked. */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
