@@ -103,6 +103,7 @@ export class DurabilityChecker {
   readonly #watermarks = new Map<string, number>();
   readonly #partitions: number;
   readonly #ownersOf: (partition: Partition) => number;
+  readonly #isCrossDc: (from: NodeId, to: NodeId) => boolean;
   readonly #byKey = new Map<string, TrackedKey>();
   /**
    * Hints that are being delivered. The map key combines the holding node, the target node, the key
@@ -116,8 +117,13 @@ export class DurabilityChecker {
   readonly #written = new Map<StoreWork, Versions>();
 
   /** `ownersOf` returns a partition's number of owners, excluding pending owners. */
-  constructor(partitions: number, ownersOf: (partition: Partition) => number) {
+  constructor(
+    partitions: number,
+    ownersOf: (partition: Partition) => number,
+    isCrossDc: (from: NodeId, to: NodeId) => boolean,
+  ) {
     this.#partitions = partitions;
+    this.#isCrossDc = isCrossDc;
     this.#ownersOf = ownersOf;
   }
 
@@ -270,8 +276,10 @@ export class DurabilityChecker {
     const isDelivered = slot !== "own" && tracked.locations.get(slot)?.has("own") === true;
     if (tracked.requiredCopies === 0 && isDelivered) tracked.delivered += 1;
     // A leaving node cannot know that the node which takes its hint has another hint of the write.
+    // A hint for another data centre may also go to an owner there, which relays it.
+    const isRelayed = slot !== "own" && this.#isCrossDc(node, slot);
     const sharesNode = (others: ReadonlySet<Slot>): boolean =>
-      others.has(slot) && others.size > 1 && !others.has("own");
+      others.has(slot) && others.size > 1 && (isRelayed || !others.has("own"));
     if (tracked.requiredCopies > 1 && [...tracked.locations.values()].some(sharesNode))
       tracked.requiredCopies -= 1;
     // Removing lost nodes can leave fewer owners than the write had acknowledgements.

@@ -47,7 +47,7 @@ export class InvariantMonitor {
 
   constructor(options: MonitorOptions) {
     this.#options = options;
-    this.durability = new DurabilityChecker(options.partitions, (partition) => {
+    const ownersOf = (partition: Partition): number => {
       // The ring of a stopped node, or one that `ring force` replaced, can have more owners.
       const [newest] = [...this.#rings.values()].sort(
         (a, b) => b.generation - a.generation || b.epoch - a.epoch,
@@ -55,7 +55,8 @@ export class InvariantMonitor {
       if (newest === undefined) return Number.POSITIVE_INFINITY;
       // Only one data centre acknowledges a write, so the owners in the others promise no copy.
       return Math.min(newest.n, newest.owners[partition]?.length ?? newest.n);
-    });
+    };
+    this.durability = new DurabilityChecker(options.partitions, ownersOf, options.isCrossDc);
     this.replies = new ReplyChecker(this.durability, options.isCrossDc);
   }
 
