@@ -61,7 +61,7 @@ export interface CompactionJob extends JobBase {
   readonly watchedRanges?: readonly KeyBounds[];
   /** Restricts the job to a part of the key range (subcompactions.ts). */
   readonly part?: Subcompaction;
-  /** Whether writes are stalled for this job, so that it should not share a thread with flushes. */
+  /** Whether writes are stalled for this job. It then avoids the low-priority thread of flushes. */
   readonly isUrgent?: boolean;
 }
 

@@ -52,8 +52,9 @@ export async function handleMessage(task: Envelope<WorkerTask>): Promise<Envelop
 /** Runs one task in the worker thread. */
 export async function runTask(task: WorkerTask): Promise<WorkerReply> {
   await Promise.all([loadHash(), loadFilterPackage()]);
-  lowerThreadPriority();
   if (task.kind === "ping") return { kind: "pong", release: releaseVersion };
+  // Writes wait for an urgent compaction. It gets a thread of its own, which keeps normal priority.
+  if (task.job.kind === "flush" || task.job.isUrgent !== true) lowerThreadPriority();
   try {
     const sliceMs = task.job.kind === "flush" ? flushSliceMs : jobSliceMs;
     const onStep = () => Atomics.add(task.heartbeat, 0, 1);

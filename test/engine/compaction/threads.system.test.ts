@@ -4,9 +4,9 @@
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
-import { availableParallelism, tmpdir } from "node:os";
+import { availableParallelism, getPriority, tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Worker } from "node:worker_threads";
@@ -225,6 +225,23 @@ describe("the pool", () => {
     await Promise.all([merge(200), merge(300)]);
     expect(threads.length - started).toBe(Math.min(2, availableParallelism()) - 1);
   });
+
+  test.runIf(process.platform === "linux" && availableParallelism() > 1 && getPriority() < 10)(
+    "lowers the priority of a thread, unless its compaction is urgent",
+    async () => {
+      const lowPriorityCount = () =>
+        readdirSync("/proc/self/task").filter((id) => getPriority(Number(id)) >= 10).length;
+      const before = lowPriorityCount();
+      const workers = open();
+      useFakeTimers("setTimeout", "clearTimeout");
+      const { tables } = await workers.run(flushInto(1));
+      expect(lowPriorityCount()).toBe(before + 1);
+      await workers.run({ ...compactInto(100, tables), isUrgent: true });
+      expect(lowPriorityCount()).toBe(before + 1);
+      await Promise.all([200, 300].map((from) => workers.run(compactInto(from, tables))));
+      expect(lowPriorityCount()).toBe(before + 2);
+    },
+  );
 
   test("does not delay a flush while the second thread starts", async () => {
     const workers = open();
