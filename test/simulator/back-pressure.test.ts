@@ -60,6 +60,16 @@ test("a load waits for a replica in a write stall, and leaves no hints", async (
   expect(hintCount(cluster)).toBe(0);
 });
 
+test("a write becomes no hint while a stall of four seconds applies back-pressure", async () => {
+  const cluster = await startCluster();
+  await load(cluster, 4, 50);
+  cluster.setDiskSlowdown(3, 4_000);
+  await load(cluster, 4, 500);
+  cluster.setDiskSlowdown(3, 1);
+  await cluster.run(6_000);
+  expect(hintCount(cluster)).toBe(0);
+});
+
 test("back-pressure from a hung disk ends after five seconds", async () => {
   const cluster = await startCluster();
   await load(cluster, 2, 50);

@@ -113,7 +113,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
   }
 
   onTimer(now: Millis): Millis {
-    const { replicaTimeoutMs, hintAfterMs } = this.deps.tuning;
+    const { replicaTimeoutMs } = this.deps.tuning;
     const { deadlineMs } = this.command;
     this.#replicas?.checkTimeouts(now, Math.min(replicaTimeoutMs, deadlineMs / 2));
     this.#remoteReplicas?.checkTimeouts(now);
@@ -121,7 +121,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     if (!this.isAnswered && now - this.startedAt >= deadlineMs) {
       this.#failWithTimeout(`within ${deadlineMs} ms`);
     }
-    if (this.isAnswered && (this.#replicas?.waitedMs(now) ?? 0) >= hintAfterMs) {
+    if (this.isAnswered && (this.#replicas?.waitedMs(now) ?? 0) >= this.#hintAfterMs(now)) {
       this.#replicas?.convertPendingToHints(now);
       this.#checkQuorum(now);
     }
@@ -257,6 +257,13 @@ export class PendingPut extends PendingCommand<PutCommand> {
     const remainingMs = this.startedAt + this.command.deadlineMs - now;
     this.deps.effects.notice({ kind: "back-pressure", node });
     this.deps.backlogs.hold(now, node, remainingMs, () => this.answer(result));
+  }
+
+  /** A replica that applies back-pressure will store the write, so a hint would only add load. */
+  #hintAfterMs(now: Millis): Millis {
+    const { backlogs, self, tuning } = this.deps;
+    const isAwaited = (node: NodeId): boolean => node !== self && backlogs.isOverrun(now, node);
+    return this.#laggingNodes.some(isAwaited) ? tuning.writeStallMsMax : tuning.hintAfterMs;
   }
 
   #leaveBacklog(node: NodeId): void {
