@@ -37,7 +37,8 @@ export async function converge(
     const reasons = found.filter((reason) => !reason.endsWith("left over"));
     const tookMs = cluster.timeline.now - startedAt;
     if (reasons.length === 0) {
-      if (keys.length > 0) await cluster.run(observationMs);
+      // A former owner starts its handover two seconds after a move.
+      if (keys.length > 0 || found.length > 0) await cluster.run(observationMs);
       const later = await readAfterGcRound(cluster, keys);
       const changes = changesBetween(replicas, later);
       // A former owner may have handed over a write that only it had. The history check judges it.
