@@ -53,7 +53,7 @@ export async function handleMessage(task: Envelope<WorkerTask>): Promise<Envelop
 export async function runTask(task: WorkerTask): Promise<WorkerReply> {
   await Promise.all([loadHash(), loadFilterPackage()]);
   if (task.kind === "ping") return { kind: "pong", release: releaseVersion };
-  // Writes wait for an urgent compaction. It gets a thread of its own, which keeps normal priority.
+  // Writes wait for an urgent compaction, so a thread that runs only those keeps normal priority.
   if (task.job.kind === "flush" || task.job.isUrgent !== true) lowerThreadPriority();
   try {
     const sliceMs = task.job.kind === "flush" ? flushSliceMs : jobSliceMs;
