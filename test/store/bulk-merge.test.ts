@@ -1,6 +1,7 @@
 /** Tests the merge of a transferred key range, which skips the reads of absent keys. */
 import { afterEach, expect, test, vi } from "vitest";
 import { directGet } from "../../native-free-engine/read/direct-get.ts";
+import { createDeferred } from "../../native-free-engine/write/wal-syncer.ts";
 import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
 import { partitionOf } from "../../src/core/base/key.ts";
 import { rootOf, rootQuery } from "../../src/core/events.ts";
@@ -72,12 +73,17 @@ test("a write that is in flight survives", async () => {
 test("a stored key survives while the Merkle tree is being built", async () => {
   const { store, disk, engine } = await open();
   await writeDurably(store, key, change("local"));
+  // The scan reads hints first, and its rate limit pauses it after a large one.
+  const entry = { key, versions: remoteWrite("x".repeat(3 << 20)) };
+  await runWork(store, { kind: "store-hints", targets: [2], entry });
   await store.close();
   // A write after the store has closed invalidates its saved trees.
   await engine.put(metaKey("test"), "changed");
   await engine.close();
-  opened = await openStore(disk);
+  const pause = createDeferred();
+  opened = await openStore(disk, { sleep: () => pause.promise });
   await mergeRange(opened.store);
+  pause.resolve();
   await opened.store.ready();
   await expectBothValues();
 });

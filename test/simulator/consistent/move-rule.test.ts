@@ -224,7 +224,8 @@ test("a new owner serves listings although it missed the owners' GC rounds", asy
   const { cluster } = scenario;
   scenario.drop((_from, _to, { kind }) => kind === "rounds");
   await cluster.join(1, { dc: "a" });
-  await cluster.run(500);
+  await cluster.run(10_000);
+  expect(cluster.ring.moves.length).toBeGreaterThan(0);
   scenario.drop(() => false);
   expect(await cluster.pollUntil(() => cluster.ring.moves.length === 0, 5_000)).toBe(true);
   expect(await cluster.runRequest(1, rangeOf("locks"))).toMatchObject({ kind: "page" });
