@@ -62,7 +62,7 @@ describe("the tarball", () => {
     const unexpected = packed.filter((path) => {
       if (path === "bench/package.json" || /^(docs|examples)\//.test(path)) return false;
       if (!path.startsWith("dist/")) return !/^(package\.json|LICENSE|[A-Z]+\.md)$/.test(path);
-      // The build deletes .js files whose source is gone, so check only for leftover .d.ts files.
+      // Check only for stale .d.ts files. The build already removes stale .js files.
       if (/\.c?js$|^dist\/console\//.test(path)) return false;
       return !existsSync(join(root, path.replace(/^dist\//, "").replace(/\.d\.ts$/, ".ts")));
     });

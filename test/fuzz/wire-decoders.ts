@@ -131,8 +131,8 @@ function frameSample(messages: readonly Message[], version: number): FuzzSample 
 }
 
 /**
- * Finds the first message whose length prefix does not fit the frame, and corrects the prefix so
- * that the decoder parses the message.
+ * Corrects the first length prefix that does not fit the frame, so that the decoder can parse that
+ * message.
  */
 function fixLengthPrefix(bytes: Uint8Array): void {
   for (let at = headerBytes; at + lengthBytes <= bytes.length; ) {

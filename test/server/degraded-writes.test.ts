@@ -1,4 +1,4 @@
-/** Deletes and overwrites of keys whose only owner is down, through each interface. */
+/** Tests deletes and overwrites through each interface while the only owner of the key is down. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client, RunningNode } from "../../src/index.ts";
 import { kvctlInProcess } from "../cli/run-kvctl.ts";

@@ -37,7 +37,7 @@ describe.skipIf(skipNginx)("behind nginx", () => {
     const documented = /```nginx\n(.*?)```/s.exec(manual)![1]!;
     const prefix = fixture.path(`nginx${running.length}`);
     const lines = [
-      // Root would otherwise run the worker as a user who cannot enter the temporary directory.
+      // Under root, nginx runs its worker as an unprivileged user without access to these files.
       process.getuid?.() === 0 ? `user ${userInfo().username};` : "",
       "daemon off; pid nginx.pid; events {}",
       "http { access_log off;",

@@ -1,4 +1,4 @@
-/** Generates random Redis commands, valid and invalid, whose replies do not depend on timing. */
+/** Generates random valid and invalid Redis commands. Their replies do not depend on timing. */
 import { pick } from "../../support/random.ts";
 
 /** Each word of a template that starts with `$` is replaced by one of these, split at spaces. */

@@ -6,7 +6,7 @@ import { OverwriteRetries } from "../../../src/server/requests/overwrite-retries
 
 const refusal = new ClusterError("TOO_MANY_SIBLINGS", "full");
 
-/** `start` begins an overwrite whose first attempt is refused. The test settles later attempts. */
+/** `start` begins an overwrite and refuses its first attempt. The test answers the retries. */
 function setUp() {
   const overwrites = new OverwriteRetries<string>();
   const retries: { name: string; succeed(): void; fail(error: Error): void }[] = [];

@@ -1,4 +1,4 @@
-/** Tests nodes whose disk another program fills, or whose directory it deletes. */
+/** Tests a node after another program fills its disk or deletes its data directory. */
 import fs from "node:fs";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { RunningNode } from "../../../src/server/server.ts";
