@@ -259,7 +259,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
     this.deps.backlogs.hold(now, node, remainingMs, () => this.answer(result));
   }
 
-  /** A replica that applies back-pressure will store the write, so a hint would only add load. */
+  /** Waits longer during back-pressure: the replica is slow but alive, and hints add load. */
   #hintAfterMs(now: Millis): Millis {
     const { backlogs, self, tuning } = this.deps;
     const isAwaited = (node: NodeId): boolean => node !== self && backlogs.isOverrun(now, node);
