@@ -5,13 +5,14 @@
  * members. With fewer than n members, every member holds one replica. A member's share of the
  * replicas is proportional to its weight. A rack holds at most its proportional share of a
  * partition's replicas, rounded up. With n or more equal racks, that limit is one replica. Within
- * these constraints the plan moves as few replicas as possible and balances the primaries.
+ * these constraints the plan moves as few replicas as possible.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
+import { isSameSet } from "./check-ring.ts";
 import { placeReplicas, tieBreakHash } from "./min-cost-placement.ts";
-import { balancePrimaries } from "./primary-balance.ts";
+import { choosePrimaries } from "./primary-balance.ts";
 import type { Member, Move } from "./ring-state.ts";
 
 export type Owners = readonly (readonly NodeId[])[];
@@ -77,7 +78,8 @@ function planDataCentre(staying: Member[], n: number, present: Owners, moves: re
     orderOwners(row, kept[partition] ?? [], partition),
   );
   const owners = rows.map((row) => row.map((index) => staying[index]!.id));
-  balancePrimaries(owners);
+  const hasNewOwners = rows.some((row, partition) => !isSameSet(row, kept[partition] ?? []));
+  choosePrimaries(owners, hasNewOwners);
   return owners;
 }
 

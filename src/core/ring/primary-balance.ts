@@ -1,16 +1,45 @@
 /**
- * Balances how often each node is the primary, the first owner in a preference list. The primary
- * serves most reads and coordinates most writes. Reordering a list moves no data. If a node appears
- * in t lists of length k, it should be first in t/k of them, rounded up or down. This is a
- * bipartite matching with bounds, solved by augmenting paths.
+ * Chooses each partition's primary, the first owner in its preference list. The primary leads the
+ * partition's consistent keys and updates. Reordering a list moves no data.
+ *
+ * Partitions with the same owners get the same primary, so that their requests share frames and WAL
+ * syncs. If all partitions have the same owners, one node therefore leads them all. Otherwise, a
+ * node that appears in t lists of length k is first in t/k of them, rounded up or down, which may
+ * divide a few owner sets. This is a bipartite matching with bounds, solved by augmenting paths.
  */
 import type { NodeId } from "../base/ids.ts";
 
-/** Reorders the owner lists in place, so that each node is primary for its share of partitions. */
-export function balancePrimaries(rows: NodeId[][]): void {
-  const balancer = new PrimaryBalancer(rows);
+/**
+ * Reorders the owner lists in place. Unless `hasNewOwners`, balanced lists keep their order, so that
+ * planning twice changes no leader.
+ */
+export function choosePrimaries(rows: NodeId[][], hasNewOwners: boolean): void {
+  const ownerSets = groupByOwnerSet(rows);
+  if (hasNewOwners || ownerSets.length === 1) ownerSets.forEach(useCommonOrder);
+  if (ownerSets.length === 1) return;
+  // The balancer changes lists in the order given, so it finishes one owner set before the next.
+  const balancer = new PrimaryBalancer(ownerSets.flat());
   for (const node of balancer.nodes) balancer.balance(node, "shed");
   for (const node of balancer.nodes) balancer.balance(node, "gain");
+}
+
+function groupByOwnerSet(rows: NodeId[][]): NodeId[][][] {
+  const groups = new Map<string, NodeId[][]>();
+  for (const row of rows) {
+    const name = [...row].sort((a, b) => a - b).join();
+    const group = groups.get(name);
+    if (group === undefined) groups.set(name, [row]);
+    else group.push(row);
+  }
+  return [...groups.values()];
+}
+
+/** Gives all lists of one owner set the same order. Its most frequent primary stays first. */
+function useCommonOrder(rows: readonly NodeId[][]): void {
+  const countOf = (node: NodeId): number => rows.filter(([first]) => first === node).length;
+  const primary = rows[0]!.reduce((best, node) => (countOf(node) > countOf(best) ? node : best));
+  const order = [...rows.find(([first]) => first === primary)!];
+  for (const row of rows) row.splice(0, row.length, ...order);
 }
 
 /** Whether a node must become the primary of fewer partitions (`shed`) or of more (`gain`). */

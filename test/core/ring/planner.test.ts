@@ -101,12 +101,34 @@ function expectBalanced(members: readonly Member[], n: number, owners: Owners): 
   for (const [id, fair] of fairShares(members, owners.length, n)) {
     const count = counts.get(id) ?? 0;
     expect(Math.abs(count - fair), `copies of ${id}: ${count}, fair ${fair}`).toBeLessThan(1);
-    expect(
-      Math.abs((first.get(id) ?? 0) - count / copies),
-      `first-owner count of ${id}`,
-    ).toBeLessThan(1);
+    if (ownerSetsOf(owners).size === 1) expect(first.size, "first owners").toBe(1);
+    else {
+      const excess = Math.abs((first.get(id) ?? 0) - count / copies);
+      expect(excess, `first-owner count of ${id}`).toBeLessThan(1);
+    }
   }
 }
+
+/** Returns the first owners of each distinct set of owners. */
+function ownerSetsOf(owners: Owners): Map<string, Set<number>> {
+  const sets = new Map<string, Set<number>>();
+  for (const row of owners) {
+    const name = [...row].sort().join();
+    sets.set(name, (sets.get(name) ?? new Set()).add(row[0]!));
+  }
+  return sets;
+}
+
+test("each join up to 12 nodes divides fewer owner sets between leaders than there are nodes", () => {
+  let owners = planOwners(membersOf(1), 3, emptyOwners(256));
+  for (let count = 2; count <= 12; count++) {
+    owners = planOwners(membersOf(count), 3, owners);
+    expectBalanced(membersOf(count), 3, owners);
+    const divided = [...ownerSetsOf(owners).values()].filter((leaders) => leaders.size > 1);
+    expect(divided.length, `${count} nodes`).toBeLessThan(count <= 4 ? 1 : count);
+    expect(planOwners(membersOf(count), 3, owners)).toEqual(owners);
+  }
+});
 
 describe("a random history of joins, leaves and weight changes", () => {
   for (const partitions of [8, 64, 256]) {

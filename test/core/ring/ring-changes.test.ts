@@ -81,9 +81,8 @@ describe("a joining node", () => {
     expect(both.owners).toEqual(founder.owners);
     const all = finishAllMoves(both);
     for (const row of all.owners) expect([...row].sort()).toEqual([1, 2, 3]);
-    // Every node is the first owner of the same number of partitions, plus or minus one.
-    const leads = [1, 2, 3].map((node) => all.owners.filter((row) => row[0] === node).length);
-    expect(Math.max(...leads) - Math.min(...leads)).toBeLessThanOrEqual(1);
+    // The founder stays the first owner of every partition.
+    expect(all.owners.map(([first]) => first)).toEqual(Array(8).fill(1));
   });
 
   test("must not have the address of a member, but may have that of one that left", () => {

@@ -186,9 +186,12 @@ describe("aborting a weight change", () => {
     expect([weightOf(after, 3), after.moves]).toEqual([1, []]);
     // Later ring changes must not reapply the weight change that was aborted.
     expect(withWeight(after, 1, 1)).toBe(after);
-    expect(unwrap(admitNode(after, candidateOf(9))).moves).toEqual(
-      unwrap(admitNode(fourNodeRing(), candidateOf(9))).moves,
-    );
+    const movesOfJoin = (ring: RingState) =>
+      unwrap(admitNode(ring, candidateOf(9))).moves.map((move) => [
+        move.partition,
+        new Set(move.to),
+      ]);
+    expect(movesOfJoin(after)).toEqual(movesOfJoin(fourNodeRing()));
   });
 
   test("keeps the last weight for which all moves completed", () => {
