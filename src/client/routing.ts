@@ -1,5 +1,6 @@
 /** Chooses the node for a request by ownership, liveness, data centre and recent latency. */
 import type { NodeId } from "../core/base/ids.ts";
+import { requestsPerBatchMax } from "../core/base/limits.ts";
 import type { Member } from "../core/ring/ring-state.ts";
 
 /** The client's information about the owners of one partition, used to rank them. */
@@ -50,19 +51,16 @@ export function rankOwners(view: OwnersView): RankedOwners {
 const remotePenalty = 1e12;
 
 /**
- * Routing fills a frame to this many requests before it starts one for another owner. Each frame
- * costs a socket write and a wake-up at every hop, but one large frame would leave owners idle.
+ * A request joins a partly filled frame unless another owner is this many times faster. Each frame
+ * costs a socket write and a wake-up at every hop, which is more than a request costs.
  */
-const requestsPerFrameTarget = 32;
-/** A request joins a partly filled frame unless another owner is this many times faster. */
 const sharedFrameDiscount = 4;
 
 /** The cost of one more request on a connection. `pending` includes the `unsent` requests. */
 export function routingCostOf(latencyMs: number, pending: number, unsent: number): number {
   // A request that is cancelled before the flush is unsent but no longer pending.
   const sent = Math.max(0, pending - unsent);
-  // If the best owner has a backlog, no owner is idle, so the frame may grow as large as the backlog.
-  const hasRoom = unsent > 0 && unsent < Math.max(requestsPerFrameTarget, sent);
+  const hasRoom = unsent > 0 && unsent < requestsPerBatchMax;
   return hasRoom ? (latencyMs * (1 + sent)) / sharedFrameDiscount : latencyMs * (1 + pending);
 }
 

@@ -113,17 +113,17 @@ describe("the requests of one event-loop turn", () => {
   }
 
   test("fill the fastest owner's frame before they start another", () => {
-    expect(distribute(40, [1.2, 1, 1.1])).toEqual([0, 32, 8]);
+    expect(distribute(300, [1.2, 1, 1.1])).toEqual([0, 256, 44]);
   });
 
   test("spread evenly once every frame is full", () => {
-    expect(distribute(300, [1, 1, 1])).toEqual([100, 100, 100]);
+    expect(distribute(900, [1, 1, 1])).toEqual([300, 300, 300]);
   });
 
   test("share one large frame when every owner has a backlog", () => {
     const other = routingCostOf(1, 200, 0);
     expect(routingCostOf(1, 200 + 99, 99)).toBeLessThan(other);
-    expect(routingCostOf(1, 200 + 200, 200)).toBeGreaterThan(other);
+    expect(routingCostOf(1, 200 + 256, 256)).toBeGreaterThan(other);
   });
 
   test("do not join the frame of a slow or busy owner", () => {
