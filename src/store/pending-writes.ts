@@ -24,6 +24,10 @@ export class PendingCommit {
     return this.#callbacks === undefined && this.#failure === undefined;
   }
 
+  get hasFailed(): boolean {
+    return this.#failure !== undefined;
+  }
+
   /** Calls `callback` when the write completes, or immediately if it has already completed. */
   onComplete(callback: CommitCallback): void {
     if (this.#callbacks === undefined) callback(this.#failure);

@@ -18,16 +18,15 @@ import { isEmpty, isTombstone, noVersions, type Versions } from "../core/version
 import { ClusterError } from "../errors.ts";
 import type { ActorTable } from "./actor-table.ts";
 import { headerRecordBytesMin } from "./key-index.ts";
-import {
-  type CachedRecord,
-  KeyQueue,
-  type KeyState,
-  type KeyTask,
-  type RecordState,
-} from "./key-queue.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { PendingCommit } from "./pending-writes.ts";
 import { decodeRecord, encodeHeader, encodeRecord, valueBytesOf } from "./record.ts";
+import {
+  type CachedRecord,
+  RecordCache,
+  type RecordState,
+  type RecordWrite,
+} from "./record-cache.ts";
 import type { StoreContext } from "./store-context.ts";
 
 export interface RecordStoreDeps extends StoreContext {
@@ -43,7 +42,6 @@ export type WriteCause = "update" | "restamp" | "gc";
 
 /** Allows a write on a full disk. Used for tombstones and for writes that shrink a record. */
 const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
-const absentRecord: RecordState = { versions: noVersions, digest: undefined, bytes: 0 };
 /**
  * A stall that exceeds both limits refuses further writes. Their coordinators store hints after this
  * time and send more, so the engine's queue would grow for as long as the stall lasts.
@@ -54,23 +52,25 @@ const stalledBytesMax = 32 << 20;
 const stalledWriteOverheadBytes = 2 << 10;
 
 export class RecordStore {
+  readonly cache: RecordCache;
   readonly #deps: RecordStoreDeps;
-  readonly #queue: KeyQueue;
   #lastCommit: PendingCommit | undefined;
   /** The error of a write that found the disk full, until the disk has space again. */
   #diskFullError: unknown;
 
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
-    this.#queue = new KeyQueue({
+    this.cache = new RecordCache({
       fetch: (key, target) => getDirect(deps.engine, encodeRecordKey(key, target)),
-      decode: (key, target, record) => this.#decodeState(key, target, record),
-      reconcile: (key, cached, actual) => this.#applyChange(key, cached, actual),
+      decode: (key, target, bytes) => {
+        const versions = this.#strip(key, target, this.decode(bytes));
+        return { versions, digest: digestOf(versions), bytes: bytes.length };
+      },
     });
   }
 
   /**
-   * Reads a record from the engine, bypassing the per-key cache: the engine has every acknowledged
+   * Reads a record from the engine, bypassing the cache: the engine has every acknowledged
    * write. Returns a promise only if the read waits for a slow disk, and may throw.
    */
   read(key: Key, target: NodeId): Versions | Promise<Versions> {
@@ -87,18 +87,13 @@ export class RecordStore {
     throw new ClusterError("CORRUPTION", `the store contains ${decoded.why}`);
   }
 
-  enqueue(task: KeyTask): void {
-    if (!this.#isEngineOverrun()) this.#queue.add(task);
-    else task.fail(new ClusterError("OVERLOADED", "too many writes wait for a flush; retry later"));
-  }
-
-  /** Stores `next`, or deletes the record if it is empty. Call only from `KeyTask.run`. */
-  write(state: KeyState, cached: CachedRecord, next: Versions, cause: WriteCause = "update"): void {
-    const { key } = state;
+  /** Stores `next`, or deletes the record if it is empty. Call only from `WriteBatch.apply`. */
+  write(cached: CachedRecord, next: Versions, cause: WriteCause = "update"): void {
+    const { key, state: before, lastWrite: previous } = cached;
     const versions = this.#strip(key, cached.target, next);
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
-    const usesReserve = this.#mayUseReserve(cause, cached, versions, record.length);
+    const usesReserve = this.#mayUseReserve(cause, before, versions, record.length);
     const engineKey = encodeRecordKey(key, cached.target);
     const header = this.#headerOf(key, cached, versions, record);
     const changesIndex = header.length > 0 || this.#changesIndex(key, cached, isRemoval);
@@ -108,54 +103,57 @@ export class RecordStore {
       : this.#put(engineKey, record, indexKey, header, writeOptionsFor(versions, usesReserve));
     if (indexKey !== undefined) cached.indexWrite = commit;
     const digest = isRemoval ? undefined : digestOf(versions);
-    this.#applyChange(key, cached, { versions, digest, bytes: record.length });
-    this.#queue.trackWrite(state, cached, commit);
+    this.#applyChange(cached, { versions, digest, bytes: record.length });
+    if (previous !== undefined) previous.hasSuccessor = true;
+    cached.lastWrite = { record: cached, commit, before, previous, hasSuccessor: false };
     if (cached.target === selfTarget) return;
     const { hints } = this.#deps;
     hints.adjustPendingWrites(cached.target, 1);
     commit.onComplete(() => hints.adjustPendingWrites(cached.target, -1));
   }
 
+  /** Call when a write's commit completes. A failed write is undone with its last successor. */
+  finishWrite(write: RecordWrite): void {
+    const { record } = write;
+    if (!write.commit.hasFailed) {
+      write.previous = undefined;
+      if (record.lastWrite === write) record.lastWrite = undefined;
+      return;
+    }
+    for (let last = record.lastWrite; last?.commit.hasFailed; last = last.previous) {
+      this.#applyChange(record, this.#stripState(record, last.before));
+      record.lastWrite = last.previous;
+    }
+  }
+
   /** Throws DISK_FULL if the disk is known to be too full for `write` to store `next`. */
-  checkSpace({ key }: KeyState, cached: CachedRecord, next: Versions): void {
+  checkSpace({ key, target, state }: CachedRecord, next: Versions): void {
     if (this.#diskFullError === undefined) return;
     if (!this.#deps.engine.stats().diskFull) {
       this.#diskFullError = undefined;
       return;
     }
-    const versions = this.#strip(key, cached.target, next);
-    if (!this.#mayUseReserve("update", cached, versions, this.#encode(versions).length))
+    const versions = this.#strip(key, target, next);
+    if (!this.#mayUseReserve("update", state, versions, this.#encode(versions).length))
       throw this.#diskFullError;
   }
 
-  activeKeys(): Key[] {
-    return this.#queue.activeStates().map(({ key }) => key);
-  }
-
   /** Returns the partition's cached data records. They may be newer than the engine's. */
-  cachedRecords(partition: Partition): { key: Key; cached: CachedRecord }[] {
-    return this.#queue.activeStates().flatMap((state) => {
-      const { key } = state;
-      if (partitionOf(key, this.#deps.partitions) !== partition) return [];
-      return state.isLoaded(selfTarget) ? [{ key, cached: state.recordFor(selfTarget) }] : [];
-    });
+  cachedRecords(partition: Partition): CachedRecord[] {
+    const { partitions } = this.#deps;
+    return [...this.cache.records()].filter(
+      ({ key, target, load }) =>
+        target === selfTarget && load === undefined && partitionOf(key, partitions) === partition,
+    );
   }
 
   /** Call in the same turn in which the partition's swept watermark advances. */
   stripCachedRecords(partition: Partition): void {
-    for (const { key, cached } of this.cachedRecords(partition)) {
-      const versions = this.#strip(key, selfTarget, cached.versions);
-      if (versions === cached.versions) continue;
-      cached.versions = versions;
-      cached.digest = digestOf(versions);
-    }
+    for (const cached of this.cachedRecords(partition))
+      cached.state = this.#stripState(cached, cached.state);
   }
 
-  idle(): Promise<void> {
-    return this.#queue.idle();
-  }
-
-  #isEngineOverrun(): boolean {
+  get isEngineOverrun(): boolean {
     const queue = stallQueueOf(this.#deps.engine);
     if (queue === undefined || queue.waitedMs < stallMsMax) return false;
     return queue.bytes + queue.writeCount * stalledWriteOverheadBytes > stalledBytesMax;
@@ -182,10 +180,9 @@ export class RecordStore {
     return target === selfTarget ? this.#deps.swept.strip(key, versions) : versions;
   }
 
-  #decodeState(key: Key, target: NodeId, record: Uint8Array | undefined): RecordState {
-    if (record === undefined) return absentRecord;
-    const versions = this.#strip(key, target, this.decode(record));
-    return { versions, digest: digestOf(versions), bytes: record.length };
+  #stripState({ key, target }: CachedRecord, state: RecordState): RecordState {
+    const versions = this.#strip(key, target, state.versions);
+    return versions === state.versions ? state : { ...state, versions, digest: digestOf(versions) };
   }
 
   #encode(versions: Versions): Uint8Array {
@@ -214,9 +211,9 @@ export class RecordStore {
     // A copy under a wrong token shares its index entry with the real record.
     if (isRemoval) return hasOwnToken(key);
     // The entry may hold the header of the previous record.
-    if (cached.bytes >= headerRecordBytesMin && this.#deps.index.storesHeaders) return true;
+    if (cached.state.bytes >= headerRecordBytesMin && this.#deps.index.storesHeaders) return true;
     // The write that created the record may fail while this one succeeds, as on a full disk.
-    return cached.digest === undefined || cached.indexWrite?.hasSucceeded === false;
+    return cached.state.digest === undefined || cached.indexWrite?.hasSucceeded === false;
   }
 
   #delete(key: Uint8Array, indexKey: Uint8Array | undefined): PendingCommit {
@@ -263,22 +260,20 @@ export class RecordStore {
   }
 
   /** Updates the cached record, plus the Merkle tree and GC statistics (data) or counts (hints). */
-  #applyChange(key: Key, cached: CachedRecord, next: RecordState): void {
-    if (cached.target === selfTarget) {
-      this.#deps.trees.replaceDigest(key, cached.digest, next.digest);
-      this.#deps.gcStats.recordChange(
-        key,
-        cached.digest === undefined ? undefined : cached.versions,
-        next.digest === undefined ? undefined : next.versions,
-      );
-      this.#deps.swept.recordChange(key, cached.versions, next.versions);
-    } else {
-      const engineKey = encodeRecordKey(key, cached.target);
-      this.#deps.hints.recordChange(cached.target, engineKey, cached.bytes, next.bytes);
+  #applyChange(cached: CachedRecord, next: RecordState): void {
+    const { key, target, state: before } = cached;
+    cached.state = next;
+    if (target !== selfTarget) {
+      this.#deps.hints.recordChange(target, encodeRecordKey(key, target), before.bytes, next.bytes);
+      return;
     }
-    cached.versions = next.versions;
-    cached.digest = next.digest;
-    cached.bytes = next.bytes;
+    this.#deps.trees.replaceDigest(key, before.digest, next.digest);
+    this.#deps.gcStats.recordChange(
+      key,
+      before.digest === undefined ? undefined : before.versions,
+      next.digest === undefined ? undefined : next.versions,
+    );
+    this.#deps.swept.recordChange(key, before.versions, next.versions);
   }
 }
 

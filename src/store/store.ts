@@ -1,6 +1,6 @@
 /**
- * Executes the core's `StoreWork` on an engine. The store allocates dots, serializes writes per
- * key, and maintains Merkle trees and hint counts. Durability follows the engine's setting.
+ * Executes the core's `StoreWork` on an engine. The store allocates dots, applies writes in
+ * order, and maintains Merkle trees and hint counts. Durability follows the engine's setting.
  *
  * `run` never throws or calls back synchronously. Outcomes may arrive in any order, but a write
  * reported as `durable` is visible to every later read.
@@ -78,7 +78,7 @@ export interface StoreOptions {
 
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
-  | ("read-batch" | "write" | "write-batch" | "merge" | "replicate" | "store-hints" | "drop-hints")
+  | ("read-batch" | "write" | "write-batch" | "merge" | "replicate")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
 const defaultClock: StoreClock = { now: () => dateNow(), elapsed: () => performance.now() };
@@ -224,7 +224,7 @@ export class Store {
     await this.#context.index.stop();
     await this.#startupScan?.done;
     await this.#gc.idle();
-    await this.#records.idle();
+    await this.#writer.idle();
   }
 
   /** Closes the store, and prepares a fast start. Close the engine next, without another write. */
@@ -265,12 +265,6 @@ export class Store {
       case "replicate":
         this.#writer.replicate(work, done);
         return;
-      case "store-hints":
-        this.#writer.storeHints(work, done);
-        return;
-      case "drop-hints":
-        this.#writer.dropHints(work, done);
-        return;
       case "renew-actor":
         // The partition was assigned to this node. Cancel any deletion, which would lose new
         // writes.
@@ -302,6 +296,12 @@ export class Store {
 
   async #runAsync(work: Exclude<StoreWork, { kind: CallbackWorkKind }>): Promise<StoreOutcome> {
     switch (work.kind) {
+      case "store-hints":
+        await this.#writer.storeHints(work);
+        return { kind: "durable" };
+      case "drop-hints":
+        await this.#writer.dropHints(work);
+        return { kind: "durable" };
       case "read-hints":
         return this.#pageReader.readHintPage(work);
       case "count-hints":
@@ -416,10 +416,7 @@ export class Store {
       for await (const pairs of scanBatches(scan, keysPerDeleteBatch)) {
         if (this.#isClosed) throw new ClusterError("CLOSED", "the store is closed");
         const keys = pairs.flatMap(([engineKey]) => decodeRecordKey(engineKey) ?? []);
-        const failure = await new Promise((resolve) =>
-          this.#writer.remove(keys, isStillDropping, resolve),
-        );
-        if (failure !== undefined) return this.#outcomes.toFailure(failure);
+        await this.#writer.remove(keys, isStillDropping);
         if (!isStillDropping()) break;
       }
       // A record that was written during the drop may have metadata below a newer watermark.

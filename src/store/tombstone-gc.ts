@@ -240,10 +240,10 @@ export class StoreGc {
     try {
       // The snapshot may lack the pending writes, which the tree already includes.
       const cachedKeys = new Set<string>();
-      for (const { key, cached } of records.cachedRecords(partition)) {
+      for (const { key, state } of records.cachedRecords(partition)) {
         cachedKeys.add(recordIdOf(key));
-        delta.count(key, cached.versions, 1);
-        if (cached.digest !== undefined) gcStats.markIfCollectable(key, cached.versions);
+        delta.count(key, state.versions, 1);
+        if (state.digest !== undefined) gcStats.markIfCollectable(key, state.versions);
       }
       let hasSpace = !engine.stats().diskFull;
       for await (const entries of this.#readRecords(rangesOfLeaves(tree, marked), snapshot)) {

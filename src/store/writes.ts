@@ -1,5 +1,5 @@
 /**
- * The store's write operations. Each runs as an atomic read-modify-write in its key's queue. Apart
+ * The store's write operations. Each is one batch of atomic read-modify-writes. Apart
  * from removals, every change is merged with the stored versions.
  */
 
@@ -13,7 +13,7 @@ import type {
   StoreWorkOf,
 } from "../core/events.ts";
 import { type Ballot, highestBallotIn, isRestamped } from "../core/versions/ballots.ts";
-import { digestOf, isSameHash } from "../core/versions/digest.ts";
+import { isSameHash } from "../core/versions/digest.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
 import {
   applyWatermark,
@@ -33,12 +33,12 @@ import {
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { findAbsentKeys } from "./bulk-merge.ts";
-import type { KeyState } from "./key-queue.ts";
 import { selfTarget } from "./keyspace.ts";
-import type { FailedOutcome, OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
-import type { CommitCallback } from "./pending-writes.ts";
+import type { OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
+import type { CachedRecord } from "./record-cache.ts";
 import type { RecordStore } from "./record-store.ts";
 import type { StoreContext } from "./store-context.ts";
+import { type BatchItem, WriteBatches } from "./write-batches.ts";
 
 export interface StoreWriterDeps extends StoreContext {
   readonly records: RecordStore;
@@ -48,20 +48,25 @@ export interface StoreWriterDeps extends StoreContext {
 }
 
 const noChanges: readonly Change[] = [];
-/** Selects only a key's data record, and none of the hints stored for other nodes. */
-const selfOnly: readonly NodeId[] = [selfTarget];
+const durable: StoreOutcome = { kind: "durable" };
 /** The tombstone GC round number reported with hints. It is 0 because GC never processes hints. */
 export const hintGcRound = 0;
 
 export class StoreWriter {
   readonly #deps: StoreWriterDeps;
+  readonly #batches: WriteBatches;
 
   constructor(deps: StoreWriterDeps) {
     this.#deps = deps;
+    this.#batches = new WriteBatches(deps.records);
+  }
+
+  idle(): Promise<void> {
+    return this.#batches.idle();
   }
 
   write(work: StoreWorkOf<"write">, done: OutcomeCallback): void {
-    this.#enqueueWrite(work, (outcome) => this.#deps.outcomes.deliver(done, outcome));
+    this.#runClientWrites([work], (_index, outcome) => this.#deps.outcomes.deliver(done, outcome));
   }
 
   /** Delivers the outcomes that arise together as one. A write that fails does not affect the others. */
@@ -74,16 +79,14 @@ export class StoreWriter {
       undelivered = undefined;
       done(results);
     };
-    writes.forEach((write, index) => {
-      this.#enqueueWrite(write, (outcome) => {
-        if (undelivered === undefined) {
-          undelivered = { kind: "write-results", results: [], isLast: false };
-          this.#deps.outcomes.deliver(onDelivery, undelivered);
-        }
-        undelivered.results.push({ index, outcome });
-        if (outcome.kind !== "written") unfinished -= 1;
-        undelivered.isLast = unfinished === 0;
-      });
+    this.#runClientWrites(writes, (index, outcome) => {
+      if (undelivered === undefined) {
+        undelivered = { kind: "write-results", results: [], isLast: false };
+        this.#deps.outcomes.deliver(onDelivery, undelivered);
+      }
+      undelivered.results.push({ index, outcome });
+      if (outcome.kind !== "written") unfinished -= 1;
+      undelivered.isLast = unfinished === 0;
     });
   }
 
@@ -102,133 +105,136 @@ export class StoreWriter {
     toOutcome: (rejected: RejectedWrite[], changed: number) => StoreOutcome = toReplicated,
     isAbsent?: readonly boolean[],
   ): void {
-    const { records, outcomes } = this.#deps;
-    const rejected: RejectedWrite[] = [];
+    const { outcomes } = this.#deps;
+    const rejected = new Map<number, RejectedWrite>();
     let changed = 0;
-    const onSettled = countdown(writes.length, () =>
-      outcomes.deliver(done, toOutcome(rejected, changed)),
-    );
-    writes.forEach(({ key, versions, round, ballot }, index) => {
-      let accepted = versions;
-      const settle: CommitCallback = (failure) => {
-        if (failure !== undefined) rejected.push({ index, reason: outcomes.toFailure(failure) });
-        else if (accepted !== versions) rejected.push({ index, reason: { kind: "stale-round" } });
-        onSettled(undefined);
-      };
-      records.enqueue({
-        key,
-        targets: selfOnly,
-        isAbsent: isAbsent?.[index] === true,
-        run: (state) => {
-          // GC may have removed a tombstone of the higher ballot, which this write would undo.
-          const collected = ballot && this.#highestCollectedBallot(key);
-          if (collected && ballot < collected) {
-            rejected.push({ index, reason: { kind: "fenced", ballot: collected } });
-            onSettled(undefined);
-            return;
-          }
-          accepted = this.#dropStaleVersions(state, versions, round);
-          const isRestamp = ballot !== undefined && isRestamped(versions);
-          if (this.#mergeRecord(state, selfTarget, accepted, lwwBuckets, isRestamp)) changed += 1;
-          whenDurable(state, selfOnly, settle);
-        },
-        fail: settle,
-      });
+    this.#batches.run({
+      items: writes,
+      isAbsent,
+      apply: (index, records) => {
+        const { key, versions, round, ballot } = writes[index]!;
+        // GC may have removed a tombstone of the higher ballot, which this write would undo.
+        const collected = ballot && this.#highestCollectedBallot(key);
+        if (collected && ballot < collected) {
+          rejected.set(index, { index, reason: { kind: "fenced", ballot: collected } });
+          return false;
+        }
+        const accepted = this.#dropStaleVersions(records[0]!, versions, round);
+        if (accepted !== versions) rejected.set(index, { index, reason: { kind: "stale-round" } });
+        const isRestamp = ballot !== undefined && isRestamped(versions);
+        if (this.#mergeRecord(records[0]!, accepted, lwwBuckets, isRestamp)) changed += 1;
+        return true;
+      },
+      onFailure: (index, error) =>
+        rejected.set(index, { index, reason: outcomes.toFailure(error) }),
+      onDone: () => outcomes.deliver(done, toOutcome([...rejected.values()], changed)),
     });
   }
 
-  storeHints(
-    { targets, entry, lwwBuckets }: StoreWorkOf<"store-hints">,
-    done: OutcomeCallback,
-  ): void {
-    const { records } = this.#deps;
-    const onCommit = this.#deliverAfterCommits(1, done);
-    records.enqueue({
-      key: entry.key,
-      targets,
-      run: (state) => {
-        this.#checkHintCapacity(targets);
-        for (const target of targets) this.#mergeRecord(state, target, entry.versions, lwwBuckets);
-        whenDurable(state, targets, onCommit);
-      },
-      fail: onCommit,
+  storeHints({ targets, entry, lwwBuckets }: StoreWorkOf<"store-hints">): Promise<void> {
+    return this.#changeAll([{ key: entry.key, targets }], (_index, records) => {
+      this.#checkHintCapacity(targets);
+      for (const record of records) this.#mergeRecord(record, entry.versions, lwwBuckets);
     });
   }
 
   /** Deletes delivered hints, except those that changed after they were read for delivery. */
-  dropHints({ target, entries }: StoreWorkOf<"drop-hints">, done: OutcomeCallback): void {
-    const onCommit = this.#deliverAfterCommits(entries.length, done);
-    for (const { key, digest } of entries) {
-      const isUnchanged = (stored: Versions): boolean => isSameHash(digestOf(stored), digest);
-      this.#deleteIf(key, target, isUnchanged, onCommit);
-    }
+  dropHints({ target, entries }: StoreWorkOf<"drop-hints">): Promise<void> {
+    const { records, dotAllocator, partitions } = this.#deps;
+    const items = entries.map(({ key }) => ({ key, targets: [target] }));
+    return this.#changeAll(items, (index, [hint]) => {
+      const { digest } = hint!.state;
+      if (digest === undefined || !isSameHash(digest, entries[index]!.digest)) return;
+      records.write(hint!, noVersions);
+      dotAllocator.renewFallbackActors(partitionOf(hint!.key, partitions), target);
+    });
   }
 
   /** Applies a `change` of tombstone GC to the data records of `keys`. */
   rewrite(keys: readonly Key[], change: (versions: Versions) => Versions): Promise<void> {
-    const { records } = this.#deps;
-    return new Promise((resolve, reject) => {
-      const onCommit = countdown(keys.length, (failure) => {
-        if (failure === undefined) resolve();
-        else reject(failure);
-      });
-      const run = (state: KeyState): void => {
-        const cached = state.recordFor(selfTarget);
-        const changed = change(cached.versions);
-        if (changed !== cached.versions) records.write(state, cached, changed, "gc");
-        whenDurable(state, selfOnly, onCommit);
-      };
-      for (const key of keys) records.enqueue({ key, targets: selfOnly, run, fail: onCommit });
-    });
-  }
-
-  /** Resolves once the engine has every write of the bucket that was started before this call. */
-  waitForWrites(bucket: string): Promise<void> {
-    const { records } = this.#deps;
-    const keys = records.activeKeys().filter((key) => key.bucket === bucket);
-    return new Promise((resolve, reject) => {
-      const onCommit = countdown(keys.length, (failure) => {
-        if (failure === undefined) resolve();
-        else reject(failure);
-      });
-      const run = (state: KeyState): void => {
-        const targets = state.records.map(({ target }) => target);
-        whenDurable(state, targets, onCommit);
-      };
-      for (const key of keys) records.enqueue({ key, targets: [], run, fail: onCommit });
+    const items = keys.map((key) => ({ key }));
+    return this.#changeAll(items, (_index, [record]) => {
+      const changed = change(record!.state.versions);
+      if (changed !== record!.state.versions) this.#deps.records.write(record!, changed, "gc");
     });
   }
 
   /** Deletes the data records of `keys`. Checks `shouldDelete` just before each deletion. */
-  remove(keys: readonly Key[], shouldDelete: () => boolean, onDone: CommitCallback): void {
-    const onCommit = countdown(keys.length, onDone);
-    for (const key of keys) this.#deleteIf(key, selfTarget, shouldDelete, onCommit);
+  remove(keys: readonly Key[], shouldDelete: () => boolean): Promise<void> {
+    return this.rewrite(keys, (stored) =>
+      !isEmpty(stored) && shouldDelete() ? noVersions : stored,
+    );
   }
 
-  /** Calls `report` with each outcome as it arises, possibly synchronously. */
-  #enqueueWrite(work: StoreWorkOf<"write">, report: OutcomeCallback): void {
-    const { key, targets } = work;
-    this.#deps.records.enqueue({
-      key,
-      targets: targets.length === 0 ? selfOnly : targets,
-      run: (state) => this.#applyClientWrite(state, work, report),
-      fail: (error) => report(this.#deps.outcomes.toFailure(error)),
+  /** Resolves once the engine has every write of the bucket that was started before this call. */
+  waitForWrites(bucket: string): Promise<void> {
+    const active = [...this.#deps.records.cache.records()].filter(
+      ({ key }) => key.bucket === bucket,
+    );
+    const items = active.map(({ key, target }) => ({ key, targets: [target] }));
+    return this.#changeAll(items, () => {});
+  }
+
+  /** Runs a batch that has one result. Rejects with the first failure, once every item has ended. */
+  #changeAll(
+    items: readonly BatchItem[],
+    change: (index: number, records: readonly CachedRecord[]) => void,
+  ): Promise<void> {
+    return new Promise((resolve, reject) => {
+      let firstError: unknown;
+      this.#batches.run({
+        items,
+        apply: (index, records) => {
+          change(index, records);
+          return true;
+        },
+        onFailure: (_index, error) => (firstError ??= error),
+        onDone: (failed) => (failed === undefined ? resolve() : reject(firstError)),
+      });
     });
   }
 
-  #applyClientWrite(state: KeyState, work: StoreWorkOf<"write">, report: OutcomeCallback): void {
-    const { outcomes, watermarks, dotAllocator, partitions, vectorEntriesMax } = this.#deps;
+  /** Calls `report` with each outcome as it arises, possibly synchronously. */
+  #runClientWrites(
+    writes: readonly StoreWorkOf<"write">[],
+    report: (index: number, outcome: StoreOutcome) => void,
+  ): void {
+    const { outcomes, dotAllocator, partitions } = this.#deps;
+    const accepted: number[] = [];
+    this.#batches.run({
+      items: writes,
+      apply: (index, records) => {
+        const outcome = this.#applyClientWrite(writes[index]!, records);
+        report(index, outcome);
+        if (outcome.kind === "written") accepted.push(index);
+        return outcome.kind === "written";
+      },
+      onFailure: (index, error, write) => {
+        const { key, targets } = writes[index]!;
+        // Switch to a new actor, because peers may have a write that this node did not store.
+        if (write !== undefined) dotAllocator.renewActor(partitionOf(key, partitions), targets);
+        // A later write that was built on the failed one may carry its value to other replicas.
+        const outcome = outcomes.toFailure(error);
+        report(index, write?.hasSuccessor ? { ...outcome, applied: "maybe" } : outcome);
+      },
+      onDone: (failed) => {
+        for (const index of accepted) if (!failed?.has(index)) report(index, durable);
+      },
+    });
+  }
+
+  #applyClientWrite(work: StoreWorkOf<"write">, records: readonly CachedRecord[]): StoreOutcome {
+    const { watermarks, dotAllocator, partitions, vectorEntriesMax } = this.#deps;
     const { key, change, olderChanges = noChanges, targets } = work;
     const { pruner, clock } = this.#deps;
     const now = clock.now();
     const context = pruner.isLong(work.context)
       ? pruner.pruneContext(toMapKey(key), work.context)
       : work.context;
-    const recordTargets = targets.length === 0 ? selfOnly : targets;
     if (targets.length > 0) this.#checkHintCapacity(targets);
     const partition = partitionOf(key, partitions);
     const watermark = watermarks.effectiveAt(partition, now);
-    const stored = withoutFutureOperations(mergedVersions(state, recordTargets), now, change);
+    const stored = withoutFutureOperations(mergedVersions(records), now, change);
     // Garbage-collect this record now, in case background GC has not reached it. Peers receive the
     // result with the current GC round number and assume that the round was applied to it.
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
@@ -244,36 +250,19 @@ export class StoreWriter {
     // all values is exempt, so that any exported key can be imported.
     if (siblings > 1 + olderChanges.length && siblings > current.siblings.length) {
       const bytes = versions.siblings.reduce((sum, { value }) => sum + value.length, 0);
-      if (siblings > work.siblingsMax || bytes > work.siblingBytesMax) {
-        report({ kind: "too-many-siblings", siblings, bytes });
-        return;
-      }
+      if (siblings > work.siblingsMax || bytes > work.siblingBytesMax)
+        return { kind: "too-many-siblings", siblings, bytes };
     }
     if (targets.length === 0) versions = this.#pruneVector(key, versions);
     if (vectorEntriesMax !== undefined) {
       versions = { ...versions, vector: truncate(versions.vector, vectorEntriesMax) };
     }
-    const first = state.recordFor(recordTargets[0]!);
     // A write that fails after it is sent to the peers costs an actor, which every watermark keeps.
-    if (!written.isDuplicate) this.#deps.records.checkSpace(state, first, versions);
-    for (const target of recordTargets) {
-      const cached = state.recordFor(target);
-      if (!isNoOpMerge(cached.versions, versions))
-        this.#deps.records.write(state, cached, versions);
-    }
+    if (!written.isDuplicate) this.#deps.records.checkSpace(records[0]!, versions);
+    for (const record of records)
+      if (!isNoOpMerge(record.state.versions, versions)) this.#deps.records.write(record, versions);
     const { isDuplicate, context: seen } = written;
-    report({ kind: "written", versions, context: seen, isDuplicate, round });
-    const cachedVersions = first.versions;
-    whenDurable(state, recordTargets, (failure) => {
-      // After a failure, switch to a new actor: peers may have a write that this node did not
-      // store.
-      if (failure !== undefined) dotAllocator.renewActor(partition, targets);
-      report(
-        failure === undefined
-          ? { kind: "durable" }
-          : toFailedWrite(outcomes.toFailure(failure), first.versions !== cachedVersions),
-      );
-    });
+    return { kind: "written", versions, context: seen, isDuplicate, round };
   }
 
   #highestCollectedBallot(key: Key): Ballot {
@@ -282,34 +271,33 @@ export class StoreWriter {
   }
 
   /** Filters already deleted values out of `versions` if the sender's GC `round` is out of date. */
-  #dropStaleVersions(state: KeyState, versions: Versions, round: number): Versions {
+  #dropStaleVersions({ key, state }: CachedRecord, versions: Versions, round: number): Versions {
     const { watermarks, partitions } = this.#deps;
-    const watermark = watermarks.pendingOrCurrent(partitionOf(state.key, partitions));
+    const watermark = watermarks.pendingOrCurrent(partitionOf(key, partitions));
     if (round >= watermark.round) return versions;
-    return dropStaleSiblings(versions, state.recordFor(selfTarget).versions, watermark);
+    return dropStaleSiblings(versions, state.versions, watermark);
   }
 
   /** Merges `versions` into the stored record. Returns true if the record changed. */
   #mergeRecord(
-    state: KeyState,
-    target: NodeId,
+    record: CachedRecord,
     versions: Versions,
     lwwBuckets: MergeRules["lwwBuckets"],
     isRestamp = false,
   ): boolean {
-    const cached = state.recordFor(target);
-    let merged = lwwBuckets?.has(state.key.bucket)
-      ? mergeLww(cached.versions, versions, this.#deps.clock.now())
-      : merge(cached.versions, versions);
+    const { key, target, state } = record;
+    let merged = lwwBuckets?.has(key.bucket)
+      ? mergeLww(state.versions, versions, this.#deps.clock.now())
+      : merge(state.versions, versions);
     if (target === selfTarget) {
       const { watermarks, partitions, clock } = this.#deps;
       const now = clock.now();
-      const watermark = watermarks.effectiveAt(partitionOf(state.key, partitions), now);
+      const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
       merged = withoutFutureOperations(applyWatermark(merged, watermark), now);
-      merged = this.#pruneVector(state.key, merged);
+      merged = this.#pruneVector(key, merged);
     }
-    if (isNoOpMerge(cached.versions, merged)) return false;
-    this.#deps.records.write(state, cached, merged, isRestamp ? "restamp" : "update");
+    if (isNoOpMerge(state.versions, merged)) return false;
+    this.#deps.records.write(record, merged, isRestamp ? "restamp" : "update");
     return true;
   }
 
@@ -324,42 +312,11 @@ export class StoreWriter {
     return pruner.prune(toMapKey(key), versions, proven, clock.elapsed());
   }
 
-  #deleteIf(
-    key: Key,
-    target: NodeId,
-    shouldDelete: (stored: Versions) => boolean,
-    onCommit: CommitCallback,
-  ): void {
-    const { records, dotAllocator, partitions } = this.#deps;
-    records.enqueue({
-      key,
-      targets: [target],
-      run: (state) => {
-        const cached = state.recordFor(target);
-        if (!isEmpty(cached.versions) && shouldDelete(cached.versions)) {
-          records.write(state, cached, noVersions);
-          const partition = partitionOf(key, partitions);
-          if (target !== selfTarget) dotAllocator.renewFallbackActors(partition, target);
-        }
-        whenDurable(state, [target], onCommit);
-      },
-      fail: onCommit,
-    });
-  }
-
   #checkHintCapacity(targets: readonly NodeId[]): void {
     const full = targets.find((target) => this.#deps.hints.isFull(target));
     if (full === undefined) return;
     const message = `hint storage for node ${full} is full; restart or remove that node`;
     throw new ClusterError("HINTS_FULL", message);
-  }
-
-  #deliverAfterCommits(count: number, done: OutcomeCallback): CommitCallback {
-    const { outcomes } = this.#deps;
-    return countdown(count, (failure) => {
-      if (failure === undefined) outcomes.deliver(done, { kind: "durable" });
-      else outcomes.fail(done, failure);
-    });
   }
 }
 
@@ -372,35 +329,8 @@ function toReplicated(rejected: readonly RejectedWrite[]): StoreOutcome {
   return { kind: "replicated", rejected };
 }
 
-/** A later write that was built on the failed one may carry its value to other replicas. */
-function toFailedWrite(outcome: FailedOutcome, hasSuccessor: boolean): StoreOutcome {
-  return hasSuccessor ? { ...outcome, applied: "maybe" } : outcome;
-}
-
-function mergedVersions(state: KeyState, targets: readonly NodeId[]): Versions {
+function mergedVersions(records: readonly CachedRecord[]): Versions {
   let current = noVersions;
-  for (const target of targets) current = merge(current, state.recordFor(target).versions);
+  for (const { state } of records) current = merge(current, state.versions);
   return current;
-}
-
-/** Calls `onDone` when the key's latest writes for `targets` are durable or have failed. */
-function whenDurable(state: KeyState, targets: readonly NodeId[], onDone: CommitCallback): void {
-  const onCommit = targets.length === 1 ? onDone : countdown(targets.length, onDone);
-  for (const target of targets) {
-    const { pendingWrite } = state.recordFor(target);
-    if (pendingWrite === undefined) onCommit(undefined);
-    else pendingWrite.onComplete(onCommit);
-  }
-}
-
-/** Returns a callback. After `count` calls, it calls `onDone` with the first failure, if any. */
-function countdown(count: number, onDone: CommitCallback): CommitCallback {
-  let remaining = count;
-  let firstFailure: unknown;
-  if (remaining === 0) onDone(undefined);
-  return (failure) => {
-    firstFailure ??= failure;
-    remaining -= 1;
-    if (remaining === 0) onDone(firstFailure);
-  };
 }
