@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type ConnectOptions, clusterCodes, isClusterError } from "../src/index.ts";
+import { runCpuSuite } from "./cluster/cpu/suite.ts";
 import { runOnEndpoints } from "./cluster/endpoints.ts";
 import { runRedisSuite } from "./cluster/redis/suite.ts";
 import { runScaleSuite } from "./cluster/scale/suite.ts";
@@ -29,6 +30,7 @@ export async function runBench(
       return await runOnEndpoints(argv, output, credentials);
     }
     if (argv[0] === "cluster") return await runClusterSuite(argv.slice(1), output);
+    if (argv[0] === "cpu") return await runCpuSuite(argv.slice(1), output);
     if (argv[0] === "scale") return await runScaleSuite(argv.slice(1), output);
     if (argv[0] === "redis") return await runRedisSuite(argv.slice(1), output);
     const options = parseBenchOptions(argv);

@@ -70,6 +70,7 @@ bench large                  load, read and overwrite data sets that are larger 
 bench mixed                  gets, scans and overwrites for --seconds 600, reported over time
 bench capacity               load 50 million keys, then open and read them in a new process
 bench cluster [PART…]        compare replicated stores; add -h for options
+bench cpu                    server CPU time against another build; add -h for options
 bench scale                  costs of a cluster with 0.5 and 5 GB a node; add -h for options
 bench redis                  the Redis port beside the Node client and Redis; add -h for options
 bench -e HOST:PORT,…         run YCSB against an existing cluster; add -h for options

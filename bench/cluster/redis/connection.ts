@@ -24,7 +24,7 @@ export class RedisConnection {
     return new RedisConnection(socket);
   }
 
-  /** Pipelines commands whose replies have one line each. Rejects if one is an error. */
+  /** Pipelines commands that reply with one line, or with a string without line breaks. Rejects on an error. */
   run(...commands: readonly Argv[]): Promise<string[]> {
     const encode = (argv: Argv): string =>
       `*${argv.length}\r\n${argv.map((one) => `$${`${one}`.length}\r\n${one}\r\n`).join("")}`;
@@ -41,7 +41,8 @@ export class RedisConnection {
   #receive(text: string): void {
     this.#input += text;
     const lines = this.#input.split("\r\n").slice(0, -1);
-    if (this.#pending === undefined || lines.length < this.#pending.lines) return;
+    const lengthLines = lines.filter((line) => /^\$\d/.test(line)).length;
+    if (this.#pending === undefined || lines.length - lengthLines < this.#pending.lines) return;
     this.#input = "";
     const error = lines.find((line) => line.startsWith("-"));
     if (error === undefined) this.#pending.resolve(lines);

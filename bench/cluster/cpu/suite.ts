@@ -1,0 +1,191 @@
+/** `bench cpu`: compares the server CPU time of two builds, in alternating rounds on warm clusters. */
+import { mkdirSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { parseBenchArguments, parseIntegerFlag, UsageError } from "../../lib/arguments.ts";
+import { withTempDirectory } from "../../lib/cleanup.ts";
+import { medianAndRange } from "../../lib/measurement.ts";
+import type { BenchOutput } from "../../lib/output.ts";
+import { captureEnvironment, describeEnvironment } from "../../report/environment.ts";
+import { alignColumns, formatFigure } from "../../report/table.ts";
+import { sleep } from "../faults/recording.ts";
+import { closedLoop } from "../load-generator.ts";
+import { readProcessUsage } from "../process-usage.ts";
+import { RedisConnection } from "../redis/connection.ts";
+import { stopAll } from "../servers.ts";
+import { spawnBenchCluster } from "../stores/everwrite.ts";
+import {
+  baselineBuild,
+  currentBuild,
+  type EverwriteBuild,
+  useBaselineBuild,
+} from "../stores/everwrite-build.ts";
+import {
+  type CpuTarget,
+  type CpuWorkload,
+  cpuWorkloads,
+  loadedKeyCount,
+  loadKeys,
+  redisCallers,
+} from "./workloads.ts";
+
+const cpuUsage = `\
+bench cpu [WORKLOAD…]  compare the server CPU time per key with another build (default: every workload)
+${cpuWorkloads.map(({ name }) => `  ${name}`).join("\n")}
+
+--baseline D           package directory of the other build, 0.3.0 or later (required)
+--nodes 3              nodes in each of the two clusters, which use durability sync
+--rounds 5             pairs of measurements; the builds take turns to go first
+--seconds 2            duration of each measurement
+--warm-up S            seconds of load before a workload's first round (default: twice --seconds)
+--dir D                server data directory (default: the system's temporary directory)`;
+
+/** Flushes that a measurement has started may end in this time, and count towards it. */
+const settleMs = 200;
+
+interface Cluster extends CpuTarget {
+  readonly pids: readonly number[];
+}
+
+interface Sample {
+  readonly cpuUs: number;
+  readonly busiestUs: number;
+  readonly keysPerSecond: number;
+}
+
+export async function runCpuSuite(argv: readonly string[], output: BenchOutput): Promise<number> {
+  const options = parseCpuOptions(argv);
+  if (options === undefined) {
+    output.print(cpuUsage);
+    return 0;
+  }
+  if (process.platform !== "linux") throw new Error("bench cpu reads /proc, so it needs Linux");
+  const { workloads, nodes, rounds, seconds, warmUpSeconds } = options;
+  useBaselineBuild(options.baseline);
+  mkdirSync(options.directory, { recursive: true });
+  output.print(describeEnvironment(captureEnvironment()));
+  const lines = [["", "µs a key", "ratio", "busiest node", "ratio", "keys/s", "ratio"]];
+  const compare = async (current: Cluster, baseline: Cluster): Promise<void> => {
+    for (const workload of workloads) {
+      output.note(workload.name);
+      for (const cluster of [current, baseline]) await measure(cluster, workload, warmUpSeconds);
+      const samples = new Map<Cluster, Sample[]>([
+        [current, []],
+        [baseline, []],
+      ]);
+      for (let round = 0; round < rounds; round++)
+        for (const cluster of round % 2 === 0 ? [current, baseline] : [baseline, current])
+          samples.get(cluster)!.push(await measure(cluster, workload, seconds));
+      lines.push([workload.name, ...summarize(samples.get(current)!, samples.get(baseline)!)]);
+    }
+  };
+  await withTempDirectory(options.directory, (directory) =>
+    withCluster(join(directory, "current"), currentBuild, nodes, (current) =>
+      withCluster(join(directory, "baseline"), baselineBuild, nodes, (baseline) =>
+        compare(current, baseline),
+      ),
+    ),
+  );
+  output.print(`\n${alignColumns(lines)}`);
+  output.print(
+    "- figures: medians of this build; ratios: to the baseline, median and range of the rounds",
+  );
+  return 0;
+}
+
+/** Returns undefined for `--help`. */
+export function parseCpuOptions(argv: readonly string[]) {
+  const { values, positionals } = parseBenchArguments(argv, {
+    baseline: { type: "string" },
+    nodes: { type: "string", default: "3" },
+    rounds: { type: "string", default: "5" },
+    seconds: { type: "string", default: "2" },
+    "warm-up": { type: "string" },
+    dir: { type: "string", default: tmpdir() },
+    help: { type: "boolean", short: "h" },
+  });
+  if (values.help) return undefined;
+  const names = cpuWorkloads.map(({ name }) => name);
+  const unknown = positionals.find((name) => !names.includes(name));
+  if (unknown !== undefined)
+    throw new UsageError(`bench cpu: unknown workload ${unknown}; choose from ${names.join(", ")}`);
+  if (values.baseline === undefined)
+    throw new UsageError("bench cpu needs --baseline, the directory of another Everwrite build");
+  const seconds = parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 });
+  const warmUp = values["warm-up"] ?? `${2 * seconds}`;
+  return {
+    workloads: cpuWorkloads.filter(
+      ({ name }) => positionals.length === 0 || positionals.includes(name),
+    ),
+    baseline: values.baseline,
+    nodes: parseIntegerFlag("nodes", values.nodes, { min: 3, max: 16 }),
+    rounds: parseIntegerFlag("rounds", values.rounds, { min: 1, max: 100 }),
+    seconds,
+    warmUpSeconds: parseIntegerFlag("warm-up", warmUp, { min: 1, max: 7200 }),
+    directory: values.dir,
+  };
+}
+
+async function withCluster(
+  directory: string,
+  build: EverwriteBuild,
+  count: number,
+  use: (cluster: Cluster) => Promise<void>,
+): Promise<void> {
+  mkdirSync(directory);
+  const settings = { redis: "127.0.0.1:0" };
+  const nodes = await spawnBenchCluster({
+    directory,
+    build,
+    settings,
+    nodes: count,
+    durability: "sync",
+  });
+  const servers = nodes.map(({ server }) => server);
+  const redis: RedisConnection[] = [];
+  try {
+    const port = Number(new URL(nodes.at(-1)!.redisUrl!).port);
+    while (redis.length < redisCallers) redis.push(await RedisConnection.open(port));
+    const client = await build.connect(nodes.map(({ address }) => address));
+    let newIndex = loadedKeyCount;
+    const cluster = {
+      client,
+      redis,
+      pids: servers.map(({ pid }) => pid),
+      nextNewIndex: () => newIndex++,
+    };
+    await loadKeys(cluster)
+      .then(() => use(cluster))
+      .finally(() => client.close());
+  } finally {
+    for (const connection of redis) connection.close();
+    await stopAll(servers);
+  }
+}
+
+async function measure(cluster: Cluster, workload: CpuWorkload, seconds: number): Promise<Sample> {
+  const readCpuMs = (): number[] => cluster.pids.map((pid) => readProcessUsage(pid).cpuMs);
+  const before = readCpuMs();
+  const operate = (caller: number) => workload.operate(cluster, caller);
+  const load = await closedLoop({
+    callers: workload.callers,
+    seconds,
+    operate,
+    onResult: () => {},
+  });
+  if (load.failures > 0) throw new Error(`${workload.name} failed: ${load.errorMessages[0]}`);
+  await sleep(settleMs);
+  const keys = load.operations * workload.keysPerCall;
+  const costs = readCpuMs().map((cpuMs, i) => (1000 * (cpuMs - before[i]!)) / keys);
+  const cpuUs = costs.reduce((sum, cost) => sum + cost, 0);
+  return { cpuUs, busiestUs: Math.max(...costs), keysPerSecond: keys / load.seconds };
+}
+
+function summarize(current: readonly Sample[], baseline: readonly Sample[]): string[] {
+  return (["cpuUs", "busiestUs", "keysPerSecond"] as const).flatMap((field) => {
+    const figure = medianAndRange(current.map((sample) => sample[field]))!;
+    const ratio = medianAndRange(current.map((sample, i) => sample[field] / baseline[i]![field]))!;
+    const range = `${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)}`;
+    return [formatFigure(figure.median), `${ratio.median.toFixed(2)} (${range})`];
+  });
+}

@@ -1,0 +1,85 @@
+/** The workloads of `bench cpu`. All but putMany use a fixed set of keys. */
+import type { Client } from "../../../src/index.ts";
+import { keyAt, ValuePool, Xorshift32 } from "../../lib/keys.ts";
+import { batchCallers, keysPerBatch } from "../plan.ts";
+import type { RedisConnection } from "../redis/connection.ts";
+
+export interface CpuTarget {
+  readonly client: Client;
+  /** One connection per caller, all to the last node. */
+  readonly redis: readonly RedisConnection[];
+  /** Returns a key index that the cluster has not seen. */
+  nextNewIndex(): number;
+}
+
+export interface CpuWorkload {
+  readonly name: string;
+  readonly callers: number;
+  readonly keysPerCall: number;
+  operate(target: CpuTarget, caller: number): Promise<unknown>;
+}
+
+export const loadedKeyCount = 10_000;
+export const redisCallers = 64;
+const consistentBucket = "consistent";
+const smallValues = new ValuePool(100);
+const redisValue = "v".repeat(100);
+const random = new Xorshift32(5);
+const randomKey = (): Buffer => keyAt(random.below(loadedKeyCount));
+const randomValue = (): Buffer => smallValues.valueAt(random.below(loadedKeyCount), 0);
+const redisKey = (index: number): string => `key:${index}`;
+
+export const cpuWorkloads: readonly CpuWorkload[] = [
+  putMany("putMany-100", smallValues),
+  putMany("putMany-1000", new ValuePool(1000)),
+  {
+    name: "getMany",
+    callers: batchCallers,
+    keysPerCall: keysPerBatch,
+    async operate({ client }) {
+      const results = await client.getMany(Array.from({ length: keysPerBatch }, randomKey));
+      if (results.some(({ value }) => value === undefined)) throw new Error("a key was not found");
+    },
+  },
+  ...[1, 64].map((callers) =>
+    single("set", callers, ({ client }) => client.set(randomKey(), randomValue())),
+  ),
+  ...[1, 64, 800].map((callers) =>
+    single("consistent-set", callers, ({ client }) =>
+      client.bucket(consistentBucket).set(randomKey(), randomValue()),
+    ),
+  ),
+  single("redis-set", redisCallers, ({ redis }, caller) =>
+    redis[caller]!.run(["SET", redisKey(random.below(loadedKeyCount)), redisValue]),
+  ),
+  single("redis-get", redisCallers, async ({ redis }, caller) => {
+    const [, value] = await redis[caller]!.run(["GET", redisKey(random.below(loadedKeyCount))]);
+    if (value !== redisValue) throw new Error("GET returned another value");
+  }),
+];
+
+/** Writes the fixed keys to each bucket. */
+export async function loadKeys({ client, redis }: CpuTarget): Promise<void> {
+  await client.createBucket(consistentBucket, { consistent: true });
+  for (let first = 0; first < loadedKeyCount; first += keysPerBatch) {
+    const indexes = Array.from({ length: keysPerBatch }, (_, i) => first + i);
+    await putAll(client, indexes, smallValues);
+    await putAll(client.bucket(consistentBucket), indexes, smallValues);
+    await redis[0]!.run(...indexes.map((index) => ["SET", redisKey(index), redisValue]));
+  }
+}
+
+function single(name: string, callers: number, operate: CpuWorkload["operate"]): CpuWorkload {
+  return { name: `${name}-${callers}`, callers, keysPerCall: 1, operate };
+}
+
+function putMany(name: string, values: ValuePool): CpuWorkload {
+  const operate = ({ client, nextNewIndex }: CpuTarget) =>
+    putAll(client, Array.from({ length: keysPerBatch }, nextNewIndex), values);
+  return { name, callers: batchCallers, keysPerCall: keysPerBatch, operate };
+}
+
+async function putAll(bucket: Pick<Client, "putMany">, indexes: number[], values: ValuePool) {
+  const entries = indexes.map((index) => [keyAt(index), values.valueAt(index, 0)] as const);
+  for (const result of await bucket.putMany(entries)) if (!result.ok) throw result.error;
+}
