@@ -64,7 +64,7 @@ test("a full queue refuses a batch as a whole", () => {
 });
 
 test("a rolled back group is undone in the tree, and a write that another built on is maybe", async () => {
-  const opened = await openStore(new MemoryDisk(), { durability: "os" });
+  const opened = await openStore(new MemoryDisk());
   const { disk, store } = opened;
   const key = keyFrom("a");
   const { context } = await writeDurably(store, key, change("stored"));
@@ -74,7 +74,7 @@ test("a rolled back group is undone in the tree, and a write that another built 
       Array.from({ length: 16 }, (_, partition) => runWork(store, { kind: "occupied", partition })),
     );
   const before = await roots();
-  disk.capacityBytes = 0;
+  disk.failAt(disk.operations + 1, "ENOSPC");
   const outcomes = await Promise.all(
     ["first", "second"].map((text) =>
       runWork(store, {
@@ -93,6 +93,5 @@ test("a rolled back group is undone in the tree, and a write that another built 
   ]);
   expect(await roots()).toEqual(before);
   expect(valuesIn(await readVersions(store, key))).toEqual(["stored"]);
-  disk.capacityBytes = Number.POSITIVE_INFINITY;
   await closeStore(opened);
 });
