@@ -66,7 +66,7 @@ export type Effect =
   /** Runs Redis scripts outside the event loop. An `evaluated` event must follow. */
   | { readonly kind: "evaluate"; readonly ticket: Ticket; readonly job: RedisJob }
   | { readonly kind: "reply"; readonly id: RequestId; readonly result: Result }
-  /** Requests a `flush` event at the end of this event-loop turn, to send batched requests. */
+  /** Requests a `flush` event at the end of this event-loop turn, to start batched requests. */
   | { readonly kind: "schedule-flush" }
   /** The node has switched to a new ring: update peer addresses and notify clients. */
   | { readonly kind: "ring"; readonly state: RingState }
@@ -85,35 +85,36 @@ export interface EffectSink {
   notice(notice: Notice): void;
 }
 
-interface ClientWrite {
-  readonly kind: "write";
+export interface ClientWrite {
   readonly key: Key;
   readonly context: CausalContext;
   readonly change: Change;
   /** Older siblings, written atomically with `change` and with the same causal context. */
   readonly olderChanges?: readonly Change[] | undefined;
+  /** If not empty, the write is stored as hints for these nodes. */
   readonly targets: readonly NodeId[];
   /** The write is rejected if the key's sibling count or total size would exceed these limits. */
   readonly siblingsMax: number;
   readonly siblingBytesMax: number;
 }
 
-/** An outcome of the write at `index` of a `write-batch`. */
-export interface BatchedOutcome {
-  readonly index: number;
-  readonly outcome: StoreOutcome;
+/** The versions of a key after a client write, which is not yet durable. */
+export interface Written {
+  readonly kind: "written";
+  readonly versions: Versions;
+  readonly context: CausalContext;
+  readonly isDuplicate: boolean;
+  readonly round: number;
 }
 
-/** An operation on the local store. A `write` and a `write-batch` report several outcomes; other kinds report one. */
+/** An operation on the local store. A `write-batch` reports two outcomes; other kinds report one. */
 export type StoreWork =
   /** Reads the versions of one or more keys. Outcome: `read-results`. */
   | { readonly kind: "read-batch"; readonly reads: readonly KeyRead[] }
   /**
-   * Applies a client write as a new version. The store reports `written` when replication can
-   * start, and `durable` later. If `targets` is not empty, it stores hints for those nodes.
+   * Applies each client write as a new version. Outcomes: `write-results` when replication can
+   * start, and again, with `isLast`, when the writes are durable.
    */
-  | ClientWrite
-  /** Runs independent writes. Outcomes: `write-results`, until one has `isLast`. */
   | { readonly kind: "write-batch"; readonly writes: readonly ClientWrite[] }
   /** Merges a peer's entries into local data. Outcome: `merged`, once durable. */
   | ({
@@ -298,17 +299,12 @@ export type StoreOutcome =
       /** The counters of the GC watermark, if a round has completed. */
       readonly watermark?: ReadonlyMap<Actor, number> | undefined;
     }
-  | {
-      readonly kind: "written";
-      readonly versions: Versions;
-      readonly context: CausalContext;
-      readonly isDuplicate: boolean;
-      readonly round: number;
-    }
+  | Written
   | { readonly kind: "durable" }
+  /** One result per write: first `written`, and with `isLast` `durable`, unless the write failed. */
   | {
       readonly kind: "write-results";
-      readonly results: readonly BatchedOutcome[];
+      readonly results: readonly StoreOutcome[];
       readonly isLast: boolean;
     }
   /** `changed` counts entries that altered local data; `stale` counts outdated entries. */

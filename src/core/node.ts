@@ -45,10 +45,7 @@ import type {
 } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
 import { isInGroup } from "./protocol/kinds.ts";
-import { LocalWriteBatcher } from "./quorum/local-write-batcher.ts";
-import { ReadBatcher } from "./quorum/read-batcher.ts";
 import { ReplicaHandler } from "./quorum/replica.ts";
-import { isBatchable, WriteBatcher } from "./quorum/write-batcher.ts";
 import { storedReply } from "./quorum/write-replies.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
@@ -57,7 +54,6 @@ import type { RedisOutcome } from "./redis/run.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { OwnerProbes } from "./requests/owner-probes.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
-import { supports } from "./ring/features.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
@@ -92,7 +88,6 @@ const pauseMsMin = 250;
 const noEffects: readonly Effect[] = [];
 const loggedClockStepMsMin = 1_000;
 const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
-  "write",
   "write-batch",
   "replicate",
   "merge",
@@ -129,9 +124,6 @@ export class Node implements EffectSink {
   readonly #admin: Admin;
   readonly #tombstoneGc: TombstoneGc;
   readonly #backgroundBudget = new BackgroundBudget();
-  readonly #readBatcher = new ReadBatcher((effect) => this.#effects.push(effect));
-  readonly #localWrites = new LocalWriteBatcher((work, done) => this.#startStoreWork(work, done));
-  readonly #writeBatcher = new WriteBatcher((effect) => this.#effects.push(effect));
 
   constructor(options: NodeOptions) {
     const { self, started, ring, random, r, w, gcTuning, certificateExpiry } = options;
@@ -218,6 +210,7 @@ export class Node implements EffectSink {
       ...context,
     });
     const { watermarks } = this.#tombstoneGc;
+    const scheduleFlush = (): void => void this.#effects.push({ kind: "schedule-flush" });
     const probes = new OwnerProbes(context);
     this.#probes = probes;
     const redis = redisEvaluator(context.random, (job, done) => {
@@ -232,7 +225,7 @@ export class Node implements EffectSink {
       isWatermarkInstalled: (partition) => watermarks.isInstalled(partition),
       onGcRoundMismatch: (now, peer, partition, round) =>
         watermarks.reconcile(now, peer, { partition, round }),
-      scheduleFlush: () => this.#effects.push({ kind: "schedule-flush" }),
+      scheduleFlush,
       evaluatorOf: (update) => (update?.kind === "redis" ? redis : valueEvaluator),
       ...context,
     });
@@ -240,6 +233,7 @@ export class Node implements EffectSink {
       probes,
       peerClocks: this.#gossip.peerClocks,
       leader: this.#consistentKeys,
+      scheduleFlush,
       replicaState,
       r,
       w,
@@ -329,6 +323,7 @@ export class Node implements EffectSink {
     const ringBefore = this.#ring;
     if (now - this.#lastEventAt > pauseMsMin) this.#resumedAt = now;
     this.#lastEventAt = now;
+    this.#coordinator.flushIfOverdue(now);
     switch (event.kind) {
       case "message":
         this.#receive(now, event.from, event.message, event.epoch ?? 0);
@@ -347,8 +342,7 @@ export class Node implements EffectSink {
         break;
       case "flush":
         this.#consistentKeys.onFlush(now);
-        this.#readBatcher.flush();
-        this.#writeBatcher.flush();
+        this.#coordinator.flush(now);
         break;
       case "tick":
         this.#setWallOffset(event.wallOffsetMs ?? 0);
@@ -392,22 +386,10 @@ export class Node implements EffectSink {
   }
 
   send(to: NodeId, message: Message): void {
-    const mayBatch = supports(this.#ring.state, "replicaBatches");
-    if (mayBatch && message.kind === "read") this.#readBatcher.add(to, message);
-    else if (mayBatch && isBatchable(message)) this.#writeBatcher.add(to, message);
-    else this.#effects.push({ kind: "send", to, message });
+    this.#effects.push({ kind: "send", to, message });
   }
 
   store(work: StoreWork, callback: StoreCallback): void {
-    if (work.kind === "write") this.#localWrites.add(work, callback);
-    else {
-      // Store operations keep their order.
-      this.#localWrites.flush();
-      this.#startStoreWork(work, callback);
-    }
-  }
-
-  #startStoreWork(work: StoreWork, callback: StoreCallback): void {
     if (work.kind === "read-batch" || work.kind === "replicate")
       this.#backgroundBudget.onClientRequest();
     if (writingWorkKinds.has(work.kind)) this.#antiEntropy.markActive();
@@ -421,7 +403,6 @@ export class Node implements EffectSink {
   }
 
   #takeEffects(): readonly Effect[] {
-    this.#localWrites.flush();
     const effects = this.#effects;
     if (effects.length === 0) return noEffects;
     this.#effects = [];
@@ -478,13 +459,13 @@ export class Node implements EffectSink {
         return;
       case "read-reply":
       case "write-reply":
-        this.#onReplicaReply(now, from, message, epoch);
+        this.#onReplicaReplies(now, from, [message], epoch);
         return;
       case "read-batch-reply":
-        for (const reply of message.replies) this.#onReplicaReply(now, from, reply, epoch);
+        this.#onReplicaReplies(now, from, message.replies, epoch);
         return;
       case "write-batch-reply":
-        for (const id of message.stored) this.#onReplicaReply(now, from, storedReply(id), epoch);
+        this.#onReplicaReplies(now, from, message.stored.map(storedReply), epoch);
         return;
       case "forward":
       case "forward-reply":
@@ -508,12 +489,14 @@ export class Node implements EffectSink {
     }
   }
 
-  #onReplicaReply(now: Millis, from: NodeId, message: ReplicaMessage, epoch: number): void {
-    // If the sender has a newer ring, fetch that ring before counting the reply towards a strict
-    // quorum.
-    if (this.#coordinator.deferIfNewerEpoch({ from, epoch, message }))
+  #onReplicaReplies(
+    now: Millis,
+    from: NodeId,
+    replies: readonly ReplicaMessage[],
+    epoch: number,
+  ): void {
+    if (!this.#coordinator.receiveReplies(now, from, replies, epoch))
       this.#epochs.onPeerEpoch(now, from, epoch);
-    else this.#coordinator.receive(now, from, message);
   }
 
   #dispatch(
@@ -539,8 +522,7 @@ export class Node implements EffectSink {
 
   /** Runs a store operation's callback. Ignores outcomes from before a restart. */
   #onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
-    // A write has two outcomes, `written` and then `durable`, so keep its callback after the first.
-    const isLast = outcome.kind === "write-results" ? outcome.isLast : outcome.kind !== "written";
+    const isLast = outcome.kind !== "write-results" || outcome.isLast;
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
     callback?.(outcome, now);
   }
@@ -552,9 +534,6 @@ export class Node implements EffectSink {
   }
 
   #tick(now: Millis, everyMs: Millis): void {
-    // If an exception made the driver skip `schedule-flush`, no `flush` event would ever arrive.
-    this.#readBatcher.flush();
-    this.#writeBatcher.flush();
     this.#backgroundBudget.tick(now, everyMs);
     this.#gossip.tick(now);
     this.#startupContact.update(now, this.#ring);

@@ -78,7 +78,7 @@ export interface StoreOptions {
 
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
-  | ("read-batch" | "write" | "write-batch" | "merge" | "replicate")
+  | ("read-batch" | "write-batch" | "merge" | "replicate")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
 
 const defaultClock: StoreClock = { now: () => dateNow(), elapsed: () => performance.now() };
@@ -187,10 +187,7 @@ export class Store {
     for (let partition = 0; partition < partitions; partition++) this.#gc.resumeSweep(partition);
   }
 
-  /**
-   * Runs `work` and passes its outcome to `done`. An accepted `write` has two outcomes: first
-   * `written`, when it is applied in memory, and then `durable` or a failure.
-   */
+  /** Runs `work` and passes its outcome to `done`. A `write-batch` has two outcomes. */
   run(work: StoreWork, done: OutcomeCallback): void {
     try {
       if (this.#isClosed) throw new ClusterError("CLOSED", "the store is closed");
@@ -252,9 +249,6 @@ export class Store {
         Promise.resolve()
           .then(() => this.#reader.readBatch(work.reads, done))
           .catch((error: unknown) => this.#outcomes.fail(done, error));
-        return;
-      case "write":
-        this.#writer.write(work, done);
         return;
       case "write-batch":
         this.#writer.writeBatch(work, done);

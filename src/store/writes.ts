@@ -6,7 +6,7 @@
 import type { NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
 import type {
-  BatchedOutcome,
+  ClientWrite,
   MergeRules,
   RejectedWrite,
   StoreOutcome,
@@ -65,28 +65,35 @@ export class StoreWriter {
     return this.#batches.idle();
   }
 
-  write(work: StoreWorkOf<"write">, done: OutcomeCallback): void {
-    this.#runClientWrites([work], (_index, outcome) => this.#deps.outcomes.deliver(done, outcome));
-  }
-
-  /** Delivers the outcomes that arise together as one. A write that fails does not affect the others. */
+  /** A write that fails does not affect the others. */
   writeBatch({ writes }: StoreWorkOf<"write-batch">, done: OutcomeCallback): void {
-    let unfinished = writes.length;
-    let undelivered:
-      | { kind: "write-results"; results: BatchedOutcome[]; isLast: boolean }
-      | undefined;
-    const onDelivery: OutcomeCallback = (results) => {
-      undelivered = undefined;
-      done(results);
+    const { outcomes, dotAllocator, partitions } = this.#deps;
+    const applied: StoreOutcome[] = [];
+    const committed: StoreOutcome[] = [];
+    const report = (index: number, outcome: StoreOutcome): void => {
+      // The batch fills `applied` in one synchronous loop, before the delivery.
+      if (applied.length === 0)
+        outcomes.deliver(done, { kind: "write-results", results: applied, isLast: false });
+      applied[index] ??= outcome;
+      committed[index] = outcome.kind === "written" ? durable : outcome;
     };
-    this.#runClientWrites(writes, (index, outcome) => {
-      if (undelivered === undefined) {
-        undelivered = { kind: "write-results", results: [], isLast: false };
-        this.#deps.outcomes.deliver(onDelivery, undelivered);
-      }
-      undelivered.results.push({ index, outcome });
-      if (outcome.kind !== "written") unfinished -= 1;
-      undelivered.isLast = unfinished === 0;
+    this.#batches.run({
+      items: writes,
+      apply: (index, records) => {
+        const outcome = this.#applyClientWrite(writes[index]!, records);
+        report(index, outcome);
+        return outcome.kind === "written";
+      },
+      onFailure: (index, error, write) => {
+        const { key, targets } = writes[index]!;
+        // Switch to a new actor, because peers may have a write that this node did not store.
+        if (write !== undefined) dotAllocator.renewActor(partitionOf(key, partitions), targets);
+        // A later write that was built on the failed one may carry its value to other replicas.
+        const outcome = outcomes.toFailure(error);
+        report(index, write?.hasSuccessor ? { ...outcome, applied: "maybe" } : outcome);
+      },
+      onDone: () =>
+        outcomes.deliver(done, { kind: "write-results", results: committed, isLast: true }),
     });
   }
 
@@ -194,36 +201,7 @@ export class StoreWriter {
     });
   }
 
-  /** Calls `report` with each outcome as it arises, possibly synchronously. */
-  #runClientWrites(
-    writes: readonly StoreWorkOf<"write">[],
-    report: (index: number, outcome: StoreOutcome) => void,
-  ): void {
-    const { outcomes, dotAllocator, partitions } = this.#deps;
-    const accepted: number[] = [];
-    this.#batches.run({
-      items: writes,
-      apply: (index, records) => {
-        const outcome = this.#applyClientWrite(writes[index]!, records);
-        report(index, outcome);
-        if (outcome.kind === "written") accepted.push(index);
-        return outcome.kind === "written";
-      },
-      onFailure: (index, error, write) => {
-        const { key, targets } = writes[index]!;
-        // Switch to a new actor, because peers may have a write that this node did not store.
-        if (write !== undefined) dotAllocator.renewActor(partitionOf(key, partitions), targets);
-        // A later write that was built on the failed one may carry its value to other replicas.
-        const outcome = outcomes.toFailure(error);
-        report(index, write?.hasSuccessor ? { ...outcome, applied: "maybe" } : outcome);
-      },
-      onDone: (failed) => {
-        for (const index of accepted) if (!failed?.has(index)) report(index, durable);
-      },
-    });
-  }
-
-  #applyClientWrite(work: StoreWorkOf<"write">, records: readonly CachedRecord[]): StoreOutcome {
+  #applyClientWrite(work: ClientWrite, records: readonly CachedRecord[]): StoreOutcome {
     const { watermarks, dotAllocator, partitions, vectorEntriesMax } = this.#deps;
     const { key, change, olderChanges = noChanges, targets } = work;
     const { pruner, clock } = this.#deps;

@@ -2,11 +2,12 @@
  * Gives known violations to each of the simulator's checkers, and verifies that the checker reports
  * them.
  */
+
 import { describe, expect, test } from "vitest";
 import { failed } from "../../src/core/base/failure.ts";
 import { partitionOf } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { StoreOutcome } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import {
   applyWrite,
@@ -15,6 +16,7 @@ import {
   noVersions,
   type Versions,
 } from "../../src/core/versions/versions.ts";
+import type { TestWork } from "../core/harness/single-writes.ts";
 import { SimCluster } from "./cluster.ts";
 import { buildInitialRing, resolveSimOptions } from "./cluster-options.ts";
 import { checkHistory, type ObservedWrite } from "./history-checker.ts";
@@ -47,7 +49,7 @@ function reportWrite(
 ): Versions {
   const versions = versionsOf(value, counter);
   const operation = { at: 1, nonce: counter, retried: false };
-  const work: StoreWork = {
+  const work: TestWork = {
     ...({ kind: "write", key: cart, context: emptyContext, targets: [] } as const),
     change: { operation, time: 1, expiresAt: 0, value: Buffer.from(value) },
     siblingsMax: 9,
@@ -269,7 +271,7 @@ describe("the invariant monitor", () => {
     const monitor = createMonitor();
     const versions = versionsOf("milk");
     const entry = { key: cart, versions };
-    const work: StoreWork = {
+    const work: TestWork = {
       ...({ kind: "write", key: cart, context: emptyContext, targets: [3] } as const),
       change: {
         operation: { at: 1, nonce: 1, retried: false },

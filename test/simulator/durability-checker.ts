@@ -7,9 +7,10 @@
 
 import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { StoreOutcome } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import type { Dot, Versions } from "../../src/core/versions/versions.ts";
+import type { TestWork } from "../core/harness/single-writes.ts";
 import { includesDot } from "./causality.ts";
 
 /**
@@ -114,7 +115,7 @@ export class DurabilityChecker {
    * The versions of each write that is applied but not yet durable. The store reports versions in
    * its `written` result only, so they are kept here until the `durable` result arrives.
    */
-  readonly #written = new Map<StoreWork, Versions>();
+  readonly #written = new Map<TestWork, Versions>();
 
   /** `ownersOf` returns a partition's number of owners, excluding pending owners. */
   constructor(
@@ -127,7 +128,7 @@ export class DurabilityChecker {
     this.#ownersOf = ownersOf;
   }
 
-  onStoreResult(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
+  onStoreResult(node: NodeId, work: TestWork, outcome: StoreOutcome): void {
     switch (work.kind) {
       case "write":
         if (outcome.kind === "written") this.#written.set(work, outcome.versions);
@@ -236,7 +237,7 @@ export class DurabilityChecker {
     }
   }
 
-  #onWriteDurable(node: NodeId, work: Extract<StoreWork, { kind: "write" }>): void {
+  #onWriteDurable(node: NodeId, work: Extract<TestWork, { kind: "write" }>): void {
     const versions = this.#written.get(work);
     this.#written.delete(work);
     if (versions === undefined) return;

@@ -7,12 +7,13 @@
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
-import type { Notice, StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { Notice, StoreOutcome } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { storedReply } from "../../src/core/quorum/write-replies.ts";
 import { consistentBucketsOf } from "../../src/core/ring/consistent-buckets.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
+import { forEachOutcome, type TestWork } from "../core/harness/single-writes.ts";
 import { DurabilityChecker } from "./durability-checker.ts";
 import { ReplyChecker } from "./reply-checker.ts";
 import { SetObserver } from "./set-observer.ts";
@@ -97,15 +98,11 @@ export class InvariantMonitor {
     this.replies.checksStrictReads = false;
   }
 
-  onStoreResult(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
-    if (work.kind === "write-batch") {
-      if (outcome.kind !== "write-results")
-        for (const write of work.writes) this.onStoreResult(node, write, outcome);
-      else
-        for (const result of outcome.results)
-          this.onStoreResult(node, work.writes[result.index]!, result.outcome);
-      return;
-    }
+  onStoreResult(node: NodeId, work: TestWork, outcome: StoreOutcome): void {
+    forEachOutcome(work, outcome, (one, own) => this.#checkOutcome(node, one, own));
+  }
+
+  #checkOutcome(node: NodeId, work: TestWork, outcome: StoreOutcome): void {
     if (work.kind === "write" && outcome.kind === "written") {
       this.#checkDots(work.key, outcome.versions, `node ${node} writes`);
     }

@@ -9,8 +9,9 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Key, toMapKey } from "../../src/core/base/key.ts";
 import { requestsMax } from "../../src/core/base/limits.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { StoreOutcome } from "../../src/core/events.ts";
 import { emptyContext } from "../../src/core/versions/versions.ts";
+import type { TestWork } from "../core/harness/single-writes.ts";
 import { includesContext, includesDot } from "./causality.ts";
 import type { DurabilityChecker, TrackedWrite } from "./durability-checker.ts";
 
@@ -32,7 +33,7 @@ export class ReplyChecker {
   readonly violations: string[] = [];
   readonly #durability: DurabilityChecker;
   readonly #attempts = new Map<string, Attempts>();
-  readonly #written = new WeakSet<StoreWork>();
+  readonly #written = new WeakSet<TestWork>();
   /** The operations that a read has returned to a client. */
   readonly #visible = new Set<string>();
   /** For each acknowledged strict write, the node that the client sent it to. */
@@ -51,7 +52,7 @@ export class ReplyChecker {
     this.#durability = durability;
   }
 
-  onStoreResult(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
+  onStoreResult(node: NodeId, work: TestWork, outcome: StoreOutcome): void {
     if (work.kind !== "write") return;
     const attempts = this.#attemptsOf(work.change.operation);
     if (outcome.kind === "written" && !outcome.isDuplicate) {

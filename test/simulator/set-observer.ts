@@ -8,8 +8,9 @@
 
 import { toMapKey } from "../../src/core/base/key.ts";
 import type { PutCommand } from "../../src/core/commands.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { StoreOutcome } from "../../src/core/events.ts";
 import type { Sibling } from "../../src/core/versions/versions.ts";
+import type { TestWork } from "../core/harness/single-writes.ts";
 import { includesDot } from "./causality.ts";
 import type { ObservedWrite } from "./history-checker.ts";
 import { formatOperationId } from "./reply-checker.ts";
@@ -35,7 +36,7 @@ export class SetObserver {
     this.#sets.set(id, { logStart: log.length, attempts: [] });
   }
 
-  onStoreResult(work: StoreWork, outcome: StoreOutcome): void {
+  onStoreResult(work: TestWork, outcome: StoreOutcome): void {
     if (this.#sets.size === 0) return;
     if (work.kind === "read-batch" && outcome.kind === "read-results")
       for (const [i, result] of outcome.results.entries())

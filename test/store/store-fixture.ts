@@ -1,11 +1,12 @@
 /** A store on an in-memory disk, with promise wrappers for its callbacks. */
+
 import type { Durability } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../src/core/base/key.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { StoreOutcome } from "../../src/core/events.ts";
 import {
   applyWrite,
   type CausalContext,
@@ -15,6 +16,7 @@ import {
   type Versions,
 } from "../../src/core/versions/versions.ts";
 import { Store, type StoreOptions } from "../../src/store/store.ts";
+import { runTestWork, type TestWork } from "../core/harness/single-writes.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
@@ -62,9 +64,9 @@ export async function closeStore({ store, engine }: OpenStore): Promise<void> {
  * Runs a store operation and resolves with its final outcome. Ignores the `written` outcome that a
  * write reports before it is durable.
  */
-export function runWork(store: Store, work: StoreWork): Promise<StoreOutcome> {
+export function runWork(store: Store, work: TestWork): Promise<StoreOutcome> {
   return new Promise((resolve) => {
-    store.run(work, (outcome) => {
+    runTestWork(store, work, (outcome) => {
       if (outcome.kind !== "written") resolve(outcome);
     });
   });
@@ -87,11 +89,15 @@ export function writeDurably(
   const { context = emptyContext, targets = [] } = overrides;
   return new Promise((resolve, reject) => {
     let written: Written | undefined;
-    store.run({ kind: "write", key, context, change, targets, ...siblingLimits }, (outcome) => {
-      if (outcome.kind === "written") written = outcome;
-      else if (outcome.kind === "durable" && written !== undefined) resolve(written);
-      else reject(new Error(JSON.stringify(outcome)));
-    });
+    runTestWork(
+      store,
+      { kind: "write", key, context, change, targets, ...siblingLimits },
+      (outcome) => {
+        if (outcome.kind === "written") written = outcome;
+        else if (outcome.kind === "durable" && written !== undefined) resolve(written);
+        else reject(new Error(JSON.stringify(outcome)));
+      },
+    );
   });
 }
 

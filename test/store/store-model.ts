@@ -27,6 +27,7 @@ import {
   type Versions,
 } from "../../src/core/versions/versions.ts";
 import { Store } from "../../src/store/store.ts";
+import { runTestWork, type TestWork } from "../core/harness/single-writes.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import {
   dotName,
@@ -114,7 +115,7 @@ export class StoreModel {
       steps.push(step);
     }
     for (const [i, history] of group.entries()) history.steps.push(steps[i]!);
-    const work: StoreWork = {
+    const work: TestWork = {
       kind: "write",
       key,
       context: seen,
@@ -123,7 +124,7 @@ export class StoreModel {
       siblingsMax: 1000,
       siblingBytesMax: 1 << 22,
     };
-    this.store.run(work, (outcome) => {
+    runTestWork(this.store, work, (outcome) => {
       if (outcome.kind === "written") {
         dot = newDot(outcome.context, seen);
         this.#captureError(() =>

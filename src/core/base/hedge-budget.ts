@@ -16,13 +16,14 @@ export class HedgeBudget {
     this.#tokens = readsPerHedge;
   }
 
-  recordRead(): void {
-    if (this.#tokens < burstMax * this.#readsPerHedge) this.#tokens += 1;
+  recordRead(keys = 1): void {
+    this.#tokens = Math.min(this.#tokens + keys, burstMax * this.#readsPerHedge);
   }
 
-  tryAcquire(): boolean {
+  /** A batch needs the tokens for one key. Later reads repay those for its other keys. */
+  tryAcquire(keys = 1): boolean {
     if (this.#tokens < this.#readsPerHedge) return false;
-    this.#tokens -= this.#readsPerHedge;
+    this.#tokens -= keys * this.#readsPerHedge;
     return true;
   }
 }

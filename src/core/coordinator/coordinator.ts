@@ -1,8 +1,8 @@
 /**
  * Tracks the requests that this node coordinates, runs their timers and sheds load. Any node
  * coordinates reads. A write is forwarded unless this node is an owner with a complete replica and
- * space for it.
- * Updates, and all requests for consistent keys, go to one owner.
+ * space for it. Gets and puts start at the end of the event-loop turn, in batches. Updates, and all
+ * requests for consistent keys, go to one owner.
  */
 
 import { failed } from "../base/failure.ts";
@@ -11,6 +11,7 @@ import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
 import {
+  type CommandOf,
   isKeyCommand,
   type KeyCommand,
   type PutCommand,
@@ -26,11 +27,13 @@ import { PendingScan } from "../pages/scan.ts";
 import { ForwardReceiver, PendingForward } from "../quorum/forward.ts";
 import { PendingGet } from "../quorum/get.ts";
 import { coordinateLatePut, mayBeLate } from "../quorum/late-put.ts";
+import type { Write } from "../quorum/pending-write.ts";
 import { PendingPut } from "../quorum/put.ts";
 import { lacksReplica } from "../quorum/read-replies.ts";
-import { PendingRelay, type RelayedWrite } from "../quorum/relay.ts";
+import { PendingRelay } from "../quorum/relay.ts";
 import { coordinateSet, type SetDeps } from "../quorum/set.ts";
 import { LateCheck } from "../requests/late-writes.ts";
+import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {
   type CoordinatorDeps,
   type PendingRequest,
@@ -38,14 +41,14 @@ import {
   type RequestDeps,
   requestDefaultsOf,
 } from "../requests/pending-request.ts";
-import { PlacementCache } from "../requests/placement-cache.ts";
-import { ReadRotation } from "../requests/read-rotation.ts";
 import { ReplicaBacklogs } from "../requests/replica-backlogs.ts";
+import { ReplicaGroups } from "../requests/replica-groups.ts";
 import { type DataCommand, type QuorumCommand, validateCommand } from "../requests/validate.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import type { Consistency } from "../ring/ring-state.ts";
+import { type GetOrPut, groupCommands } from "./command-groups.ts";
 import { LoadShedder } from "./load-shedding.ts";
 import { TimerWheel } from "./timer-wheel.ts";
 
@@ -54,6 +57,8 @@ const startTimeHistorySize = 4_096;
 /** An OVERLOADED error suggests a retry delay of this minimum plus a random jitter. */
 const retryMsMin = 20;
 const retryJitterMs = 80;
+/** After a longer turn or a pause, a put starts before the next event, which may be a later write. */
+const queuedMsMax = 10;
 
 interface ReplicaReply {
   readonly from: NodeId;
@@ -76,6 +81,8 @@ export class Coordinator {
   readonly #loadShedder = new LoadShedder();
   /** Replies from replicas that have a newer ring, held until the coordinator has that ring. */
   #deferredReplies: ReplicaReply[] = [];
+  /** The gets and puts that the next `flush` starts. */
+  #queued: BatchedCommand<GetOrPut>[] = [];
   #unansweredCount = 0;
   #isDraining = false;
   #lastRequestId: RequestId;
@@ -98,10 +105,9 @@ export class Coordinator {
     this.#lastRequestId = deps.random.below(2 ** 30);
     this.#deps = {
       hedgeBudget: new HedgeBudget(tuning.hedgeOneIn),
-      placements: new PlacementCache(deps.liveness),
       ...deps,
       tuning,
-      readRotation: new ReadRotation(),
+      replicaGroups: new ReplicaGroups(deps.liveness),
       backlogs: new ReplicaBacklogs(tuning, {
         watch: (now, node) => {
           if (node !== deps.self && supports(deps.ring().state, "ownerUpdates"))
@@ -110,8 +116,16 @@ export class Coordinator {
         repliedAt: (now, node) => (node === deps.self ? now : deps.probes.repliedAt(node)),
       }),
       table: {
-        onAnswered: () => this.#onAnswered(),
-        remove: (id) => void this.#pendingRequests.take(id),
+        onAnswered: (request) => this.#onAnswered(request),
+        remove: ({ id, size }) => {
+          for (let i = 0; i < size; i++) this.#pendingRequests.take(id + i);
+        },
+        start: (now, create) => this.#startBackgroundRequest(now, create),
+        addPart: (part) => {
+          this.#deps.table.remove(part);
+          for (let i = 0; i < part.size; i++) this.#pendingRequests.add(part.id + i, part);
+          this.#timers.add(part.id, this.#now);
+        },
         renumber: (request) => {
           this.#pendingRequests.take(request.id);
           request.id = ++this.#lastRequestId;
@@ -137,6 +151,59 @@ export class Coordinator {
     this.#admitRequest(now, shiftSendTime(command, now, now), answer, true);
   }
 
+  /** Starts the queued gets and puts. */
+  flush(now: Millis): void {
+    this.#advanceTimers(now);
+    while (this.#queued.length > 0) {
+      const queued = this.#queued;
+      this.#queued = [];
+      for (const group of groupCommands(this.#deps, queued)) {
+        const id = this.#lastRequestId + 1;
+        this.#lastRequestId += group.commands.length;
+        // A group has commands of one kind.
+        const batch =
+          group.commands[0]!.command.kind === "get"
+            ? new PendingGet(this.#deps, id, group as CommandGroup<CommandOf<"get">>)
+            : new PendingPut(this.#deps, id, group as CommandGroup<PutCommand>);
+        this.#unansweredCount -= batch.size;
+        this.#startRequest(now, batch);
+      }
+    }
+  }
+
+  /** Call before each event. */
+  flushIfOverdue(now: Millis): void {
+    if (this.#queued.length > 0 && now - this.#queued[0]!.admittedAt > queuedMsMax) this.flush(now);
+  }
+
+  /**
+   * Handles the replies of one message, from a replica at `epoch`. Returns false if some were
+   * deferred, in which case the node must fetch the replica's ring.
+   */
+  receiveReplies(
+    now: Millis,
+    from: NodeId,
+    replies: readonly ReplicaMessage[],
+    epoch: number,
+  ): boolean {
+    this.#advanceTimers(now);
+    const isNewer = epoch > this.#deps.ring().state.epoch;
+    const deferredCount = this.#deferredReplies.length;
+    for (let at = 0; at < replies.length; ) {
+      const message = replies[at]!;
+      const pending = this.#pendingRequests.get(message.request);
+      const own = replies.slice(at, at + (pending?.size ?? 1));
+      const isWhole = own.length > 1 && !isNewer && isForEachKey(own, pending!);
+      at += isWhole ? own.length : 1;
+      if (isWhole && pending instanceof PendingBatch) {
+        if (message.kind === "write-reply") this.#deps.backlogs.onAcknowledged(now, from);
+        pending.receiveAll(now, from, own);
+      } else if (!this.#deferIfNewerEpoch({ from, epoch, message }))
+        this.receive(now, from, message);
+    }
+    return this.#deferredReplies.length === deferredCount;
+  }
+
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
     this.#advanceTimers(now);
     if (message.kind === "forward") {
@@ -160,7 +227,7 @@ export class Coordinator {
    * request is strict, and other requests must succeed even with an outdated ring. For those, only a
    * read reply without a complete replica is deferred, because it may be from a former owner.
    */
-  deferIfNewerEpoch(reply: ReplicaReply): boolean {
+  #deferIfNewerEpoch(reply: ReplicaReply): boolean {
     if (reply.epoch <= this.#deps.ring().state.epoch) return false;
     const pending = this.#pendingRequests.get(reply.message.request);
     if (pending === undefined || pending.isAnswered) return false;
@@ -178,11 +245,13 @@ export class Coordinator {
     const replies = this.#deferredReplies;
     this.#deferredReplies = [];
     for (const reply of replies) {
-      if (!this.deferIfNewerEpoch(reply)) this.receive(now, reply.from, reply.message);
+      if (!this.#deferIfNewerEpoch(reply)) this.receive(now, reply.from, reply.message);
     }
   }
 
   tick(now: Millis): void {
+    // If an exception made the driver skip `schedule-flush`, no `flush` event would ever arrive.
+    this.flush(now);
     this.deliverDeferred(now);
     this.#loadShedder.tick(now);
     this.#advanceTimers(now);
@@ -218,7 +287,7 @@ export class Coordinator {
 
   /** Number of pending requests, including those that wait for replicas after the client reply. */
   get inFlight(): number {
-    return this.#pendingRequests.size;
+    return this.#pendingRequests.size + this.#queued.length;
   }
 
   #admitRequest(
@@ -297,7 +366,7 @@ export class Coordinator {
 
   #coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void {
     if (command.kind !== "put" || !command.sent || !mayBeLate(command.sent, now)) {
-      this.#startRequest(now, this.#createRequest(command, answer));
+      this.#run(now, command, answer);
       return;
     }
     const { r, resolver } = requestDefaultsOf(this.#deps, command.key.bucket);
@@ -307,7 +376,7 @@ export class Coordinator {
         // After a pause, the local replica alone does not have the later writes.
         r: Math.max(r, 2),
         lateCheck: this.#lateCheck,
-        run: (next, onResult) => this.#startRequest(this.#now, this.#createRequest(next, onResult)),
+        run: (next, onResult) => this.#run(this.#now, next, onResult),
       },
       command,
       command.sent,
@@ -315,31 +384,40 @@ export class Coordinator {
     );
   }
 
-  #createRequest(command: QuorumCommand, answer: ResultCallback): PendingRequest {
-    const id = ++this.#lastRequestId;
-    if (command.kind === "get") return new PendingGet(this.#deps, id, command, answer);
-    if (command.kind === "put") return new PendingPut(this.#deps, id, command, answer);
-    if (command.kind === "range") return new PendingRange(this.#deps, id, command, answer);
-    return new PendingScan(this.#deps, id, command, answer);
+  #run(now: Millis, command: QuorumCommand, answer: ResultCallback): void {
+    if (command.kind === "range")
+      this.#startRequest(now, new PendingRange(this.#deps, ++this.#lastRequestId, command, answer));
+    else if (command.kind === "scan")
+      this.#startRequest(now, new PendingScan(this.#deps, ++this.#lastRequestId, command, answer));
+    else {
+      this.#unansweredCount += 1;
+      if (this.#queued.push({ command, answer, admittedAt: now }) === 1) this.#deps.scheduleFlush();
+    }
   }
 
   #startRequest(now: Millis, pending: PendingRequest): void {
-    if (!pending.isAnswered) this.#unansweredCount += 1;
-    this.#pendingRequests.add(pending.id, pending);
-    this.#startTimes[pending.id % startTimeHistorySize] = now;
+    if (!pending.isAnswered) this.#unansweredCount += pending.size;
+    for (let id = pending.id; id < pending.id + pending.size; id++) {
+      this.#pendingRequests.add(id, pending);
+      this.#startTimes[id % startTimeHistorySize] = now;
+    }
     const wakeAt = pending.start(now);
     if (!pending.isDone) this.#timers.add(pending.id, wakeAt);
   }
 
+  #startBackgroundRequest(now: Millis, create: (id: RequestId) => PendingRequest): void {
+    this.#startRequest(now, create(++this.#lastRequestId));
+    this.#limitBackgroundRequests();
+  }
+
   /** Relays a write from another data centre to the local owners. */
-  #relay(now: Millis, from: NodeId, message: RelayedWrite): void {
+  #relay(now: Millis, from: NodeId, message: Write): void {
     if (this.#isDraining) {
       const refusal = { kind: "write-reply", outcome: "refused", failure: "NOT_READY" } as const;
       this.#deps.effects.send(from, { ...refusal, request: message.request });
       return;
     }
-    this.#startRequest(now, new PendingRelay(this.#deps, ++this.#lastRequestId, from, message));
-    this.#limitBackgroundRequests();
+    this.#startBackgroundRequest(now, (id) => new PendingRelay(this.#deps, id, from, message));
   }
 
   /**
@@ -364,20 +442,19 @@ export class Coordinator {
     return failed("OVERLOADED", message, { retryAfterMs });
   }
 
-  #onAnswered(): void {
-    this.#unansweredCount -= 1;
-    if (this.#unansweredCount > 0) this.#loadShedder.recordCompletion(this.#now);
-    else this.#loadShedder.onIdle();
-    this.#limitBackgroundRequests();
+  #onAnswered({ size }: PendingRequest): void {
+    for (let i = 0; i < size; i++) {
+      this.#unansweredCount -= 1;
+      if (this.#unansweredCount > 0) this.#loadShedder.recordCompletion(this.#now);
+      else this.#loadShedder.onIdle();
+      this.#limitBackgroundRequests();
+    }
   }
 
   #limitBackgroundRequests(): void {
-    if (
-      this.#pendingRequests.size - this.#unansweredCount <=
-      this.#deps.tuning.backgroundRequestsMax
-    )
-      return;
-    this.#oldestAnswered()?.finishEarly?.(this.#now);
+    const backgroundCount = this.inFlight - this.#unansweredCount;
+    if (backgroundCount > this.#deps.tuning.backgroundRequestsMax)
+      this.#oldestAnswered()?.finishEarly?.(this.#now);
   }
 
   /**
@@ -419,4 +496,8 @@ export class Coordinator {
     if (!isRemembered || startedAt === undefined || from === this.#deps.self) return;
     this.#deps.liveness.recordReply(from, now, now - startedAt);
   }
+}
+
+function isForEachKey(replies: readonly ReplicaMessage[], { id, size }: PendingRequest): boolean {
+  return replies.length === size && replies.every(({ request }, index) => request === id + index);
 }

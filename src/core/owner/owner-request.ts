@@ -245,8 +245,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   #reply(result: Result): void {
     const isUncertain = this.#isRetry && result.kind === "failed" && result.applied === "no";
-    this.isAnswered = true;
-    this.deps.table.onAnswered();
+    this.markAnswered();
     this.end();
     this.#answer(isUncertain ? { ...result, applied: "maybe" } : result);
   }

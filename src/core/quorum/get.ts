@@ -1,18 +1,23 @@
 /**
- * Coordinates one read. The coordinator asks one replica for the key's versions and r - 1 replicas
+ * Coordinates a batch of reads. The coordinator asks one replica for the versions and r - 1 replicas
  * for digests. If a replica is down, slow or missing data, another one is queried. If the digests
  * differ, the coordinator fetches and merges the versions, replies, and repairs the stale replicas.
+ *
+ * Keys stay in one batch while up-to-date owners agree on them. The decisions are then the same
+ * for all keys, and are made with the replies for the first.
  *
  * While a partition moves, a strict read needs r replies from the current owners and r from the
  * pending owners, because the move may have finished in an epoch that this node has not seen.
  */
 
 import { failed } from "../base/failure.ts";
-import type { Hash, Millis, NodeId } from "../base/ids.ts";
+import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
+import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {
-  PendingCommand,
+  type RequestDeps,
   requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
@@ -26,8 +31,9 @@ import { Trace } from "../requests/trace.ts";
 import { toFoundResult } from "../requests/visible.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
+import { isSameHash } from "../versions/digest.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
-import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
+import { isEmpty, type Versions } from "../versions/versions.ts";
 import { withWatermark } from "../versions/watermark-context.ts";
 import {
   countReplies,
@@ -45,6 +51,7 @@ import {
   watermarkOf,
 } from "./read-replies.ts";
 
+type GetCommand = CommandOf<"get">;
 type ReadReply = MessageOf<"read-reply">;
 
 /** After replying to the client, a read waits this long for slow replicas, to repair them too. */
@@ -52,58 +59,61 @@ const repairWaitMs = 1_000;
 const noNodes: readonly NodeId[] = [];
 const noCandidates: ReadCandidates = { nodes: noNodes, owners: 0, remoteOwners: 0, reachable: 0 };
 
-export class PendingGet extends PendingCommand<CommandOf<"get">> {
-  readonly #reads: ReplicaRead[] = [];
+export class PendingGet extends PendingBatch {
+  private readonly group: CommandGroup<GetCommand>;
+  private gets: readonly BatchedCommand<GetCommand>[];
+  /** The queried replicas, with their replies for the first key. */
+  private reads: ReplicaRead[] = [];
+  /** The reply of the first replica for each key. */
+  private fullReplies: readonly ReadReply[] = [];
+  /** The versions of each key that the client received. */
+  private merged: readonly Versions[] = [];
   /** The ring that was used to choose the replicas for this read. */
-  #ring: RingView | undefined;
-  #candidates: ReadCandidates = noCandidates;
-  #nextCandidateIndex = 0;
-  #quorumSize = 0;
-  #owners = noNodes;
+  private readonly ring: RingView;
+  private candidates: ReadCandidates = noCandidates;
+  private nextCandidateIndex = 0;
+  private quorumSize = 0;
+  private owners = noNodes;
   /** The partition's future owners if it is moving and the read is strict; otherwise empty. */
-  #pendingOwners = noNodes;
-  #pendingQuorumSize = 0;
+  private pendingOwners = noNodes;
+  private pendingQuorumSize = 0;
   /** The time at which to decide whether to send a hedged read, or 0 after the decision. */
-  #hedgeAt: Millis = 0;
+  private hedgeAt: Millis = 0;
   /** True if the last `#hedge` call found a replica that had sent nothing since it was queried. */
-  #sawSilentReplica = false;
-  #fastestOwner: NodeId | undefined;
-  #trace: Trace | undefined;
-  #mergedVersions: Versions = noVersions;
-  #mergedDigest: Hash = emptyDigest;
-  #answeredAt: Millis = 0;
-  /** Whether the result's context includes the GC watermark. */
-  #withWatermark = false;
-  /** Whether peers must send the watermark, because this node has no complete replica. */
-  #needsPeerWatermark = false;
+  private sawSilentReplica = false;
+  private fastestOwner: NodeId | undefined = undefined;
+  private trace: Trace | undefined = undefined;
+  private answeredAt: Millis = 0;
+  private needsPeerWatermark = false;
+
+  constructor(deps: RequestDeps, id: RequestId, group: CommandGroup<GetCommand>) {
+    super(deps, id);
+    this.group = group;
+    this.gets = group.commands;
+    this.size = group.commands.length;
+    this.isStrict = this.#command.strict;
+    this.ring = deps.ring();
+  }
 
   start(now: Millis): Millis {
     const { liveness, replicaState, tuning, hedgeBudget } = this.deps;
-    const { key, strict, trace, deadlineMs } = this.command;
-    const ring = this.deps.ring();
+    const { key, strict, trace } = this.#command;
+    const { quorum: r, deadlineMs } = this.group;
+    const { ring } = this;
     const partition = ring.partitionOf(key);
     const owners = ring.localOwners(partition);
-    this.#ring = ring;
-    this.startedAt = now;
-    this.isStrict = strict;
-    this.#owners = owners;
-    const r = this.command.r ?? requestDefaultsOf(this.deps, key.bucket).r;
-    this.#quorumSize = Math.min(r, owners.length);
+    this.owners = owners;
+    this.quorumSize = Math.min(r, owners.length);
+    this.needsPeerWatermark = readsPeerWatermark(this.deps, this.#command, partition);
     const isSelfLast = replicaState.of(partition) === "rebuilding";
-    const { watermark } = this.command;
-    // An older node cannot add the watermark, so a session that has seen one would fail there.
-    this.#withWatermark =
-      watermark === "wanted" || (watermark === "implied" && !this.deps.hasOlderPeers?.());
-    this.#needsPeerWatermark = this.#withWatermark && (isSelfLast || !owners.includes(ring.self));
-    const rotation = this.deps.readRotation.at(now, key);
-    const options = { ring, partition, liveness, strict, isSelfLast, rotation };
-    this.#candidates = readCandidatesOf(options);
+    const options = { ring, partition, liveness, strict, isSelfLast, rotation: key.low };
+    this.candidates = readCandidatesOf(options);
     if (trace) {
       const location = `partition ${partition}, owners ${owners.join(" ")}`;
-      this.#trace = new Trace(now);
-      this.#trace.add(now, ring.self, `coordinates: ${location}, r=${this.#quorumSize}`);
+      this.trace = new Trace(now);
+      this.trace.add(now, ring.self, `coordinates: ${location}, r=${this.quorumSize}`);
     }
-    if (this.#candidates.reachable < this.#quorumSize) {
+    if (this.candidates.reachable < this.quorumSize) {
       this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", owners);
       return now;
     }
@@ -113,20 +123,85 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
       return now + Math.min(deadlineMs, timeoutCheckIntervalMs);
     }
     let slowestMs = 0;
-    while (this.#nextCandidateIndex < this.#quorumSize) {
-      const node = this.#candidates.nodes[this.#nextCandidateIndex] ?? ring.self;
+    while (this.nextCandidateIndex < this.quorumSize) {
+      const node = this.candidates.nodes[this.nextCandidateIndex] ?? ring.self;
       slowestMs = Math.max(slowestMs, liveness.latencyMs(node));
-      this.#queryNext(now, this.#nextCandidateIndex === 0);
+      this.#queryNext(now, this.nextCandidateIndex === 0);
     }
-    hedgeBudget.recordRead();
-    this.#hedgeAt = now + Math.max(tuning.hedgeMsMin, slowestMs * tuning.hedgeFactor);
-    return Math.min(this.#hedgeAt, now + Math.min(deadlineMs, timeoutCheckIntervalMs));
+    hedgeBudget.recordRead(this.size);
+    this.hedgeAt = now + Math.max(tuning.hedgeMsMin, slowestMs * tuning.hedgeFactor);
+    return Math.min(this.hedgeAt, now + Math.min(deadlineMs, timeoutCheckIntervalMs));
   }
 
-  receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "read-reply" || this.isDone) return;
+  receiveAll(now: Millis, from: NodeId, replies: readonly ReplicaMessage[]): void {
+    if (!replies.every(isReadReply)) return;
+    const { reads, fullReplies } = this;
+    const read = reads.find(({ node }) => node === from);
+    const isFromOwner = read?.isOwner === true && !read.isRemote;
+    const isExpected = isFromOwner && !this.isAnswered && this.ring === this.deps.ring();
+    const isFirst = read === reads[0] && fullReplies.length === 0;
+    const agrees = (reply: ReadReply, index: number): boolean => {
+      if (!isExpected || reply.failure !== undefined || reply.replicaState !== "current")
+        return false;
+      if (reply.versions !== undefined || reply.watermark !== undefined) return isFirst;
+      const full = fullReplies[index];
+      return full !== undefined && isSameHash(full.digest, reply.digest);
+    };
+    this.distribute(replies, agrees, (part, own) => {
+      if (isFirst) part.fullReplies = own;
+      part.#onReply(now, from, own[0]!);
+    });
+  }
+
+  onTimer(now: Millis): Millis {
+    if (this.isAnswered) {
+      if (now - this.answeredAt >= repairWaitMs) this.end();
+      return this.answeredAt + repairWaitMs;
+    }
+    if (this.isStrict && this.#restartIfMoved(now)) return now;
+    this.#checkTimeouts(now);
+    if (!this.isAnswered && now >= this.#deadlineAt) this.#onDeadline(now);
+    if (!this.isAnswered && this.hedgeAt !== 0 && now >= this.hedgeAt) this.#hedge(now);
+    const next = Math.min(this.#deadlineAt, now + timeoutCheckIntervalMs);
+    return this.hedgeAt === 0 ? next : Math.min(next, this.hedgeAt);
+  }
+
+  override finishEarly(): void {
+    if (this.isAnswered) this.end();
+  }
+
+  protected splitOff(index: number): this {
+    const { gets, fullReplies, merged } = this;
+    const part = Object.assign(new PendingGet(this.deps, this.id, this.group), this);
+    [this.gets, part.gets] = [gets.slice(0, index), gets.slice(index)];
+    [this.fullReplies, part.fullReplies] = [fullReplies.slice(0, index), fullReplies.slice(index)];
+    [this.merged, part.merged] = [merged.slice(0, index), merged.slice(index)];
+    part.reads = this.reads.map((read) => ({ ...read }));
+    part.#selectKey(0);
+    return part;
+  }
+
+  get #command(): GetCommand {
+    return this.gets[0]!.command;
+  }
+
+  get #deadlineAt(): Millis {
+    return this.group.commands[0]!.admittedAt + this.group.deadlineMs;
+  }
+
+  /** Makes `reads` describe the key at `index`. All replies for it agree with the first. */
+  #selectKey(index: number): void {
+    const reply = this.fullReplies[index];
+    if (reply === undefined) return;
+    for (const read of this.reads) if (read.state === "answered") read.digest = reply.digest;
+    this.reads[0]!.versions = reply.versions;
+    this.reads[0]!.watermark = reply.watermark;
+  }
+
+  #onReply(now: Millis, from: NodeId, message: ReadReply): void {
+    if (this.isDone) return;
     if ((this.isStrict || lacksReplica(message)) && this.#restartIfMoved(now)) return;
-    const read = this.#reads.find(({ node }) => node === from);
+    const read = this.reads.find(({ node }) => node === from);
     if (read === undefined || read.state === "answered") return;
     if (message.failure === undefined && read.wantsFull && message.versions === undefined) return;
     this.#recordReply(now, read, message);
@@ -134,56 +209,42 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
     else this.#checkQuorum(now);
   }
 
-  onTimer(now: Millis): Millis {
-    if (this.isAnswered) {
-      if (now - this.#answeredAt >= repairWaitMs) this.end();
-      return now + repairWaitMs;
-    }
-    if (this.isStrict && this.#restartIfMoved(now)) return now;
-    const deadlineAt = this.startedAt + this.command.deadlineMs;
-    this.#checkTimeouts(now);
-    if (!this.isAnswered && now >= deadlineAt) this.#onDeadline(now);
-    if (!this.isAnswered && this.#hedgeAt !== 0 && now >= this.#hedgeAt) this.#hedge(now);
-    const next = Math.min(deadlineAt, now + timeoutCheckIntervalMs);
-    return this.#hedgeAt === 0 ? next : Math.min(next, this.#hedgeAt);
-  }
-
-  override finishEarly(): void {
-    if (this.isAnswered) this.end();
-  }
-
   /**
    * For a moving partition, queries all live current and future owners: each set needs a quorum.
    */
   #startJointQuorumRead(now: Millis, pending: readonly NodeId[], r: number): void {
     const { liveness, self } = this.deps;
-    this.#pendingOwners = pending;
-    this.#pendingQuorumSize = Math.min(r, pending.length);
-    this.#trace?.add(now, self, `joint quorum: pending owners ${pending.join(" ")}`);
+    this.pendingOwners = pending;
+    this.pendingQuorumSize = Math.min(r, pending.length);
+    this.trace?.add(now, self, `joint quorum: pending owners ${pending.join(" ")}`);
     const live = pending.filter((node) => liveness.isLive(node));
-    if (live.length < this.#pendingQuorumSize) {
-      this.#failPendingOwnerQuorum(now, "QUORUM_UNAVAILABLE", "can be reached", live.length);
+    if (live.length < this.pendingQuorumSize) {
+      this.#failPendingOwnerQuorum("QUORUM_UNAVAILABLE", "can be reached", live.length);
       return;
     }
-    const nodes = unionOf(this.#candidates.nodes, live);
-    this.#candidates = { ...this.#candidates, nodes };
-    while (this.#nextCandidateIndex < nodes.length) this.#queryNext(now, true);
+    const nodes = unionOf(this.candidates.nodes, live);
+    this.candidates = { ...this.candidates, nodes };
+    while (this.nextCandidateIndex < nodes.length) this.#queryNext(now, true);
   }
 
   /** Restarts the read if the key's owners have changed. Returns true if it restarted. */
   #restartIfMoved(now: Millis): boolean {
-    if (this.isAnswered || this.#ring === undefined) return false;
     const ring = this.deps.ring();
-    const partition = ring.partitionOf(this.command.key);
-    if (hasSameQuorums(this.#ring, ring, partition)) return false;
-    const deadlineMs = Math.max(1, Math.ceil(this.startedAt + this.command.deadlineMs - now));
-    this.replaceWith(now, { ...this.command, deadlineMs }, this.answer);
+    if (this.isAnswered || ring === this.ring) return false;
+    // The keys may no longer have the same owners.
+    this.split();
+    const { command, answer } = this.gets[0]!;
+    if (hasSameQuorums(this.ring, ring, ring.partitionOf(command.key))) return false;
+    this.markAnswered();
+    this.end();
+    const deadlineMs = Math.max(1, Math.ceil(this.#deadlineAt - now));
+    this.deps.table.coordinate(now, { ...command, deadlineMs }, answer);
     return true;
   }
 
   /** Counts the replica replies towards the read quorum. */
   #countVotes(): VoteCount {
-    return this.isStrict ? countStrictVotes(this.#reads, this.#owners) : countVotes(this.#reads);
+    return this.isStrict ? countStrictVotes(this.reads, this.owners) : countVotes(this.reads);
   }
 
   /**
@@ -191,15 +252,14 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
    * even if its replica is incomplete, because the current owners supply the earlier writes.
    */
   #hasPendingOwnerQuorum(): boolean {
-    if (this.#pendingQuorumSize === 0) return true;
-    return countReplies(this.#reads, this.#pendingOwners) >= this.#pendingQuorumSize;
+    if (this.pendingQuorumSize === 0) return true;
+    return countReplies(this.reads, this.pendingOwners) >= this.pendingQuorumSize;
   }
 
-  #failPendingOwnerQuorum(now: Millis, code: string, condition: string, got: number): void {
-    const problem = `${got} of ${this.#pendingQuorumSize} required pending owners ${condition}`;
-    const move = `the partition is moving to nodes ${this.#pendingOwners.join(", ")}`;
-    this.#replyToClient(now, failed(code, `${problem} (${move}); retry, or read without strict`));
-    this.end();
+  #failPendingOwnerQuorum(code: string, condition: string, got: number): void {
+    const problem = `${got} of ${this.pendingQuorumSize} required pending owners ${condition}`;
+    const move = `the partition is moving to nodes ${this.pendingOwners.join(", ")}`;
+    this.#fail(failed(code, `${problem} (${move}); retry, or read without strict`));
   }
 
   #recordReply(now: Millis, read: ReplicaRead, message: ReadReply): void {
@@ -208,7 +268,7 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
     read.failure = message.failure;
     if (message.failure !== undefined) {
       read.state = message.failure === "NOT_READY" ? "starting" : "failed";
-      this.#trace?.add(now, read.node, `failed: ${message.failure}`);
+      this.trace?.add(now, read.node, `failed: ${message.failure}`);
       return;
     }
     read.state = "answered";
@@ -216,18 +276,18 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
     read.digest = message.digest;
     read.versions = message.versions;
     read.watermark = message.watermark;
-    if (read.isOwner) this.#fastestOwner ??= read.node;
-    this.#trace?.add(now, read.node, describeReply(message));
+    if (read.isOwner) this.fastestOwner ??= read.node;
+    this.trace?.add(now, read.node, describeReply(message));
   }
 
   #checkQuorum(now: Millis): void {
     this.#fetchMismatches(now);
     let count = this.#countVotes();
-    if (count.strong >= this.#quorumSize && this.#hasPendingOwnerQuorum()) {
+    if (count.strong >= this.quorumSize && this.#hasPendingOwnerQuorum()) {
       this.#succeed(now);
       return;
     }
-    while (count.strong + count.expected < this.#quorumSize) {
+    while (count.strong + count.expected < this.quorumSize) {
       if (!this.#queryNext(now, !this.#hasFullRead())) break;
       count = this.#countVotes();
     }
@@ -241,20 +301,15 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
    * stale replies completes the quorum.
    */
   #finishWithWeakVotes(now: Millis, count: VoteCount, code: string, condition: string): void {
-    if (count.strong + count.weak < this.#quorumSize) this.#failQuorum(code, condition, []);
+    if (count.strong + count.weak < this.quorumSize) this.#failQuorum(code, condition, []);
     else if (this.#hasPendingOwnerQuorum()) this.#succeed(now);
     else
-      this.#failPendingOwnerQuorum(
-        now,
-        code,
-        condition,
-        countReplies(this.#reads, this.#pendingOwners),
-      );
+      this.#failPendingOwnerQuorum(code, condition, countReplies(this.reads, this.pendingOwners));
   }
 
   #onDeadline(now: Millis): void {
-    const condition = `answered within ${this.command.deadlineMs} ms`;
-    for (const { state, node } of this.#reads) {
+    const condition = `answered within ${this.group.deadlineMs} ms`;
+    for (const { state, node } of this.reads) {
       if (state === "waiting") this.deps.liveness.recordTimeout(node, now);
     }
     this.#finishWithWeakVotes(now, this.#countVotes(), "READ_TIMEOUT", condition);
@@ -262,22 +317,22 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
 
   /** Requests full data from each replica whose digest matches none of the data received so far. */
   #fetchMismatches(now: Millis): void {
-    for (const read of this.#reads) {
-      if (read.state !== "answered" || isDigestResolved(read, this.#reads)) continue;
-      const hasFullReply = this.#reads.some(({ versions }) => versions !== undefined);
+    for (const read of this.reads) {
+      if (read.state !== "answered" || isDigestResolved(read, this.reads)) continue;
+      const hasFullReply = this.reads.some(({ versions }) => versions !== undefined);
       // Wait for the outstanding full read first, because its versions may match this digest.
       if (!hasFullReply && this.#hasFullRead()) continue;
       read.wantsFull = true;
       read.state = "waiting";
       read.sentAt = now;
-      this.#trace?.add(now, read.node, "digest mismatch: asked for full data");
+      this.trace?.add(now, read.node, "digest mismatch: asked for full data");
       this.#sendRead(read.node, true, now);
     }
   }
 
   /** True if some replica has sent full data instead of a digest, or is still expected to. */
   #hasFullRead(): boolean {
-    return this.#reads.some(
+    return this.reads.some(
       ({ state, wantsFull, versions, isOverdue }) =>
         versions !== undefined || (state === "waiting" && wantsFull && !isOverdue),
     );
@@ -286,15 +341,15 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
   /** Queries the next live candidate. Returns false if there is none. */
   #queryNext(now: Millis, wantsFull: boolean): boolean {
     for (;;) {
-      if (this.#nextCandidateIndex === this.#candidates.nodes.length) this.#addFallbacks();
-      const { nodes, owners, remoteOwners } = this.#candidates;
-      const node = nodes[this.#nextCandidateIndex];
+      if (this.nextCandidateIndex === this.candidates.nodes.length) this.#addFallbacks();
+      const { nodes, owners, remoteOwners } = this.candidates;
+      const node = nodes[this.nextCandidateIndex];
       if (node === undefined) return false;
-      this.#nextCandidateIndex += 1;
+      this.nextCandidateIndex += 1;
       if (!this.deps.liveness.isLive(node)) continue;
-      const isRemote = this.#nextCandidateIndex > nodes.length - remoteOwners;
-      const isOwner = isRemote || this.#nextCandidateIndex <= owners;
-      this.#reads.push({
+      const isRemote = this.nextCandidateIndex > nodes.length - remoteOwners;
+      const isOwner = isRemote || this.nextCandidateIndex <= owners;
+      this.reads.push({
         node,
         isOwner,
         isRemote,
@@ -308,7 +363,7 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
         watermark: undefined,
         failure: undefined,
       });
-      this.#trace?.add(now, node, wantsFull ? "asked" : "asked for a digest");
+      this.trace?.add(now, node, wantsFull ? "asked" : "asked for a digest");
       this.#sendRead(node, wantsFull, now);
       return true;
     }
@@ -316,30 +371,37 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
 
   /** Appends the fallback nodes, which `readCandidatesOf` omits when all owners are live. */
   #addFallbacks(): void {
-    const { liveness } = this.deps;
-    const { key, strict } = this.command;
-    const { nodes, owners } = this.#candidates;
-    const ring = this.#ring;
-    if (ring === undefined || strict || nodes.length > owners) return;
-    const partition = ring.partitionOf(key);
-    if (owners < ring.localOwners(partition).length) return;
-    const fallbacks = liveFallbacksOf({ ring, partition, liveness });
-    this.#candidates = { ...this.#candidates, nodes: [...nodes, ...fallbacks] };
+    const { ring } = this;
+    const { nodes, owners } = this.candidates;
+    if (this.isStrict || nodes.length > owners || owners < this.owners.length) return;
+    // Each key has its own fallback nodes.
+    this.split();
+    const partition = ring.partitionOf(this.#command.key);
+    const fallbacks = liveFallbacksOf({ ring, partition, liveness: this.deps.liveness });
+    this.candidates = { ...this.candidates, nodes: [...nodes, ...fallbacks] };
   }
 
   #sendRead(to: NodeId, full: boolean, now: Millis): void {
-    const { key } = this.command;
-    const deadlineMs = Math.max(1, Math.ceil(this.command.deadlineMs - (now - this.startedAt)));
-    const read = { kind: "read", request: this.id, key, full, deadlineMs } as const;
-    this.deps.effects.send(to, this.#needsPeerWatermark ? { ...read, wantsWatermark: true } : read);
+    const deadlineMs = Math.max(1, Math.ceil(this.#deadlineAt - now));
+    const reads = this.gets.map(
+      ({ command: { key } }, i) =>
+        ({ kind: "read", request: this.id + i, key, full, deadlineMs }) as const,
+    );
+    const { effects } = this.deps;
+    if (reads.length > 1) effects.send(to, { kind: "read-batch", reads });
+    else
+      effects.send(
+        to,
+        this.needsPeerWatermark ? { ...reads[0]!, wantsWatermark: true } : reads[0]!,
+      );
   }
 
   /** Queries another node for each replica that is down or slow. Retries after NOT_READY. */
   #checkTimeouts(now: Millis): void {
     const { liveness, tuning } = this.deps;
-    const overdueAfterMs = Math.min(tuning.replicaTimeoutMs, this.command.deadlineMs / 2);
+    const overdueAfterMs = Math.min(tuning.replicaTimeoutMs, this.group.deadlineMs / 2);
     let isChanged = false;
-    for (const read of this.#reads) {
+    for (const read of this.reads) {
       if (read.state === "starting" && now - read.sentAt >= tuning.notReadyRetryMs) {
         this.#retryRead(now, read);
       }
@@ -351,17 +413,17 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
         liveness.recordTimeout(read.node, now);
         read.isOverdue = true;
       } else continue;
-      this.#trace?.add(now, read.node, read.failure ?? "is overdue");
+      this.trace?.add(now, read.node, read.failure ?? "is overdue");
       isChanged = true;
     }
-    if (isChanged) this.#checkQuorum(now);
+    if (isChanged) for (const part of this.split()) part.#checkQuorum(now);
   }
 
   #retryRead(now: Millis, read: ReplicaRead): void {
     read.state = "waiting";
     read.failure = undefined;
     read.sentAt = now;
-    this.#trace?.add(now, read.node, "was starting: asked again");
+    this.trace?.add(now, read.node, "was starting: asked again");
     this.#sendRead(read.node, read.wantsFull, now);
   }
 
@@ -372,61 +434,77 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
    * replica last.
    */
   #hedge(now: Millis): void {
-    const wasSilent = this.#sawSilentReplica;
-    this.#sawSilentReplica = this.#isAnyReplicaSilent();
-    this.#hedgeAt = 0;
-    const node = this.#candidates.nodes[this.#nextCandidateIndex];
-    if (node === undefined || this.#nextCandidateIndex >= this.#candidates.owners) return;
-    if (this.deps.hedgeBudget.tryAcquire() || (wasSilent && this.#sawSilentReplica)) {
-      if (this.#queryNext(now, true)) this.deps.effects.notice({ kind: "hedged", node });
-    } else if (this.#sawSilentReplica) this.#hedgeAt = now + timeoutCheckIntervalMs;
+    const wasSilent = this.sawSilentReplica;
+    this.sawSilentReplica = this.#isAnyReplicaSilent();
+    this.hedgeAt = 0;
+    const node = this.candidates.nodes[this.nextCandidateIndex];
+    if (node === undefined || this.nextCandidateIndex >= this.candidates.owners) return;
+    if (this.deps.hedgeBudget.tryAcquire(this.size) || (wasSilent && this.sawSilentReplica)) {
+      if (!this.#queryNext(now, true)) return;
+      for (const _ of this.gets) this.deps.effects.notice({ kind: "hedged", node });
+    } else if (this.sawSilentReplica) this.hedgeAt = now + timeoutCheckIntervalMs;
   }
 
   #isAnyReplicaSilent(): boolean {
     let isAny = false;
-    for (const { state, node, sentAt } of this.#reads) {
+    for (const { state, node, sentAt } of this.reads) {
       if (state === "waiting" && this.deps.liveness.recordSlowRequest(node, sentAt)) isAny = true;
     }
     return isAny;
   }
 
   #succeed(now: Millis): void {
-    const { self } = this.deps;
-    const { resolver } = requestDefaultsOf(this.deps, this.command.key.bucket);
-    const wallTime = this.deps.wallTime(now);
-    this.#mergedVersions = mergeReplies(this.#reads, mergerFor(resolver === "lww", wallTime));
-    this.#mergedDigest = mergedDigestOf(this.#reads, this.#mergedVersions);
-    const stale = this.#reads.filter((read) => needsReadRepair(read, this.#mergedDigest));
-    for (const { node } of stale) this.#trace?.add(now, node, "is stale: read repair scheduled");
-    this.#trace?.add(now, self, `answers: ${this.#mergedVersions.siblings.length} values`);
-    const fastest = this.#fastestOwner ?? self;
-    const degraded = isDegradedRead(this.#reads, this.#mergedVersions, this.#quorumSize);
-    const trace = this.#trace?.text();
-    const options = { now: wallTime, resolver, fastest, degraded, trace };
-    const found = toFoundResult(this.#mergedVersions, options);
-    const watermark = this.#withWatermark && watermarkOf(this.#reads, this.#mergedVersions);
-    this.#replyToClient(
-      now,
-      watermark ? { ...found, context: withWatermark(found.context, watermark) } : found,
-    );
-    for (const { node } of stale) this.#sendReadRepair(node);
-    if (!this.#reads.some(({ state }) => state === "waiting")) this.end();
+    const merged: Versions[] = [];
+    this.merged = merged;
+    this.answeredAt = now;
+    this.markAnswered();
+    this.gets.forEach((get, index) => {
+      if (index > 0) this.#selectKey(index);
+      merged.push(this.#answerKey(now, get, this.id + index));
+    });
+    if (this.size > 1) this.#selectKey(0);
+    if (!this.reads.some(({ state }) => state === "waiting")) this.end();
+  }
+
+  /** Sends the result of the selected key, repairs its stale replicas and returns its versions. */
+  #answerKey(
+    now: Millis,
+    { command, answer }: BatchedCommand<GetCommand>,
+    id: RequestId,
+  ): Versions {
+    const { deps, reads } = this;
+    const { resolver } = requestDefaultsOf(deps, command.key.bucket);
+    const wallTime = deps.wallTime(now);
+    const merged = mergeReplies(reads, mergerFor(resolver === "lww", wallTime));
+    const digest = mergedDigestOf(reads, merged);
+    const stale = reads.filter((read) => needsReadRepair(read, digest));
+    for (const { node } of stale) this.trace?.add(now, node, "is stale: read repair scheduled");
+    this.trace?.add(now, deps.self, `answers: ${merged.siblings.length} values`);
+    const fastest = this.fastestOwner ?? deps.self;
+    const degraded = isDegradedRead(reads, merged, this.quorumSize);
+    const trace = this.trace?.text();
+    const found = toFoundResult(merged, { now: wallTime, resolver, fastest, degraded, trace });
+    const watermark = wantsWatermark(deps, command) && watermarkOf(reads, merged);
+    answer(watermark ? { ...found, context: withWatermark(found.context, watermark) } : found);
+    for (const { node } of stale) this.#sendReadRepair(node, id, command.key, merged);
+    return merged;
   }
 
   #repairAfterLateReply(read: ReplicaRead): void {
-    if (needsReadRepair(read, this.#mergedDigest)) this.#sendReadRepair(read.node);
-    if (!this.#reads.some(({ state }) => state === "waiting")) this.end();
+    const merged = this.merged[0]!;
+    if (needsReadRepair(read, mergedDigestOf(this.reads, merged)))
+      this.#sendReadRepair(read.node, this.id, this.#command.key, merged);
+    if (!this.reads.some(({ state }) => state === "waiting")) this.end();
   }
 
-  #sendReadRepair(node: NodeId): void {
-    if (isEmpty(this.#mergedVersions)) return;
-    const { key } = this.command;
+  #sendReadRepair(node: NodeId, request: RequestId, key: Key, versions: Versions): void {
+    if (isEmpty(versions)) return;
     this.deps.effects.notice({ kind: "read-repair", key, node });
     this.deps.effects.send(node, {
       kind: "write",
-      request: this.id,
+      request,
       key,
-      versions: this.#mergedVersions,
+      versions,
       round: 0,
       hintFor: [],
       relay: [],
@@ -438,25 +516,46 @@ export class PendingGet extends PendingCommand<CommandOf<"get">> {
   #failQuorum(code: string, condition: string, owners: readonly NodeId[]): void {
     const isDead = (node: NodeId): boolean => !this.deps.liveness.isLive(node);
     const reasons = owners.filter(isDead).map((node) => `node ${node} is down`);
-    for (const { node, state, failure, isOwner, replicaState } of this.#reads) {
+    for (const { node, state, failure, isOwner, replicaState } of this.reads) {
       if (failure !== undefined) reasons.push(`node ${node}: ${failure}`);
       else if (state === "waiting") reasons.push(`node ${node} did not answer`);
       else if (isOwner && replicaState !== "current")
         reasons.push(`node ${node} is ${replicaState}`);
     }
     const { strong, weak } = this.#countVotes();
-    const got = owners.length > 0 ? this.#candidates.reachable : strong + weak;
-    const role = this.command.strict ? "owners" : "replicas";
+    const got = owners.length > 0 ? this.candidates.reachable : strong + weak;
+    const role = this.isStrict ? "owners" : "replicas";
     const details = reasons.length === 0 ? "" : ` (${reasons.join(", ")})`;
-    const message = `${got} of ${this.#quorumSize} required ${role} ${condition}${details}`;
-    this.#replyToClient(this.startedAt, failed(code, message));
-    this.end();
+    const message = `${got} of ${this.quorumSize} required ${role} ${condition}${details}`;
+    this.#fail(failed(code, message));
   }
 
-  #replyToClient(now: Millis, result: Result): void {
-    this.#answeredAt = now;
-    this.reply(result);
+  #fail(result: Result): void {
+    this.markAnswered();
+    for (const { answer } of this.gets) answer(result);
+    this.end();
   }
+}
+
+/** Whether the result's context includes the GC watermark. */
+function wantsWatermark({ hasOlderPeers }: RequestDeps, { watermark }: GetCommand): boolean {
+  // An older node cannot add the watermark, so a session that has seen one would fail there.
+  return watermark === "wanted" || (watermark === "implied" && !hasOlderPeers?.());
+}
+
+/** Whether peers must send the watermark, because this node has no complete replica. */
+export function readsPeerWatermark(
+  deps: RequestDeps,
+  get: GetCommand,
+  partition: Partition,
+): boolean {
+  if (!wantsWatermark(deps, get)) return false;
+  const isOwner = deps.ring().localOwners(partition).includes(deps.self);
+  return !isOwner || deps.replicaState.of(partition) === "rebuilding";
+}
+
+function isReadReply(message: ReplicaMessage): message is ReadReply {
+  return message.kind === "read-reply";
 }
 
 function describeReply({ replicaState, versions }: ReadReply): string {

@@ -1,363 +1,359 @@
 /**
- * Coordinates one write. The coordinator applies the write locally under a new dot, and sends the
- * result to the other owners or their fallback nodes. It replies once the write is durable on `w`
- * replicas. Replication continues until each owner has the write or a hint exists for that owner.
+ * Coordinates a batch of writes. The coordinator applies each write locally under a new dot, and
+ * sends the results to the other owners or their fallback nodes. It replies once they are durable
+ * on `w` replicas. Replication continues until each owner has them or a hint exists for that owner.
  */
 
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
-import type { ExpiringValue, PutCommand, Result, ResultCallback } from "../commands.ts";
-import type { StoreOutcome } from "../events.ts";
+import { requestBatchBytesMax, siblingBytesMax, siblingsMax } from "../base/limits.ts";
+import type { PutCommand, Result } from "../commands.ts";
+import type { StoreOutcome, Written } from "../events.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
-import type { ReplicaMessage } from "../messages.ts";
+import type { MessageOf } from "../messages.ts";
+import type { BatchedCommand, CommandGroup } from "../requests/pending-batch.ts";
 import {
-  PendingCommand,
-  type RequestDefaults,
   type RequestDeps,
   requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
-import { targetsOf, type WritePlacement } from "../requests/placement.ts";
+import {
+  ackCountOf,
+  currentOwnersBit,
+  pendingOwnersBit,
+  placeWrite,
+  tallyOf,
+  targetsOf,
+  updateOwners,
+  type WritePlacement,
+} from "../requests/placement.ts";
+import { evaluateJointQuorum, type QuorumStatus } from "../requests/quorum.ts";
 import { backlogWeightOf } from "../requests/replica-backlogs.ts";
 import { Trace } from "../requests/trace.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { type CausalContext, type Change, emptyContext } from "../versions/versions.ts";
-import { RemoteReplicas } from "./remote-replicas.ts";
-import { WriteReplicas } from "./write-replicas.ts";
+import type { RingView } from "../ring/ring.ts";
+import { payloadBytesOf } from "../versions/versions.ts";
+import { toClientWrite } from "./client-write.ts";
+import { isSuccess, PendingWrite, type Write } from "./pending-write.ts";
+import { PendingRemoteWrite } from "./remote-replicas.ts";
 
 const noNodes: readonly NodeId[] = [];
 
-export class PendingPut extends PendingCommand<PutCommand> {
-  readonly #defaults: RequestDefaults;
-  readonly #writeQuorum: number;
-  #trace: Trace | undefined;
-  #replicas: WriteReplicas | undefined;
-  #remoteReplicas: RemoteReplicas | undefined;
-  #context: CausalContext = emptyContext;
-  #replicaErrors = "";
+export class PendingPut extends PendingWrite {
+  protected placement: WritePlacement;
+  private readonly group: CommandGroup<PutCommand>;
+  private puts: readonly BatchedCommand<PutCommand>[];
+  /** The local store's result for each put. Empty until the writes are sent. */
+  private written: readonly Written[] = [];
+  /** The ring that was used to determine the current and pending owners. */
+  private ring: RingView;
+  private replicaErrors = "";
   /** The nodes that refused the write with DISK_FULL. */
-  #fullNodes: readonly NodeId[] = noNodes;
-  #mayBeStoredLocally = false;
-  /** The nodes that have this write in their backlog, because it was answered before they replied. */
-  #laggingNodes: readonly NodeId[] = noNodes;
+  private fullNodes = noNodes;
+  private mayBeStoredLocally = false;
+  /** The nodes that have this batch in their backlog, because it was answered before they replied. */
+  private laggingNodes = noNodes;
 
-  constructor(deps: RequestDeps, id: RequestId, command: PutCommand, answer: ResultCallback) {
-    super(deps, id, command, answer);
-    this.#defaults = requestDefaultsOf(deps, command.key.bucket);
-    this.#writeQuorum = command.w ?? this.#defaults.w;
+  constructor(
+    deps: RequestDeps,
+    id: RequestId,
+    group: CommandGroup<PutCommand>,
+    placement?: WritePlacement,
+  ) {
+    super(deps, id);
+    const { key, strict } = group.commands[0]!.command;
+    const ring = deps.ring();
+    this.group = group;
+    this.puts = group.commands;
+    this.size = group.commands.length;
+    this.isStrict = strict;
+    this.ring = ring;
+    this.placement =
+      placement ??
+      placeWrite({ ring, partition: ring.partitionOf(key), liveness: deps.liveness, strict });
   }
 
   start(now: Millis): Millis {
-    const { placements, self } = this.deps;
-    const { key, strict, trace, deadlineMs } = this.command;
-    this.startedAt = now;
-    this.isStrict = strict;
-    if (trace) this.#trace = new Trace(now);
-    const ring = this.deps.ring();
-    const partition = ring.partitionOf(key);
-    const placement = placements.placeWrite(ring, partition, strict);
-    const [local] = placement.writes;
-    if (local === undefined) return now;
+    const { self } = this.deps;
+    const { quorum, deadlineMs } = this.group;
+    const { key, trace } = this.puts[0]!.command;
+    if (trace) this.trace = new Trace(now);
+    this.trace?.add(now, self, `coordinates: ${describePlacement(this.placement)} w=${quorum}`);
     // The bucket became consistent after the write was admitted, as during the read of a set.
-    if (consistentBucketsOf(ring.state).has(key.bucket)) {
-      this.#fail(bucketPending(key.bucket));
-      return now;
-    }
-    this.#replicas = new WriteReplicas(this.deps, local, {
-      id: this.id,
-      key,
-      w: this.#writeQuorum,
-      deadlineMs,
-      placement,
-      trace: this.#trace,
-      listener: this,
-    });
-    const groups = ring.remoteReplicas(partition);
-    if (groups.length > 0) {
-      const { id } = this;
-      const trace = this.#trace;
-      this.#remoteReplicas = new RemoteReplicas(this.deps, { id, key, deadlineMs, groups, trace });
-    }
-    this.#trace?.add(
-      now,
-      self,
-      `coordinates: ${describePlacement(placement)} w=${this.#writeQuorum}`,
-    );
+    if (consistentBucketsOf(this.ring.state).has(key.bucket)) this.#fail(bucketPending(key.bucket));
     // Check the quorum before writing anything, so that a rejected write has no effect.
-    if (this.#replicas.quorumStatus() === "impossible") this.#failUnavailable(placement);
-    else if (!local.isReplica && !canStoreHints(ring)) {
+    else if (this.#quorumStatus() === "impossible") this.#failUnavailable();
+    else if (!this.localWrite.isReplica && !canStoreHints(this.ring)) {
       const message = `node ${self} is leaving and no longer stores hints`;
       this.#fail(failed("NOT_READY", `${message}; retry on another node`));
-    } else {
-      // An owner that is down, or a stored hint, may deliver a duplicate write much later. In that
-      // case, the store must keep the key's operation IDs longer to detect the duplicate.
-      this.#writeLocally(now, local.hintFor, placement.isAnyOwnerDown || local.hintFor.length > 0);
-    }
+    } else this.#writeLocally();
     return now + Math.min(timeoutCheckIntervalMs, deadlineMs);
   }
 
-  receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "write-reply" || this.isDone) return;
-    const { outcome, failure = "" } = message;
-    const refusal = outcome === "stored" ? undefined : `${outcome} ${failure}`.trimEnd();
-    if (refusal !== undefined)
-      this.#replicaErrors += `, the write failed on node ${from} with ${failure || outcome}`;
-    if (failure === "DISK_FULL") this.#fullNodes = [...this.#fullNodes, from];
-    this.#replicas?.acknowledge(now, from, refusal);
-    this.#remoteReplicas?.acknowledge(now, from, refusal);
-    this.#checkQuorum(now);
-    this.#leaveBacklog(from);
-  }
-
   onTimer(now: Millis): Millis {
-    const { replicaTimeoutMs } = this.deps.tuning;
-    const { deadlineMs } = this.command;
-    this.#replicas?.checkTimeouts(now, Math.min(replicaTimeoutMs, deadlineMs / 2));
-    this.#remoteReplicas?.checkTimeouts(now);
-    this.#checkQuorum(now);
-    if (!this.isAnswered && now - this.startedAt >= deadlineMs) {
+    const { deadlineMs } = this.group;
+    this.checkTimeouts(now, Math.min(this.deps.tuning.replicaTimeoutMs, deadlineMs / 2));
+    this.checkProgress(now);
+    if (!this.isAnswered && now >= this.#deadlineAt)
       this.#failWithTimeout(`within ${deadlineMs} ms`);
-    }
-    if (this.isAnswered && (this.#replicas?.waitedMs(now) ?? 0) >= this.#hintAfterMs(now)) {
-      this.#replicas?.convertPendingToHints(now);
-      this.#checkQuorum(now);
+    if (this.isAnswered && this.waitedMs(now) >= this.#hintAfterMs(now)) {
+      this.convertPendingToHints(now);
+      this.checkProgress(now);
     }
     return now + timeoutCheckIntervalMs;
   }
 
-  onHintOutcome(now: Millis): void {
-    this.#checkQuorum(now);
-  }
-
   override finishEarly(now: Millis): void {
     if (!this.isAnswered || this.isDone) return;
-    this.#replicas?.convertPendingToHints(now);
-    this.#remoteReplicas?.convertPendingToHints(now);
+    this.convertPendingToHints(now);
     this.end();
   }
 
-  #writeLocally(now: Millis, targets: readonly NodeId[], isOwnerDown: boolean): void {
-    const { key, context = emptyContext, operation, value, olderSiblings } = this.command;
-    const ttlMs = this.command.ttlMs ?? this.#defaults.ttlMs;
-    const wallTime = this.deps.wallTime(now);
-    const expiresAt = this.command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(wallTime + ttlMs));
-    // In a last-write-wins bucket, a write without a context replaces all siblings, unless it is a
-    // retry. If write B overwrote the first attempt of write A, and A's retry then overwrote B,
-    // both values would be lost.
-    const isFirstBlindWrite = this.command.context === undefined && !operation.retried;
-    const isLww = this.#defaults.resolver === "lww";
-    const replacesAll = isFirstBlindWrite && isLww && !olderSiblings?.length;
-    // Of a multi-value put, only the oldest value makes room, so that the others are all kept.
-    const dropsLosers = isLww && !olderSiblings?.length;
-    const time = Math.floor(wallTime);
-    const writtenAt = Math.min(this.command.writtenAt ?? time, time);
-    const change = {
-      operation,
-      time,
-      writtenAt,
-      expiresAt,
-      value,
-      isOwnerDown,
-      replacesAll,
-      dropsLosers,
-    };
-    const olderChanges = olderSiblings && olderSiblingChanges(change, olderSiblings, isLww);
-    this.deps.effects.store(
-      {
-        kind: "write",
-        key,
-        context,
-        change,
-        olderChanges,
-        targets,
-        siblingsMax: isLww ? Number.POSITIVE_INFINITY : siblingsMax,
-        siblingBytesMax: isLww ? Number.POSITIVE_INFINITY : siblingBytesMax,
-      },
-      (outcome, at) => {
-        this.#onStoreOutcome(at, outcome);
-        if (outcome.kind === "written") return;
-        this.deps.backlogs.onAcknowledged(at, this.deps.self);
-        this.#leaveBacklog(this.deps.self);
-      },
+  protected splitOff(index: number): this {
+    const { puts, written } = this;
+    const part = Object.assign(
+      new PendingPut(this.deps, this.id, this.group, this.placement),
+      this,
     );
+    [this.puts, part.puts] = [puts.slice(0, index), puts.slice(index)];
+    [this.written, part.written] = [written.slice(0, index), written.slice(index)];
+    return this.divideWith(part, index, puts[index]!.command.key);
   }
 
-  /** Called twice for a successful local write: with `written`, then with `durable`. */
-  #onStoreOutcome(now: Millis, outcome: StoreOutcome): void {
-    const replicas = this.#replicas;
-    if (this.isDone || replicas === undefined) return;
-    if (outcome.kind === "written") {
-      const action = outcome.isDuplicate ? "duplicate operation: resends" : "sends";
-      this.#trace?.add(now, this.deps.self, `${action} the version`);
-      if (replicas.payload !== undefined) return;
-      this.#context = outcome.context;
-      this.#mayBeStoredLocally = outcome.isDuplicate;
-      replicas.send(now, outcome);
-      this.#remoteReplicas?.send(now, outcome);
-    } else if (outcome.kind === "durable") {
-      replicas.acknowledge(now, this.deps.self, undefined);
-    } else if (outcome.kind === "too-many-siblings") {
-      const problem = `key would have ${outcome.siblings} siblings (${outcome.bytes} bytes)`;
+  protected override onReply(now: Millis, from: NodeId, reply: MessageOf<"write-reply">): void {
+    if (reply.outcome !== "stored") this.#recordError(from, reply.failure ?? reply.outcome);
+    super.onReply(now, from, reply);
+    this.#leaveBacklog(from);
+  }
+
+  protected checkProgress(now: Millis): void {
+    if (this.isDone) return;
+    if (!this.isAnswered) {
+      if (this.isStrict || this.isMoving) this.#reroute();
+      const verdict = this.#quorumStatus();
+      if (verdict === "met") this.#succeed(now);
+      else if (verdict === "impossible") this.#failWithoutQuorum();
+    }
+    if (this.isAnswered && this.awaited().length === 0) this.end();
+  }
+
+  /** The local write stays in its backlog until the store reports, which can be after the end. */
+  protected override end(): void {
+    super.end();
+    for (const node of this.laggingNodes) if (node !== this.deps.self) this.#leaveBacklog(node);
+  }
+
+  get #deadlineAt(): Millis {
+    return this.group.commands[0]!.admittedAt + this.group.deadlineMs;
+  }
+
+  #writeLocally(): void {
+    const { deps, placement } = this;
+    const writes = this.puts.map(({ command, admittedAt }) => {
+      const defaults = requestDefaultsOf(deps, command.key.bucket);
+      return toClientWrite(command, defaults, deps.wallTime(admittedAt), placement);
+    });
+    deps.effects.store({ kind: "write-batch", writes }, (batch, now) => {
+      const outcomes = batch.kind === "write-results" ? batch.results : writes.map(() => batch);
+      this.distribute(outcomes, isSuccess, (part, own) => {
+        if (part.written.length === 0) part.#onApplied(now, own);
+        else part.#onCommit(now, own[0]!);
+      });
+      if (batch.kind !== "write-results" || batch.isLast)
+        deps.backlogs.onAcknowledged(now, deps.self);
+    });
+  }
+
+  /** Handles the store's first outcomes, which come before the writes are durable. */
+  #onApplied(now: Millis, outcomes: readonly StoreOutcome[]): void {
+    const first = outcomes[0]!;
+    if (!this.isDone && outcomes.every(isWritten)) this.#send(now, outcomes);
+    else if (first.kind === "too-many-siblings") {
+      const problem = `key would have ${first.siblings} siblings (${first.bytes} bytes)`;
       const reason = `${problem}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes`;
       const remedy = "overwrite with set(), pass the context of a read, or use an lww bucket";
       this.#fail(failed("TOO_MANY_SIBLINGS", `${reason}; ${remedy}`));
-      return;
-    } else if (outcome.kind === "failed") {
-      const { code, message, applied } = outcome;
-      if (replicas.payload !== undefined) {
-        this.#replicaErrors += `, the write failed on node ${this.deps.self} with ${code}`;
-        if (code === "DISK_FULL") this.#fullNodes = [...this.#fullNodes, this.deps.self];
-        if (applied !== "no") this.#mayBeStoredLocally = true;
-        replicas.markFailed(replicas.localWrite);
+    } else if (first.kind === "failed")
+      this.#fail(failed(first.code, first.message, { applied: first.applied }));
+  }
+
+  #send(now: Millis, written: readonly Written[]): void {
+    const { deps, trace } = this;
+    const { deadlineMs } = this.group;
+    const { ring } = this.placement.options;
+    const action = written[0]!.isDuplicate ? "duplicate operation: resends" : "sends";
+    trace?.add(now, deps.self, `${action} the version`);
+    const writes = written.map(
+      ({ versions, round }, index): Write => ({
+        kind: "write",
+        request: this.id + index,
+        key: this.puts[index]!.command.key,
+        versions,
+        round,
+        hintFor: noNodes,
+        relay: noNodes,
+        repair: false,
+        deadlineMs,
+      }),
+    );
+    this.written = written;
+    this.writes = writes;
+    let bytes = 0;
+    const parts = this.split((index) => {
+      bytes += payloadBytesOf(writes[index]!);
+      const isFull = bytes + payloadBytesOf(writes[index - 1]!) > requestBatchBytesMax;
+      if (isFull) bytes = 0;
+      return isFull;
+    });
+    for (const part of parts) part.replicate(now);
+    for (const write of writes) {
+      for (const replicas of ring.remoteReplicas(ring.partitionOf(write.key)))
+        deps.table.start(now, (id) => new PendingRemoteWrite(deps, id, write, replicas, trace));
+    }
+    for (const part of parts) part.checkProgress(now);
+  }
+
+  #onCommit(now: Millis, outcome: StoreOutcome): void {
+    const { self } = this.deps;
+    if (!this.isDone) {
+      if (outcome.kind === "failed") {
+        this.#recordError(self, outcome.code);
+        if (outcome.applied !== "no") this.mayBeStoredLocally = true;
+        this.markFailed(this.localWrite);
       } else {
-        this.#fail(failed(code, message, { applied }));
-        return;
+        this.trace?.add(now, self, "durable");
+        this.localWrite.state = "acked";
       }
+      this.checkProgress(now);
     }
-    this.#checkQuorum(now);
+    this.#leaveBacklog(self);
   }
 
-  #checkQuorum(now: Millis): void {
-    const replicas = this.#replicas;
-    if (replicas === undefined || this.isDone) return;
-    if (!this.isAnswered) {
-      if (this.isStrict || replicas.isMoving) replicas.reroute();
-      const verdict = replicas.quorumStatus();
-      if (verdict === "met") this.#succeed(now, replicas);
-      else if (verdict === "impossible") this.#failWithoutQuorum(replicas);
-    }
-    const hasPendingAcks =
-      replicas.hasPendingAcks() || (this.#remoteReplicas?.hasPendingAcks() ?? false);
-    if (this.isAnswered && !hasPendingAcks) this.end();
+  #recordError(node: NodeId, code: string): void {
+    this.replicaErrors += `, the write failed on node ${node} with ${code}`;
+    if (code === "DISK_FULL") this.fullNodes = [...this.fullNodes, node];
   }
 
-  #succeed(now: Millis, replicas: WriteReplicas): void {
-    const acks = replicas.ackCount();
-    this.#trace?.add(now, this.deps.self, `answers after ${acks} acks`);
-    const trace = this.#trace?.text();
-    const { backlogs, self } = this.deps;
-    const result: Result = { kind: "stored", context: this.#context, fastest: self, acks, trace };
-    const lagging: NodeId[] = [];
-    let overrun: NodeId | undefined;
-    for (const { node, state } of replicas.writes) {
-      if (state !== "waiting") continue;
-      lagging.push(node);
-      if (backlogs.isOverrun(now, node)) overrun = node;
-      backlogs.add(node, backlogWeightOf(this.command.value));
-    }
-    this.#laggingNodes = lagging;
-    if (overrun === undefined) this.reply(result);
-    else this.reply(result, () => this.#holdResult(now, overrun, result));
+  #quorumStatus(): QuorumStatus {
+    const { placement, group } = this;
+    const current = tallyOf(placement, currentOwnersBit, group.quorum)!;
+    return evaluateJointQuorum(current, tallyOf(placement, pendingOwnersBit, group.quorum));
   }
 
-  #holdResult(now: Millis, node: NodeId, result: Result): void {
-    const remainingMs = this.startedAt + this.command.deadlineMs - now;
-    this.deps.effects.notice({ kind: "back-pressure", node });
-    this.deps.backlogs.hold(now, node, remainingMs, () => this.answer(result));
+  /** After a ring change, sends the write to the new owners and requires a quorum of them. */
+  #reroute(): void {
+    const ring = this.deps.ring();
+    if (ring === this.ring || this.writes.length === 0) return;
+    // The keys may no longer have the same owners.
+    this.split();
+    this.ring = ring;
+    for (const write of updateOwners(this.placement, ring)) this.send(write);
+  }
+
+  #succeed(now: Millis): void {
+    const { backlogs, effects, self } = this.deps;
+    const acks = ackCountOf(this.placement);
+    this.trace?.add(now, self, `answers after ${acks} acks`);
+    const trace = this.trace?.text();
+    const { puts, written } = this;
+    const sendResults = (): void =>
+      puts.forEach(({ answer }, index) => {
+        answer({ kind: "stored", context: written[index]!.context, fastest: self, acks, trace });
+      });
+    const waiting = this.placement.writes.filter(({ state }) => state === "waiting");
+    this.laggingNodes = waiting.map(({ node }) => node);
+    const overrun = this.laggingNodes.findLast((node) => backlogs.isOverrun(now, node));
+    for (const node of this.laggingNodes) backlogs.add(node, this.#backlogWeight());
+    this.areFallbacksStopped = true;
+    this.markAnswered();
+    if (overrun === undefined) sendResults();
+    else {
+      for (const _ of puts) effects.notice({ kind: "back-pressure", node: overrun });
+      backlogs.hold(now, overrun, this.#deadlineAt - now, sendResults);
+    }
   }
 
   /** Waits longer during back-pressure: the replica is slow but alive, and hints add load. */
   #hintAfterMs(now: Millis): Millis {
     const { backlogs, self, tuning } = this.deps;
     const isAwaited = (node: NodeId): boolean => node !== self && backlogs.isOverrun(now, node);
-    return this.#laggingNodes.some(isAwaited) ? tuning.writeStallMsMax : tuning.hintAfterMs;
+    return this.laggingNodes.some(isAwaited) ? tuning.writeStallMsMax : tuning.hintAfterMs;
   }
 
   #leaveBacklog(node: NodeId): void {
-    const lagging = this.#laggingNodes;
-    if (!lagging.includes(node)) return;
-    this.#laggingNodes = lagging.length === 1 ? noNodes : lagging.filter((other) => other !== node);
-    this.deps.backlogs.remove(node, backlogWeightOf(this.command.value));
+    if (!this.laggingNodes.includes(node)) return;
+    this.laggingNodes = this.laggingNodes.filter((other) => other !== node);
+    this.deps.backlogs.remove(node, this.#backlogWeight());
   }
 
-  /** The local write stays in its backlog until the store reports, which can be after the end. */
-  protected override end(): void {
-    super.end();
-    for (const node of this.#laggingNodes) if (node !== this.deps.self) this.#leaveBacklog(node);
+  #backlogWeight(): number {
+    return this.puts.reduce((sum, { command }) => sum + backlogWeightOf(command.value), 0);
   }
 
   /** Replies with DISK_FULL if every replica refuses for that reason, so it may wait for more replies. */
-  #failWithoutQuorum(replicas: WriteReplicas): void {
-    const { writes } = replicas;
+  #failWithoutQuorum(): void {
+    const { writes, options } = this.placement;
     const finished = writes.filter(({ state }) => state !== "waiting");
-    if (finished.length === 0 || !finished.every(({ node }) => this.#fullNodes.includes(node))) {
+    if (finished.length === 0 || !finished.every(({ node }) => this.fullNodes.includes(node))) {
       this.#failWithTimeout("and no other replica can be reached");
       return;
     }
-    if (finished.length < writes.length || replicas.hasPendingHints) return;
+    if (finished.length < writes.length || this.pendingHintCount > 0) return;
     const mayBeApplied =
-      this.#mayBeStoredLocally ||
-      replicas.mayHaveStoredHint ||
-      this.#remoteReplicas !== undefined ||
+      this.mayBeStoredLocally ||
+      this.written.some(({ isDuplicate }) => isDuplicate) ||
+      this.mayHaveStoredHint ||
+      options.ring.remoteReplicas(options.partition).length > 0 ||
       // A pending owner may get the write again after it has refused the first copy.
-      replicas.isMoving ||
+      this.isMoving ||
       // A node that stores several records for the write reports only the first failure.
       writes.some((write) => targetsOf(write).length > 1);
     const nodes = writes.map(({ node }) => `node ${node}`).join(", ");
     const message = `the disk is full on every replica (${nodes}); free up space or delete keys`;
-    this.reply(failed("DISK_FULL", message, { applied: mayBeApplied ? "maybe" : "no" }));
+    this.#reply(failed("DISK_FULL", message, { applied: mayBeApplied ? "maybe" : "no" }));
   }
 
   /** Replies with WRITE_TIMEOUT. Replication continues, so the write may still take effect. */
   #failWithTimeout(reason: string): void {
-    const shortfall = this.#replicas?.describeShortfall();
-    const message = `${shortfall} ${reason}${this.#replicaErrors}; the write may still be applied`;
-    this.reply(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
+    const current = tallyOf(this.placement, currentOwnersBit, this.group.quorum)!;
+    const pending = tallyOf(this.placement, pendingOwnersBit, this.group.quorum);
+    const shortfall =
+      current.acked < current.need || pending === undefined
+        ? `${current.acked} of ${current.need} acks`
+        : `${pending.acked} of ${pending.need} acks among the partition's pending owners`;
+    const message = `${shortfall} ${reason}${this.replicaErrors}; the write may still be applied`;
+    this.#reply(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
   }
 
-  #failUnavailable(placement: WritePlacement): void {
-    const { currentOwners, pendingOwners } = placement;
+  #failUnavailable(): void {
+    const { currentOwners, pendingOwners, writes } = this.placement;
     const { liveness } = this.deps;
     const dead = unionOf(currentOwners, pendingOwners).filter((node) => !liveness.isLive(node));
     const details =
       dead.length === 0 ? "" : ` (down: ${dead.map((node) => `node ${node}`).join(", ")})`;
-    const kind = this.command.strict ? "owners" : "replicas";
-    const live = placement.writes.filter(({ ownerSets }) => ownerSets !== 0).length;
-    const message = `w=${this.#writeQuorum}, but only ${live} of the key's ${kind} can be reached${details}`;
+    const kind = this.isStrict ? "owners" : "replicas";
+    const live = writes.filter(({ ownerSets }) => ownerSets !== 0).length;
+    const message = `w=${this.group.quorum}, but only ${live} of the key's ${kind} can be reached${details}`;
     this.#fail(failed("QUORUM_UNAVAILABLE", message));
   }
 
-  /** Ends a write that was never replicated. Replies unless the request already timed out. */
+  /** Ends writes that were never replicated. Replies unless the request already timed out. */
   #fail(result: Result): void {
-    if (!this.isAnswered) this.reply(result);
+    if (!this.isAnswered) this.#reply(result);
     this.end();
   }
 
-  protected override reply(result: Result, send?: ResultCallback): void {
-    this.#replicas?.stopUsingFallbacks();
-    super.reply(result, send);
+  #reply(result: Result): void {
+    this.areFallbacksStopped = true;
+    this.markAnswered();
+    for (const { answer } of this.puts) answer(result);
   }
 }
 
-/**
- * Builds the changes for the older siblings of a multi-value put. Each operation ID is derived from
- * the request's ID, so that a retry applies once. Write times are 1 ms apart, so that
- * last-write-wins keeps the siblings' order.
- */
-function olderSiblingChanges(
-  newest: Change,
-  siblings: readonly ExpiringValue[],
-  isLww: boolean,
-): Change[] {
-  const { at, nonce, retried } = newest.operation;
-  return siblings.map(({ value, expiresAt }, i) => {
-    const age = siblings.length - i;
-    const operation = { at, nonce: (nonce + age) >>> 0, retried };
-    const writtenAt = Math.max(0, (newest.writtenAt ?? newest.time) - age);
-    const dropsLosers = isLww && i === 0;
-    return {
-      ...newest,
-      operation,
-      time: newest.time - age,
-      writtenAt,
-      value,
-      expiresAt,
-      dropsLosers,
-    };
-  });
+function isWritten(outcome: StoreOutcome): outcome is Written {
+  return outcome.kind === "written";
 }
 
 function describePlacement(placement: WritePlacement): string {

@@ -6,112 +6,82 @@
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
-import type { MessageOf, ReplicaMessage } from "../messages.ts";
-import {
-  PendingRequest,
-  type RequestDeps,
-  timeoutCheckIntervalMs,
-} from "../requests/pending-request.ts";
-import { addOwners } from "../requests/placement.ts";
-import { WriteReplicas } from "./write-replicas.ts";
+import type { MessageOf } from "../messages.ts";
+import { type RequestDeps, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
+import { addOwners, placeWrite, type WritePlacement } from "../requests/placement.ts";
+import { PendingWrite, type Write } from "./pending-write.ts";
 
-export type RelayedWrite = MessageOf<"write">;
 type Outcome = MessageOf<"write-reply">["outcome"];
 
-export class PendingRelay extends PendingRequest {
+/** Always a batch of one, because each relayed write has its own message. */
+export class PendingRelay extends PendingWrite {
+  protected placement: WritePlacement;
   readonly #senderId: NodeId;
-  readonly #message: RelayedWrite;
-  #replicas: WriteReplicas | undefined;
+  readonly #message: Write;
   #hasReplied = false;
   /** No client waits for a relayed write, so the coordinator may end it early under load. */
   override isAnswered = true;
 
-  constructor(deps: RequestDeps, id: RequestId, from: NodeId, message: RelayedWrite) {
+  constructor(deps: RequestDeps, id: RequestId, from: NodeId, message: Write) {
     super(deps, id);
+    const ring = deps.ring();
+    const partition = ring.partitionOf(message.key);
+    this.placement = placeWrite({ ring, partition, liveness: deps.liveness, strict: false });
     this.#senderId = from;
     this.#message = message;
   }
 
   start(now: Millis): Millis {
-    const { placements, effects } = this.deps;
-    const { key, versions, round, relay, deadlineMs } = this.#message;
-    const ring = this.deps.ring();
-    const partition = ring.partitionOf(key);
-    const placement = placements.placeWrite(ring, partition, false);
-    const [local] = placement.writes;
-    if (local === undefined || !local.isReplica) {
+    if (!this.localWrite.isReplica) {
       this.#reply("not-owner", undefined);
       this.end();
       return now;
     }
+    const { ring } = this.placement.options;
     // Also write to the owners that the sender listed, because its ring may be newer.
-    const localOwners = relay.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self));
-    addOwners(placement, localOwners);
-    this.#replicas = new WriteReplicas(this.deps, local, {
-      id: this.id,
-      key,
-      w: placement.writes.length,
-      deadlineMs,
-      placement,
-      trace: undefined,
-      listener: this,
-    });
-    effects.store({ kind: "replicate", writes: [this.#message] }, (outcome) =>
+    const owners = this.#message.relay.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self));
+    addOwners(this.placement, owners);
+    this.deps.effects.store({ kind: "replicate", writes: [this.#message] }, (outcome) =>
       this.#onStoreOutcome(outcome),
     );
-    this.#replicas.send(now, { versions, round });
+    this.writes = [{ ...this.#message, request: this.id, hintFor: [], relay: [], repair: false }];
+    this.replicate(now);
     return now + timeoutCheckIntervalMs;
-  }
-
-  receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "write-reply" || this.isDone) return;
-    const { outcome, failure = "" } = message;
-    this.#replicas?.acknowledge(now, from, outcome === "stored" ? undefined : outcome + failure);
-    this.#finishIfDone();
   }
 
   onTimer(now: Millis): Millis {
     const { replicaTimeoutMs, hintAfterMs } = this.deps.tuning;
-    this.#replicas?.checkTimeouts(now, replicaTimeoutMs);
-    if ((this.#replicas?.waitedMs(now) ?? 0) >= hintAfterMs) this.finishEarly(now);
-    else this.#finishIfDone();
+    this.checkTimeouts(now, replicaTimeoutMs);
+    if (this.waitedMs(now) >= hintAfterMs) this.convertPendingToHints(now);
+    this.checkProgress();
     return now + timeoutCheckIntervalMs;
   }
 
-  onHintOutcome(): void {
-    this.#finishIfDone();
+  override finishEarly(now: Millis): void {
+    this.convertPendingToHints(now);
+    this.checkProgress();
   }
 
-  override finishEarly(now: Millis): void {
-    this.#replicas?.convertPendingToHints(now);
-    this.#finishIfDone();
+  protected splitOff(): this {
+    throw new Error("a batch of one cannot be split");
+  }
+
+  protected checkProgress(): void {
+    const { state } = this.localWrite;
+    if (this.isDone || state === "waiting") return;
+    if (this.awaited().length > 0 || this.pendingHintCount > 0) return;
+    if (state === "acked") this.#reply("stored", undefined);
+    this.end();
   }
 
   #onStoreOutcome(outcome: StoreOutcome): void {
-    const local = this.#replicas?.localWrite;
-    if (local === undefined || this.isDone) return;
     const rejection = outcome.kind === "replicated" ? outcome.rejected[0]?.reason : outcome;
-    if (rejection === undefined) local.state = "acked";
-    else {
-      local.state = "failed";
-      const isStale = rejection.kind === "stale-round";
+    this.localWrite.state = rejection === undefined ? "acked" : "failed";
+    if (rejection !== undefined) {
       const code = rejection.kind === "failed" ? rejection.code : undefined;
-      this.#reply(isStale ? "stale-round" : "refused", code);
+      this.#reply(rejection.kind === "stale-round" ? "stale-round" : "refused", code);
     }
-    this.#finishIfDone();
-  }
-
-  #finishIfDone(): void {
-    const replicas = this.#replicas;
-    if (this.isDone || replicas === undefined) return;
-    if (
-      replicas.localWrite.state === "waiting" ||
-      replicas.hasPendingAcks() ||
-      replicas.hasPendingHints
-    )
-      return;
-    if (replicas.localWrite.state === "acked") this.#reply("stored", undefined);
-    this.end();
+    this.checkProgress();
   }
 
   #reply(outcome: Outcome, failure: string | undefined): void {

@@ -12,9 +12,8 @@ import type { RingView } from "../ring/ring.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
 import type { KeyTask } from "./key-queues.ts";
 import type { OwnerProbes } from "./owner-probes.ts";
-import type { PlacementCache, VersionedLiveness } from "./placement-cache.ts";
-import type { ReadRotation } from "./read-rotation.ts";
 import type { ReplicaBacklogs } from "./replica-backlogs.ts";
+import type { ReplicaGroups, VersionedLiveness } from "./replica-groups.ts";
 import type { QuorumCommand } from "./validate.ts";
 
 export const quorumDefaults = {
@@ -54,6 +53,8 @@ export interface CoordinatorDeps extends NodeContext {
   readonly hasOlderPeers?: () => boolean;
   readonly probes: OwnerProbes;
   readonly peerClocks: PeerClocks;
+  /** Requests a call of `Coordinator.flush` at the end of this event-loop turn. */
+  scheduleFlush(): void;
   /** Serves the keys of consistent buckets. */
   readonly leader: { submit(task: KeyTask): void };
 }
@@ -61,17 +62,20 @@ export interface CoordinatorDeps extends NodeContext {
 export interface RequestDeps extends CoordinatorDeps {
   readonly tuning: QuorumTuning;
   readonly hedgeBudget: HedgeBudget;
-  readonly placements: PlacementCache;
-  readonly readRotation: ReadRotation;
+  readonly replicaGroups: ReplicaGroups;
   readonly backlogs: ReplicaBacklogs;
   readonly table: RequestTable;
 }
 
 /** Callbacks from a pending request to the coordinator. */
 export interface RequestTable {
-  /** Called once the client has its result. Replication or read repair may continue. */
-  onAnswered(): void;
-  remove(id: RequestId): void;
+  /** Called once the clients have their results. Replication or read repair may continue. */
+  onAnswered(request: PendingRequest): void;
+  remove(request: PendingRequest): void;
+  /** Starts a request that no client waits for. */
+  start(now: Millis, create: (id: RequestId) => PendingRequest): void;
+  /** Registers a part that was split off a batch. */
+  addPart(part: PendingRequest): void;
   /** Gives the request a new ID. Call only from `onTimer`, because timers hold the ID. */
   renumber(request: PendingRequest): void;
   /** Coordinates the command on this node, without forwarding it. */
@@ -83,6 +87,8 @@ export const timeoutCheckIntervalMs = 50;
 /** The state machine of one request in flight (Dynamo, section 5). */
 export abstract class PendingRequest {
   id: RequestId;
+  /** The number of consecutive request IDs, from `id` on. Only a batch has more than one. */
+  size = 1;
   protected readonly deps: RequestDeps;
   /** The client has its result. Replication or read repair may continue until `isDone`. */
   isAnswered = false;
@@ -103,10 +109,15 @@ export abstract class PendingRequest {
   /** Stops waiting for the remaining replicas, at shutdown or above `backgroundRequestsMax`. */
   finishEarly?(now: Millis): void;
 
+  protected markAnswered(): void {
+    this.isAnswered = true;
+    this.deps.table.onAnswered(this);
+  }
+
   protected end(): void {
     if (this.isDone) return;
     this.isDone = true;
-    this.deps.table.remove(this.id);
+    this.deps.table.remove(this);
   }
 }
 
@@ -122,18 +133,16 @@ export abstract class PendingCommand<C extends QuorumCommand> extends PendingReq
     this.answer = answer;
   }
 
-  protected reply(result: Result, send = this.answer): void {
-    this.isAnswered = true;
-    this.deps.table.onAnswered();
-    send(result);
+  protected reply(result: Result): void {
+    this.markAnswered();
+    this.answer(result);
   }
 
   /**
    * Ends this request and coordinates `command` locally instead, passing its result to `answer`.
    */
   protected replaceWith(now: Millis, command: C, answer: ResultCallback): void {
-    this.isAnswered = true;
-    this.deps.table.onAnswered();
+    this.markAnswered();
     this.end();
     this.deps.table.coordinate(now, command, answer);
   }

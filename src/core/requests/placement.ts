@@ -8,6 +8,7 @@
  * late and its fallback node count once.
  */
 import type { NodeId, Partition } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
 import type { LivenessView } from "../node-context.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -60,7 +61,7 @@ export interface PlacementOptions {
 interface ReadPlacementOptions extends PlacementOptions {
   /** Query this node after the other owners, because its replica is rebuilding. */
   readonly isSelfLast?: boolean;
-  /** Selects among owners with similar latency. See `ReadRotation`. */
+  /** A pseudo-random number that selects among owners with similar latency. */
   readonly rotation?: number;
 }
 
@@ -111,6 +112,20 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
     }
   }
   return placement;
+}
+
+/**
+ * Copies a placement for another key of its batch. The lists of hint targets never change and are
+ * shared. `unusedFallbacks` is set only if an owner is down, and is then the same for every key.
+ */
+export function copyPlacement(placement: WritePlacement, key: Key): WritePlacement {
+  const { writes, unusedFallbacks, options } = placement;
+  return {
+    ...placement,
+    writes: writes.map((write) => ({ ...write })),
+    unusedFallbacks: unusedFallbacks?.slice(),
+    options: { ...options, partition: options.ring.partitionOf(key) },
+  };
 }
 
 /** Whether both rings give the partition the same current and future owners in this data centre. */

@@ -6,7 +6,13 @@
 import { MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";
 import type { Hash, NodeId, Partition } from "../../../src/core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../../../src/core/base/key.ts";
-import type { KeyRead, StoreOutcome, StoreWork, StoreWorkOf } from "../../../src/core/events.ts";
+import type {
+  ClientWrite,
+  KeyRead,
+  StoreOutcome,
+  StoreWork,
+  StoreWorkOf,
+} from "../../../src/core/events.ts";
 import { compareKeys } from "../../../src/core/pages/merge-pages.ts";
 import { digestOf, isSameHash } from "../../../src/core/versions/digest.ts";
 import {
@@ -17,6 +23,8 @@ import {
   noVersions,
   type Versions,
 } from "../../../src/core/versions/versions.ts";
+
+const durable: StoreOutcome = { kind: "durable" };
 
 export class MemoryStore {
   readonly data = new Map<string, Entry>();
@@ -51,22 +59,13 @@ export class MemoryStore {
       this.#deferred.push(() => this.submit(work, done));
       return;
     }
-    if (work.kind === "write-batch") {
-      let unfinished = work.writes.length;
-      work.writes.forEach((write, index) => {
-        this.submit(write, (outcome) => {
-          if (outcome.kind !== "written") unfinished -= 1;
-          done({ kind: "write-results", results: [{ index, outcome }], isLast: unfinished === 0 });
-        });
-      });
-      return;
-    }
     let outcome = this.run(work);
-    if (outcome.kind === "written") {
+    if (outcome.kind === "write-results") {
       done(outcome);
-      outcome = { kind: "durable" };
+      const results = outcome.results.map((one) => (one.kind === "written" ? durable : one));
+      outcome = { kind: "write-results", results, isLast: true };
     }
-    const needsSync = ["durable", "replicated", "merged"].includes(outcome.kind);
+    const needsSync = ["durable", "write-results", "replicated", "merged"].includes(outcome.kind);
     if (needsSync && this.isSyncPaused) this.#deferred.push(() => done(outcome));
     else done(outcome);
   }
@@ -84,8 +83,10 @@ export class MemoryStore {
     switch (work.kind) {
       case "read-batch":
         return { kind: "read-results", results: work.reads.map((read) => this.#read(read)) };
-      case "write":
-        return this.#write(work);
+      case "write-batch": {
+        const results = work.writes.map((write) => this.#write(write));
+        return { kind: "write-results", results, isLast: false };
+      }
       case "merge": {
         const changed = work.entries.filter((entry) => this.mergeEntry(entry)).length;
         return { kind: "merged", changed, stale: 0 };
@@ -159,7 +160,7 @@ export class MemoryStore {
     return { kind: "versions", versions, round: 0 } as const;
   }
 
-  #write(work: StoreWorkOf<"write">): StoreOutcome {
+  #write(work: ClientWrite): StoreOutcome {
     const dot = { actor: this.#actor, counter: this.#counter + 1 };
     const written = applyWrite(this.#read(work).versions, work.context, dot, work.change);
     const siblings = written.versions.siblings.length;

@@ -12,15 +12,18 @@ import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import { PeerClocks } from "../../../src/core/failure-detector/peer-clocks.ts";
 import type { Message, ReplicaMessage, ReplicaStatus } from "../../../src/core/messages.ts";
 import { ReplicaHandler } from "../../../src/core/quorum/replica.ts";
+import { storedReply } from "../../../src/core/quorum/write-replies.ts";
 import { type QuorumTuning, quorumDefaults } from "../../../src/core/requests/pending-request.ts";
-import type { VersionedLiveness } from "../../../src/core/requests/placement-cache.ts";
+import type { VersionedLiveness } from "../../../src/core/requests/replica-groups.ts";
 import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { Ring, type RingView } from "../../../src/core/ring/ring.ts";
+import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { CausalContext, Versions } from "../../../src/core/versions/versions.ts";
 import { MemoryStore } from "../harness/memory-store.ts";
 import { Network } from "../harness/network.ts";
 import { stubContext } from "../harness/node-context.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
+import { forEachOutcome } from "../harness/single-writes.ts";
 
 /** The defaults are three nodes, n = 3, r = w = 2 and the owners 1, 2 and 3. */
 export interface QuorumClusterOptions {
@@ -33,6 +36,8 @@ export interface QuorumClusterOptions {
   /** Nodes in the second data centre. */
   readonly away?: readonly NodeId[];
   readonly tuning?: Partial<QuorumTuning>;
+  /** Replaces the ring in which every key is in partition 0. */
+  readonly ring?: RingState;
 }
 
 interface Envelope {
@@ -62,13 +67,14 @@ export class QuorumNode {
    * its peers, so its replica serves no data.
    */
   isStarting = false;
+  ring: RingView;
   readonly coordinator: Coordinator;
   readonly replica: ReplicaHandler;
 
   constructor(cluster: QuorumCluster, id: NodeId, options: QuorumClusterOptions) {
     const { r = 2, w = 2, tuning } = options;
     this.store = new MemoryStore(1, id);
-    const ring = quorumRingOf(options, id);
+    this.ring = options.ring ? new Ring(options.ring, id) : quorumRingOf(options, id);
     const { dead } = this;
     const liveness: VersionedLiveness = {
       get version() {
@@ -84,7 +90,7 @@ export class QuorumNode {
       ...stubContext(),
       self: id,
       effects: cluster.effectSinkFor(id, this),
-      ring: () => ring,
+      ring: () => this.ring,
       liveness,
       r,
       w,
@@ -94,6 +100,7 @@ export class QuorumNode {
       started: cluster.started,
       startedOf: (node: NodeId) =>
         this.unknownIncarnations.has(node) ? undefined : cluster.started,
+      scheduleFlush: () => cluster.schedule(0, () => this.coordinator.flush(cluster.now)),
       peerClocks: new PeerClocks(stubContext()),
       tuning: { ...quorumDefaults, ...tuning },
     };
@@ -164,12 +171,14 @@ export class QuorumCluster extends Network<QuorumNode> {
     }
   }
 
-  /** Runs a command with `at` as coordinator. The result is appended to `results`. */
-  request(at: NodeId, command: DataCommand): void {
-    this.node(at).coordinator.request(this.now, command, (result) => {
-      this.results.push(result);
-      this.log.push(`n${at} answers ${this.describe(result)}`);
-    });
+  /** Runs commands in one turn, with `at` as coordinator. The results are appended to `results`. */
+  request(at: NodeId, ...commands: DataCommand[]): void {
+    for (const command of commands) {
+      this.node(at).coordinator.request(this.now, command, (result) => {
+        this.results.push(result);
+        this.log.push(`n${at} answers ${this.describe(result)}`);
+      });
+    }
     this.drain();
   }
 
@@ -221,9 +230,11 @@ export class QuorumCluster extends Network<QuorumNode> {
       store: (work, then) => {
         node.store.submit(work, (outcome) => {
           this.schedule(0, () => {
-            const isLogged = ["durable", "replicated", "failed"].includes(outcome.kind);
-            const what = outcome.kind === "failed" ? outcome.code : outcome.kind;
-            if (isLogged) this.log.push(`n${self} ${work.kind}: ${what}`);
+            forEachOutcome(work, outcome, ({ kind }, own) => {
+              const isLogged = ["durable", "replicated", "failed"].includes(own.kind);
+              const what = own.kind === "failed" ? own.code : own.kind;
+              if (isLogged) this.log.push(`n${self} ${kind}: ${what}`);
+            });
             then(outcome, this.now);
           });
         });
@@ -267,9 +278,13 @@ export class QuorumCluster extends Network<QuorumNode> {
     const node = this.node(to);
     const { kind } = message;
     const isRelayed = message.kind === "write" && message.relay.length > 0;
-    const isReplicaRequest = kind === "read" || kind === "list" || (kind === "write" && !isRelayed);
-    const receiver = isReplicaRequest ? node.replica : node.coordinator;
-    receiver.receive(this.now, from, message as ReplicaMessage);
+    const isReplicaRequest = ["read", "read-batch", "write", "write-batch", "list"].includes(kind);
+    if (message.kind === "read-batch-reply")
+      node.coordinator.receiveReplies(this.now, from, message.replies, 0);
+    else if (message.kind === "write-batch-reply")
+      node.coordinator.receiveReplies(this.now, from, message.stored.map(storedReply), 0);
+    else if (isReplicaRequest && !isRelayed) node.replica.receive(this.now, from, message);
+    else node.coordinator.receive(this.now, from, message as ReplicaMessage);
   }
 }
 
@@ -318,6 +333,12 @@ function messageText(message: Message): string {
       const relay = message.relay.map((node) => `n${node}`).join(" ");
       const suffix = `${hints && ` for ${hints}`}${relay && ` to pass on to ${relay}`}`;
       return `${message.repair ? "repair" : "write"} ${versionsText(message.versions)}${suffix}`;
+    }
+    case "read-batch":
+      return `${message.reads.length} × ${messageText(message.reads[0]!)}`;
+    case "write-batch": {
+      const hints = message.writes[0]!.hintFor.map((node) => ` for n${node}`).join("");
+      return `${message.writes.length} writes${hints}`;
     }
     case "write-reply":
       return `${message.outcome}${message.failure === undefined ? "" : ` ${message.failure}`}`;

@@ -1,8 +1,6 @@
-/** Tests how reads are grouped by replica, batched and answered. */
+/** Tests how a replica answers a batch of reads. */
 import { expect, test } from "vitest";
-import type { Effect } from "../../../src/core/events.ts";
 import type { MessageOf } from "../../../src/core/messages.ts";
-import { ReadBatcher } from "../../../src/core/quorum/read-batcher.ts";
 import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
 function readOf(request: number, overrides: Partial<MessageOf<"read">> = {}): MessageOf<"read"> {
@@ -15,34 +13,6 @@ function readOf(request: number, overrides: Partial<MessageOf<"read">> = {}): Me
     ...overrides,
   };
 }
-
-test("simultaneous reads query one peer, and the peers share the load over time", () => {
-  const cluster = new QuorumCluster();
-  let roundsOnNode2 = 0;
-  for (let round = 0; round < 100; round++) {
-    for (let i = 0; i < 5; i++) cluster.request(1, cluster.get(keyNamed(`${round} ${i}`)));
-    const asked = new Set(cluster.log.splice(0).filter((line) => line.endsWith("read digest")));
-    expect(asked.size).toBe(1);
-    if (asked.has("n1 > n2 read digest")) roundsOnNode2 += 1;
-    cluster.run(10);
-  }
-  expect(Math.abs(roundsOnNode2 - 50)).toBeLessThan(15);
-});
-
-test("a turn's reads are sent in batches of up to 256 per node", () => {
-  const effects: Effect[] = [];
-  const batcher = new ReadBatcher((effect) => effects.push(effect));
-  const reads = Array.from({ length: 300 }, (_, i) => readOf(i));
-  for (const read of reads) batcher.add(2, read);
-  batcher.add(3, readOf(0));
-  batcher.flush();
-  expect(effects).toMatchObject([
-    { kind: "schedule-flush" },
-    { to: 2, message: { reads: reads.slice(0, 256) } },
-    { to: 2, message: { reads: reads.slice(256) } },
-    { to: 3, message: readOf(0) },
-  ]);
-});
 
 test("a replica sends digests together and versions separately", () => {
   const cluster = new QuorumCluster();

@@ -1,11 +1,10 @@
-/** Tests how a node sends, stores and acknowledges batches of replica writes. */
+/** Tests how a replica stores and acknowledges batches of replica writes. */
 import { describe, expect, test } from "vitest";
 import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { Effect, StoreOutcome } from "../../../src/core/events.ts";
 import type { Message, MessageOf } from "../../../src/core/messages.ts";
 import { Node } from "../../../src/core/node.ts";
-import { remoteWrite } from "../../store/store-fixture.ts";
 import { replicaWrite } from "../harness/replica-write.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
 
@@ -17,12 +16,12 @@ const foreignKey = keys.find((key) => partitionOf(key, 2) === 1)!;
 const diskFull = { kind: "failed", code: "DISK_FULL", message: "no space", applied: "no" } as const;
 
 /** Starts node 1, which owns partition 0 but not partition 1. */
-function startNode(protocol = 2): Node {
+function startNode(): Node {
   const owners = [
     [1, 2],
     [2, 3],
   ];
-  const ring = ringWith(membersOf(3), owners, { epoch: 5, n: 2, protocol });
+  const ring = ringWith(membersOf(3), owners, { epoch: 5, n: 2, protocol: 2 });
   const node = new Node({ self: 1, started: 1, ring, random: seededRandom(1), r: 2, w: 2 });
   node.start(1);
   return node;
@@ -35,45 +34,6 @@ function writeOf(request: number, overrides: Partial<Write> = {}): Write {
 function messagesIn(effects: readonly Effect[]): Message[] {
   return effects.flatMap((effect) => (effect.kind === "send" ? [effect.message] : []));
 }
-
-describe("a coordinator", () => {
-  function sendInOneTurn(writes: readonly Write[], { protocol = 2, peers = [2] } = {}): Message[] {
-    const node = startNode(protocol);
-    for (const write of writes) for (const peer of peers) node.send(peer, write);
-    return messagesIn(node.step({ kind: "flush", now: 2 }));
-  }
-
-  test("sends one message per peer and turn", () => {
-    const writes = [writeOf(1), writeOf(2)];
-    const batch = { kind: "write-batch", writes };
-    expect(sendInOneTurn(writes, { peers: [2, 3] })).toEqual([batch, batch]);
-  });
-
-  test("sends single writes while the cluster uses protocol 1", () => {
-    const writes = [writeOf(1), writeOf(2)];
-    expect(sendInOneTurn(writes, { protocol: 1 })).toEqual(writes);
-  });
-
-  test("sends read repairs, relay requests and large values alone", () => {
-    const large = writeOf(4, { versions: remoteWrite("x".repeat(140_000)) });
-    const writes = [
-      writeOf(1, { repair: true }),
-      writeOf(2, { relay: [3] }),
-      writeOf(3),
-      large,
-      writeOf(5),
-    ];
-    expect(sendInOneTurn(writes)).toEqual(writes);
-  });
-
-  test("starts a new batch after 256 writes", () => {
-    const writes = Array.from({ length: 300 }, (_, i) => writeOf(i));
-    expect(sendInOneTurn(writes)).toEqual([
-      { kind: "write-batch", writes: writes.slice(0, 256) },
-      { kind: "write-batch", writes: writes.slice(256) },
-    ]);
-  });
-});
 
 describe("a replica", () => {
   /** Returns the messages sent on receipt, and then those sent after each store outcome. */

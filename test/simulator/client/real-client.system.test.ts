@@ -116,7 +116,7 @@ describe.each(["final", undefined])("in an lww bucket, the last write (%s) wins 
     run({}, async (s) => {
       const [first, other] = [await s.lww([1], { timeoutMs: 50 }), await s.lww([2])];
       s.cluster.beforeEffect = (node, effect) => {
-        if (node === 1 && effect.kind === "store" && effect.work.kind === "write")
+        if (node === 1 && effect.kind === "store" && effect.work.kind === "write-batch")
           s.cluster.freeze(1);
       };
       await expect(s.settle(first.put("k", "old"))).rejects.toMatchObject({ applied: "maybe" });

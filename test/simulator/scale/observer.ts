@@ -9,8 +9,8 @@ import { Traffic } from "./traffic.ts";
 /** Counts the keys of a store operation that serves client requests. Returns 0 for other work. */
 export function keyCountOf(work: StoreWork): number {
   if (work.kind === "read-batch") return work.reads.length;
-  if (work.kind === "replicate") return work.writes.length;
-  return Number(["write", "merge", "store-hints"].includes(work.kind));
+  if (work.kind === "replicate" || work.kind === "write-batch") return work.writes.length;
+  return Number(["merge", "store-hints"].includes(work.kind));
 }
 
 export class Observer {

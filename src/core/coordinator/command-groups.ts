@@ -1,0 +1,66 @@
+/** Divides the gets and puts of one event-loop turn into batches. */
+
+import type { Millis } from "../base/ids.ts";
+import { readsPerBatchMax, writesPerBatchMax } from "../base/limits.ts";
+import type { CommandOf } from "../commands.ts";
+import { readsPeerWatermark } from "../quorum/get.ts";
+import type { BatchedCommand, CommandGroup } from "../requests/pending-batch.ts";
+import { type RequestDeps, requestDefaultsOf } from "../requests/pending-request.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { supports } from "../ring/features.ts";
+
+export type GetOrPut = CommandOf<"get" | "put">;
+
+interface OpenGroup extends CommandGroup<GetOrPut> {
+  readonly commands: BatchedCommand<GetOrPut>[];
+  deadlineMs: Millis;
+  /** A number from `ReplicaGroups`, or undefined if the group takes no second command. */
+  readonly replicas: number | undefined;
+}
+
+const commandsPerBatchMax = Math.min(readsPerBatchMax, writesPerBatchMax);
+/** A command's deadline may differ from that of its batch's first command by this fraction. */
+const deadlineTolerance = 1 / 64;
+
+export function groupCommands(
+  deps: RequestDeps,
+  queued: readonly BatchedCommand<GetOrPut>[],
+): readonly CommandGroup<GetOrPut>[] {
+  const ring = deps.ring();
+  const hasBatches = supports(ring.state, "replicaBatches");
+  const consistentBuckets = consistentBucketsOf(ring.state);
+  const groups: OpenGroup[] = [];
+  for (const entry of queued) {
+    const { command } = entry;
+    const { key, deadlineMs } = command;
+    const partition = ring.partitionOf(key);
+    const isGet = command.kind === "get";
+    const quorum =
+      (isGet ? command.r : command.w) ?? requestDefaultsOf(deps, key.bucket)[isGet ? "r" : "w"];
+    const isAlone =
+      !hasBatches ||
+      command.trace ||
+      consistentBuckets.has(key.bucket) ||
+      (isGet && deps.replicaState.of(partition) === "rebuilding") ||
+      (isGet && readsPeerWatermark(deps, command, partition));
+    const replicas = isAlone ? undefined : deps.replicaGroups.of(ring, partition);
+    const group = isAlone
+      ? undefined
+      : groups.findLast(
+          (one) => one.replicas === replicas && one.quorum === quorum && accepts(one, command),
+        );
+    if (group === undefined) groups.push({ commands: [entry], quorum, deadlineMs, replicas });
+    else {
+      group.commands.push(entry);
+      group.deadlineMs = Math.min(group.deadlineMs, deadlineMs);
+    }
+  }
+  return groups;
+}
+
+function accepts({ commands }: OpenGroup, { kind, strict, deadlineMs }: GetOrPut): boolean {
+  const first = commands[0]!.command;
+  if (commands.length === commandsPerBatchMax || first.kind !== kind) return false;
+  const differenceMs = Math.abs(first.deadlineMs - deadlineMs);
+  return first.strict === strict && differenceMs <= deadlineTolerance * first.deadlineMs;
+}

@@ -1,0 +1,81 @@
+/** Converts a put to the write that the coordinator's store applies. */
+
+import type { Millis } from "../base/ids.ts";
+import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
+import type { ExpiringValue, PutCommand } from "../commands.ts";
+import type { ClientWrite } from "../events.ts";
+import type { RequestDefaults } from "../requests/pending-request.ts";
+import type { WritePlacement } from "../requests/placement.ts";
+import { type Change, emptyContext } from "../versions/versions.ts";
+
+export function toClientWrite(
+  put: PutCommand,
+  defaults: RequestDefaults,
+  wallTime: Millis,
+  placement: WritePlacement,
+): ClientWrite {
+  const { key, context = emptyContext, operation, value, olderSiblings } = put;
+  const targets = placement.writes[0]!.hintFor;
+  // An owner that is down, or a stored hint, may deliver a duplicate write much later. In that
+  // case, the store must keep the key's operation IDs longer to detect the duplicate.
+  const isOwnerDown = placement.isAnyOwnerDown || targets.length > 0;
+  const ttlMs = put.ttlMs ?? defaults.ttlMs;
+  const expiresAt = put.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(wallTime + ttlMs));
+  // In a last-write-wins bucket, a write without a context replaces all siblings, unless it is a
+  // retry. If write B overwrote the first attempt of write A, and A's retry then overwrote B,
+  // both values would be lost.
+  const isFirstBlindWrite = put.context === undefined && !operation.retried;
+  const isLww = defaults.resolver === "lww";
+  // Of a multi-value put, only the oldest value makes room, so that the others are all kept.
+  const dropsLosers = isLww && !olderSiblings?.length;
+  const replacesAll = isFirstBlindWrite && dropsLosers;
+  const time = Math.floor(wallTime);
+  const writtenAt = Math.min(put.writtenAt ?? time, time);
+  const change = {
+    operation,
+    time,
+    writtenAt,
+    expiresAt,
+    value,
+    isOwnerDown,
+    replacesAll,
+    dropsLosers,
+  };
+  return {
+    key,
+    context,
+    change,
+    olderChanges: olderSiblings && olderSiblingChanges(change, olderSiblings, isLww),
+    targets,
+    siblingsMax: isLww ? Number.POSITIVE_INFINITY : siblingsMax,
+    siblingBytesMax: isLww ? Number.POSITIVE_INFINITY : siblingBytesMax,
+  };
+}
+
+/**
+ * Builds the changes for the older siblings of a multi-value put. Each operation ID is derived from
+ * the request's ID, so that a retry applies once. Write times are 1 ms apart, so that
+ * last-write-wins keeps the siblings' order.
+ */
+function olderSiblingChanges(
+  newest: Change,
+  siblings: readonly ExpiringValue[],
+  isLww: boolean,
+): Change[] {
+  const { at, nonce, retried } = newest.operation;
+  return siblings.map(({ value, expiresAt }, i) => {
+    const age = siblings.length - i;
+    const operation = { at, nonce: (nonce + age) >>> 0, retried };
+    const writtenAt = Math.max(0, (newest.writtenAt ?? newest.time) - age);
+    const dropsLosers = isLww && i === 0;
+    return {
+      ...newest,
+      operation,
+      time: newest.time - age,
+      writtenAt,
+      value,
+      expiresAt,
+      dropsLosers,
+    };
+  });
+}
