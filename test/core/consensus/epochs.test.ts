@@ -218,7 +218,7 @@ describe("a voter rejects", () => {
     ["a different n", { ...next, n: 2 }, /n cannot change from 3 to 2/],
     [
       "a conflicting state for the current epoch",
-      { ...base, n: 3, owners: [...base.owners].reverse() },
+      { ...base, n: 3, owners: base.owners.map((row) => row.toReversed()) },
       /two/,
     ],
     ["a duplicate owner", { ...next, owners: next.owners.map(() => [1, 1]) }, /twice/],
