@@ -59,6 +59,14 @@ describe("keys and values", () => {
     expect(input.copyInputBytes(foreign, "key")).toEqual(new Uint8Array([65, 66]));
   });
 
+  test.each([128, 129, 2048, 2049])("text of %i characters is encoded as UTF-8", (length) => {
+    for (const end of ["a", "é", "😀"]) {
+      const text = end.padStart(length, "a");
+      expect(input.copyInputBytes(text, "value")).toEqual(new TextEncoder().encode(text));
+    }
+    expect(() => input.copyInputBytes("\ud800".padStart(length), "value")).toThrow("surrogate");
+  });
+
   test("are copied from both Uint8Arrays and Buffers", () => {
     for (const value of [new Uint8Array([1, 2]), Buffer.from([1, 2])]) {
       const copy = input.copyInputBytes(value, "key");
