@@ -178,14 +178,16 @@ interface LineFields extends ValueFields {
 function withMetadata(plain: EntryLine, fields: LineFields): EntryLine | InvalidLine {
   const { bucket = "", expiresAt, versions } = fields;
   if (typeof bucket !== "string") return { problem: '"bucket" is not a string' };
-  const entry = bucket === "" ? plain : { ...plain, bucket, isFromNode: versions !== undefined };
+  // Adding fields in place avoids a spread, which V8 runs on a slow path when fields follow it.
+  const isFromNode = versions !== undefined;
+  const entry: EntryLine = bucket === "" ? plain : Object.assign(plain, { bucket, isFromNode });
   if (expiresAt === undefined) return entry;
   const count = 1 + (entry.siblings?.length ?? 0);
   const expiries: unknown[] = Array.isArray(expiresAt) ? expiresAt : Array(count).fill(expiresAt);
   if (expiries.length !== count) {
     return { problem: `"expiresAt" needs one time per value: ${count}, got ${expiries.length}` };
   }
-  if (expiries.every(isExpiry)) return { ...entry, expiries };
+  if (expiries.every(isExpiry)) return Object.assign(entry, { expiries });
   return { problem: `"expiresAt" must be null or whole Unix milliseconds, 1 to ${expiresAtMax}` };
 }
 
