@@ -71,7 +71,7 @@ export function createBackup(job: BackupJob): Promise<Created> {
       run: () => create(client),
       summarize: ({ keys, degraded }) => ({ keys, degraded }),
     });
-  return withBulkClient(job.invocation, createAudited, "any", attemptMs);
+  return withBulkClient(job.invocation, createAudited, "any", { attemptMs });
 }
 
 async function checkSource(job: BackupJob, client: Client) {

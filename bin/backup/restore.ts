@@ -15,6 +15,10 @@ import type { BackupReader } from "./file-reader.ts";
 import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
 import { verifySelection } from "./selection.ts";
+import { TokenOrder } from "./token-order.ts";
+
+/** Four full frames. An empty target returns no values, so the writer's byte limit bounds memory. */
+const putsInFlightIfEmpty = 1024;
 
 /** Returns undefined if the user declines to overwrite the cluster's data. */
 export async function restoreBackup(job: BackupJob, reader: BackupReader) {
@@ -29,7 +33,10 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
     const existing = await client.buckets();
     const buckets = planBuckets(job, manifest.buckets, existing, status.n);
     await checkSiblingsFit(job, reader, manifest.buckets, existing);
-    if (!(await confirmOverwrite(job, client))) return undefined;
+    const target = await findTargetWithData(job, client);
+    if (target !== undefined && !(await confirmOverwrite(job, target))) return undefined;
+    // The scan reads a quorum. It shows that every owner is empty only if the replicas are identical.
+    const isEmpty = target === undefined && status.rootsAgree;
     const counts = await runAuditedJob(client, {
       name: "backup-restore",
       subject: {
@@ -39,13 +46,14 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
       },
       run: async () => {
         for (const bucket of buckets) await createBucket(job, client, bucket);
-        return writeEntries(job, reader, client, status.n, manifest.keys);
+        return writeEntries(job, reader, client, { n: status.n, isEmpty }, manifest.keys);
       },
       summarize: ({ restored }) => ({ restored }),
     });
     return { ...manifest, ...counts };
   };
-  return withBulkClient(job.invocation, restore, "aware", attemptMs);
+  // A write waits for every owner, so a hedged copy at another owner cannot finish sooner.
+  return withBulkClient(job.invocation, restore, "aware", { attemptMs, hedge: false });
 }
 
 async function createBucket(job: BackupJob, client: Client, bucket: BucketRecord): Promise<void> {
@@ -127,10 +135,8 @@ function formatSettings({ r, w, ttlMs, consistent, home }: BucketRecord): string
   return `${consistent ? `consistent home=${home}` : `r=${r} w=${w}`} ttlMs=${ttlMs}`;
 }
 
-/** Warns if the buckets to restore have data, and asks for confirmation on a terminal. */
-async function confirmOverwrite(job: BackupJob, client: Client): Promise<boolean> {
-  const target = await findTargetWithData(job, client);
-  if (target === undefined) return true;
+/** Warns that `target` has data, and asks for confirmation on a terminal. */
+async function confirmOverwrite(job: BackupJob, target: string): Promise<boolean> {
   const effect = "keys in the backup are overwritten, and other keys are kept";
   job.warn("TARGET_NOT_EMPTY", `${target} already has data; ${effect}`);
   if (!isPromptVisible()) return true;
@@ -159,22 +165,28 @@ async function writeEntries(
   job: BackupJob,
   reader: BackupReader,
   client: Client,
-  n: number,
+  { n, isEmpty }: { readonly n: number; readonly isEmpty: boolean },
   totalKeys: number,
 ) {
   const counts = { imported: 0, expired: 0 };
-  // Read all n replicas before each write. An interrupted restore may have reached only one, and a
-  // value missing from the causal context would survive as a duplicate sibling. Write to all n, so
-  // that a read with any r finds the key once the restore ends.
+  // Unless a key is absent, read all n replicas before its write. An interrupted restore may have
+  // reached only one, and a value missing from the causal context would survive as a duplicate
+  // sibling. Write to all n, so that a read with any r finds the key once the restore ends.
   const options = { onlyBucket: undefined, isBlind: false, r: n, w: n, strict: true };
-  const writer = new ClusterWriter(client, counts, { ...options, signal: job.signal });
+  const putsInFlightMax = isEmpty ? putsInFlightIfEmpty : undefined;
+  const writer = new ClusterWriter(client, counts, {
+    ...options,
+    putsInFlightMax,
+    signal: job.signal,
+  });
+  const order = new TokenOrder();
   const addAll = async (): Promise<void> => {
     for await (const entries of reader.entryBatches()) {
       for (const entry of entries) {
         if (job.selectedBuckets?.has(entry.bucket ?? "") === false) continue;
         if (job.rateLimiter?.add([entry.key, entry.value, ...(entry.siblings ?? [])]))
           await job.rateLimiter.wait();
-        if (writer.add(entry)) await writer.waitForCapacity();
+        if (writer.add(entry, isEmpty && order.advance(entry))) await writer.waitForCapacity();
       }
       job.reportProgress("restored", counts.imported, "keys", totalKeys);
     }

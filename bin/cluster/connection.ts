@@ -17,13 +17,13 @@ export type { AdminReply };
 /**
  * Connects a client, runs `use` and closes the client. With `routing: "any"`, one connection
  * carries all requests. With "aware", requests go directly to each key's replicas, which suits bulk
- * work. Only `withBulkClient` sets `bulkAttemptMs`.
+ * work. Only `withBulkClient` sets `bulk`.
  */
 export async function withClient<T>(
   invocation: Invocation,
   use: (client: Client) => Promise<T>,
   routing: "any" | "aware" = "any",
-  bulkAttemptMs?: number,
+  bulk?: { readonly attemptMs: number; readonly hedge: boolean },
 ): Promise<T> {
   const { db, endpoints } = invocation;
   if (!endpoints) {
@@ -35,12 +35,12 @@ export async function withClient<T>(
   const { connect, connectWithOutageRetries } = await import("../../src/client/client.ts");
   const options = { routing, dc: nonEmptyString(dc), ...credentials };
   const timeoutMs = timeoutOption(invocation);
-  const client = await (bulkAttemptMs === undefined
+  const client = await (bulk === undefined
     ? connect(endpoints, { ...options, timeoutMs })
     : connectWithOutageRetries(
         endpoints,
-        { ...options, timeoutMs: timeoutMs ?? deadlineMsMax },
-        bulkAttemptMs,
+        { ...options, timeoutMs: timeoutMs ?? deadlineMsMax, hedge: bulk.hedge },
+        bulk.attemptMs,
       ));
   try {
     return await use(client);
@@ -57,9 +57,10 @@ export function withBulkClient<T>(
   invocation: Invocation,
   use: (client: Client) => Promise<T>,
   routing: "any" | "aware",
-  attemptMs = deadlineMsDefault,
+  { attemptMs = deadlineMsDefault, hedge = true } = {},
 ): Promise<T> {
-  return withClient(invocation, use, routing, timeoutOption(invocation) ?? attemptMs);
+  const bulk = { attemptMs: timeoutOption(invocation) ?? attemptMs, hedge };
+  return withClient(invocation, use, routing, bulk);
 }
 
 /** Sends an admin request and casts the reply to its type, without validation. */

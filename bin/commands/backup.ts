@@ -62,8 +62,10 @@ async function backup(invocation: Invocation): Promise<number> {
   process.once("SIGTERM", abort);
   const started = performance.now();
   try {
-    const { withSmallHeap } = await import("../backup/heap-growth.ts");
-    const summary = await withSmallHeap(() => runAction(verb, job)).finally(job.progress.finish);
+    const { withHeapGrowth } = await import("../backup/heap-growth.ts");
+    const growth = verb === "restore" ? "moderate" : "small";
+    const action = () => runAction(verb, job);
+    const summary = await withHeapGrowth(growth, action).finally(job.progress.finish);
     if (summary === undefined) {
       invocation.output.note("nothing was changed");
       return exitCodes.ok;

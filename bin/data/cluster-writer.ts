@@ -13,7 +13,7 @@ import { describeKey, quote, toMapKey } from "../cli/bytes.ts";
 import { repeatIfUnknown, usableHome } from "./consistent-buckets.ts";
 import type { BucketSettingsLine, EntryLine, InvalidLine } from "./entry-lines.ts";
 
-const putsInFlightMax = 256;
+const putsInFlightDefault = 256;
 /** Limit on unacknowledged value bytes. Bounds memory use and the queueing delay of large puts. */
 const bytesInFlightMax = 8 << 20;
 /** These errors indicate invalid bucket settings in the input, rather than a cluster failure. */
@@ -39,6 +39,8 @@ interface WriterOptions {
   readonly strict: boolean;
   /** The TTL of entries without expiry times. Default: the bucket's TTL. */
   readonly ttlMs?: number | undefined;
+  /** Default: 256. */
+  readonly putsInFlightMax?: number | undefined;
   /** Aborts the requests in flight. */
   readonly signal?: AbortSignal;
 }
@@ -102,8 +104,11 @@ export class ClusterWriter {
     return undefined;
   }
 
-  /** Starts a put. Returns true if the caller must await `waitForCapacity` before adding more. */
-  add(put: EntryLine): boolean {
+  /**
+   * Starts a put. Returns true if the caller must await `waitForCapacity` before adding more. Pass
+   * `isAbsent` if no replica has a value for the key, so that the put needs no read.
+   */
+  add(put: EntryLine, isAbsent = false): boolean {
     const bucket = this.onlyBucket ?? put.bucket ?? "";
     const name = `${bucket}\0${toMapKey(put.key)}`;
     const bytes = totalBytes(valuesOf(put));
@@ -113,7 +118,7 @@ export class ClusterWriter {
     const written = (before ?? Promise.resolve())
       .then(async () => {
         if (this.#failure !== undefined) return;
-        await this.#write(bucket, put);
+        await this.#write(bucket, put, isAbsent);
         this.#counts.imported += 1;
       })
       .catch((error: unknown) => {
@@ -145,6 +150,7 @@ export class ClusterWriter {
   }
 
   get #isFull(): boolean {
+    const { putsInFlightMax = putsInFlightDefault } = this.#options;
     return this.#putsInFlight >= putsInFlightMax || this.#bytesInFlight >= bytesInFlightMax;
   }
 
@@ -154,12 +160,16 @@ export class ClusterWriter {
     return (await this.#buckets).find(({ name }) => name === bucket);
   }
 
-  async #write(name: string, entry: EntryLine): Promise<void> {
+  async #write(name: string, entry: EntryLine, isAbsent: boolean): Promise<void> {
     const { key, value, expiries } = entry;
-    const { isBlind, r, w, strict, signal } = this.#options;
+    const { r, w, strict, signal } = this.#options;
     const bucket = name === "" ? this.#client : this.#client.bucket(name);
     const settings = await this.#bucketSettings(name);
     if (settings?.consistent) return this.#writeConsistent(bucket, entry, settings);
+    // Under last-write-wins, a put without a context can lose to a delete from a faster clock.
+    // Siblings that join another client's write can exceed the sibling limits.
+    const needsContext = settings?.resolver === "lww" || entry.siblings !== undefined;
+    const isBlind = this.#options.isBlind || (isAbsent && !needsContext);
     if (entry.siblings === undefined && typeof expiries?.[0] !== "number") {
       const ttlMs = expiries === undefined ? this.#options.ttlMs : Number.POSITIVE_INFINITY;
       if (isBlind) await bucket.put(key, value, { w, strict, ttlMs, signal });

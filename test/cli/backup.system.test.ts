@@ -8,6 +8,8 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { RateLimiter } from "../../bin/backup/rate-limiter.ts";
 import type { Client } from "../../src/client/api.ts";
 import { ClusterBucket } from "../../src/client/bucket.ts";
+import { checkedKey } from "../../src/client/input.ts";
+import { compareKeys } from "../../src/core/pages/merge-pages.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { connect, type Status } from "../../src/index.ts";
 import { AuthFixture } from "../server/auth-fixture.ts";
@@ -67,6 +69,11 @@ function buildBackup(entries: readonly object[], keys = entries.length): string 
   return file;
 }
 
+function inTokenOrder<T extends { key: string; bucket?: string }>(entries: readonly T[]): T[] {
+  const keyOf = ({ bucket = "", key }: T) => checkedKey(bucket, key);
+  return entries.toSorted((a, b) => compareKeys(keyOf(a), keyOf(b)));
+}
+
 async function contents(from: Client) {
   const found: Record<string, unknown> = {};
   const text = (bytes: Uint8Array) => Buffer.from(bytes).toString("latin1");
@@ -89,6 +96,17 @@ function outcome({ code, stderr }: KvctlResult): unknown[] {
 function spyOnClients(name: keyof Client) {
   onTestFinished(() => void vi.restoreAllMocks());
   return vi.spyOn(Object.getPrototypeOf(client), name);
+}
+
+function spyOnBuckets<Name extends "get" | "put" | "set">(name: Name) {
+  onTestFinished(() => void vi.restoreAllMocks());
+  return vi.spyOn(ClusterBucket.prototype, name);
+}
+
+/** Returns a function that lists the keys read since this call, by a `get` or a `set`. */
+function watchReads(): () => string[] {
+  const spies = [spyOnBuckets("get"), spyOnBuckets("set")];
+  return () => spies.flatMap(({ mock }) => mock.calls.map(([key]) => String(key))).sort();
 }
 
 test.each([1, 5])("restores data and empty buckets into one node with n=%i", async (n) => {
@@ -123,8 +141,7 @@ test("restore --bucket restores only the settings and keys of those buckets", as
 test("rerunning a failed restore adds no siblings and does not double counters", async () => {
   const [file, target] = [await createBackup(), await newTarget()];
   const failure = new ClusterError("WRITE_TIMEOUT", "injected");
-  const set = vi.spyOn(ClusterBucket.prototype, "set").mockRejectedValueOnce(failure);
-  onTestFinished(() => set.mockRestore());
+  spyOnBuckets("put").mockRejectedValueOnce(failure);
   expect(outcome(await target.restore(file))).toEqual([7, "QUORUM_LOWERED", "WRITE_TIMEOUT"]);
   for (let run = 0; run < 2; run++) {
     expect(outcome(await target.restore(file))).toEqual([0, "TARGET_NOT_EMPTY"]);
@@ -147,6 +164,82 @@ test("restore overwrites its keys, keeps other keys and omits expired values", a
     "/other": [["current", undefined]],
     "/mixed": [["live", undefined]],
   });
+});
+
+test("restore reads only keys with siblings if the target is empty, and else every key", async () => {
+  const [file, target] = [await createBackup(), await newTarget()];
+  const reads = watchReads();
+  await target.restore(file);
+  expect(reads()).toEqual(["cart"]);
+  await target.restore(file);
+  expect(reads()).toHaveLength(1 + Object.keys(await contents(client)).length);
+});
+
+test("restore into an empty target keeps expiry times, and replaces deleted keys", async () => {
+  const target = await newTarget();
+  await target.client.createBucket("b", { ttlMs: 60_000 });
+  await target.client.put("deleted", "old");
+  await target.client.delete("deleted");
+  const expiresAt = Date.now() + 86_400_000;
+  const reads = watchReads();
+  const file = buildBackup(
+    inTokenOrder([
+      { key: "deleted", value: "v" },
+      { key: "expired", value: "v", expiresAt: 1 },
+      { key: "expiring", value: "v", expiresAt },
+      { key: "lasting", value: "v", expiresAt: null, bucket: "b" },
+    ]),
+  );
+  expect(JSON.parse((await target.restore(file)).stdout)).toMatchObject({
+    restored: 3,
+    expired: 1,
+  });
+  expect(reads()).toEqual([]);
+  expect(await contents(target.client)).toEqual({
+    "/deleted": [["v", undefined]],
+    "/expiring": [["v", expiresAt]],
+    "b/lasting": [["v", undefined]],
+  });
+});
+
+test("restore reads the keys of an empty lww bucket", async () => {
+  const target = await newTarget();
+  await target.client.createBucket("b", { resolver: "lww" });
+  const reads = watchReads();
+  await target.restore(buildBackup([{ key: "k", value: "v", bucket: "b" }]));
+  expect(reads()).toEqual(["k"]);
+});
+
+test("restore reads every key if the replicas of an empty target differ", async () => {
+  const target = await newTarget();
+  const status = { ...((await target.client.admin("status")) as Status), rootsAgree: false };
+  spyOnClients("admin").mockResolvedValueOnce(status);
+  const reads = watchReads();
+  expect(outcome(await target.restore(buildBackup([{ key: "k", value: "v" }])))).toEqual([0]);
+  expect(reads()).toEqual(["k"]);
+});
+
+test("the last line of a key that a file repeats replaces the earlier ones", async () => {
+  const target = await newTarget();
+  const [a, b] = inTokenOrder([{ key: "a" }, { key: "b" }]);
+  await target.restore(buildBackup([a, a, b, a, b].map((key, i) => ({ ...key, value: `${i}` }))));
+  expect(await contents(target.client)).toEqual({
+    [`/${a?.key}`]: [["3", undefined]],
+    [`/${b?.key}`]: [["4", undefined]],
+  });
+});
+
+test("a write during a restore into an empty target is a sibling until the next restore", async () => {
+  const [file, target] = [buildBackup([{ key: "k", value: "saved" }]), await newTarget()];
+  spyOnBuckets("put").mockImplementationOnce(async function (this: ClusterBucket, ...args) {
+    await target.client.set("k", "concurrent");
+    return this.put(...args);
+  });
+  const values = async () => (await target.client.get("k", { valueEncoding: "utf8" })).values;
+  expect(outcome(await target.restore(file))).toEqual([0]);
+  expect((await values()).toSorted()).toEqual(["concurrent", "saved"]);
+  expect(outcome(await target.restore(file))).toEqual([0, "TARGET_NOT_EMPTY"]);
+  expect(await values()).toEqual(["saved"]);
 });
 
 test("a bucket with another resolver stops the restore before any write", async () => {
