@@ -16,8 +16,7 @@ export interface ProcessUsage {
 const msPerTick = 10;
 
 export function readProcessUsage(pid: number): ProcessUsage {
-  // Split only the text after the parenthesized process name, which may contain spaces.
-  const fields = readOrEmpty(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
+  const fields = readStatFields(pid);
   const [userTicks, systemTicks] = [fields[11], fields[12]].map(Number);
   const peak = /^VmHWM:\s+(\d+) kB$/m.exec(readOrEmpty(`/proc/${pid}/status`));
   const io = readOrEmpty(`/proc/${pid}/io`);
@@ -31,10 +30,21 @@ export function readProcessUsage(pid: number): ProcessUsage {
   };
 }
 
+/** The CPU time of this process's children that have exited. */
+export function readChildrenCpuMs(): number {
+  const fields = readStatFields(process.pid);
+  return (Number(fields[13] ?? 0) + Number(fields[14] ?? 0)) * msPerTick;
+}
+
 /** Total loopback traffic, including TCP headers and ACKs. */
 export function loopbackBytes(): number {
   const found = /^\s*lo:\s*(\d+)/m.exec(readOrEmpty("/proc/net/dev"));
   return Number(found?.[1] ?? 0);
+}
+
+/** Splits only the text after the parenthesized process name, which may contain spaces. */
+function readStatFields(pid: number): string[] {
+  return readOrEmpty(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
 }
 
 function readOrEmpty(path: string): string {

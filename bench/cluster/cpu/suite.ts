@@ -20,6 +20,7 @@ import {
   type EverwriteBuild,
   useBaselineBuild,
 } from "../stores/everwrite-build.ts";
+import { compareRestores, restoreWorkload } from "./restore.ts";
 import {
   type CpuTarget,
   type CpuWorkload,
@@ -32,6 +33,7 @@ import {
 const cpuUsage = `\
 bench cpu [WORKLOAD…]  compare the server CPU time per key with another build (default: every workload)
 ${cpuWorkloads.map(({ name }) => `  ${name}`).join("\n")}
+  ${restoreWorkload} (20,000 keys of 1,000 bytes for each of --seconds and --warm-up)
 
 --baseline D           package directory of the other build, 0.3.0 or later (required)
 --nodes 3              nodes in each of the two clusters, which use durability sync
@@ -81,12 +83,14 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
   };
   await withTempDirectory(options.directory, (directory) =>
     withCluster(join(directory, "current"), currentBuild, nodes, (current) =>
-      withCluster(join(directory, "baseline"), baselineBuild, nodes, (baseline) =>
-        compare(current, baseline),
-      ),
+      withCluster(join(directory, "baseline"), baselineBuild, nodes, async (baseline) => {
+        await compare(current, baseline);
+        if (options.measuresRestore)
+          output.print(`\n${await compareRestores(current, baseline, { ...options, directory })}`);
+      }),
     ),
   );
-  output.print(`\n${alignColumns(lines)}`);
+  if (workloads.length > 0) output.print(`\n${alignColumns(lines)}`);
   output.print(
     "- figures: medians of this build; ratios: to the baseline, median and range of the rounds",
   );
@@ -105,7 +109,7 @@ export function parseCpuOptions(argv: readonly string[]) {
     help: { type: "boolean", short: "h" },
   });
   if (values.help) return undefined;
-  const names = cpuWorkloads.map(({ name }) => name);
+  const names = [...cpuWorkloads.map(({ name }) => name), restoreWorkload];
   const unknown = positionals.find((name) => !names.includes(name));
   if (unknown !== undefined)
     throw new UsageError(`bench cpu: unknown workload ${unknown}; choose from ${names.join(", ")}`);
@@ -117,6 +121,7 @@ export function parseCpuOptions(argv: readonly string[]) {
     workloads: cpuWorkloads.filter(
       ({ name }) => positionals.length === 0 || positionals.includes(name),
     ),
+    measuresRestore: positionals.length === 0 || positionals.includes(restoreWorkload),
     baseline: values.baseline,
     nodes: parseIntegerFlag("nodes", values.nodes, { min: 3, max: 16 }),
     rounds: parseIntegerFlag("rounds", values.rounds, { min: 1, max: 100 }),
