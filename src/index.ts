@@ -37,16 +37,16 @@ export {
   isEngineError,
 } from "../native-free-engine/errors.ts";
 export type { EngineStats } from "../native-free-engine/index.ts";
-export type * from "./client/api.ts";
-export { Context } from "./client/context.ts";
-export { type GSet, gSet } from "./client/crdt/g-set.ts";
-export { type OrSet, orSet } from "./client/crdt/or-set.ts";
+export { Context } from "./calls/context.ts";
 export {
   type Resolver,
   type ResolverName,
   resolvers,
   type WrittenValue,
-} from "./client/resolvers.ts";
+} from "./calls/resolvers.ts";
+export type * from "./client/api.ts";
+export { type GSet, gSet } from "./client/crdt/g-set.ts";
+export { type OrSet, orSet } from "./client/crdt/or-set.ts";
 export type { DescribedVersions } from "./core/admin/describe.ts";
 export type { KeyCount } from "./core/admin/key-counts.ts";
 export type { Plan } from "./core/admin/plan.ts";

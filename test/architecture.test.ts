@@ -77,7 +77,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/client/|^src/(index|server/(serve|clock)|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
+    "^bin/|^src/(client|calls)/|^src/(index|server/(serve|clock)|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
     "^native-free-engine/(index|inspect|base/expiry-unit|base/make-directory|base/memory)\\.ts",
   ].join("|"),
@@ -95,8 +95,12 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
     mayImport: /^src\/((transport|core)\/|errors\.ts)|\/real-timers\.ts$/,
   },
   {
+    files: /^src\/calls\//,
+    mayImport: /^(src\/((calls|core)\/|errors\.ts)|native-free-engine\/base\/)/,
+  },
+  {
     files: /^src\/client\//,
-    mayImport: /^(src\/((client|transport|core)\/|errors\.ts)|native-free-engine\/base\/)/,
+    mayImport: /^(src\/((client|calls|transport|core)\/|errors\.ts)|native-free-engine\/base\/)/,
   },
   {
     files: /^src\/store\//,
@@ -108,10 +112,14 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
     files: /^src\/server\/storage\/(restore-staging|checkpoint-files)\.ts$/,
     mayImport: /^(src\/|native-free-engine\/((errors|env\/node-disk)\.ts|base\/))/,
   },
-  // Listeners reach the core through the request service, which alone reuses the client's code.
+  // Listeners reach the core through the request service, which alone uses src/calls.
   {
     files: /^src\/server\/(connections|http|listener|redis)\//,
-    mayImport: /^(src\/(?!client\/)|native-free-engine\/base\/)/,
+    mayImport: /^(src\/(?!(client|calls)\/)|native-free-engine\/base\/)/,
+  },
+  {
+    files: /^src\/server\/requests\//,
+    mayImport: /^(src\/(?!client\/)|native-free-engine\/(index\.ts|base\/))/,
   },
   {
     files: /^src\//,
@@ -200,7 +208,7 @@ describe("imports", () => {
 
   test("the main entry point loads the engine, client and server lazily", () => {
     const eager =
-      /^src\/((index|errors|node-settings)\.ts|client\/(context\.ts|crdt\/|resolvers\.ts))/;
+      /^src\/((index|errors|node-settings)\.ts|calls\/(context|resolvers)\.ts|client\/crdt\/)/;
     const shared =
       /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(crdt\/[\w-]+|updates\/counter|versions\/last-write-wins|base\/(failure|limits))|transport\/address)\.ts)/;
     const loaded = transitiveImports("src/index.ts");

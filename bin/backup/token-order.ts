@@ -3,7 +3,7 @@
  * each key once, in token order, but a file from another program may repeat a key.
  */
 
-import { checkedKey } from "../../src/client/input.ts";
+import { checkedKey } from "../../src/calls/arguments.ts";
 import type { EntryLine } from "../data/entry-lines.ts";
 
 export class TokenOrder {

@@ -1,7 +1,7 @@
 /** Connects commands to a cluster, and parses credentials and shared request options. */
 
+import type { Context } from "../../src/calls/context.ts";
 import type { Bucket, Client, Stored } from "../../src/client/api.ts";
-import type { Context } from "../../src/client/context.ts";
 import type { AdminCommandName, AdminReply } from "../../src/core/admin/command-table.ts";
 import { deadlineMsDefault, deadlineMsMax } from "../../src/core/base/limits.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
@@ -92,7 +92,8 @@ export async function printAdminReply<Name extends AdminCommandName>(
  * server error would describe the hex-encoded key instead of the key that the user typed.
  */
 export async function adminKeyArguments(invocation: Invocation): Promise<object> {
-  const { checkBucket, checkedKey } = await import("../../src/client/input.ts");
+  const { checkedKey } = await import("../../src/calls/arguments.ts");
+  const { checkBucket } = await import("../../src/client/input.ts");
   const { bucket: name } = invocation.options;
   if (typeof name === "string") checkBucket(name);
   const bucket = typeof name === "string" ? name : "";
@@ -142,7 +143,7 @@ export function parseQuorumOptions({ options }: Invocation) {
 }
 
 export async function parseContextOption({ options }: Invocation): Promise<Context | undefined> {
-  const { Context } = await import("../../src/client/context.ts");
+  const { Context } = await import("../../src/calls/context.ts");
   const text = options["context"];
   return typeof text === "string" ? Context.parse(text) : undefined;
 }

@@ -1,8 +1,8 @@
 /** export: prints entries in the format that `import` reads. A cluster export is not a snapshot. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
+import type { ResolverName } from "../../src/calls/resolvers.ts";
 import type { Client, ExportedSibling } from "../../src/client/api.ts";
-import type { ResolverName } from "../../src/client/resolvers.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord, Resolver } from "../../src/index.ts";
@@ -87,7 +87,7 @@ async function exportCluster(invocation: Invocation): Promise<void> {
   const allBuckets = options["allBuckets"] === true;
   const bucket = typeof options["bucket"] === "string" ? options["bucket"] : undefined;
   const { collapseIfEqual } = await import("../../src/client/results.ts");
-  const { resolvers } = await import("../../src/client/resolvers.ts");
+  const { resolvers } = await import("../../src/calls/resolvers.ts");
   const run = async (client: Client): Promise<void> => {
     const created = await client.buckets({ timeoutMs: timeoutOption(invocation) });
     const settings = created.find(({ name }) => name === bucket);

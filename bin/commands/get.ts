@@ -1,8 +1,8 @@
 /** get: reads one key from a database, a node's directory or a cluster. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
+import type { ResolverName } from "../../src/calls/resolvers.ts";
 import type { Found } from "../../src/client/api.ts";
-import type { ResolverName } from "../../src/client/resolvers.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseKeyArgument } from "../cli/arguments.ts";
 import { escapeBytes, parseEncoding } from "../cli/bytes.ts";
@@ -198,9 +198,10 @@ function parseResolverName(text: unknown): ResolverName | undefined {
  * siblings unmerged if the resolver cannot parse them.
  */
 async function resolvedValues(found: Found, name?: ResolverName): Promise<readonly Uint8Array[]> {
-  const { mergedValues, writtenValues } = await import("../../src/client/results.ts");
+  const { mergedValues } = await import("../../src/client/results.ts");
   if (name === undefined || found.values.length < 2) return mergedValues(found);
-  const { resolvers } = await import("../../src/client/resolvers.ts");
+  const { resolvers } = await import("../../src/calls/resolvers.ts");
+  const { writtenValues } = await import("../../src/calls/siblings.ts");
   const merged = resolvers[name](writtenValues(found));
   return merged === undefined ? found.values : [merged];
 }

@@ -48,7 +48,7 @@ async function status(invocation: Invocation): Promise<number> {
     await setTimeout(pollIntervalMs);
     cluster = await fetchStatus(invocation, deadline, nextPollArgs(cluster));
   }
-  const { statusJson } = await import("../../src/client/status-json.ts");
+  const { statusJson } = await import("../../src/calls/status-json.ts");
   await invocation.output.result(statusJson(cluster), statusText(cluster));
   const isOk = waits ? isConverged(cluster) : isHealthy(cluster) && !cluster.nodes.some(isSkewed);
   return isOk ? exitCodes.ok : exitCodes.partial;

@@ -14,10 +14,10 @@ import type {
   ValueEncoding,
   ValueInput,
 } from "../../native-free-engine/base/value-encoding.ts";
+import type { Context } from "../calls/context.ts";
+import type { ResolverName } from "../calls/resolvers.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import type { Applied, ClusterCode } from "../errors.ts";
-import type { Context } from "./context.ts";
-import type { ResolverName } from "./resolvers.ts";
 
 /** A UTF-8 string or bytes. Bytes are copied before the call returns, so buffers can be reused. */
 export type BytesInput = string | Uint8Array;

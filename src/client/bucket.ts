@@ -16,6 +16,10 @@ import {
   type ValueCodec,
   viewCodec,
 } from "../../native-free-engine/base/value-encoding.ts";
+import { checkedKey, checkedKeyBytes, deadlineAfter, toWireTtl } from "../calls/arguments.ts";
+import { deleteScannedKeys } from "../calls/clear.ts";
+import { isCustomResolver, lww, resolverNameOf } from "../calls/resolvers.ts";
+import { findBucketResolver } from "../calls/siblings.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import { numberOf } from "../core/updates/counter.ts";
 import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
@@ -43,7 +47,6 @@ import type {
   WriteResult,
 } from "./api.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
-import { deleteScannedKeys } from "./clear.ts";
 import { mapConcurrently } from "./concurrency.ts";
 import { counterError } from "./increment.ts";
 import { queueIncrement } from "./increment-batch.ts";
@@ -52,29 +55,18 @@ import {
   checkExpiry,
   checkedCodec,
   checkedCondition,
-  checkedKey,
-  checkedKeyBytes,
   checkedKeyList,
   checkedTimeout,
   checkedValue,
   checkIncrement,
   checkOptions,
   checkSiblingList,
-  deadlineAfter,
   lenientOptions,
-  toWireTtl,
 } from "./input.ts";
 import { KeyRequests, type ReadWriter } from "./key-requests.ts";
 import { valueToModify } from "./modify.ts";
 import { queueOverwrite } from "./overwrite.ts";
-import { isCustomResolver, lww, resolverNameOf } from "./resolvers.ts";
-import {
-  applyResolver,
-  decodeFound,
-  findBucketResolver,
-  foundFromScan,
-  mergedValues,
-} from "./results.ts";
+import { applyResolver, decodeFound, foundFromScan, mergedValues } from "./results.ts";
 import { scanBucket } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
 import { KeyUpdate, type UpdateDeps } from "./update.ts";

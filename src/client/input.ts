@@ -1,30 +1,26 @@
 /** Validates and converts the arguments of client calls before anything is sent. */
 
-import { types } from "node:util";
-import { warnIfSeconds } from "../../native-free-engine/base/expiry-unit.ts";
-import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
-import { describeType, findLoneSurrogate } from "../../native-free-engine/base/text.ts";
+import { describeType } from "../../native-free-engine/base/text.ts";
 import {
   findValueCodec,
   type ValueCodec,
   valueEncodingRule,
 } from "../../native-free-engine/base/value-encoding.ts";
-import { type Key, keyOf } from "../core/base/key.ts";
+import { copyInputBytes, toWireExpiry, toWireTtl } from "../calls/arguments.ts";
+import { Context, missingScanContext, warnAboutMissingScanContext } from "../calls/context.ts";
+import { resolverNameOf } from "../calls/resolvers.ts";
 import {
   bucketBytesMax,
   contextBytesMax,
   deadlineMsDefault,
   deadlineMsMax,
   deadlineMsMin,
-  expiresAtMax,
   keyBytesMax,
   nMax,
   siblingSetBytesMax,
   siblingSetMax,
-  ttlMsMax,
   valueBytesMax,
 } from "../core/base/limits.ts";
-import { copyToSlab, slabAllocationBytesMax, tryEncodeAscii } from "../core/base/slab.ts";
 import type { ExpiringValue } from "../core/commands.ts";
 import { validateBucketName } from "../core/ring/buckets.ts";
 import type { Condition } from "../core/updates/update.ts";
@@ -43,9 +39,7 @@ import type {
   ScanOptions,
   SiblingInput,
 } from "./api.ts";
-import { Context, missingScanContext, warnAboutMissingScanContext } from "./context.ts";
 import { credentialSource } from "./credentials.ts";
-import { resolverNameOf } from "./resolvers.ts";
 
 /** Default limit on pending calls. It is high because applications often start calls in bulk. */
 const callsMaxDefault = 32_768;
@@ -120,45 +114,6 @@ const optionNamesByMethod = {
   dropBucket: callOptionNames,
   admin: callOptionNames,
 } as const;
-
-const encoder = new TextEncoder();
-/** Node encodes longer text faster than a loop does: 1,000 characters in a fifth of the time. */
-const loopCharactersMax = 128;
-
-/** Returns a copy of the input as bytes. `label` names the argument in error messages. */
-export function copyInputBytes(input: BytesInput, label: string): Uint8Array {
-  // `instanceof` fails for arrays from another realm, such as a test runner's VM context.
-  if (input instanceof Uint8Array || types.isUint8Array(input)) return copyToSlab(input);
-  if (typeof input !== "string") {
-    throw invalidType(`${label} must be a string or a Uint8Array, got ${describeType(input)}`);
-  }
-  const ascii = input.length <= loopCharactersMax ? tryEncodeAscii(input) : undefined;
-  if (ascii !== undefined) return ascii;
-  if (/[\ud800-\udfff]/.test(input) && findLoneSurrogate(input) >= 0) {
-    throw new ClusterError(
-      "KEY_ENCODING",
-      `${label} contains a lone surrogate, which UTF-8 cannot encode; pass a Uint8Array`,
-    );
-  }
-  const mayFitSlab = input.length <= slabAllocationBytesMax;
-  return mayFitSlab ? copyToSlab(Buffer.from(input)) : encoder.encode(input);
-}
-
-export function checkedKey(bucket: string, input: BytesInput): Key {
-  return keyOf(bucket, checkedKeyBytes(input));
-}
-
-export function checkedKeyBytes(input: BytesInput): Uint8Array {
-  const bytes = copyInputBytes(input, "key");
-  if (bytes.length === 0) {
-    throw new ClusterError("KEY_EMPTY", `key is empty; it must have 1 to ${keyBytesMax} bytes`);
-  }
-  if (bytes.length > keyBytesMax) {
-    const message = `key is ${bytes.length} bytes, over the limit of ${keyBytesMax}`;
-    throw new ClusterError("KEY_TOO_LARGE", message);
-  }
-  return bytes;
-}
 
 export function checkedKeyList(keys: readonly BytesInput[]): readonly BytesInput[] {
   if (Array.isArray(keys)) return [...keys];
@@ -364,35 +319,12 @@ export function checkedQuorum(name: "r" | "w", input: number | undefined): numbe
   throw new ClusterError("QUORUM_INVALID", message);
 }
 
-/**
- * Converts a TTL to its wire form, in which 0 means no expiry. An input of 0 is rejected, because
- * the caller may have meant "already expired".
- */
-export function toWireTtl(input: number | undefined, name = "ttlMs"): number | undefined {
-  if (input === undefined) return undefined;
-  if (input === Number.POSITIVE_INFINITY) return 0;
-  if (Number.isFinite(input) && input > 0 && input <= ttlMsMax) return Math.ceil(input);
-  const expected = "above 0 and at most ten years, or Infinity for no expiry";
-  throw new ClusterError("TTL_INVALID", `${name} must be ${expected}, got ${String(input)}`);
-}
-
 /** Validates the expiry options of a write that is sent later. */
 export function checkExpiry({ ttlMs, expiresAt }: PutOptions): void {
   if (ttlMs !== undefined && expiresAt !== undefined)
     throw invalidArgument("pass either ttlMs or expiresAt, not both");
   toWireTtl(ttlMs);
   toWireExpiry(expiresAt);
-}
-
-/** Converts an expiry time to its wire form, in which 0 means never. */
-export function toWireExpiry(input: number | undefined): number {
-  if (input === undefined || input === Number.POSITIVE_INFINITY) return 0;
-  if (Number.isFinite(input) && input > 0 && input <= expiresAtMax) {
-    warnIfSeconds("expiresAt", input, dateNow());
-    return Math.ceil(input);
-  }
-  const expected = "milliseconds since 1970, or Infinity for never";
-  throw new ClusterError("TTL_INVALID", `expiresAt must be ${expected}, got ${String(input)}`);
 }
 
 export function checkSiblingList(input: readonly SiblingInput<unknown>[]): void {
@@ -410,10 +342,4 @@ export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[]
   const limit = `the limit of ${siblingSetMax} siblings and ${siblingSetBytesMax} bytes`;
   const problem = `${siblings.length} siblings of ${bytes} bytes exceed ${limit}`;
   throw new ClusterError("TOO_MANY_SIBLINGS", `${problem}; merge some of them first`);
-}
-
-/** Starts a countdown. The returned function gives the whole ms left, at least `deadlineMsMin`. */
-export function deadlineAfter(timeoutMs: number): () => number {
-  const deadline = performance.now() + timeoutMs;
-  return () => Math.max(deadlineMsMin, Math.round(deadline - performance.now()));
 }

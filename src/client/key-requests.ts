@@ -1,5 +1,10 @@
 /** The single-request operations on a bucket: builds requests from bytes and converts replies. */
 
+import { checkedKey, toWireExpiry, toWireTtl } from "../calls/arguments.ts";
+import type { Context } from "../calls/context.ts";
+import { newOperation } from "../calls/operation-ids.ts";
+import { builtInResolver, isCustomResolver } from "../calls/resolvers.ts";
+import { findBucketResolver } from "../calls/siblings.ts";
 import type { Key } from "../core/base/key.ts";
 import type { ExpiringValue, KeyCommand, PutCommand } from "../core/commands.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
@@ -18,27 +23,15 @@ import type {
   Stored,
 } from "./api.ts";
 import type { CallRequest } from "./call.ts";
-import type { Context } from "./context.ts";
 import {
   checkExpiry,
   checkedContext,
-  checkedKey,
   checkedQuorum,
   checkedSiblings,
   checkedSignal,
   checkedTimeout,
-  toWireExpiry,
-  toWireTtl,
 } from "./input.ts";
-import { newOperation } from "./operation-ids.ts";
-import { builtInResolver, isCustomResolver } from "./resolvers.ts";
-import {
-  applyCustomResolver,
-  applyResolver,
-  findBucketResolver,
-  foundFromReply,
-  storedFromReply,
-} from "./results.ts";
+import { applyCustomResolver, applyResolver, foundFromReply, storedFromReply } from "./results.ts";
 import type { ClientDeps } from "./scan-pages.ts";
 
 /** The options of a write, with the internal ones that `expire` and `set` use. */

@@ -5,9 +5,10 @@
  *
  * Writes to a consistent bucket are not coalesced, because each needs a version of its own.
  */
+
+import { Context } from "../calls/context.ts";
 import type { Condition } from "../core/updates/update.ts";
 import type { SetOptions, Stored } from "./api.ts";
-import { Context } from "./context.ts";
 import type { KeyUpdate } from "./update.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 

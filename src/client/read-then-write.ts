@@ -4,6 +4,10 @@
  */
 
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
+import { deadlineAfter } from "../calls/arguments.ts";
+import type { Context } from "../calls/context.ts";
+import { builtInResolver, isCustomResolver, lww, type Resolver } from "../calls/resolvers.ts";
+import { expiryOf, findBucketResolver, writtenValues } from "../calls/siblings.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
@@ -19,13 +23,11 @@ import {
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { BytesInput, Found, IncrementOptions, PutOptions, Stored } from "./api.ts";
-import type { Context } from "./context.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
-import { checkedContext, checkedTimeout, checkedValue, deadlineAfter } from "./input.ts";
+import { checkedContext, checkedTimeout, checkedValue } from "./input.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
-import { builtInResolver, isCustomResolver, lww, type Resolver } from "./resolvers.ts";
-import { expiryOf, findBucketResolver, withDegraded, writtenValues } from "./results.ts";
+import { withDegraded } from "./results.ts";
 import { scanForKey } from "./scan.ts";
 import type { ClientDeps } from "./scan-pages.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";

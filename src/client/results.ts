@@ -2,18 +2,16 @@
 
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
+import { copyInputBytes } from "../calls/arguments.ts";
+import { Context, missingScanContext } from "../calls/context.ts";
+import type { Resolver } from "../calls/resolvers.ts";
+import { writtenValues } from "../calls/siblings.ts";
 import type { PageEntry, Result } from "../core/commands.ts";
-import { findBucket } from "../core/ring/buckets.ts";
-import type { RingState } from "../core/ring/ring-state.ts";
 import { formatKeyVersion, isBallot } from "../core/versions/ballots.ts";
 import { areAllEqual } from "../core/versions/equal-siblings.ts";
-import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError } from "../errors.ts";
 import type { BytesInput, Found, Stored } from "./api.ts";
 import type { NodeReply } from "./connection.ts";
-import { Context, missingScanContext } from "./context.ts";
-import { copyInputBytes } from "./input.ts";
-import { type Resolver, resolvers, type WrittenValue } from "./resolvers.ts";
 
 const noBytes = new Uint8Array(0);
 
@@ -67,28 +65,6 @@ export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): F
   const merged: Uint8Array | undefined = found instanceof FoundValues ? found.merged : undefined;
   const decoded = merged && codec.decode(merged, key);
   return new FoundValues(found, values, found.context, decoded, found.values);
-}
-
-/** Pairs each sibling value with its write time and writer ID. */
-export function writtenValues({
-  values,
-  written,
-}: Pick<Found, "values" | "written">): readonly WrittenValue[] {
-  return values.map((value, i) => {
-    const { time, actor } = written[i] ?? { time: 0, actor: "" };
-    return { value, time, actor };
-  });
-}
-
-/** Returns the latest expiry time of all siblings. With `isLww`, only the newest sibling counts. */
-export function expiryOf(
-  found: Pick<Found, "values" | "written" | "expiries">,
-  isLww: boolean,
-): number {
-  const values = writtenValues(found);
-  const isRelevant = (i: number): boolean =>
-    !isLww || !values.some((one) => isLaterWrite(one, values[i]!));
-  return Math.max(...(found.expiries ?? []).filter((_, i) => isRelevant(i)));
 }
 
 /** Returns the resolved value alone if there is one, and otherwise all siblings. */
@@ -173,11 +149,3 @@ const conflictingValue: PropertyDescriptor = {
     );
   },
 };
-
-export function findBucketResolver(
-  ring: RingState | undefined,
-  bucket: string,
-): Resolver | undefined {
-  const name = ring === undefined ? undefined : findBucket(ring, bucket)?.resolver;
-  return name === undefined || name === "siblings" ? undefined : resolvers[name];
-}

@@ -7,6 +7,8 @@
  * repeated with the GC watermark in its context, which covers those writes.
  */
 
+import { copyInputBytes, deadlineAfter } from "../calls/arguments.ts";
+import { Context } from "../calls/context.ts";
 import { setBounded } from "../core/base/bounded-map.ts";
 import type { Key } from "../core/base/key.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
@@ -25,8 +27,7 @@ import type {
   SiblingInput,
   Stored,
 } from "./api.ts";
-import { Context } from "./context.ts";
-import { checkedTimeout, copyInputBytes, deadlineAfter } from "./input.ts";
+import { checkedTimeout } from "./input.ts";
 import type { ReadWriter, UpdateResult } from "./key-requests.ts";
 
 /** Maximum number of keys that a session tracks, with LRU eviction. */

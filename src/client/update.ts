@@ -1,6 +1,7 @@
 /** Chooses how a call changes one key: at the key's owner if possible, or else in the client. */
 
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
+import { toWireTtl } from "../calls/arguments.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
@@ -11,7 +12,7 @@ import type { Condition, Update } from "../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Found, IncrementOptions, Stored } from "./api.ts";
 import type { Incrementer } from "./increment.ts";
-import { checkedContext, checkedQuorum, checkedSignal, toWireTtl } from "./input.ts";
+import { checkedContext, checkedQuorum, checkedSignal } from "./input.ts";
 import {
   type ReadWriter,
   requireFeature,

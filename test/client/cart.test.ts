@@ -3,8 +3,8 @@
  * reappear if the cart is a list merged by union, but not if it is an OR-Set.
  */
 import { expect, test } from "vitest";
+import { resolvers } from "../../src/calls/resolvers.ts";
 import { type OrSet, orSet } from "../../src/client/crdt/or-set.ts";
-import { resolvers } from "../../src/client/resolvers.ts";
 import { fromSiblings } from "../../src/core/crdt/crdt.ts";
 import type { Operation } from "../../src/core/versions/operations.ts";
 import {

@@ -1,7 +1,9 @@
 /** Tests validation of client arguments: error codes and messages. */
+
 import { runInNewContext } from "node:vm";
 import { describe, expect, test } from "vitest";
-import { Context } from "../../src/client/context.ts";
+import { checkedKey, copyInputBytes, deadlineAfter, toWireTtl } from "../../src/calls/arguments.ts";
+import { Context } from "../../src/calls/context.ts";
 import { parseEndpoints } from "../../src/client/endpoints.ts";
 import * as input from "../../src/client/input.ts";
 
@@ -56,20 +58,20 @@ describe("endpoints", () => {
 describe("keys and values", () => {
   test("can be a Uint8Array from another realm", () => {
     const foreign: Uint8Array = runInNewContext("new Uint8Array([65, 66])");
-    expect(input.copyInputBytes(foreign, "key")).toEqual(new Uint8Array([65, 66]));
+    expect(copyInputBytes(foreign, "key")).toEqual(new Uint8Array([65, 66]));
   });
 
   test.each([128, 129, 2048, 2049])("text of %i characters is encoded as UTF-8", (length) => {
     for (const end of ["a", "é", "😀"]) {
       const text = end.padStart(length, "a");
-      expect(input.copyInputBytes(text, "value")).toEqual(new TextEncoder().encode(text));
+      expect(copyInputBytes(text, "value")).toEqual(new TextEncoder().encode(text));
     }
-    expect(() => input.copyInputBytes("\ud800".padStart(length), "value")).toThrow("surrogate");
+    expect(() => copyInputBytes("\ud800".padStart(length), "value")).toThrow("surrogate");
   });
 
   test("are copied from both Uint8Arrays and Buffers", () => {
     for (const value of [new Uint8Array([1, 2]), Buffer.from([1, 2])]) {
-      const copy = input.copyInputBytes(value, "key");
+      const copy = copyInputBytes(value, "key");
       value[0] = 9;
       expect([...copy]).toEqual([1, 2]);
       expect(Object.getPrototypeOf(copy)).toBe(Uint8Array.prototype);
@@ -77,10 +79,10 @@ describe("keys and values", () => {
   });
 
   test.each([
-    ["KEY_EMPTY", () => input.checkedKey("", "")],
-    ["KEY_TOO_LARGE", () => input.checkedKey("", "x".repeat(1025))],
+    ["KEY_EMPTY", () => checkedKey("", "")],
+    ["KEY_TOO_LARGE", () => checkedKey("", "x".repeat(1025))],
     ["KEY_TOO_LARGE", () => input.checkedBound("x".repeat(1025), "prefix")],
-    ["KEY_ENCODING", () => input.checkedKey("", "\ud800")],
+    ["KEY_ENCODING", () => checkedKey("", "\ud800")],
     ["KEY_ENCODING", () => input.checkedValue("\udc00")],
     ["VALUE_TOO_LARGE", () => input.checkedValue(new Uint8Array((1 << 20) + 1))],
     ["CONTEXT_TOO_LARGE", () => input.checkedContext(new Context(new Uint8Array(8193)))],
@@ -94,14 +96,14 @@ describe("keys and values", () => {
   });
 
   test("at their limits are accepted", () => {
-    expect(input.checkedKey("", "x".repeat(1024)).bytes.length).toBe(1024);
+    expect(checkedKey("", "x".repeat(1024)).bytes.length).toBe(1024);
     expect(input.checkedValue(new Uint8Array(1 << 20)).length).toBe(1 << 20);
     expect(input.checkedBound(undefined, "prefix")).toBe(undefined);
     expect(() => input.checkBucket("ü".repeat(32))).not.toThrow();
   });
 
   test("of the wrong type throw a TypeError that names the type", () => {
-    expect(thrownBy(() => input.checkedKey("", 7 as never))).toMatchObject({
+    expect(thrownBy(() => checkedKey("", 7 as never))).toMatchObject({
       name: "TypeError",
       message: "key must be a string or a Uint8Array, got number",
     });
@@ -136,7 +138,7 @@ describe("numeric options", () => {
   });
 
   test.each([0, -5, Number.NEGATIVE_INFINITY, 4e14, "5"])("ttlMs rejects %j", (value) => {
-    expect(thrownBy(() => input.toWireTtl(value as never))).toMatchObject({ code: "TTL_INVALID" });
+    expect(thrownBy(() => toWireTtl(value as never))).toMatchObject({ code: "TTL_INVALID" });
   });
 
   test.each([-1, 0.5, "5"])("limit rejects %j", (value) => {
@@ -151,12 +153,9 @@ describe("numeric options", () => {
       input.checkedTimeout(60_000),
       input.checkedTimeout(undefined),
     ]).toEqual([10, 60_000, 5000]);
-    expect([input.checkedQuorum("r", 7), input.toWireTtl(0.5)]).toEqual([7, 1]);
+    expect([input.checkedQuorum("r", 7), toWireTtl(0.5)]).toEqual([7, 1]);
     // On the wire, 0 means no expiry and undefined means the bucket's TTL.
-    expect([input.toWireTtl(Number.POSITIVE_INFINITY), input.toWireTtl(undefined)]).toEqual([
-      0,
-      undefined,
-    ]);
+    expect([toWireTtl(Number.POSITIVE_INFINITY), toWireTtl(undefined)]).toEqual([0, undefined]);
     expect(input.checkedLimit(undefined)).toBe(Number.POSITIVE_INFINITY);
   });
 });
@@ -178,5 +177,5 @@ test.each([
 
 test("timeouts are whole milliseconds, because error messages quote them", () => {
   expect(input.checkedTimeout(129.139981)).toBe(129);
-  expect(input.deadlineAfter(5_000)()).toSatisfy(Number.isInteger);
+  expect(deadlineAfter(5_000)()).toSatisfy(Number.isInteger);
 });

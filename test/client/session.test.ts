@@ -2,9 +2,9 @@
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
+import { Context } from "../../src/calls/context.ts";
 import type { Bucket, Found, GetOptions, PutOptions } from "../../src/client/api.ts";
 import { SessionBucket } from "../../src/client/bucket.ts";
-import { Context } from "../../src/client/context.ts";
 import { ClusterSession } from "../../src/client/session.ts";
 import { UpdateQueue } from "../../src/client/update-queue.ts";
 import { keyOf } from "../../src/core/base/key.ts";

@@ -1,7 +1,7 @@
 /** Fuzz targets for causal contexts and session tokens from clients, and for stored records. */
 import fc from "fast-check";
 import type { Engine } from "../../native-free-engine/index.ts";
-import { Context } from "../../src/client/context.ts";
+import { Context } from "../../src/calls/context.ts";
 import { ClusterSession } from "../../src/client/session.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import { sipHash } from "../../src/core/base/siphash.ts";

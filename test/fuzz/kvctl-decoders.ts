@@ -15,11 +15,11 @@ import { parseQuorumOptions, timeoutOption } from "../../bin/cluster/connection.
 import { formatEntry, lineParser } from "../../bin/data/entry-lines.ts";
 import { parseFormat } from "../../bin/data/export-formatter.ts";
 import { readLineBatches } from "../../bin/data/line-reader.ts";
-import { Context } from "../../src/client/context.ts";
+import { Context } from "../../src/calls/context.ts";
+import { resolvers } from "../../src/calls/resolvers.ts";
 import { gSet } from "../../src/client/crdt/g-set.ts";
 import { orSet } from "../../src/client/crdt/or-set.ts";
 import { parseEndpoints } from "../../src/client/endpoints.ts";
-import { resolvers } from "../../src/client/resolvers.ts";
 import type { Crdt } from "../../src/core/crdt/crdt.ts";
 import { pnCounter } from "../../src/core/crdt/pn-counter.ts";
 import { isClusterError } from "../../src/errors.ts";

@@ -3,8 +3,8 @@
  * reject each with the right code, change no data and keep serving other clients.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { Context } from "../../src/calls/context.ts";
 import type { Client } from "../../src/client/api.ts";
-import { Context } from "../../src/client/context.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { FrameWriter } from "../../src/core/protocol/codec.ts";

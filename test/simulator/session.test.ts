@@ -3,8 +3,8 @@
  * has seen or fail, and a superseded value must never reappear.
  */
 import { expect, test } from "vitest";
+import { Context } from "../../src/calls/context.ts";
 import type { Found } from "../../src/client/api.ts";
-import { Context } from "../../src/client/context.ts";
 import type { ReadWriter } from "../../src/client/key-requests.ts";
 import { ClusterSession } from "../../src/client/session.ts";
 import type { Key } from "../../src/core/base/key.ts";

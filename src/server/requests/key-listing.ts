@@ -4,7 +4,7 @@
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
-import { deadlineAfter } from "../../client/input.ts";
+import { deadlineAfter } from "../../calls/arguments.ts";
 import {
   describeRange,
   type KeyBounds,

@@ -5,12 +5,12 @@
  */
 
 import { dateNow, performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
-import { deleteScannedKeys } from "../../client/clear.ts";
-import { Context } from "../../client/context.ts";
-import { checkedKey, toWireTtl } from "../../client/input.ts";
-import { newOperation } from "../../client/operation-ids.ts";
-import { expiryOf, findBucketResolver, writtenValues } from "../../client/results.ts";
-import { statusJson } from "../../client/status-json.ts";
+import { checkedKey, toWireTtl } from "../../calls/arguments.ts";
+import { deleteScannedKeys } from "../../calls/clear.ts";
+import { Context } from "../../calls/context.ts";
+import { newOperation } from "../../calls/operation-ids.ts";
+import { expiryOf, findBucketResolver, writtenValues } from "../../calls/siblings.ts";
+import { statusJson } from "../../calls/status-json.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
 import { type Failed, isLateWriteRefusal } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";

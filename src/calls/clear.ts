@@ -1,13 +1,12 @@
 /** Implements `clear`: deletes the keys of a scan in batches, so that memory use is bounded. */
 import type { Key } from "../core/base/key.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
-import type { Stored } from "./api.ts";
 
 /** Returns the number of keys deleted. After a failure, it waits for the deletes in flight. */
 export async function deleteScannedKeys(
   keys: AsyncIterable<Key>,
   batchSize: number,
-  deleteKey: (key: Key) => Promise<Pick<Stored, "degraded">>,
+  deleteKey: (key: Key) => Promise<{ readonly degraded?: boolean | undefined }>,
 ): Promise<number> {
   const batch: Key[] = [];
   let deleted = 0;

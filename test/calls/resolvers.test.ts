@@ -4,8 +4,8 @@
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { WrittenValue } from "../../src/client/resolvers.ts";
-import { resolvers } from "../../src/client/resolvers.ts";
+import type { WrittenValue } from "../../src/calls/resolvers.ts";
+import { resolvers } from "../../src/calls/resolvers.ts";
 import { pnCounter } from "../../src/core/crdt/pn-counter.ts";
 
 const seed = 20251121;

@@ -1,0 +1,78 @@
+/** Validates and converts the keys, expiry times and timeouts of a call. */
+
+import { types } from "node:util";
+import { warnIfSeconds } from "../../native-free-engine/base/expiry-unit.ts";
+import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
+import { describeType, findLoneSurrogate } from "../../native-free-engine/base/text.ts";
+import { type Key, keyOf } from "../core/base/key.ts";
+import { deadlineMsMin, expiresAtMax, keyBytesMax, ttlMsMax } from "../core/base/limits.ts";
+import { copyToSlab, slabAllocationBytesMax, tryEncodeAscii } from "../core/base/slab.ts";
+import { ClusterError, invalidType } from "../errors.ts";
+
+const encoder = new TextEncoder();
+/** Node encodes longer text faster than a loop does: 1,000 characters in a fifth of the time. */
+const loopCharactersMax = 128;
+
+/** Returns a copy of the input as bytes. `label` names the argument in error messages. */
+export function copyInputBytes(input: string | Uint8Array, label: string): Uint8Array {
+  // `instanceof` fails for arrays from another realm, such as a test runner's VM context.
+  if (input instanceof Uint8Array || types.isUint8Array(input)) return copyToSlab(input);
+  if (typeof input !== "string") {
+    throw invalidType(`${label} must be a string or a Uint8Array, got ${describeType(input)}`);
+  }
+  const ascii = input.length <= loopCharactersMax ? tryEncodeAscii(input) : undefined;
+  if (ascii !== undefined) return ascii;
+  if (/[\ud800-\udfff]/.test(input) && findLoneSurrogate(input) >= 0) {
+    throw new ClusterError(
+      "KEY_ENCODING",
+      `${label} contains a lone surrogate, which UTF-8 cannot encode; pass a Uint8Array`,
+    );
+  }
+  const mayFitSlab = input.length <= slabAllocationBytesMax;
+  return mayFitSlab ? copyToSlab(Buffer.from(input)) : encoder.encode(input);
+}
+
+export function checkedKey(bucket: string, input: string | Uint8Array): Key {
+  return keyOf(bucket, checkedKeyBytes(input));
+}
+
+export function checkedKeyBytes(input: string | Uint8Array): Uint8Array {
+  const bytes = copyInputBytes(input, "key");
+  if (bytes.length === 0) {
+    throw new ClusterError("KEY_EMPTY", `key is empty; it must have 1 to ${keyBytesMax} bytes`);
+  }
+  if (bytes.length > keyBytesMax) {
+    const message = `key is ${bytes.length} bytes, over the limit of ${keyBytesMax}`;
+    throw new ClusterError("KEY_TOO_LARGE", message);
+  }
+  return bytes;
+}
+
+/**
+ * Converts a TTL to its wire form, in which 0 means no expiry. An input of 0 is rejected, because
+ * the caller may have meant "already expired".
+ */
+export function toWireTtl(input: number | undefined, name = "ttlMs"): number | undefined {
+  if (input === undefined) return undefined;
+  if (input === Number.POSITIVE_INFINITY) return 0;
+  if (Number.isFinite(input) && input > 0 && input <= ttlMsMax) return Math.ceil(input);
+  const expected = "above 0 and at most ten years, or Infinity for no expiry";
+  throw new ClusterError("TTL_INVALID", `${name} must be ${expected}, got ${String(input)}`);
+}
+
+/** Converts an expiry time to its wire form, in which 0 means never. */
+export function toWireExpiry(input: number | undefined): number {
+  if (input === undefined || input === Number.POSITIVE_INFINITY) return 0;
+  if (Number.isFinite(input) && input > 0 && input <= expiresAtMax) {
+    warnIfSeconds("expiresAt", input, dateNow());
+    return Math.ceil(input);
+  }
+  const expected = "milliseconds since 1970, or Infinity for never";
+  throw new ClusterError("TTL_INVALID", `expiresAt must be ${expected}, got ${String(input)}`);
+}
+
+/** Starts a countdown. The returned function gives the whole ms left, at least `deadlineMsMin`. */
+export function deadlineAfter(timeoutMs: number): () => number {
+  const deadline = performance.now() + timeoutMs;
+  return () => Math.max(deadlineMsMin, Math.round(deadline - performance.now()));
+}
