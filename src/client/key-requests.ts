@@ -5,6 +5,7 @@ import type { Context } from "../calls/context.ts";
 import { newOperation } from "../calls/operation-ids.ts";
 import { builtInResolver, isCustomResolver } from "../calls/resolvers.ts";
 import { findBucketResolver } from "../calls/siblings.ts";
+import { replacementOf } from "../calls/writes.ts";
 import type { Key } from "../core/base/key.ts";
 import type { ExpiringValue, KeyCommand, PutCommand } from "../core/commands.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
@@ -79,17 +80,6 @@ export function requireFeature(
   if (refusal !== undefined) throw new ClusterError("PROTOCOL_UNSUPPORTED", refusal.message);
 }
 
-/** Converts the expiry options of an update to their wire form. */
-export function wireExpiryOf({
-  ttlMs,
-  expiresAt,
-}: PutOptions): Pick<PutCommand, "ttlMs"> & { expiresAt: number | undefined } {
-  return {
-    ttlMs: toWireTtl(ttlMs),
-    expiresAt: expiresAt === undefined ? undefined : toWireExpiry(expiresAt),
-  };
-}
-
 export class KeyRequests implements ReadWriter {
   readonly #deps: ClientDeps;
   readonly #name: string;
@@ -157,11 +147,7 @@ export class KeyRequests implements ReadWriter {
     if (request.signedContext?.length !== 0 || !this.isConsistent)
       return this.#deps.calls.run(request).then(storedFromReply);
     // An empty context covers no value, but a node would take it for an unconditional write.
-    const condition = { kind: "absent" } as const;
-    const update: Update =
-      value === undefined
-        ? { kind: "delete", condition }
-        : { kind: "set", value, condition, ...wireExpiryOf(options) };
+    const update = replacementOf(value, options, { kind: "absent" });
     return this.update(key, update, options).then(({ stored }) => stored);
   }
 

@@ -8,6 +8,7 @@ import { deadlineAfter } from "../calls/arguments.ts";
 import type { Context } from "../calls/context.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "../calls/resolvers.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../calls/siblings.ts";
+import type { Expiry } from "../calls/writes.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
@@ -49,8 +50,6 @@ type NewValue = BytesInput | undefined;
 export type ChangeFunction = (found: Found) => NewValue | Promise<NewValue>;
 /** Merges siblings without reapplying the update. Returns undefined if they cannot be merged. */
 type SiblingMerger = (found: Found) => Uint8Array | undefined;
-export type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
-
 /** Reads a key, applies a change, writes the result and merges any new siblings. */
 export class ReadThenWrite {
   /** The rest of the call's timeout. */

@@ -2,6 +2,7 @@
 
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
 import { toWireTtl } from "../calls/arguments.ts";
+import { chooseWrite, type Expiry, replacementOf, wireExpiryOf } from "../calls/writes.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
@@ -13,15 +14,9 @@ import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Found, IncrementOptions, Stored } from "./api.ts";
 import type { Incrementer } from "./increment.ts";
 import { checkedContext, checkedQuorum, checkedSignal } from "./input.ts";
-import {
-  type ReadWriter,
-  requireFeature,
-  type UpdateResult,
-  wireExpiryOf,
-} from "./key-requests.ts";
+import { type ReadWriter, requireFeature, type UpdateResult } from "./key-requests.ts";
 import {
   type ChangeFunction,
-  type Expiry,
   isContentionError,
   isFromConsistentKey,
   ReadThenWrite,
@@ -136,12 +131,16 @@ export class KeyUpdate {
     if (condition !== undefined) requireFeature(ring, "ownerUpdates", "a conditional write");
     const atOwner = async (): Promise<Stored> =>
       (await this.#applyAtOwner(replacementOf(value, expiry, condition))).stored;
-    const isQueued =
-      value === undefined ? this.#mayReplaceAtOwner : this.#bucketOrSession.isConsistent;
-    if (condition !== undefined || isQueued) return atOwner();
+    const choice = chooseWrite(ring, {
+      isDelete: value === undefined,
+      hasCondition: condition !== undefined,
+      isConsistent: this.#bucketOrSession.isConsistent,
+      mayReadAtNode: this.#bucketOrSession.supportsReadFirst,
+    });
+    if (choice === "update" || choice === "queued-delete") return atOwner();
     // A delete always reads first. A retry with `readFirst` may supersede nothing, and would then
     // report success without deleting.
-    if (value !== undefined && this.#bucketOrSession.supportsReadFirst) {
+    if (choice === "set" && value !== undefined) {
       const { r, w, strict, trace, signal } = this.#options;
       const { ttlMs, expiresAt } = expiry;
       const readFirst = { r: checkedQuorum("r", r) };
@@ -203,15 +202,6 @@ export class KeyUpdate {
     // The node's clock decides expiry. Report at least 1 ms even if the client's clock is ahead.
     return expiresAt === undefined ? undefined : Math.max(1, expiresAt - dateNow());
   }
-}
-
-function replacementOf(
-  value: Uint8Array | undefined,
-  expiry: Expiry,
-  condition: Condition | undefined,
-): Update {
-  if (value === undefined) return { kind: "delete", condition };
-  return { kind: "set", value, condition, ...wireExpiryOf(expiry) };
 }
 
 /** The function must not run again if an earlier attempt may have stored its result. */

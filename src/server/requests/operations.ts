@@ -11,6 +11,7 @@ import { Context } from "../../calls/context.ts";
 import { newOperation } from "../../calls/operation-ids.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../calls/siblings.ts";
 import { statusJson } from "../../calls/status-json.ts";
+import { chooseWrite, replacementOf } from "../../calls/writes.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
 import { type Failed, isLateWriteRefusal } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
@@ -27,7 +28,7 @@ import type {
 } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { checkSupport, supports } from "../../core/ring/features.ts";
+import { checkSupport } from "../../core/ring/features.ts";
 import type { RedisUpdate } from "../../core/updates/redis-update.ts";
 import type { Condition, Update } from "../../core/updates/update.ts";
 import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
@@ -173,12 +174,20 @@ export class Operations {
    * has. In a consistent bucket a context is a condition, and no write is repeated or merged.
    */
   async write(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
-    const { key, context, condition } = write;
-    if (condition !== undefined || (this.isConsistent(key.bucket) && !context?.length)) {
+    const { key, value, ttlMs, context, condition } = write;
+    const choice = chooseWrite(this.#requests.node.ring(), {
+      isDelete: value === undefined,
+      hasCondition: condition !== undefined,
+      isConsistent: this.isConsistent(key.bucket),
+      context,
+      isBlind: write.isBlind,
+      mayReadAtNode: true,
+    });
+    if (choice === "update") {
       const absent = context && ({ kind: "absent" } as const);
-      return this.#update(write, updateOf(write, condition ?? absent), options);
+      return this.#update(write, replacementOf(value, { ttlMs }, condition ?? absent), options);
     }
-    if (context === undefined && !write.isBlind) return this.#overwrite(write, options);
+    if (choice !== "put") return this.#overwrite(write, options, choice === "queued-delete");
     const sent = this.#sendTimeOf(write, options);
     return this.#executeWrite(
       write,
@@ -253,14 +262,16 @@ export class Operations {
   }
 
   /** Reads the key and supersedes the values that it finds. */
-  async #overwrite(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
-    const { key, value } = write;
+  async #overwrite(
+    write: Write,
+    options: CallOptions,
+    isQueued: boolean,
+  ): Promise<SignedResult<"stored">> {
+    const { key, value, ttlMs } = write;
     const { r, w, strict = false } = options;
     const timeoutMs = timeoutMsOf(options);
     const sent = this.#sendTimeOf(write, options);
     const readFirst = { r, isOnlyAttempt: true } as const;
-    // A delete waits in the owner's queue, so that a concurrent increment does not undo it.
-    const isQueued = value === undefined && supports(this.#requests.node.ring(), "ownerUpdates");
     const { stored, isSuperseded } = await this.#requests.overwriteRetries.run({
       group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(key)}`,
       timeoutMs,
@@ -268,7 +279,13 @@ export class Operations {
         this.#executeWrite(
           write,
           isQueued
-            ? updateCommand(key, updateOf(write, undefined), options, deadlineMs, sent)
+            ? updateCommand(
+                key,
+                replacementOf(value, { ttlMs }, undefined),
+                options,
+                deadlineMs,
+                sent,
+              )
             : putCommand(write, options, deadlineMs, sent, readFirst),
         ),
     });
@@ -409,11 +426,6 @@ function putCommand(
     deadlineMs,
     trace: false,
   };
-}
-
-function updateOf({ value, ttlMs }: Write, condition: Condition | undefined): Update {
-  if (value === undefined) return { kind: "delete", condition };
-  return { kind: "set", value, ttlMs: toWireTtl(ttlMs), expiresAt: undefined, condition };
 }
 
 function updateCommand(
