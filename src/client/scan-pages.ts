@@ -1,7 +1,8 @@
 /** Fetches the pages of a scan: in key order from the nodes' key indexes, or in token order. */
 
+import { keyOrderCommand, tokenOrderCommand } from "../calls/pages.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import { type KeyRange, rangeAfter } from "../core/base/key-range.ts";
+import type { KeyRange } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
 import type { Command, PageEntry, ResultOf } from "../core/commands.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
@@ -51,21 +52,10 @@ const prefetchPartitions = 8;
 
 /** Yields a bucket's pages in key order. Fetches the next page while the caller reads one. */
 export async function* keyOrderPages({ calls }: ClientDeps, scan: ScanSpec, bucket: string): Pages {
-  const { reverse, keysOnly = false } = scan;
   let remaining = scan.limit;
   const fetchPage = (after: Key | undefined): Promise<Page> => {
-    const range = after === undefined ? scan.range : rangeAfter(scan.range, after.bytes, reverse);
-    const limit = Math.min(remaining, pageKeysMax);
-    const command = {
-      kind: "range",
-      bucket,
-      range,
-      reverse,
-      keysOnly,
-      wantsContexts: scan.wantsContexts,
-      limit,
-      deadlineMs: 0,
-    } as const;
+    const bounds = { limit: Math.min(remaining, pageKeysMax), deadlineMs: 0 };
+    const command = keyOrderCommand({ ...scan, bucket }, after, bounds);
     return prefetch(requestPage(calls, scan, command, undefined));
   };
   let pending = remaining > 0 ? fetchPage(scan.after) : undefined;
@@ -119,11 +109,9 @@ function prefetch(page: Promise<Page>): Promise<Page> {
 }
 
 function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: Key): Command {
-  const { bucket, prefix, namesOnly, keysOnly, wantsContexts, allOwners } = scan;
-  if (bucket !== undefined) {
-    const content = { keysOnly, wantsContexts };
-    return { kind: "scan", partition, after, limit, bucket, prefix, ...content, deadlineMs: 0 };
-  }
+  const { bucket, prefix, namesOnly, allOwners } = scan;
+  if (bucket !== undefined)
+    return tokenOrderCommand({ ...scan, bucket }, { partition, after }, { limit, deadlineMs: 0 });
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
   const cursor = after && { bucket: after.bucket, key: hex(after.bytes) };
   const args = { partition, after: cursor, limit, prefix: hex(prefix), namesOnly, allOwners };

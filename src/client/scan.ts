@@ -3,13 +3,18 @@
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { decodeUtf8Key, type KeyEncoding } from "../../native-free-engine/base/value-encoding.ts";
+import {
+  fallsBackToTokenOrder,
+  requiresKeyOrder,
+  startsInKeyOrder,
+  tokenOrderCommand,
+} from "../calls/pages.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { keyRangeOf } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
 import type { PageEntry } from "../core/commands.ts";
-import { supports } from "../core/ring/features.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
-import { ClusterError, invalidArgument, invalidType, isClusterError } from "../errors.ts";
+import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type {
   BytesInput,
   ExportedEntry,
@@ -133,9 +138,8 @@ async function* bucketPages(
   position: ScanPosition,
 ): Pages {
   const resumed = { ...scan, after: position.after };
-  const mayUseTokenOrder = (): boolean => !scan.needsKeyOrder && position.after === undefined;
-  const ring = deps.ring();
-  if (position.order === "key" && supports(ring, "keyOrderScans")) {
+  const needsKeyOrder = (): boolean => scan.needsKeyOrder || position.after !== undefined;
+  if (position.order === "key" && startsInKeyOrder(deps.ring(), needsKeyOrder())) {
     let hasYielded = false;
     try {
       for await (const entries of keyOrderPages(deps, resumed, bucket)) {
@@ -144,12 +148,8 @@ async function* bucketPages(
       }
       return;
     } catch (error) {
-      if (hasYielded || !isClusterError(error, "INDEX_BUILDING") || !mayUseTokenOrder())
-        throw error;
+      if (hasYielded || !fallsBackToTokenOrder(error, needsKeyOrder())) throw error;
     }
-  } else if (position.order === "key" && !mayUseTokenOrder()) {
-    const problem = "gt, gte, lt, lte and reverse need cluster protocol 3";
-    throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use prefix`);
   }
   position.order = "token";
   yield* tokenOrderPages(deps, resumed);
@@ -175,7 +175,7 @@ function toScanSpec(
     prefix,
     range: keyRangeOf({ ...bounds, prefix }),
     reverse,
-    needsKeyOrder: reverse || Object.values(bounds).some((bound) => bound !== undefined),
+    needsKeyOrder: requiresKeyOrder(bounds, reverse),
     limit: checkedLimit(options.limit),
     timeoutMs: checkedTimeout(options.timeoutMs, deps.timeoutMs),
     signal: checkedSignal(options.signal),
@@ -191,22 +191,11 @@ export async function scanForKey(
 ): Promise<Found | undefined> {
   const partition = partitionOf(key, ring()?.owners.length ?? partitionsDefault);
   const { bucket, bytes: prefix } = key;
-  const scan = {
-    kind: "scan",
-    partition,
-    limit: pageKeysMax,
-    bucket,
-    prefix,
-    deadlineMs: 0,
-  } as const;
+  const bounds = { limit: pageKeysMax, deadlineMs: 0 };
   let after: Key | undefined;
   do {
-    const page = await requestPage(
-      calls,
-      { timeoutMs: remainingMs(), signal },
-      { ...scan, after },
-      key,
-    );
+    const command = tokenOrderCommand({ bucket, prefix }, { partition, after }, bounds);
+    const page = await requestPage(calls, { timeoutMs: remainingMs(), signal }, command, key);
     const entry = page.entries.find((one) => one.key.bytes.length === prefix.length);
     if (entry !== undefined) return foundFromScan(entry);
     after = page.next;

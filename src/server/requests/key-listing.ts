@@ -6,15 +6,17 @@
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { deadlineAfter } from "../../calls/arguments.ts";
 import {
-  describeRange,
-  type KeyBounds,
-  keyRangeOf,
-  rangeAfter,
-} from "../../core/base/key-range.ts";
+  fallsBackToTokenOrder,
+  keyOrderCommand,
+  type PageBounds,
+  requiresKeyOrder,
+  startsInKeyOrder,
+  tokenOrderCommand,
+} from "../../calls/pages.ts";
+import { describeRange, type KeyBounds, keyRangeOf } from "../../core/base/key-range.ts";
 import type { CommandOf, ResultOf } from "../../core/commands.ts";
-import { supports } from "../../core/ring/features.ts";
 import { type Entry, payloadBytesOf } from "../../core/versions/versions.ts";
-import { ClusterError, invalidArgument, isClusterError } from "../../errors.ts";
+import { invalidArgument } from "../../errors.ts";
 import {
   type CursorScope,
   decryptCursor,
@@ -42,7 +44,7 @@ type ReadPage = (command: CommandOf<"scan" | "range">) => Promise<ResultOf<"page
 /** Reads the entries at `position`. The next position is undefined at the end of the listing. */
 type Step = (
   position: ListPosition,
-  bounds: { readonly limit: number; readonly deadlineMs: number },
+  bounds: PageBounds,
 ) => Promise<[readonly Entry[], ListPosition | undefined]>;
 
 /** A page ends once its keys and values reach this size. */
@@ -57,8 +59,7 @@ export async function listPage(
   const { bucket, prefix = new Uint8Array(0), reverse = false, keysOnly, cursor } = listing;
   const { activeKeys } = node.contextKeys;
   const range = keyRangeOf(listing);
-  const needsKeyOrder =
-    reverse || (listing.gt ?? listing.gte ?? listing.lt ?? listing.lte) !== undefined;
+  const needsKeyOrder = requiresKeyOrder(listing, reverse);
   const tokenOrder: CursorScope = { bucket, prefix };
   const keyOrder: CursorScope = { bucket, prefix, range: describeRange(range, reverse) };
   const remainingMs = deadlineAfter(listing.timeoutMs);
@@ -84,20 +85,13 @@ export async function listPage(
     return { entries, next: position && encryptCursor(position, scope, activeKeys) };
   };
   const stepInKeyOrder: Step = async ({ after }, bounds) => {
-    const rest = after === undefined ? range : rangeAfter(range, after.bytes, reverse);
-    const page = await read({ kind: "range", bucket, range: rest, reverse, keysOnly, ...bounds });
+    const page = await read(keyOrderCommand({ bucket, range, reverse, keysOnly }, after, bounds));
     return [page.entries, page.next && { partition: 0, after: page.next }];
   };
   const stepInTokenOrder: Step = async ({ partition, after }, bounds) => {
-    const page = await read({
-      kind: "scan",
-      partition,
-      after,
-      bucket,
-      prefix,
-      keysOnly,
-      ...bounds,
-    });
+    const page = await read(
+      tokenOrderCommand({ bucket, prefix, keysOnly }, { partition, after }, bounds),
+    );
     if (page.next !== undefined) return [page.entries, { partition, after: page.next }];
     const isLast = partition + 1 === node.ring().owners.length;
     return [page.entries, isLast ? undefined : { partition: partition + 1, after: undefined }];
@@ -112,15 +106,12 @@ export async function listPage(
       "invalid cursor; pass the `next` of a page with the same bucket and prefix, bounds and direction",
     );
   }
-  if (supports(node.ring(), "keyOrderScans")) {
+  if (startsInKeyOrder(node.ring(), needsKeyOrder)) {
     try {
       return await fill(keyOrder, stepInKeyOrder, start);
     } catch (error) {
-      if (needsKeyOrder || !isClusterError(error, "INDEX_BUILDING")) throw error;
+      if (!fallsBackToTokenOrder(error, needsKeyOrder)) throw error;
     }
-  } else if (needsKeyOrder) {
-    const problem = "gt, gte, lt, lte and reverse need cluster protocol 3";
-    throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use prefix`);
   }
   return fill(tokenOrder, stepInTokenOrder, start);
 }

@@ -2,7 +2,9 @@
  * Lists keys from a numeric position, for a protocol whose cursors are numbers. A position is the top
  * 53 bits of a token, so it needs no state: it is valid on every node, and after any delete.
  */
+
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
+import { tokenOrderCommand } from "../../calls/pages.ts";
 import type { Hash } from "../../core/base/ids.ts";
 import { type Key, partitionOf } from "../../core/base/key.ts";
 import { deadlineMsDefault } from "../../core/base/limits.ts";
@@ -45,14 +47,8 @@ export async function readTokenPage(
   for (let bytes = 0; ; ) {
     // The page ends before the last key that was examined, so read one more.
     const limit = Math.max(1, listing.limit + 1 - entries.length);
-    const page = await read({
-      kind: "scan",
-      ...listing,
-      limit,
-      partition,
-      after,
-      deadlineMs: deadlineMsDefault,
-    });
+    const bounds = { limit, deadlineMs: deadlineMsDefault };
+    const page = await read(tokenOrderCommand(listing, { partition, after }, bounds));
     for (const entry of page.entries) bytes += payloadBytesOf(entry);
     entries.push(...page.entries);
     after = page.next;
