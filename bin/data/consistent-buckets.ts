@@ -1,6 +1,6 @@
 /** The parts of import and restore that differ for consistent buckets. */
 
-import { setTimeout } from "node:timers/promises";
+import { retry } from "../../src/calls/retry.ts";
 import type { Client } from "../../src/client/api.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { RingState } from "../../src/index.ts";
@@ -20,14 +20,9 @@ export async function usableHome(client: Client, home: unknown): Promise<string 
  * write may have followed it. An import overwrites the key in any case.
  */
 export async function repeatIfUnknown(write: () => Promise<unknown>): Promise<void> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      await write();
-      return;
-    } catch (error) {
-      const isUnknown = isClusterError(error) && error.applied === "maybe";
-      if (!isUnknown || error.code === "ABORTED" || attempt === attemptsMax) throw error;
-      await setTimeout(attempt * backoffMs);
-    }
-  }
+  await retry(write, (error, attempts) => {
+    const isUnknown = isClusterError(error) && error.applied === "maybe";
+    const mayRepeat = isUnknown && error.code !== "ABORTED" && attempts < attemptsMax;
+    return mayRepeat ? attempts * backoffMs : undefined;
+  });
 }

@@ -1,6 +1,7 @@
 /** Fetches the pages of a scan: in key order from the nodes' key indexes, or in token order. */
 
 import { keyOrderCommand, tokenOrderCommand } from "../calls/pages.ts";
+import { retry } from "../calls/retry.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import type { KeyRange } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
@@ -125,15 +126,13 @@ export async function requestPage(
   position: CallRequest["position"],
 ): Promise<Page> {
   const request = { command, position, signedContext: undefined, preferred: 0, timeoutMs, signal };
-  for (let attempt = 0; ; attempt++) {
-    try {
-      const { result } = await calls.run(request);
-      if (result.kind !== "page") throw unexpectedReplyError(result);
-      return result;
-    } catch (error) {
-      if (attempt >= retries || !isClusterError(error, "READ_TIMEOUT")) throw toPageError(error);
-    }
-  }
+  const { result } = await retry(
+    () => calls.run(request),
+    (error, attempts) =>
+      attempts <= retries && isClusterError(error, "READ_TIMEOUT") ? 0 : undefined,
+  ).catch((error: unknown) => Promise.reject(toPageError(error)));
+  if (result.kind !== "page") throw unexpectedReplyError(result);
+  return result;
 }
 
 /** Returns PROTOCOL_UNSUPPORTED if the node does not know `scan-buckets`, and otherwise `cause`. */

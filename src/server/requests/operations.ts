@@ -9,6 +9,7 @@ import { checkedKey, toWireTtl } from "../../calls/arguments.ts";
 import { deleteScannedKeys } from "../../calls/clear.ts";
 import { Context } from "../../calls/context.ts";
 import { newOperation } from "../../calls/operation-ids.ts";
+import { retry } from "../../calls/retry.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../calls/siblings.ts";
 import { statusJson } from "../../calls/status-json.ts";
 import { chooseWrite, replacementOf } from "../../calls/writes.ts";
@@ -388,17 +389,12 @@ export function parseContext(text: string): Uint8Array {
 }
 
 /** A busy node may admit only part of a batch. Its other keys wait, as they would in a client. */
-async function retryIfOverloaded<T>(attempt: () => Promise<T>, options: CallOptions): Promise<T> {
+function retryIfOverloaded<T>(attempt: () => Promise<T>, options: CallOptions): Promise<T> {
   const giveUpAt = performance.now() + timeoutMsOf(options) / 2;
-  for (;;) {
-    try {
-      return await attempt();
-    } catch (error) {
-      const isRefused = isClusterError(error, "OVERLOADED") && error.applied === "no";
-      if (!isRefused || performance.now() >= giveUpAt) throw error;
-      await sleep(overloadRetryMs);
-    }
-  }
+  return retry(attempt, (error) => {
+    const isRefused = isClusterError(error, "OVERLOADED") && error.applied === "no";
+    return isRefused && performance.now() < giveUpAt ? overloadRetryMs : undefined;
+  });
 }
 
 function timeoutMsOf({ timeoutMs = deadlineMsDefault }: CallOptions): number {
