@@ -3,6 +3,8 @@
  * one sentence without a full stop. Self-explanatory codes have no entry.
  */
 
+import { optionRemedies } from "../../src/errors.ts";
+
 export const advice: Readonly<Record<string, string>> = {
   ABORTED: "a write may have been applied; read the key before retrying",
   ADDRESS_UNAVAILABLE: "the port may be in use; choose another with --listen",
@@ -86,9 +88,6 @@ export const advice: Readonly<Record<string, string>> = {
 
 /** Remedies in the client library's messages that name its options, and the hints for kvctl. */
 export const libraryRemedies: readonly (readonly [remedy: string, hint: string])[] = [
-  [
-    '; if it requires TLS, set the "tls" option',
-    "if the cluster uses TLS, pass its CA with --tls-ca",
-  ],
-  [`; set "ca" to the cluster's CA`, "pass the cluster's CA with --tls-ca"],
+  [optionRemedies.tls, "if the cluster uses TLS, pass its CA with --tls-ca"],
+  [optionRemedies.ca, "pass the cluster's CA with --tls-ca"],
 ];
