@@ -4,11 +4,10 @@
  */
 import fc from "fast-check";
 import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
-import { decodeVote, encodeVote } from "../../src/core/consensus/vote.ts";
+import { voteRecord } from "../../src/core/consensus/vote.ts";
 import {
-  decodeIncarnations,
-  decodePeerIncarnations,
-  encodeIncarnations,
+  ownIncarnationsRecord,
+  peerIncarnationsRecord,
 } from "../../src/core/failure-detector/incarnations.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { decodeFrame, type FrameHeader, FrameWriter } from "../../src/core/protocol/codec.ts";
@@ -172,15 +171,15 @@ function voteCases(): CaseGenerator {
     const accepted = i % 3 === 0 ? undefined : { ballot: { round: 300 * i, node: i + 1 }, state };
     const promised = { round: 2 ** 40 + i, node: 3 };
     const vote = { generation: 1, epoch: 130 * i, promised, accepted };
-    const bytes = encodeVote(vote);
-    return annotateSample(bytes, () => decodeVote(bytes));
+    const bytes = voteRecord.encode(vote);
+    return annotateSample(bytes, () => voteRecord.decode(bytes));
   });
   return (random) => {
     const bytes = mutateSample(random, samples);
     return bytesCase(bytes, () => {
-      const vote = decodeVote(bytes);
+      const vote = voteRecord.decode(bytes);
       if (vote === undefined) return false;
-      expectSameBytes(encodeVote(vote), bytes);
+      expectSameBytes(voteRecord.encode(vote), bytes);
       return true;
     });
   };
@@ -191,16 +190,16 @@ function incarnationCases(): CaseGenerator {
     Array.from({ length }, (_, i) => ({ started: 1_700_000_000_000 + i, heartbeat: 200 * i })),
   );
   const samples = lists.map((incarnations) => {
-    const bytes = encodeIncarnations(incarnations);
-    return annotateSample(bytes, () => decodeIncarnations(bytes));
+    const bytes = ownIncarnationsRecord.encode(incarnations);
+    return annotateSample(bytes, () => ownIncarnationsRecord.decode(bytes));
   });
   return (random) => {
     const bytes = mutateSample(random, samples);
     return bytesCase(bytes, () => {
-      decodePeerIncarnations(bytes);
-      const incarnations = decodeIncarnations(bytes);
+      peerIncarnationsRecord.decode(bytes);
+      const incarnations = ownIncarnationsRecord.decode(bytes) ?? [];
       if (incarnations.length === 0) return false;
-      expectSameBytes(encodeIncarnations(incarnations), bytes);
+      expectSameBytes(ownIncarnationsRecord.encode(incarnations), bytes);
       return true;
     });
   };

@@ -10,11 +10,10 @@ import type { RingState } from "../ring/ring-state.ts";
 import {
   type AcceptedProposal,
   compareBallots,
-  decodeVote,
-  encodeVote,
   latestAccepted,
   noBallot,
   type Vote,
+  voteRecord,
 } from "./vote.ts";
 
 export interface AcceptorDeps extends NodeContext {
@@ -93,7 +92,7 @@ export class RingAcceptor {
   #saveVote(vote: Vote, done: (now: Millis) => void, onError: () => void = () => {}): void {
     const { effects } = this.#deps;
     this.#savedVote = vote;
-    const bytes = encodeVote(vote);
+    const bytes = voteRecord.encode(vote);
     effects.store({ kind: "save-meta", name: voteRecordName, bytes }, (outcome, now) => {
       if (outcome.kind !== "failed") done(now);
       else {
@@ -104,7 +103,7 @@ export class RingAcceptor {
   }
 
   #loadVote(bytes: Uint8Array): void {
-    const vote = decodeVote(bytes);
+    const vote = voteRecord.decode(bytes);
     this.#isLoaded = true;
     this.#savedVote = vote;
     if (vote !== undefined) return;

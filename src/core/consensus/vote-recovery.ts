@@ -16,8 +16,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { Ballot, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { tryDecode, type WireReader } from "../protocol/reader.ts";
-import { encodeVersioned } from "../protocol/writer.ts";
+import { storedRecord, varint } from "../protocol/layout.ts";
 import type { RingAcceptor } from "./acceptor.ts";
 import { votersOf } from "./proposer.ts";
 import { type AcceptedProposal, compareBallots, latestAccepted } from "./vote.ts";
@@ -29,10 +28,10 @@ interface RecoveryRound {
 }
 
 export const voteRecoveryRecordName = "recall";
-const recordVersion = 1;
+const recoveryRecord = storedRecord(1, varint);
 const unknownEpoch = 0;
 /** Saving this record makes the node run vote recovery before it votes on any epoch. */
-export const allVotesLostRecord = Uint8Array.of(recordVersion, unknownEpoch);
+export const allVotesLostRecord = recoveryRecord.encode(unknownEpoch);
 /** Sentinel epoch for "no votes lost". Epoch 1 is the initial ring, which needs no vote. */
 const noVotesLost = 1;
 const resendIntervalMs = 1_000;
@@ -162,7 +161,7 @@ export class VoteRecovery {
     if (this.#needsSave) return;
     this.#isSaving = true;
     const epoch = Number.isFinite(this.#lastAffectedEpoch) ? this.#lastAffectedEpoch : unknownEpoch;
-    const bytes = encodeVersioned(recordVersion, (writer) => writer.varint(epoch));
+    const bytes = recoveryRecord.encode(epoch);
     const { effects } = this.#deps;
     effects.store({ kind: "save-meta", name: voteRecoveryRecordName, bytes }, (outcome, now) => {
       this.#isSaving = false;
@@ -178,8 +177,6 @@ export class VoteRecovery {
 function decodeLastAffectedEpoch(outcome: StoreOutcome): number {
   if (outcome.kind !== "meta") return Number.POSITIVE_INFINITY;
   if (outcome.bytes === undefined) return noVotesLost;
-  const read = (reader: WireReader) =>
-    reader.u8() === recordVersion ? reader.varint() : undefined;
-  const lastEpoch = tryDecode(outcome.bytes, read) ?? unknownEpoch;
+  const lastEpoch = recoveryRecord.decode(outcome.bytes) ?? unknownEpoch;
   return lastEpoch === unknownEpoch ? Number.POSITIVE_INFINITY : lastEpoch;
 }

@@ -7,10 +7,9 @@
  */
 
 import type { Ballot } from "../messages.ts";
-import { readBallot, writeBallot } from "../protocol/epoch.ts";
-import { tryDecode } from "../protocol/reader.ts";
+import { ballot } from "../protocol/background-messages.ts";
+import { type Codec, optional, storedRecord, struct, varint } from "../protocol/layout.ts";
 import { decodeRing, encodeRing } from "../protocol/ring.ts";
-import { encodeVersioned } from "../protocol/writer.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
 export interface AcceptedProposal {
@@ -26,7 +25,6 @@ export interface Vote {
 }
 
 export const noBallot: Ballot = { round: 0, node: 0 };
-const recordVersion = 1;
 
 /** Orders ballots by round, then by node ID, so ballots of different nodes never tie. */
 export function compareBallots(a: Ballot, b: Ballot): number {
@@ -41,28 +39,19 @@ export function latestAccepted(
   return values.sort((a, b) => compareBallots(b.ballot, a.ballot))[0];
 }
 
-export function encodeVote({ generation, epoch, promised, accepted }: Vote): Uint8Array {
-  return encodeVersioned(recordVersion, (writer) => {
-    for (const number of [generation, epoch, promised.round, promised.node]) writer.varint(number);
-    writer.u8(accepted === undefined ? 0 : 1);
-    if (accepted !== undefined) {
-      writeBallot(writer, accepted.ballot);
-      writer.raw(encodeRing(accepted.state));
-    }
-  });
-}
-
-export function decodeVote(bytes: Uint8Array): Vote | undefined {
-  return tryDecode(bytes, (reader) => {
-    if (reader.u8() !== recordVersion) return undefined;
-    const generation = reader.varint();
-    const epoch = reader.varint();
-    const promised = readBallot(reader);
-    const hasAccepted = reader.u8Below(2, "vote") === 1;
-    if (!hasAccepted) return { generation, epoch, promised, accepted: undefined };
-    const ballot = readBallot(reader);
-    const state = decodeRing(bytes.subarray(reader.at));
+/** A ring in its stored format, which extends to the end of the record. */
+const storedRing: Codec<RingState> = {
+  write: (writer, state) => writer.raw(encodeRing(state)),
+  read: (reader) => {
+    const state = decodeRing(reader.bytes.subarray(reader.at));
     reader.at = reader.end;
-    return state && { generation, epoch, promised, accepted: { ballot, state } };
-  });
-}
+    return state ?? reader.fail("malformed ring");
+  },
+};
+
+const accepted = optional(struct({ ballot, state: storedRing }), "vote");
+
+export const voteRecord = storedRecord<Vote>(
+  1,
+  struct({ generation: varint, epoch: varint, promised: ballot, accepted }),
+);

@@ -1,9 +1,9 @@
 /** The highest ballot that this node has promised for each partition, and its metadata record. */
+
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, Partition } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
-import { tryDecode } from "../protocol/reader.ts";
-import { encodeVersioned } from "../protocol/writer.ts";
+import { type Codec, list, storedRecord } from "../protocol/layout.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import {
   type Ballot,
@@ -14,7 +14,8 @@ import {
 } from "../versions/ballots.ts";
 
 export const promisesRecordName = "ballots";
-const recordVersion = 1;
+const ballotCodec: Codec<Ballot> = { write: (w, one) => w.hex(one, 8), read: (r) => r.actor() };
+const promisesRecord = storedRecord(1, list(ballotCodec, 8));
 
 export class Promises {
   readonly #deps: NodeContext;
@@ -33,7 +34,7 @@ export class Promises {
   load(onLost: (now: Millis) => void): void {
     this.#deps.effects.store({ kind: "load-meta", name: promisesRecordName }, (outcome, now) => {
       const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
-      const saved = bytes && decodePromises(bytes);
+      const saved = promisesRecord.decode(bytes);
       if (outcome.kind !== "meta" || (bytes && !saved)) onLost(now);
       this.#saved = saved ?? new Array<Ballot>(this.#deps.ring().partitions).fill(noBallot);
       this.#promised = [...this.#saved];
@@ -81,7 +82,7 @@ export class Promises {
   #startSave(): void {
     const waiters = this.#waiters.splice(0);
     const promised = [...(this.#promised ?? [])];
-    const bytes = encodePromises(promised);
+    const bytes = promisesRecord.encode(promised);
     this.#isSaving = true;
     this.#deps.effects.store(
       { kind: "save-meta", name: promisesRecordName, bytes },
@@ -107,20 +108,7 @@ export function promisesAfterRestore(
   ring: RingState,
   wallTime: Millis,
 ): Uint8Array {
-  const highest = highestBallot((saved && decodePromises(saved)) ?? []);
+  const highest = highestBallot(promisesRecord.decode(saved) ?? []);
   const ballot = ballotAfterRestore(highest, ring.epoch, wallTime);
-  return encodePromises(ring.owners.map(() => ballot));
-}
-
-function encodePromises(promised: readonly Ballot[]): Uint8Array {
-  return encodeVersioned(recordVersion, (writer) => {
-    writer.count(promised.length);
-    for (const ballot of promised) writer.hex(ballot, 8);
-  });
-}
-
-function decodePromises(bytes: Uint8Array): Ballot[] | undefined {
-  return tryDecode(bytes, (reader) =>
-    reader.u8() === recordVersion ? reader.list(() => reader.actor(), 8) : undefined,
-  );
+  return promisesRecord.encode(ring.owners.map(() => ballot));
 }

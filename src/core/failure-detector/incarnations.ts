@@ -22,9 +22,8 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { membersMax, ownIncarnationsMax, peerIncarnationsMax } from "../base/limits.ts";
 import type { Incarnation, IncarnationMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { readIncarnations, writeIncarnations } from "../protocol/gossip.ts";
-import { tryDecode, type WireReader } from "../protocol/reader.ts";
-import { encodeVersioned } from "../protocol/writer.ts";
+import { incarnationList } from "../protocol/background-messages.ts";
+import { list, storedRecord, struct, varint } from "../protocol/layout.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 
 const tuning = {
@@ -47,6 +46,9 @@ export interface IncarnationsDeps extends NodeContext {
 
 export const ownIncarnationsRecordName = "lives";
 export const peerIncarnationsRecordName = "lives-seen";
+export const ownIncarnationsRecord = storedRecord(1, incarnationList(ownIncarnationsMax));
+const peerEntry = struct({ node: varint, seen: incarnationList(peerIncarnationsMax) });
+export const peerIncarnationsRecord = storedRecord(1, list(peerEntry, 2, membersMax));
 /** Limit on members queried per retry interval. */
 const rollbackQueriesMax = 32;
 
@@ -78,12 +80,14 @@ export class Incarnations {
     const { effects } = this.#deps;
     effects.store({ kind: "load-meta", name: ownIncarnationsRecordName }, (outcome) => {
       const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
-      this.#ownIncarnations = decodeIncarnations(bytes);
+      // If the record is missing or corrupt, peers that remember an earlier run report a rollback.
+      this.#ownIncarnations = ownIncarnationsRecord.decode(bytes) ?? [];
       this.#saveOwnRecord();
     });
     effects.store({ kind: "load-meta", name: peerIncarnationsRecordName }, (outcome) => {
       const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
-      this.#peerIncarnations = decodePeerIncarnations(bytes);
+      const peers = peerIncarnationsRecord.decode(bytes) ?? [];
+      this.#peerIncarnations = new Map(peers.map(({ node, seen }) => [node, seen]));
     });
   }
 
@@ -196,7 +200,7 @@ export class Incarnations {
     const heartbeat = this.#deps.heartbeat() + tuning.heartbeatReservation;
     this.#ownIncarnations = withIncarnation(this.#ownIncarnations, { started, heartbeat });
     this.#isSavingOwnRecord = true;
-    const bytes = encodeIncarnations(this.#ownIncarnations);
+    const bytes = ownIncarnationsRecord.encode(this.#ownIncarnations);
     const work = { kind: "save-meta", name: ownIncarnationsRecordName, bytes } as const;
     effects.store(work, (outcome, later) => {
       this.#isSavingOwnRecord = false;
@@ -215,49 +219,13 @@ export class Incarnations {
     this.#hasUnsavedHeartbeat = false;
     this.#isSavingPeerRecord = true;
     this.#nextPeerSaveAt = now + tuning.saveMs;
-    const bytes = encodePeerIncarnations(this.#peerIncarnations);
+    const peers = [...this.#peerIncarnations].map(([node, seen]) => ({ node, seen }));
+    const bytes = peerIncarnationsRecord.encode(peers);
     effects.store({ kind: "save-meta", name: peerIncarnationsRecordName, bytes }, (outcome) => {
       this.#isSavingPeerRecord = false;
       if (outcome.kind === "failed") this.#hasUnsavedHeartbeat = true;
     });
   }
-}
-
-const recordVersion = 1;
-const peerEntryBytesMin = 2;
-
-export function encodeIncarnations(incarnations: readonly Incarnation[]): Uint8Array {
-  return encodeVersioned(recordVersion, (writer) => writeIncarnations(writer, incarnations));
-}
-
-/**
- * Decodes this node's list of past runs. A missing or corrupt record gives an empty list, which
- * peers that remember an earlier run report as a rollback.
- */
-export function decodeIncarnations(bytes: Uint8Array | undefined): readonly Incarnation[] {
-  return decodeRecord(bytes, (reader) => readIncarnations(reader, ownIncarnationsMax)) ?? [];
-}
-
-export function encodePeerIncarnations(
-  seen: ReadonlyMap<NodeId, readonly Incarnation[]>,
-): Uint8Array {
-  return encodeVersioned(recordVersion, (writer) => {
-    writer.count(seen.size);
-    for (const [node, incarnations] of seen) {
-      writer.varint(node);
-      writeIncarnations(writer, incarnations);
-    }
-  });
-}
-
-export function decodePeerIncarnations(
-  bytes: Uint8Array | undefined,
-): Map<NodeId, readonly Incarnation[]> {
-  const readPeer = (reader: WireReader) =>
-    [reader.varint(), readIncarnations(reader, peerIncarnationsMax)] as const;
-  return new Map(
-    decodeRecord(bytes, (reader) => reader.list(readPeer, peerEntryBytesMin, membersMax)),
-  );
 }
 
 /**
@@ -283,9 +251,4 @@ export function withIncarnation(
   const others = incarnations.filter((other) => other !== known);
   const all = [...others, { started: incarnation.started, heartbeat }];
   return all.sort((a, b) => a.started - b.started).slice(-max);
-}
-
-function decodeRecord<T>(bytes: Uint8Array | undefined, read: (reader: WireReader) => T) {
-  if (bytes === undefined) return undefined;
-  return tryDecode(bytes, (reader) => (reader.u8() === recordVersion ? read(reader) : undefined));
 }

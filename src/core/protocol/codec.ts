@@ -7,20 +7,14 @@ import { failed } from "../base/failure.ts";
 import { frameBytesMax, frameBytesTarget } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import type { Message } from "../messages.ts";
-import { readTreeMessage, writeTreeMessage } from "./anti-entropy.ts";
+import { backgroundCodec } from "./background-messages.ts";
 import { readOwnerMessage, writeOwnerMessage } from "./ballot.ts";
 import { readClientMessage, writeClientMessage } from "./client.ts";
-import { readContextKeys, writeContextKeys } from "./context-keys.ts";
-import { readEpochMessage, writeEpochMessage } from "./epoch.ts";
 import { readExtensions, versionRequiredBy, writeExtensions } from "./extensions.ts";
-import { readGossip, readSurvey, writeGossip, writeSurvey } from "./gossip.ts";
-import { readHintMessage, writeHintMessage } from "./hint.ts";
 import { kinds, kindsByCode, type MessageKind } from "./kinds.ts";
 import { decodeReadBatch, encodeReadBatch } from "./read-batch.ts";
 import { MalformedError, UnsupportedError, WireReader } from "./reader.ts";
 import { readReplicaMessage, writeReplicaMessage } from "./replica.ts";
-import { readGcMessage, writeGcMessage } from "./tombstone-gc.ts";
-import { readTransfer, writeTransfer } from "./transfer.ts";
 import { readBatchMessage, writeBatchMessage } from "./write-batch.ts";
 import { TooLongError, WireWriter } from "./writer.ts";
 
@@ -225,14 +219,14 @@ interface MessageGroupCodec {
 /** Indexed by message group (kinds.ts). Each codec receives only the messages of its group. */
 const codecs: readonly MessageGroupCodec[] = [
   { write: writeReplicaMessage, read: readReplicaMessage },
-  { write: writeHintMessage, read: readHintMessage },
-  { write: writeTreeMessage, read: readTreeMessage },
-  { write: writeEpochMessage, read: readEpochMessage },
-  { write: writeGossip, read: readGossip },
-  { write: writeSurvey, read: readSurvey },
+  backgroundCodec, // hint
+  backgroundCodec, // tree
+  backgroundCodec, // epoch
+  backgroundCodec, // gossip
+  backgroundCodec, // admin
   { write: writeClientMessage, read: readClientMessage },
-  { write: writeTransfer, read: readTransfer },
-  { write: writeGcMessage, read: readGcMessage },
+  backgroundCodec, // transfer
+  backgroundCodec, // gc
   { write: writeBatchMessage, read: readBatchMessage },
   { write: encodeReadBatch, read: decodeReadBatch },
   { write: writeOwnerMessage, read: readOwnerMessage },
@@ -241,11 +235,9 @@ const codecs: readonly MessageGroupCodec[] = [
 function writeMessage(writer: WireWriter, message: Message): void {
   const code = kinds[message.kind];
   writer.u8(code);
-  if (message.kind === "context-keys") writeContextKeys(writer, message);
-  else codecs[code >> 4]!.write(writer, message);
+  codecs[code >> 4]!.write(writer, message);
 }
 
 function readMessage(reader: WireReader, kind: MessageKind): Message {
-  if (kind === "context-keys") return readContextKeys(reader);
   return codecs[kinds[kind] >> 4]!.read(reader, kind);
 }

@@ -11,14 +11,15 @@ import {
 import type { Message, MessageOf } from "../messages.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
+import { hash, varints } from "./background-messages.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";
 import type { MessageKind } from "./kinds.ts";
+import { block, list, oneOf, text, varint } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import { readRedisReplies, writeRedisReplies } from "./redis.ts";
 import { readConsistency, writeConsistency } from "./ring.ts";
-import { readDots, writeDots } from "./tombstone-gc.ts";
-import { readLeafHashes, writeLeafHashes } from "./transfer.ts";
 import { readInteger, writeInteger } from "./update.ts";
+import { watermarkCounters } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
 export interface Field {
@@ -41,8 +42,10 @@ interface Codec<V, T = unknown> {
   read(reader: WireReader, part: T): V;
 }
 
+/** The leaves of a Merkle tree. Clients load this codec, but not the tree. */
+const leavesMax = 1_024;
+
 const flag: Codec<true> = { write: () => undefined, read: () => true };
-const varint: Codec<number> = { write: (w, value) => w.varint(value), read: (r) => r.varint() };
 const time: Codec<number> = { ...varint, write: (w, at) => w.varint(Math.max(0, Math.round(at))) };
 
 const ring: Part<RingState> = {
@@ -99,8 +102,8 @@ export const extensionFields: readonly Field[] = [
   }),
   property(15, message("read"), "wantsWatermark", flag),
   property(15, message("read-reply"), "watermark", {
-    write: (w, watermark) => writeDots(w, toSortedDots(watermark)),
-    read: (r) => new Map(readDots(r).map((dot) => [dot.actor, dot.counter])),
+    write: (w, watermark) => watermarkCounters.write(w, toSortedDots(watermark)),
+    read: (r) => new Map(watermarkCounters.read(r).map((dot) => [dot.actor, dot.counter])),
   }),
   property(17, message("list"), "filter", {
     write: (w, { bucket, prefix, keysOnly }) => {
@@ -115,35 +118,20 @@ export const extensionFields: readonly Field[] = [
     },
   }),
   property(19, message("list-reply"), "scannedTo", { write: writeKey, read: (r) => readKey(r) }),
-  property(25, message("transfer-ask"), "leafHashes", {
-    write: writeLeafHashes,
-    read: readLeafHashes,
-  }),
-  property(25, message("transfer-close"), "equalLeaves", {
-    write: (w, leaves) => w.block(leaves),
-    read: (r) => r.block(),
-  }),
+  property(25, message("transfer-ask"), "leafHashes", list(hash, 8, leavesMax)),
+  property(25, message("transfer-close"), "equalLeaves", block),
   field(27, ring, ({ buckets }) => buckets.some(({ consistency }) => consistency), {
     write: writeConsistency,
     read: readConsistency,
   }),
-  property(29, result("found", "stored"), "version", {
-    write: (w, version) => w.text(version),
-    read: (r) => r.text(),
-  }),
+  property(29, result("found", "stored"), "version", text),
   property(31, result("stored"), "count", { write: writeInteger, read: readInteger }),
   property(33, result("stored"), "replies", { write: writeRedisReplies, read: readRedisReplies }),
   property(35, message("forward", "probe", "pong", "watch-ring"), "clock", time),
   property(35, writeIn("request"), "clientClock", time),
-  property(37, sendTime, "caller", {
-    write: (w, caller) => w.u8(writeCallers.indexOf(caller)),
-    read: (r) => writeCallers[r.u8Below(writeCallers.length, "caller")]!,
-  }),
+  property(37, sendTime, "caller", oneOf(writeCallers, "caller")),
   property(39, command("get"), "atOwner", flag),
-  property(41, message("filled"), "syncing", {
-    write: (w, partitions) => w.varints(partitions),
-    read: (r) => r.varints(),
-  }),
+  property(41, message("filled"), "syncing", varints),
   property(43, message("rounds"), "wantsReply", flag),
   property(51, command("scan", "range"), "wantsContexts", flag),
   field(51, result("page"), ({ entries }) => entries[0]?.signedContext !== undefined, {

@@ -93,7 +93,7 @@ const groups = [
   { name: "owner", lane: "data" },
 ] as const;
 
-interface MessagesByGroup {
+export interface MessagesByGroup {
   replica: messages.ReplicaMessage;
   hint: messages.HintMessage;
   tree: messages.TreeMessage;

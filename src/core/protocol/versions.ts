@@ -18,6 +18,7 @@ import {
   type Versions,
 } from "../versions/versions.ts";
 import { encodedKeyBytesMin, readKey, writeKey } from "./key.ts";
+import type { Codec } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import type { WireWriter } from "./writer.ts";
 
@@ -28,6 +29,7 @@ const expiryFlag = 4;
 /** Minimum encoded sizes, used to validate list lengths. */
 const vectorEntryBytesMin = 10;
 const dotBytesMin = 2;
+const counterBytesMin = 9;
 const operationBytesMin = 5;
 const siblingBytesMin = 5;
 
@@ -115,6 +117,30 @@ export function readEntries(reader: WireReader): readonly Entry[] {
   const readEntry = (): Entry => ({ key: readKey(reader), versions: readVersions(reader) });
   return reader.list(readEntry, encodedKeyBytesMin + 4);
 }
+
+/** One dot per actor, sorted by actor. */
+export const watermarkCounters: Codec<readonly Dot[]> = {
+  write: (writer, events) => {
+    writer.count(events.length);
+    for (const { actor, counter } of events) {
+      writer.hex(actor, 8);
+      writer.varint(counter);
+    }
+  },
+  read: (reader) => {
+    const events: Dot[] = [];
+    for (let left = reader.count(counterBytesMin); left > 0; left--) {
+      const start = reader.offset;
+      const actor = reader.actor();
+      const last = events.at(-1);
+      if (last !== undefined && last.actor >= actor) reader.fail("dots out of order", start);
+      const counter = reader.varint();
+      if (counter === 0) reader.fail("dot counter must be at least 1", start);
+      events.push({ actor, counter });
+    }
+    return events;
+  },
+};
 
 function writeDot(writer: WireWriter, vector: Vector, { actor, counter }: Dot): void {
   const index = indexOfActor(vector, actor);

@@ -16,7 +16,7 @@ import { join, resolve } from "node:path";
 import { dateNow } from "../../../native-free-engine/base/real-timers.ts";
 import { type Engine, openEngine, verifyEngine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
-import { decodeVote, encodeVote } from "../../core/consensus/vote.ts";
+import { voteRecord } from "../../core/consensus/vote.ts";
 import { promisesAfterRestore, promisesRecordName } from "../../core/consistent/promises.ts";
 import {
   ownIncarnationsRecordName,
@@ -187,7 +187,7 @@ async function assignNewCluster(
   }
   const newIdentity: Identity = { ...identity, clusterId, address: self.address };
   const bytes = await engine.get(metaKey("vote"));
-  const vote = bytes === undefined ? undefined : decodeVote(bytes);
+  const vote = voteRecord.decode(bytes);
   const { accepted } = vote ?? {};
   const newVote = vote && {
     ...vote,
@@ -199,7 +199,7 @@ async function assignNewCluster(
       { type: "put", key: metaKey("ring"), value: encodeRing(next) },
       newVote === undefined
         ? { type: "del", key: metaKey("vote") }
-        : { type: "put", key: metaKey("vote"), value: encodeVote(newVote) },
+        : { type: "put", key: metaKey("vote"), value: voteRecord.encode(newVote) },
       // Delete the restart histories (incarnations). Checkpoints taken at different times can have
       // different histories, which peers would mistake for a rolled-back data directory.
       { type: "del", key: metaKey(ownIncarnationsRecordName) },

@@ -8,10 +8,9 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import {
-  decodeIncarnations,
-  decodePeerIncarnations,
-  encodeIncarnations,
   Incarnations,
+  ownIncarnationsRecord,
+  peerIncarnationsRecord,
 } from "../../../src/core/failure-detector/incarnations.ts";
 import type { IncarnationMessage } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
@@ -263,19 +262,19 @@ test("restarts, crashes and message loss are never reported as a rollback", () =
 });
 
 describe("incarnation records", () => {
-  test("round-trip, and decode as empty from invalid bytes", () => {
+  test("round-trip, and reject invalid bytes", () => {
     const incarnations = [
       { started: 1, heartbeat: 120 },
       { started: 1_700_000_000_000, heartbeat: 2 ** 40 },
     ];
-    const bytes = encodeIncarnations(incarnations);
-    expect(decodeIncarnations(bytes)).toEqual(incarnations);
+    const bytes = ownIncarnationsRecord.encode(incarnations);
+    expect(ownIncarnationsRecord.decode(bytes)).toEqual(incarnations);
     for (let cut = 0; cut < bytes.length; cut++) {
-      expect(decodeIncarnations(bytes.subarray(0, cut))).toEqual([]);
+      expect(ownIncarnationsRecord.decode(bytes.subarray(0, cut))).toBeUndefined();
     }
-    expect(decodeIncarnations(undefined)).toEqual([]);
-    expect(decodeIncarnations(Uint8Array.of(2, 0))).toEqual([]);
-    expect(decodePeerIncarnations(Uint8Array.of(1, 255))).toEqual(new Map());
+    expect(ownIncarnationsRecord.decode(undefined)).toBeUndefined();
+    expect(ownIncarnationsRecord.decode(Uint8Array.of(2, 0))).toBeUndefined();
+    expect(peerIncarnationsRecord.decode(Uint8Array.of(1, 255))).toBeUndefined();
   });
 
   test("do not grow with the number of starts", () => {

@@ -8,7 +8,7 @@ import type { Failed } from "../../../src/core/base/failure.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import { Epochs } from "../../../src/core/consensus/epochs.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
-import { compareBallots, decodeVote } from "../../../src/core/consensus/vote.ts";
+import { compareBallots, voteRecord } from "../../../src/core/consensus/vote.ts";
 import type { EffectSink, StoreWork } from "../../../src/core/events.ts";
 import type { EpochMessage } from "../../../src/core/messages.ts";
 import type { RingChange } from "../../../src/core/node-context.ts";
@@ -160,7 +160,7 @@ export class ConsensusCluster extends Network<ConsensusNode> {
       this.#ballots.set(name, incarnation);
     } else if (message.kind === "promise" || message.kind === "accepted") {
       const bytes = node.store.meta.get("vote");
-      const vote = bytes === undefined ? undefined : decodeVote(bytes);
+      const vote = voteRecord.decode(bytes);
       const ballot = message.kind === "promise" ? vote?.promised : vote?.accepted?.ballot;
       const isLater = vote !== undefined && vote.epoch > message.epoch;
       const isBehind = ballot === undefined || compareBallots(ballot, message.ballot) < 0;
@@ -199,7 +199,7 @@ export class ConsensusCluster extends Network<ConsensusNode> {
    * it under one ballot, even if no node has learned the result.
    */
   #onVoteSaved(node: ConsensusNode, bytes: Uint8Array): void {
-    const vote = decodeVote(bytes);
+    const vote = voteRecord.decode(bytes);
     if (vote?.accepted === undefined) return;
     const { ballot, state } = vote.accepted;
     const before = this.history.get(`${vote.generation}/${vote.epoch - 1}`);
