@@ -5,7 +5,7 @@
  */
 
 import type { RepairTotals } from "../anti-entropy/exchange.ts";
-import { isScrubAction, type ScrubAction, type ScrubReport } from "../base/damage.ts";
+import type { ScrubAction, ScrubReport } from "../base/damage.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { expiresAtMax, keyBytesMax } from "../base/limits.ts";
@@ -24,6 +24,19 @@ import {
   validateCheckpointName,
 } from "./checkpoint.ts";
 import { type AdminCommand, isObject } from "./handler.ts";
+import {
+  anyOf,
+  fields,
+  isBoolean,
+  isNonNegative,
+  isNumber,
+  isString,
+  listOf,
+  nullable,
+  oneOf,
+  optional,
+  recordOf,
+} from "./json-checks.ts";
 import {
   type BucketSizesQuestion,
   type BucketSizesReport,
@@ -111,6 +124,52 @@ export type SurveyAnswers<Question extends SurveyQuestion> = ReadonlyMap<
   QuestionTypes[Question["ask"]][1]
 >;
 
+const isOptionalBallot = optional((text) => isString(text) && /^ff[0-9a-f]{14}$/.test(text));
+const isOptionalTime = optional((time) => isNumber(time) && Math.abs(time) <= expiresAtMax);
+const isTableProblem = fields({ file: isString, problem: isString });
+
+const isKeyCountReport = fields({
+  total: fields({ keys: nullable(isNonNegative), bytes: nullable(isNonNegative) }),
+  replicas: listOf(
+    (size) => Array.isArray(size) && size.length >= 4 && size.slice(0, 3).every(isNonNegative),
+  ),
+});
+
+const isResourceReport = fields({
+  diskFreeBytes: nullable(isNonNegative),
+  memoryBytes: isNonNegative,
+  uptimeMs: isNonNegative,
+  downPeers: listOf(fields({ node: isNonNegative, forMs: isNonNegative })),
+});
+
+const isStateReport = fields({
+  version: optional((text) => isString(text) && /^[\w.+-]{1,64}$/.test(text)),
+  protocol: optional(Number.isInteger),
+  epoch: isNonNegative,
+  unreachable: optional(listOf(isNonNegative)),
+  hasForgottenVotes: isBoolean,
+  hints: listOf(fields({ target: isNonNegative, keys: isNonNegative })),
+  rebuilding: isNonNegative,
+  catchingUp: isNonNegative,
+  bytes: isNonNegative,
+  diskFull: isBoolean,
+  damagedTables: optional(nullable(listOf(isTableProblem))),
+  timeLeftMs: nullable(isNonNegative),
+  roots: recordOf(nullable(isString)),
+  keyCounts: optional(isKeyCountReport),
+  resources: optional(isResourceReport),
+  certificateExpiresAt: isOptionalTime,
+  caExpiresAt: isOptionalTime,
+});
+
+const isActivitySample = fields({
+  ageMs: isNonNegative,
+  durationMs: isNonNegative,
+  requests: recordOf(fields({ errors: isNonNegative, latencies: listOf(isNonNegative) })),
+  hints: isNonNegative,
+  transfers: isNonNegative,
+});
+
 export const questions: {
   readonly [Type in Ask]: {
     isValid?(question: Fields): boolean;
@@ -119,18 +178,21 @@ export const questions: {
   };
 } = {
   state: {
-    isValid: isPartitionSelection,
+    isValid: fields({ partitions: optional(isPartitionList) }),
     answer: (deps, question, reply) => reportState(deps, deps.now(), question, reply),
     isAnswer: isStateReport,
   },
   transfers: {
     answer: (deps, _, reply) =>
       reply({ transfers: deps.transfers(), bytesPerSecond: deps.transferLimit.bytesPerSecond }),
-    isAnswer: (value) => isObject(value) && isListOf(value["transfers"], isTransfer),
+    isAnswer: fields({
+      transfers: listOf(
+        fields({ partition: isNonNegative, target: isNonNegative, keysDone: isNonNegative }),
+      ),
+    }),
   },
   "transfer-rate": {
-    isValid: ({ bytesPerSecond }) =>
-      Number.isSafeInteger(bytesPerSecond) && isNonNegativeNumber(bytesPerSecond),
+    isValid: ({ bytesPerSecond: rate }) => Number.isSafeInteger(rate) && isNonNegative(rate),
     answer: ({ transferLimit }, { bytesPerSecond }, reply) => {
       transferLimit.bytesPerSecond = bytesPerSecond;
       reply({});
@@ -138,53 +200,69 @@ export const questions: {
     isAnswer: isObject,
   },
   versions: {
-    isValid: ({ bucket, key }) => isBucket(bucket) && isHexKey(key),
+    isValid: fields({ bucket: isBucket, key: isHexKey }),
     answer: reportVersions,
-    isAnswer: isVersionsReport,
+    isAnswer: anyOf(
+      fields({ failure: isString }),
+      fields({ standing: isString, versions: isObject }),
+    ),
   },
   checkpoint: {
     isValid: ({ name, node }) =>
-      typeof name === "string" && !validateCheckpointName(name) && isNonNegativeNumber(node),
+      isString(name) && !validateCheckpointName(name) && isNonNegative(node),
     answer: answerCheckpoint,
-    isAnswer: isCheckpointReport,
+    isAnswer: anyOf(
+      fields({ kind: oneOf("made"), path: isString, bytes: isNonNegative, keys: isNonNegative }),
+      fields({ kind: oneOf("refused"), code: isString, message: isString }),
+      fields({ kind: oneOf("not-asked") }),
+    ),
   },
   repair: {
-    isValid: isPartitionSelection,
+    isValid: fields({ partitions: optional(isPartitionList) }),
     answer: (deps, { partitions }, reply) =>
       deps.repair(reply, selectListed(deps.ring().heldPartitions(), partitions)),
-    isAnswer: (value) => hasNonNegativeFields(value, ["partitions", "sent", "received"]),
+    isAnswer: fields({ partitions: isNonNegative, sent: isNonNegative, received: isNonNegative }),
   },
   scrub: {
-    isValid: ({ action }) => isScrubAction(action),
+    isValid: fields({ action: oneOf("start", "poll", "accept-loss") }),
     answer: ({ effects }, { action }, reply) =>
       effects.store({ kind: "scrub", action }, (outcome) =>
         reply(outcome.kind === "scrubbed" ? outcome.report : outcome),
       ),
-    isAnswer: isScrubReport,
+    isAnswer: fields({
+      isRunning: isBoolean,
+      tables: isNonNegative,
+      blobFiles: optional(isNonNegative),
+      bytes: isNonNegative,
+      problems: listOf(isTableProblem),
+      failure: nullable(isString),
+      damagedTables: listOf(isTableProblem),
+    }),
   },
   buckets: {
-    isValid: ({ only }) => only === undefined || isBucketList(only),
+    isValid: fields({ only: optional(isBucketList) }),
     answer: (deps, question, reply) => reportBuckets(deps, deps.now(), question, reply),
-    isAnswer: (value) =>
-      isObject(value) &&
-      isListOf(value["names"], isBucket) &&
-      typeof value["complete"] === "boolean" &&
-      isOptionalKeyCounts(value["keyCounts"]),
+    isAnswer: fields({
+      names: isBucketList,
+      complete: isBoolean,
+      keyCounts: optional(isKeyCountReport),
+    }),
   },
   "bucket-sizes": {
-    isValid: ({ countedBy }) => isListOf(countedBy, isCountOrNull),
+    isValid: fields({ countedBy: listOf(nullable(isNonNegative)) }),
     answer: (deps, question, reply) => reportBucketSizes(deps, deps.now(), question, reply),
-    isAnswer: (value) =>
-      isObject(value) &&
-      isNonNegativeNumber(value["partitions"]) &&
-      isListOf(value["buckets"], isBucketSize),
+    isAnswer: fields({
+      partitions: isNonNegative,
+      buckets: listOf(fields({ name: isBucket, keys: isNonNegative, bytes: isNonNegative })),
+    }),
   },
   "bucket-value": {
-    isValid: ({ bucket, epoch, place, fence }) =>
-      isOptionalBallot(fence) &&
-      isBucket(bucket) &&
-      isNonNegativeNumber(epoch) &&
-      (place === "hints" || place === "data"),
+    isValid: fields({
+      bucket: isBucket,
+      epoch: isNonNegative,
+      place: oneOf("hints", "data"),
+      fence: isOptionalBallot,
+    }),
     answer: (deps, { bucket, epoch, place, fence }, reply) =>
       // With an older ring, this node could accept a write after it has answered.
       deps.replyAtEpoch(epoch, (reached) => {
@@ -201,58 +279,68 @@ export const questions: {
         if (fence !== undefined && isHome) promises.raiseAllAbove(fence, findValue);
         else findValue();
       }),
-    isAnswer: (value) =>
-      isObject(value) &&
-      typeof value["hasValue"] === "boolean" &&
-      isOptionalBallot(value["promised"]),
+    isAnswer: fields({ hasValue: isBoolean, promised: isOptionalBallot }),
   },
   activity: {
-    isValid: ({ lastMs }) => lastMs === undefined || isNonNegativeNumber(lastMs),
+    isValid: fields({ lastMs: optional(isNonNegative) }),
     answer: ({ monitor }, question, reply) =>
       reply(monitor?.activity(question) ?? { samples: [], events: [] }),
-    isAnswer: (value) =>
-      isObject(value) &&
-      isListOf(value["samples"], isActivitySample) &&
-      isListOf(value["events"], isClusterEvent),
+    isAnswer: fields({
+      samples: listOf(isActivitySample),
+      events: listOf(
+        fields({ time: isNumber, level: isString, event: isString, message: isString }),
+      ),
+    }),
   },
   storage: {
-    isValid: ({ compact }) => typeof compact === "boolean",
+    isValid: fields({ compact: isBoolean }),
     answer: ({ effects }, { compact }, reply) =>
       effects.store({ kind: "storage", compact }, (outcome) =>
         reply(outcome.kind === "storage" ? outcome.report : null),
       ),
-    isAnswer: (value) =>
-      isObject(value) && isObject(value["engine"]) && typeof value["compaction"] === "string",
+    isAnswer: fields({ engine: isObject, compaction: isString }),
   },
   cleanup: {
     answer: (deps, _, reply) => reply(deps.gcReport()),
-    isAnswer: (value) =>
-      hasNonNegativeFields(value, ["reapable", "tombstones", "rounds", "running"]),
+    isAnswer: fields({
+      reapable: isNonNegative,
+      tombstones: isNonNegative,
+      rounds: isNonNegative,
+      running: isNonNegative,
+    }),
   },
   command: {
-    isValid: ({ name, arguments: text, deadlineMs }) =>
-      typeof name === "string" && typeof text === "string" && isNonNegativeNumber(deadlineMs),
+    isValid: fields({ name: isString, arguments: isString, deadlineMs: isNonNegative }),
     answer: (deps, command, reply) => deps.runForPeer(command, reply),
-    isAnswer: isCommandResult,
+    isAnswer: anyOf(
+      fields({ kind: oneOf("answer"), json: isString }),
+      fields({
+        kind: oneOf("failed"),
+        code: isString,
+        message: isString,
+        applied: oneOf("no", "maybe", "yes"),
+        retryAfterMs: isNonNegative,
+      }),
+    ),
   },
   epoch: {
-    isValid: ({ epoch }) => isNonNegativeNumber(epoch),
+    isValid: fields({ epoch: isNonNegative }),
     answer: (deps, { epoch }, reply) => deps.replyAtEpoch(epoch, reply),
-    isAnswer: (value) => hasNonNegativeFields(value, ["epoch"]),
+    isAnswer: fields({ epoch: isNonNegative }),
   },
   force: {
-    isValid: ({ generation }) => isNonNegativeNumber(generation),
+    isValid: fields({ generation: isNonNegative }),
     answer: (deps, { generation }, reply) => {
       deps.expectForcedGeneration(generation);
       reply({ generation });
     },
-    isAnswer: (value) => hasNonNegativeFields(value, ["generation"]),
+    isAnswer: fields({ generation: isNonNegative }),
   },
 };
 
-export function parseQuestion<Type extends Ask>(ask: Type, fields: Fields) {
-  const isValid = questions[ask].isValid?.(fields) ?? true;
-  return isValid ? ({ ask, ...fields } as QuestionOf<Type>) : undefined;
+export function parseQuestion<Type extends Ask>(ask: Type, question: Fields) {
+  const isValid = questions[ask].isValid?.(question) ?? true;
+  return isValid ? ({ ask, ...question } as QuestionOf<Type>) : undefined;
 }
 
 /** Builds this node's answer to another node's question. */
@@ -264,15 +352,11 @@ export function answerQuestion(deps: AnswerDeps, value: unknown, reply: Reply): 
 }
 
 function hasKnownType(value: unknown): value is Fields & { readonly ask: Ask } {
-  return (
-    isObject(value) && typeof value["ask"] === "string" && Object.hasOwn(questions, value["ask"])
-  );
+  return isObject(value) && isString(value["ask"]) && Object.hasOwn(questions, value["ask"]);
 }
 
 export function previousStatusOf({ epoch, differing }: Fields): PreviousStatus | undefined {
-  return isNonNegativeNumber(epoch) && isPartitionList(differing)
-    ? { epoch, differing }
-    : undefined;
+  return isNonNegative(epoch) && isPartitionList(differing) ? { epoch, differing } : undefined;
 }
 
 export function isBucket(value: unknown): value is string {
@@ -280,7 +364,7 @@ export function isBucket(value: unknown): value is string {
 }
 
 export function isBucketList(value: unknown): value is readonly string[] {
-  return isListOf(value, isBucket);
+  return Array.isArray(value) && value.every(isBucket);
 }
 
 export function isHexKey(value: unknown): value is string {
@@ -288,154 +372,6 @@ export function isHexKey(value: unknown): value is string {
   return isHex && value.length <= 2 * keyBytesMax;
 }
 
-function isStateReport(value: unknown): value is StateReport {
-  if (!isObject(value)) return false;
-  const { diskFull, hasForgottenVotes, hints, roots, timeLeftMs, version, protocol } = value;
-  return (
-    (version === undefined || (typeof version === "string" && /^[\w.+-]{1,64}$/.test(version))) &&
-    (protocol === undefined || Number.isInteger(protocol)) &&
-    (value["unreachable"] === undefined || isListOf(value["unreachable"], isNonNegativeNumber)) &&
-    typeof diskFull === "boolean" &&
-    isOptionalTime(value["certificateExpiresAt"]) &&
-    isOptionalTime(value["caExpiresAt"]) &&
-    isOptionalKeyCounts(value["keyCounts"]) &&
-    isOptionalResources(value["resources"]) &&
-    isListOf(value["damagedTables"] ?? [], isTableProblem) &&
-    hasNonNegativeFields(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
-    typeof hasForgottenVotes === "boolean" &&
-    (timeLeftMs === null || isNonNegativeNumber(timeLeftMs)) &&
-    isListOf(hints, (hint) => hasNonNegativeFields(hint, ["target", "keys"])) &&
-    isObject(roots) &&
-    Object.values(roots).every((root) => root === null || typeof root === "string")
-  );
-}
-
-function isOptionalKeyCounts(value: unknown): boolean {
-  if (!isObject(value)) return value === undefined;
-  const { total, replicas } = value;
-  const isReplicaSize = (size: unknown): boolean =>
-    Array.isArray(size) && size.length >= 4 && size.slice(0, 3).every(isNonNegativeNumber);
-  return (
-    isObject(total) &&
-    [total["keys"], total["bytes"]].every(isCountOrNull) &&
-    isListOf(replicas, isReplicaSize)
-  );
-}
-
-function isBucketSize(value: unknown): boolean {
-  return (
-    isObject(value) && isBucket(value["name"]) && hasNonNegativeFields(value, ["keys", "bytes"])
-  );
-}
-
-function isOptionalResources(value: unknown): boolean {
-  if (!isObject(value)) return value === undefined;
-  return (
-    isCountOrNull(value["diskFreeBytes"]) &&
-    hasNonNegativeFields(value, ["memoryBytes", "uptimeMs"]) &&
-    isListOf(value["downPeers"], (peer) => hasNonNegativeFields(peer, ["node", "forMs"]))
-  );
-}
-
-function isActivitySample(value: unknown): boolean {
-  const isRequestSample = (sample: unknown): boolean =>
-    isObject(sample) &&
-    isNonNegativeNumber(sample["errors"]) &&
-    isListOf(sample["latencies"], isNonNegativeNumber);
-  return (
-    isObject(value) &&
-    hasNonNegativeFields(value, ["ageMs", "durationMs", "hints", "transfers"]) &&
-    isObject(value["requests"]) &&
-    Object.values(value["requests"]).every(isRequestSample)
-  );
-}
-
-function isClusterEvent(value: unknown): boolean {
-  return (
-    isObject(value) &&
-    typeof value["time"] === "number" &&
-    ["level", "event", "message"].every((name) => typeof value[name] === "string")
-  );
-}
-
-function isCountOrNull(value: unknown): boolean {
-  return value === null || isNonNegativeNumber(value);
-}
-
-function isOptionalTime(value: unknown): boolean {
-  return value === undefined || (typeof value === "number" && Math.abs(value) <= expiresAtMax);
-}
-
-function isScrubReport(value: unknown): value is ScrubReport {
-  if (!isObject(value)) return false;
-  const { isRunning, failure, problems, damagedTables } = value;
-  return (
-    typeof isRunning === "boolean" &&
-    (failure === null || typeof failure === "string") &&
-    hasNonNegativeFields({ blobFiles: 0, ...value }, ["tables", "blobFiles", "bytes"]) &&
-    isListOf(problems, isTableProblem) &&
-    isListOf(damagedTables, isTableProblem)
-  );
-}
-
-function isTableProblem(value: unknown): boolean {
-  return (
-    isObject(value) && typeof value["file"] === "string" && typeof value["problem"] === "string"
-  );
-}
-
-function isVersionsReport(value: unknown): value is VersionsReport {
-  if (!isObject(value)) return false;
-  if (typeof value["failure"] === "string") return true;
-  return typeof value["standing"] === "string" && isObject(value["versions"]);
-}
-
-function isCommandResult(value: unknown): boolean {
-  if (!isObject(value)) return false;
-  const { kind, json, code, message, applied, retryAfterMs } = value;
-  if (kind === "answer") return typeof json === "string";
-  return (
-    kind === "failed" &&
-    typeof code === "string" &&
-    typeof message === "string" &&
-    (applied === "no" || applied === "maybe" || applied === "yes") &&
-    isNonNegativeNumber(retryAfterMs)
-  );
-}
-
-function isTransfer(value: unknown): boolean {
-  return hasNonNegativeFields(value, ["partition", "target", "keysDone"]);
-}
-
-function isCheckpointReport(value: unknown): value is CheckpointReport {
-  if (!isObject(value)) return false;
-  const { kind, path, code, message } = value;
-  if (kind === "made")
-    return typeof path === "string" && hasNonNegativeFields(value, ["bytes", "keys"]);
-  if (kind === "refused") return typeof code === "string" && typeof message === "string";
-  return kind === "not-asked";
-}
-
-function hasNonNegativeFields(value: unknown, names: readonly string[]): boolean {
-  return isObject(value) && names.every((name) => isNonNegativeNumber(value[name]));
-}
-
-function isPartitionSelection({ partitions }: Fields): boolean {
-  return partitions === undefined || isPartitionList(partitions);
-}
-
 function isPartitionList(value: unknown): value is readonly Partition[] {
-  return isListOf(value, isNonNegativeNumber);
-}
-
-function isListOf(value: unknown, isItem: (item: unknown) => boolean): boolean {
-  return Array.isArray(value) && value.every(isItem);
-}
-
-function isNonNegativeNumber(value: unknown): value is number {
-  return typeof value === "number" && value >= 0;
-}
-
-function isOptionalBallot(value: unknown): boolean {
-  return value === undefined || (typeof value === "string" && /^ff[0-9a-f]{14}$/.test(value));
+  return Array.isArray(value) && value.every(isNonNegative);
 }

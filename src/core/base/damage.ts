@@ -18,10 +18,6 @@ export type RefillState = "rebuilding" | "done" | "no-other-replica";
 /** `accept-loss` clears the reports of lost data, then starts a scrub as `start` does. */
 export type ScrubAction = "start" | "poll" | "accept-loss";
 
-export function isScrubAction(value: unknown): value is ScrubAction {
-  return value === "start" || value === "poll" || value === "accept-loss";
-}
-
 export interface ScrubProgress {
   readonly isRunning: boolean;
   readonly tables: number;
