@@ -23,7 +23,6 @@ export interface ExchangeChannelDeps {
   readonly peer: NodeId;
   readonly partition: Partition;
   readonly effects: EffectSink;
-  readonly timeoutMs: Millis;
   nextRequestId(): number;
   /** Returns the fraction of time that the exchange may spend working. */
   share(): number;
@@ -39,6 +38,7 @@ interface OutstandingRequest {
   attemptCount: number;
 }
 
+const resendMs = 3_000;
 const sendAttemptsMax = 3;
 const throttlePauseMsMax = 1_000;
 
@@ -73,7 +73,7 @@ export class ExchangeChannel {
       timer.then(now);
     }
     const pending = this.#pendingRequest;
-    if (pending === undefined || now - pending.sentAt < this.#deps.timeoutMs) return;
+    if (pending === undefined || now - pending.sentAt < resendMs) return;
     if (pending.attemptCount >= sendAttemptsMax) this.fail(now, "timeout");
     else {
       pending.attemptCount += 1;

@@ -25,10 +25,6 @@ const tuning = {
   idleAfterMs: 15_000,
   /** How often a partition is compared between two data centres. */
   remoteIntervalMs: 60_000,
-  /** Delay before comparing differing Merkle leaves again, to let in-flight writes arrive. */
-  recheckMs: 500,
-  /** Timeout after which a request is resent. */
-  timeoutMs: 3_000,
   /** Mean backoff after a failed exchange. */
   retryMs: 500,
   exchangesPerPeerMax: 32,
@@ -242,8 +238,6 @@ export class Exchanges {
       isPushOnly,
       effects,
       random,
-      timeoutMs: tuning.timeoutMs,
-      recheckMs: tuning.recheckMs,
       nextRequestId: () => this.#nextRequestId(running),
       share: () => (isUnthrottled ? 1 : Math.max(dutyCycleMin, shareMax * this.#deps.share())),
       partitionOf: ({ key }) => this.#deps.ring().partitionOf(key),

@@ -18,7 +18,6 @@ export interface TreeComparisonDeps extends ExchangeChannelDeps, KeySyncDeps {
   /** If true, syncs every differing Merkle leaf without waiting for in-flight writes to arrive. */
   readonly isExhaustive: boolean;
   readonly random: Random;
-  readonly recheckMs: Millis;
   isPeerRebuilding(): boolean;
   /** Called when the differing leaves are known. The exchange then waits for `syncKeys`. */
   onReady(): void;
@@ -30,6 +29,8 @@ interface DifferingLeaf {
   readonly remote: Hash;
 }
 
+/** Delay before comparing differing Merkle leaves again, to let in-flight writes arrive. */
+const recheckMs = 500;
 /**
  * A Merkle leaf that changes during the comparison is usually skipped. It is synced one time in
  * this many, so that frequently written keys are still repaired.
@@ -118,7 +119,7 @@ export class TreeComparison {
       this.#differingSubtrees = [
         ...new Set(differing.map(({ leaf }) => Math.floor(leaf / fanOut))),
       ];
-      this.channel.sleep(now, this.deps.recheckMs, (later) =>
+      this.channel.sleep(now, recheckMs, (later) =>
         this.#compareLeaves(later, (again, at) => this.#onLeavesRechecked(at, before, again)),
       );
     }

@@ -16,6 +16,7 @@ import { supports } from "../ring/features.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
 import { countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
 import type { TransferThrottle } from "./throttle.ts";
+import type { TransferTuning } from "./transfer-tuning.ts";
 
 /**
  * The outcome of an inbound transfer or of its initial check. `skipped`: no stream is needed,
@@ -25,16 +26,9 @@ import type { TransferThrottle } from "./throttle.ts";
 export type InboundResult = "streamed" | "skipped" | "differs" | InboundFailure;
 type InboundFailure = "busy" | "refused" | "timeout" | "store";
 
-export interface InboundTuning {
-  /** Chunks per request. */
-  readonly chunks: number;
-  readonly timeoutMs: Millis;
-  readonly chunkBytes: number;
-}
-
 export interface InboundTransferDeps extends NodeContext {
   readonly partition: Partition;
-  readonly tuning: InboundTuning;
+  readonly tuning: TransferTuning;
   readonly throttle: TransferThrottle;
   nextRequestId(): number;
   onEnd(now: Millis, end: InboundResult): void;

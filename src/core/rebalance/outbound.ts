@@ -14,20 +14,11 @@ import { isSameHash } from "../versions/digest.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
 import { compareLeaves, countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
 import type { TransferThrottle } from "./throttle.ts";
-
-export interface OutboundTuning {
-  /** Limit on concurrent outbound transfers. */
-  readonly outboundMax: number;
-  /** Idle timeout after which a transfer frees its slot in the `outboundMax` concurrency limit. */
-  readonly leaseMs: Millis;
-  /** Limits on a chunk. The target stores it in one event-loop turn, while client requests wait. */
-  readonly chunkKeys: number;
-  readonly chunkBytes: number;
-}
+import type { TransferTuning } from "./transfer-tuning.ts";
 
 export interface OutboundTransfersDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
-  readonly tuning: OutboundTuning;
+  readonly tuning: TransferTuning;
   readonly throttle: TransferThrottle;
 }
 

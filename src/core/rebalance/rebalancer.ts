@@ -13,7 +13,8 @@ import {
 } from "./former-owner-cleanup.ts";
 import { MoveCoordinator } from "./moves.ts";
 import { PeerCompleteness, type PeerCompletenessDeps } from "./peer-completeness.ts";
-import { Transfers, transferDefaults } from "./transfers.ts";
+import { transferDefaults } from "./transfer-tuning.ts";
+import { Transfers } from "./transfers.ts";
 
 export interface RebalancerDeps extends NodeContext {
   readonly replicaState: RebuildView;

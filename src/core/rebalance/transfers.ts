@@ -9,37 +9,11 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { TransferMessage } from "../messages.ts";
 import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-context.ts";
-import { type InboundResult, InboundTransfer, type InboundTuning } from "./inbound.ts";
+import { type InboundResult, InboundTransfer } from "./inbound.ts";
 import { fractionBefore } from "./leaves.ts";
-import { OutboundTransfers, type OutboundTuning } from "./outbound.ts";
+import { OutboundTransfers } from "./outbound.ts";
 import { TransferThrottle } from "./throttle.ts";
-
-export interface TransferTuning extends InboundTuning, OutboundTuning {
-  /** Limit on concurrent inbound streams. */
-  readonly inboundMax: number;
-  /** The initial rate limit, for sent and for received bytes each. 0 means no limit. */
-  readonly bytesPerSecond: number;
-  /** Mean delay before retrying a source node that was busy or timed out. */
-  readonly retryMs: Millis;
-  /**
-   * Delay before a new transfer starts. It lowers the latency spike at each epoch of a join: every
-   * node is briefly busy installing the ring, and transfers would add to that load.
-   */
-  readonly startDelayMs: Millis;
-}
-
-export const transferDefaults: TransferTuning = {
-  inboundMax: 2,
-  outboundMax: 2,
-  chunks: 4,
-  chunkKeys: 512,
-  chunkBytes: 256 << 10,
-  timeoutMs: 3_000,
-  leaseMs: 5_000,
-  retryMs: 250,
-  startDelayMs: 100,
-  bytesPerSecond: 0,
-};
+import type { TransferTuning } from "./transfer-tuning.ts";
 
 export interface TransferDeps extends NodeContext {
   readonly replicaState: ReplicaStateView & { pendingRebuilds(): Iterable<PendingRebuild> };

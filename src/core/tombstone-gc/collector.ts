@@ -11,39 +11,27 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { PartitionGcState } from "../events.ts";
 import type { GcMessage, MessageOf } from "../messages.ts";
-import { dataBearingMembers, GcRound, type GcRoundResult, type GcRoundTuning } from "./round.ts";
+import { dataBearingMembers, GcRound, type GcRoundResult, gcRoundDefaults } from "./round.ts";
 import { roundDelayIntervals } from "./round-delay.ts";
 import { WatermarkSync, type WatermarkSyncDeps } from "./watermark-sync.ts";
 
-export interface GcTuning extends GcRoundTuning {
+export const gcDefaults = {
   /** Interval between GC rounds of a partition. A round that frees little waits (round-delay.ts). */
-  readonly intervalMs: Millis;
-  /** Delay before retrying a failed round. */
-  readonly retryMs: Millis;
-  /** Interval between polls of the store for partitions that need a GC round. */
-  readonly surveyMs: Millis;
-  /** Maximum expected clock skew. GC keeps an expired value for at least this long. */
-  readonly skewMs: Millis;
-  /** Limit on concurrent GC rounds, excluding those that still wait for client retries to end. */
-  readonly busyMax: number;
-  /** Limit on all concurrent GC rounds that this node leads, including rounds that are waiting. */
-  readonly attemptsMax: number;
-}
-
-export const gcDefaults: GcTuning = {
   intervalMs: 600_000,
+  /** Delay before retrying a failed round. */
   retryMs: 30_000,
+  /** Interval between polls of the store for partitions that need a GC round. */
   surveyMs: 1_000,
+  /** Maximum expected clock skew. GC keeps an expired value for at least this long. */
   skewMs: 60_000,
-  // Wait twice the longest request deadline before GC, so that no client retry is in flight.
-  restMs: 120_000,
-  answerMs: 10_000,
-  looseAgainMs: 2_000,
-  looseMsMax: 60_000,
-  compareMsMax: 600_000,
+  ...gcRoundDefaults,
+  /** Limit on concurrent GC rounds, excluding those that still wait for client retries to end. */
   busyMax: 4,
+  /** Limit on all concurrent GC rounds that this node leads, including rounds that are waiting. */
   attemptsMax: 256,
 };
+
+export type GcTuning = Readonly<typeof gcDefaults>;
 
 export interface TombstoneGcDeps extends WatermarkSyncDeps {
   /** Runs two-way anti-entropy with every live replica of the given partitions. */

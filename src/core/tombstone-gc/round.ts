@@ -22,18 +22,20 @@ import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { toSortedDots, type WatermarkUpdate } from "../versions/gc-watermark.ts";
 
-export interface GcRoundTuning {
-  /** Time to wait after choosing the new watermark, so that client retries can finish. */
-  readonly restMs: Millis;
+export const gcRoundDefaults = {
+  /** Wait after choosing the watermark: twice the longest deadline, so that no retry is in flight. */
+  restMs: 120_000,
   /** Timeout for the owners to report their actor counters, and to confirm the round. */
-  readonly answerMs: Millis;
+  answerMs: 10_000,
   /** Interval between polls of members that still have hints or data to hand over. */
-  readonly looseAgainMs: Millis;
+  looseAgainMs: 2_000,
   /** Timeout for all members to deliver their hints and hand over former replicas. */
-  readonly looseMsMax: Millis;
+  looseMsMax: 60_000,
   /** Timeout for one pass of anti-entropy with all owners. */
-  readonly compareMsMax: Millis;
-}
+  compareMsMax: 600_000,
+};
+
+export type GcRoundTuning = Readonly<typeof gcRoundDefaults>;
 
 export interface GcRoundDeps extends NodeContext {
   readonly partition: Partition;

@@ -14,26 +14,21 @@ import { type GcWatermark, isBelowWatermark } from "./gc-watermark.ts";
 import { counterOf, emptyVector, type Vector } from "./vector.ts";
 import { type CausalContext, contextOf, type Dot, type Versions } from "./versions.ts";
 
-export interface PrunerTuning {
+export const prunerDefaults = {
   /** Only vectors with more entries are pruned. */
-  readonly entriesMax: number;
+  entriesMax: 32,
   /**
    * How long obsolete entries are removed from merges. This outlasts the writes in flight. The
    * limit lets replicas converge if one of them has no snapshot and keeps the entries.
    */
-  readonly mergeFilterMs: Millis;
-  /** Limit on tracked keys. */
-  readonly keysMax: number;
-  /** A key's snapshot cannot be evicted for this long, which is enough for two GC rounds. */
-  readonly snapshotKeepMs: Millis;
-}
-
-export const prunerDefaults: PrunerTuning = {
-  entriesMax: 32,
   mergeFilterMs: 10_000,
+  /** Limit on tracked keys. */
   keysMax: 4_096,
+  /** A key's snapshot cannot be evicted for this long, which is enough for two GC rounds. */
   snapshotKeepMs: 1_800_000,
 };
+
+export type PrunerTuning = Readonly<typeof prunerDefaults>;
 
 interface Snapshot {
   /** Every write that the key had when the snapshot was taken. */

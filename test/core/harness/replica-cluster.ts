@@ -20,10 +20,10 @@ import {
 import { PeerCompleteness } from "../../../src/core/rebalance/peer-completeness.ts";
 import { ReplicaState } from "../../../src/core/rebalance/replica-state.ts";
 import {
-  Transfers,
   type TransferTuning,
   transferDefaults,
-} from "../../../src/core/rebalance/transfers.ts";
+} from "../../../src/core/rebalance/transfer-tuning.ts";
+import { Transfers } from "../../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import {
