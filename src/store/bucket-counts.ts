@@ -3,8 +3,10 @@
  * are kept per partition, because a node must ignore the stale partitions that it no longer owns.
  * Tombstones are not counted. A key's bytes are its length plus the lengths of its values.
  */
+
 import type { Millis, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
+import type { BucketSize } from "../core/base/key-counts.ts";
 import type { Versions } from "../core/versions/versions.ts";
 
 /** A count can be negative while a delete is ahead of the startup scan. */
@@ -125,10 +127,7 @@ export class BucketCounts {
    * key counts until tombstone GC removes it, or until every expiring key of its bucket and
    * partition has expired.
    */
-  totals(
-    partitions: readonly Partition[],
-    now: Millis,
-  ): { name: string; keys: number; bytes: number }[] {
+  totals(partitions: readonly Partition[], now: Millis): BucketSize[] {
     const totals = new Map<string, { name: string; keys: number; bytes: number }>();
     for (const partition of partitions) {
       this.#byPartition[partition]?.forEach((counts, name) => {

@@ -6,7 +6,7 @@
 import { leafMapBytes, leavesPerTree, MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import { hasCausalMetadata } from "../core/versions/gc-watermark.ts";
+import { hasCausalMetadata, raiseCounter } from "../core/versions/gc-watermark.ts";
 import { collectableAt } from "../core/versions/last-write-wins.ts";
 import { prunerDefaults } from "../core/versions/vector-pruner.ts";
 import { isTombstone, type Versions } from "../core/versions/versions.ts";
@@ -70,9 +70,10 @@ export class GcStatistics {
     if (before !== undefined) adjustKeyCounts(stats, before, -1);
     if (after === undefined) return;
     adjustKeyCounts(stats, after, 1);
-    for (const { actor, counter } of after.vector) raiseNewestCounter(stats, actor, counter);
-    for (const { actor, counter } of after.dots) raiseNewestCounter(stats, actor, counter);
-    for (const { dot } of after.siblings) raiseNewestCounter(stats, dot.actor, dot.counter);
+    const newest = stats.newestCounters;
+    for (const { actor, counter } of after.vector) raiseCounter(newest, actor, counter);
+    for (const { actor, counter } of after.dots) raiseCounter(newest, actor, counter);
+    for (const { dot } of after.siblings) raiseCounter(newest, dot.actor, dot.counter);
     this.markIfCollectable(key, after);
   }
 
@@ -166,14 +167,6 @@ export function adjustKeyCounts(stats: GcKeyCounts, versions: Versions, delta: n
   if (hasCausalMetadata(versions)) stats.collectableKeyCount += delta;
   if (isTombstone(versions)) stats.tombstoneCount += delta;
   if (versions.vector.length > prunerDefaults.entriesMax) stats.longVectorCount += delta;
-}
-
-function raiseNewestCounter(
-  { newestCounters }: PartitionGcStats,
-  actor: Actor,
-  counter: number,
-): void {
-  if ((newestCounters.get(actor) ?? 0) < counter) newestCounters.set(actor, counter);
 }
 
 /** Returns the earliest time at which GC can remove an expired sibling, or 0 for never. */

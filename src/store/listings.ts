@@ -14,13 +14,13 @@ import { applyWatermark } from "../core/versions/gc-watermark.ts";
 import { type Entry, isEmpty, isExpired } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import {
-  decodeRecordKey,
   encodeIndexKey,
   encodeRecordKey,
   indexPrefixOf,
   rangeOfPartition,
   selfTarget,
 } from "./keyspace.ts";
+import { decodeKeyOrThrow } from "./pages.ts";
 import { withoutValues } from "./record.ts";
 import type { StoreContext } from "./store-context.ts";
 
@@ -95,7 +95,7 @@ export async function readFilteredPage(
         ? header.then((bytes) => bytes ?? noBytes)
         : (header ?? noBytes);
     },
-    keyOf: (engineKey) => decodeRecordKey(engineKey) ?? throwMalformedKey(),
+    keyOf: decodeKeyOrThrow,
     isWanted: (key) => matchesFilter(key, filter),
     keysOnly: filter.keysOnly,
     limit,
@@ -148,8 +148,4 @@ async function readPage(
   } finally {
     await scan.close();
   }
-}
-
-function throwMalformedKey(): never {
-  throw new ClusterError("CORRUPTION", "the store contains a malformed key");
 }

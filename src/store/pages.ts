@@ -4,7 +4,7 @@ import { successorKey } from "../../native-free-engine/base/bytes.ts";
 import type { Pair, ScanOptions } from "../../native-free-engine/index.ts";
 import type { MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Hash } from "../core/base/ids.ts";
-import { partitionOf } from "../core/base/key.ts";
+import { type Key, partitionOf } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { KeyDigest } from "../core/messages.ts";
 import { digestOf } from "../core/versions/digest.ts";
@@ -156,15 +156,18 @@ export class PageReader {
 
   #decodeEntry([engineKey, record]: Pair): Entry {
     const { decode, watermarks, partitions, clock } = this.#context;
-    const key = decodeRecordKey(engineKey);
-    if (key === undefined) {
-      throw new ClusterError("CORRUPTION", "the store contains a malformed key");
-    }
+    const key = decodeKeyOrThrow(engineKey);
     const versions = decode(record);
     if (engineKey[0] !== kindData) return { key, versions };
     const watermark = watermarks.effectiveAt(partitionOf(key, partitions), clock.now());
     return { key, versions: applyWatermark(versions, watermark) };
   }
+}
+
+export function decodeKeyOrThrow(engineKey: Uint8Array): Key {
+  const key = decodeRecordKey(engineKey);
+  if (key !== undefined) return key;
+  throw new ClusterError("CORRUPTION", "the store contains a malformed key");
 }
 
 /** Returns the engine key ranges of the Merkle leaves, merging adjacent leaves into one range. */

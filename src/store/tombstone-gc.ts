@@ -15,6 +15,7 @@ import {
   applyWatermark,
   dropBelowWatermark,
   type GcWatermark,
+  raiseCounter,
   toSortedDots,
   toWatermarkUpdate,
   withoutMetadata,
@@ -124,9 +125,8 @@ export class StoreGc {
   async readActorCounters({ partition }: StoreWorkOf<"actor-counters">): Promise<StoreOutcome> {
     const { gcStats, watermarks, trees } = this.#deps;
     const events = new Map<Actor, number>(watermarks.get(partition).events);
-    for (const [actor, counter] of gcStats.get(partition).newestCounters) {
-      if ((events.get(actor) ?? 0) < counter) events.set(actor, counter);
-    }
+    for (const [actor, counter] of gcStats.get(partition).newestCounters)
+      raiseCounter(events, actor, counter);
     const { round } = watermarks.get(partition);
     const promised = watermarks.promisedRound(partition);
     const ready = trees.isReady(partition);

@@ -1,6 +1,6 @@
 /** Ranges of the keys in one bucket, in bytewise order. */
 
-import { compare, prefixEnd } from "../../../native-free-engine/base/bytes.ts";
+import { compare, prefixEnd, successorKey } from "../../../native-free-engine/base/bytes.ts";
 
 /** The keys from `gte` up to, but excluding, `lt`. Without `lt`, the range has no end. */
 export interface KeyRange {
@@ -21,7 +21,7 @@ const noBytes = new Uint8Array(0);
 /** As in the engine, `gte` overrides `gt`, `lte` overrides `lt`, and `prefix` narrows both. */
 export function keyRangeOf({ prefix = noBytes, gt, gte, lt, lte }: KeyBounds): KeyRange {
   return intersect(
-    { gte: gte ?? (gt ? successorOf(gt) : noBytes), lt: lte ? successorOf(lte) : lt },
+    { gte: gte ?? (gt ? successorKey(gt) : noBytes), lt: lte ? successorKey(lte) : lt },
     { gte: prefix, lt: prefixEnd(prefix) },
   );
 }
@@ -51,11 +51,4 @@ function intersect(a: KeyRange, b: KeyRange): KeyRange {
     gte: compare(a.gte, b.gte) > 0 ? a.gte : b.gte,
     lt: b.lt === undefined || (a.lt !== undefined && compare(a.lt, b.lt) < 0) ? a.lt : b.lt,
   };
-}
-
-/** Returns the smallest key above `key`. */
-function successorOf(key: Uint8Array): Uint8Array {
-  const successor = new Uint8Array(key.length + 1);
-  successor.set(key);
-  return successor;
 }

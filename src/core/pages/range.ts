@@ -5,7 +5,8 @@
 
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { groupBy } from "../base/group-by.ts";
+import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { pageKeysMax } from "../base/limits.ts";
 import type { CommandOf } from "../commands.ts";
@@ -15,7 +16,6 @@ import { liveByLatency } from "../requests/placement.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
 import {
-  type ListingQuorum,
   listingQuorumOf,
   type PagePlan,
   type PageReply,
@@ -31,14 +31,8 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const ring = this.deps.ring();
     const { r } = requestDefaultsOf(this.deps, this.command.bucket);
     const home = consistentBucketsOf(ring.state).get(this.command.bucket)?.home;
-    const owned = new Map<NodeId, Partition[]>();
-    const quorums: ListingQuorum[] = [];
-    for (let partition = 0; partition < ring.partitions; partition++) {
-      const quorum = listingQuorumOf(ring, partition, r, home);
-      quorums.push(quorum);
-      for (const node of quorum.owners)
-        owned.get(node)?.push(partition) ?? owned.set(node, [partition]);
-    }
+    const quorums = ring.state.owners.map((_, one) => listingQuorumOf(ring, one, r, home));
+    const owned = groupBy(quorums.keys(), (partition) => quorums[partition]!.owners);
     const nodes = liveByLatency([...owned.keys()], ring.self, this.deps.liveness);
     return { sources: nodes.map((node) => ({ node, partitions: owned.get(node)! })), quorums };
   }

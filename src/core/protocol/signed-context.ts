@@ -8,6 +8,7 @@
  * key.
  */
 
+import { readU32BE } from "../base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import { type Hash, type NodeId, wordToHex } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
@@ -188,11 +189,7 @@ function macOf(end: number, key: Key, { bytes }: MacKey): Hash {
 
 /** Compares in constant time to prevent timing attacks. */
 function macMatches(signed: Uint8Array, at: number, { high, low }: Hash): boolean {
-  let difference = 0;
-  for (let i = 0; i < macBytes; i++) {
-    const word = i < 4 ? high : low;
-    difference |= (signed[at + i] ?? 0) ^ ((word >>> (24 - 8 * (i & 3))) & 0xff);
-  }
+  const difference = (readU32BE(signed, at) ^ high) | (readU32BE(signed, at + 4) ^ low);
   return difference === 0;
 }
 

@@ -6,12 +6,12 @@
  */
 
 import type { ExchangePair } from "../anti-entropy/schedule.ts";
+import { groupBy } from "../base/group-by.ts";
 import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.ts";
 import { rootOf, rootQuery } from "../events.ts";
 import type { CompletenessView, NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isSameHash } from "../versions/digest.ts";
-import { groupByNode } from "./peer-completeness.ts";
 
 export const formerOwnerDefaults = {
   checkMs: 500,
@@ -173,7 +173,7 @@ export class FormerOwnerCleanup {
   #queryOwners(now: Millis, partitions: readonly Partition[]): void {
     if (now < this.#nextQueryAt) return;
     this.#nextQueryAt = now + queryIntervalMs;
-    const byNode = groupByNode(partitions, (partition) => this.#deps.ring().owners(partition));
+    const byNode = groupBy(partitions, (partition) => this.#deps.ring().owners(partition));
     for (const [node, asked] of byNode) this.#deps.queryCompleteness(node, asked);
   }
 

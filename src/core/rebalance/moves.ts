@@ -7,6 +7,7 @@
  * A leaving node is marked as left once it owns nothing and has handed over all its data.
  */
 
+import { groupBy } from "../base/group-by.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { CompletenessView, NodeContext, Propose } from "../node-context.ts";
@@ -20,7 +21,6 @@ import {
   redirectMoves,
 } from "../ring/reassign.ts";
 import type { Move, RingState } from "../ring/ring-state.ts";
-import { groupByNode } from "./peer-completeness.ts";
 
 const tuning = {
   checkIntervalMs: 250,
@@ -75,7 +75,7 @@ export class MoveCoordinator {
   #pollCompleteness(): void {
     const ring = this.#deps.ring();
     const allPartitions = [...ring.state.owners.keys()];
-    const byNode = groupByNode(allPartitions, (partition) => ring.pendingOwners(partition) ?? []);
+    const byNode = groupBy(allPartitions, (partition) => ring.pendingOwners(partition) ?? []);
     for (const node of idleLeavingNodes(ring.state)) byNode.set(node, allPartitions);
     for (const [node, partitions] of byNode) {
       if (this.#deps.liveness.isLive(node)) this.#deps.queryCompleteness(node, partitions);

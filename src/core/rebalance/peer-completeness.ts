@@ -102,19 +102,3 @@ export class PeerCompleteness {
     this.#reports.clear();
   }
 }
-
-/** Maps each node to its partitions. `nodesOf` returns the nodes for one partition. */
-export function groupByNode(
-  partitions: Iterable<Partition>,
-  nodesOf: (partition: Partition) => readonly NodeId[],
-): Map<NodeId, Partition[]> {
-  const byNode = new Map<NodeId, Partition[]>();
-  for (const partition of partitions) {
-    for (const node of nodesOf(partition)) {
-      const group = byNode.get(node);
-      if (group === undefined) byNode.set(node, [partition]);
-      else group.push(partition);
-    }
-  }
-  return byNode;
-}

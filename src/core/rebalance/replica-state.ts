@@ -18,6 +18,7 @@
  * replica keeps serving during that sync.
  */
 
+import { groupBy } from "../base/group-by.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { epochsPerGeneration } from "../base/limits.ts";
 import type { ReplicaStatus } from "../messages.ts";
@@ -38,7 +39,6 @@ import {
 import { Ring } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { CatchUp } from "./catch-up.ts";
-import { groupByNode } from "./peer-completeness.ts";
 import { decodeReplicaState, encodeReplicaState } from "./replica-state-record.ts";
 
 /**
@@ -407,7 +407,7 @@ export class ReplicaState implements ReplicaStateView {
     if (now < this.#nextQueryAt) return;
     this.#nextQueryAt = now + queryIntervalMs;
     const { liveness } = this.#deps;
-    const byPeer = groupByNode(this.#rebuilds.keys(), (partition) => {
+    const byPeer = groupBy(this.#rebuilds.keys(), (partition) => {
       const others = this.#otherOwners(partition);
       const live = others.filter((peer) => liveness.isLive(peer));
       return live.length === others.length ? [] : live;

@@ -7,6 +7,7 @@
  * node that appears in t lists of length k is first in t/k of them, rounded up or down, which may
  * divide a few owner sets. This is a bipartite matching with bounds, solved by augmenting paths.
  */
+import { groupBy } from "../base/group-by.ts";
 import type { NodeId } from "../base/ids.ts";
 
 /**
@@ -14,24 +15,13 @@ import type { NodeId } from "../base/ids.ts";
  * planning twice changes no leader.
  */
 export function choosePrimaries(rows: NodeId[][], hasNewOwners: boolean): void {
-  const ownerSets = groupByOwnerSet(rows);
+  const ownerSets = [...groupBy(rows, (row) => [row.toSorted().join()]).values()];
   if (hasNewOwners || ownerSets.length === 1) ownerSets.forEach(useCommonOrder);
   if (ownerSets.length === 1) return;
   // The balancer changes lists in the order given, so it finishes one owner set before the next.
   const balancer = new PrimaryBalancer(ownerSets.flat());
   for (const node of balancer.nodes) balancer.balance(node, "shed");
   for (const node of balancer.nodes) balancer.balance(node, "gain");
-}
-
-function groupByOwnerSet(rows: NodeId[][]): NodeId[][][] {
-  const groups = new Map<string, NodeId[][]>();
-  for (const row of rows) {
-    const name = [...row].sort((a, b) => a - b).join();
-    const group = groups.get(name);
-    if (group === undefined) groups.set(name, [row]);
-    else group.push(row);
-  }
-  return [...groups.values()];
 }
 
 /** Gives all lists of one owner set the same order. Its most frequent primary stays first. */

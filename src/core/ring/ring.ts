@@ -3,6 +3,7 @@
  * nodes. Quorums count the owners in the node's own data centre. The view is immutable, so
  * per-request lookups are cached.
  */
+import { groupBy } from "../base/group-by.ts";
 import type { NodeId, Partition } from "../base/ids.ts";
 import { type Key, partitionOf } from "../base/key.ts";
 import { selectActiveMoves } from "./active-moves.ts";
@@ -160,15 +161,8 @@ export class Ring {
   #findRemoteReplicas(partition: Partition): readonly (readonly NodeId[])[] {
     if (!this.#isMultiDc) return noRemoteReplicas;
     const local = unionOf(this.localOwners(partition), this.localPendingOwners(partition) ?? []);
-    const groups = new Map<string | undefined, NodeId[]>();
-    for (const node of this.replicas(partition)) {
-      if (local.includes(node)) continue;
-      const dc = this.dcOf(node);
-      const group = groups.get(dc);
-      if (group === undefined) groups.set(dc, [node]);
-      else group.push(node);
-    }
-    return [...groups.values()];
+    const remote = this.replicas(partition).filter((node) => !local.includes(node));
+    return [...groupBy(remote, (node) => [this.dcOf(node)]).values()];
   }
 
   /**

@@ -20,7 +20,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
-import { toSortedDots, type WatermarkUpdate } from "../versions/gc-watermark.ts";
+import { raiseCounter, toSortedDots, type WatermarkUpdate } from "../versions/gc-watermark.ts";
 
 export const gcRoundDefaults = {
   /** Wait after choosing the watermark: twice the longest deadline, so that no retry is in flight. */
@@ -169,9 +169,7 @@ export class GcRound {
   ) {
     if (this.#step !== "read-counters" || !this.#awaitedNodes.delete(from)) return;
     this.#roundsByOwner.set(from, { round, promised });
-    for (const { actor, counter } of events) {
-      if ((this.#maxCounters.get(actor) ?? 0) < counter) this.#maxCounters.set(actor, counter);
-    }
+    for (const { actor, counter } of events) raiseCounter(this.#maxCounters, actor, counter);
     if (this.#awaitedNodes.size > 0) return;
     const own = this.#roundsByOwner.get(this.#deps.self)?.round;
     // Start above the round numbers of earlier epochs, because former owners may have used them.

@@ -71,13 +71,9 @@ export function ballotAfterRestore(promised: Ballot, epoch: number, wallTime: Mi
   return ballotOf(term, nodeIdMax);
 }
 
-function higherBallot(a: Ballot, b: Ballot): Ballot {
-  return a > b ? a : b;
-}
-
 export function highestBallot(actors: Iterable<Actor>): Ballot {
   let highest = noBallot;
-  for (const actor of actors) highest = higherBallot(highest, actor);
+  for (const actor of actors) if (actor > highest) highest = actor;
   return highest;
 }
 

@@ -66,10 +66,12 @@ export function advanceWatermark(
   { round, events, expiredBefore }: WatermarkUpdate,
 ): GcWatermark {
   const all = new Map(watermark.events);
-  for (const { actor, counter } of events) {
-    if ((all.get(actor) ?? 0) < counter) all.set(actor, counter);
-  }
+  for (const { actor, counter } of events) raiseCounter(all, actor, counter);
   return { round, events: all, expiredBefore };
+}
+
+export function raiseCounter(counters: Map<Actor, number>, actor: Actor, counter: number): void {
+  if ((counters.get(actor) ?? 0) < counter) counters.set(actor, counter);
 }
 
 export function toWatermarkUpdate({ round, events, expiredBefore }: GcWatermark): WatermarkUpdate {

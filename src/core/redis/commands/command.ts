@@ -36,20 +36,13 @@ export const allKeys: KeyPositions = { first: 1, last: -1, step: 1 };
 
 export const mayBeSlow: Options = { mayBeSlow: true };
 
-export function read(
-  arity: number,
-  run: RedisKeyCommand["run"],
-  options?: Options,
-): RedisKeyCommand {
-  return { arity, access: "read", keys: oneKey, run, ...options };
-}
+export const read = commandBuilder("read");
+export const write = commandBuilder("write");
 
-export function write(
-  arity: number,
-  run: RedisKeyCommand["run"],
-  options?: Options,
-): RedisKeyCommand {
-  return { arity, access: "write", keys: oneKey, run, ...options };
+function commandBuilder(access: RedisKeyCommand["access"]) {
+  return (arity: number, run: RedisKeyCommand["run"], options?: Options): RedisKeyCommand => {
+    return { arity, access, keys: oneKey, run, ...options };
+  };
 }
 
 export function checkArity(name: string, arity: number, { length }: Argv): void {
