@@ -22,7 +22,7 @@ import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { beginCreation, endCreation } from "../ring/pending-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
-import type { RingState } from "../ring/ring-state.ts";
+import { dataBearingMembers, type RingState } from "../ring/ring-state.ts";
 import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
 import type { Surveys } from "./survey.ts";
 
@@ -149,9 +149,7 @@ export class BucketCreations {
     const { ring, surveys } = this.#deps;
     const { state } = ring();
     const w = findBucket(state, bucket)?.w || this.#deps.w;
-    const members = state.members.filter(
-      (one) => one.state === "member" || one.state === "leaving",
-    );
+    const members = dataBearingMembers(state);
     const ask = (
       place: "hints" | "data",
       nodes: readonly NodeId[],
@@ -161,7 +159,7 @@ export class BucketCreations {
       const question = { ask: "bucket-value", bucket, epoch, place, fence } as const;
       const onAnswers = (answers: Answers): void => {
         const holder = nodes.find((node) => answers.get(node)?.hasValue);
-        const silent = members.map(({ id }) => id).filter((node) => !answers.has(node));
+        const silent = members.filter((node) => !answers.has(node));
         const small = findSilentDataCentre(ring(), silent, w);
         if (holder !== undefined) done(notEmptyError(bucket, holder, place));
         else if (silent.length >= w) done(unreachableError(bucket, silent, w));
@@ -173,8 +171,7 @@ export class BucketCreations {
     };
     const askForData = (answers: Answers): void =>
       ask("data", [...answers.keys()], fenceFor(ring(), bucket, answers), () => done(undefined));
-    const ids = members.map(({ id }) => id);
-    ask("hints", ids, undefined, askForData);
+    ask("hints", members, undefined, askForData);
   }
 }
 

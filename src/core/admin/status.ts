@@ -10,6 +10,7 @@ import { selectActiveMoves } from "../ring/active-moves.ts";
 import {
   clusterProtocolOf,
   countPartitionsByNode,
+  currentMembers,
   findUnderReplicated,
   type Member,
   type RingState,
@@ -124,7 +125,7 @@ export function buildStatus(
   const { state } = deps.ring();
   const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
   const clockSkews = deps.clockSkews();
-  const present = state.members.filter((member) => member.state !== "left");
+  const present = currentMembers(state);
   const owning = present.filter((member) => member.state !== "joining");
   const owned = countPartitionsByNode(state.owners);
   const hintsFor = new Map<NodeId, number>();
@@ -201,7 +202,7 @@ export function buildLocalStatus(
   isLive: (node: NodeId) => boolean,
   hintsPending: number,
 ): LocalStatus {
-  const present = state.members.filter((member) => member.state !== "left");
+  const present = currentMembers(state);
   const liveMembers = present.filter(({ id }) => isLive(id)).length;
   return {
     epoch: state.epoch,

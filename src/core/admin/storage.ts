@@ -4,11 +4,11 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { StorageReport } from "../events.ts";
 import { type Feature, supports } from "../ring/features.ts";
-import type { Member, RingState } from "../ring/ring-state.ts";
+import { currentMembers, type Member, type RingState } from "../ring/ring-state.ts";
 
 /** Returns the member with this ID or address, or all members if `node` is undefined. */
-export function selectMembers({ members }: RingState, node?: unknown): readonly Member[] | Failed {
-  const current = members.filter(({ state }) => state !== "left");
+export function selectMembers(state: RingState, node?: unknown): readonly Member[] | Failed {
+  const current = currentMembers(state);
   if (node === undefined) return current;
   const named = current.filter(
     ({ id, address }) => node === id || node === `${id}` || node === address,
@@ -22,8 +22,9 @@ export function selectMembers({ members }: RingState, node?: unknown): readonly 
 
 /** Returns the recipients of a question that needs `feature`: all members, or before that only `self`. */
 export function membersSince(feature: Feature, state: RingState, self: NodeId): readonly Member[] {
-  const isSupported = supports(state, feature);
-  return state.members.filter((one) => (isSupported ? one.state !== "left" : one.id === self));
+  return supports(state, feature)
+    ? currentMembers(state)
+    : state.members.filter(({ id }) => id === self);
 }
 
 export function storageReply(

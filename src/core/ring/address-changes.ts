@@ -1,6 +1,6 @@
 /** The ring change that records new member addresses. It never changes ownership. */
 import type { NodeId } from "../base/ids.ts";
-import type { Member, RingState } from "./ring-state.ts";
+import { currentMembers, type Member, type RingState } from "./ring-state.ts";
 
 export type MemberAddresses = ReadonlyMap<NodeId, string>;
 
@@ -9,7 +9,7 @@ export type MemberAddresses = ReadonlyMap<NodeId, string>;
  * stay unique, so a member gets another member's address only if that member moves too.
  */
 export function withAddresses(state: RingState, addresses: MemberAddresses): RingState {
-  const present = state.members.filter((member) => member.state !== "left");
+  const present = currentMembers(state);
   const changes = new Map<NodeId, string>();
   for (const { id, address } of present) {
     const next = addresses.get(id) ?? address;

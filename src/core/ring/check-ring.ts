@@ -13,7 +13,7 @@ import {
   ttlMsMax,
 } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
-import { clusterProtocolOf, type Member, type RingState } from "./ring-state.ts";
+import { clusterProtocolOf, type Member, type RingState, storesData } from "./ring-state.ts";
 
 const partitionsMax = 1 << 12;
 const weightMax = 100;
@@ -112,7 +112,7 @@ function checkMembers({ members, moves, staged }: RingState, problems: string[])
 }
 
 function checkOwners({ members, n, owners }: RingState, problems: string[]): void {
-  const owning = members.filter(({ state }) => state === "member" || state === "leaving");
+  const owning = members.filter(({ state }) => storesData(state));
   const validate = ownersValidator(owning, n);
   for (const [partition, row] of owners.entries()) {
     const problem = validate(row);
@@ -161,15 +161,12 @@ function checkStagedChanges({ members, staged }: RingState, problems: string[]):
   for (const change of staged) {
     const { kind, node } = change;
     const state = stateOf.get(node);
-    const isStateValid =
-      kind === "join" ? state === "joining" : state === "member" || state === "leaving";
+    const isStateValid = kind === "join" ? state === "joining" : storesData(state);
     if (!isStateValid || touched.has(node))
       problems.push(`staged "${kind}" of node ${node} conflicts with its state or another change`);
     touched.add(node);
     if (kind !== "join" || change.replaces === undefined) continue;
-    const replaced = stateOf.get(change.replaces);
-    const isReplaceable = replaced === "member" || replaced === "leaving";
-    if (!isReplaceable || touched.has(change.replaces)) {
+    if (!storesData(stateOf.get(change.replaces)) || touched.has(change.replaces)) {
       problems.push(
         `node ${node} is staged to replace ${change.replaces}, which is not replaceable`,
       );

@@ -6,13 +6,18 @@
 import type { NodeId } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
 import { type Owners, planOwners } from "./planner.ts";
-import type { Member, Move, RingState, StagedChange } from "./ring-state.ts";
+import {
+  currentMembers,
+  type Member,
+  type Move,
+  type RingState,
+  type StagedChange,
+  storesData,
+} from "./ring-state.ts";
 
 /** Returns the next ring for the given members. Members in state `left` lose their partitions. */
 export function reassignOwners(state: RingState, members: readonly Member[]): RingState {
-  const present = new Map(
-    members.filter((member) => member.state !== "left").map(({ id, dc }) => [id, dc]),
-  );
+  const present = new Map(currentMembers({ members }).map(({ id, dc }) => [id, dc]));
   const dcByNode = new Map(members.map(({ id, dc }) => [id, dc]));
   const survivors = state.owners.map((row) => row.filter((node) => present.has(node)));
   const target = planOwners(members, state.n, survivors, state.moves);
@@ -119,8 +124,7 @@ function pruneStagedChanges(
   members: readonly Member[],
 ): readonly StagedChange[] {
   const stateOf = new Map(members.map(({ id, state }) => [id, state]));
-  const isOwning = (node: NodeId): boolean =>
-    stateOf.get(node) === "member" || stateOf.get(node) === "leaving";
+  const isOwning = (node: NodeId): boolean => storesData(stateOf.get(node));
   return staged.flatMap((change): StagedChange[] => {
     if (change.kind !== "join") return isOwning(change.node) ? [change] : [];
     if (stateOf.get(change.node) !== "joining") return [];

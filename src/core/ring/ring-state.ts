@@ -123,9 +123,22 @@ export function protocolMismatch(state: RingState, version: number): string | un
   return `${problem}; upgrade Everwrite on that node`;
 }
 
-/** Returns the IDs of all members that have not left, including `joining` members. */
-export function currentMemberIds({ members }: RingState): readonly NodeId[] {
-  return members.filter(({ state }) => state !== "left").map(({ id }) => id);
+/** Returns the members that have not left, including `joining` members. */
+export function currentMembers({ members }: Pick<RingState, "members">): Member[] {
+  return members.filter(({ state }) => state !== "left");
+}
+
+export function currentMemberIds(state: RingState): readonly NodeId[] {
+  return currentMembers(state).map(({ id }) => id);
+}
+
+/** Whether a member in this state may store replicas or hints. A `joining` one stores neither. */
+export function storesData(state: Member["state"] | undefined): boolean {
+  return state === "member" || state === "leaving";
+}
+
+export function dataBearingMembers({ members }: RingState): readonly NodeId[] {
+  return members.filter(({ state }) => storesData(state)).map(({ id }) => id);
 }
 
 export function countPartitionsByNode(owners: RingState["owners"]): ReadonlyMap<NodeId, number> {

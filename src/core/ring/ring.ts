@@ -8,7 +8,13 @@ import type { NodeId, Partition } from "../base/ids.ts";
 import { type Key, partitionOf } from "../base/key.ts";
 import { selectActiveMoves } from "./active-moves.ts";
 import { isSameSet, unionOf } from "./check-ring.ts";
-import { countPartitionsByNode, type Member, type Move, type RingState } from "./ring-state.ts";
+import {
+  countPartitionsByNode,
+  currentMembers,
+  type Member,
+  type Move,
+  type RingState,
+} from "./ring-state.ts";
 
 const noNodes: readonly NodeId[] = [];
 const noRemoteReplicas: readonly (readonly NodeId[])[] = [];
@@ -16,6 +22,7 @@ const noRemoteReplicas: readonly (readonly NodeId[])[] = [];
 interface FallbackCandidates {
   /** Members that are neither joining nor leaving the cluster. */
   readonly staying: readonly NodeId[];
+  /** Leaving nodes are the last choice. */
   readonly leaving: ReadonlySet<NodeId>;
   /** Each partition's primary owner, or undefined if that node is leaving the cluster. */
   readonly primaries: readonly (NodeId | undefined)[];
@@ -43,9 +50,6 @@ export class Ring {
   readonly #dcByNode = new Map<NodeId, string>();
   readonly #localDc: string | undefined;
   readonly #isMultiDc: boolean;
-  readonly #stayingNodes: readonly NodeId[];
-  /** Leaving nodes are the last choice as fallback nodes. */
-  readonly #leavingNodes: readonly NodeId[];
   #heldPartitions: readonly Partition[] | undefined;
   #partitionCountByNode: ReadonlyMap<NodeId, number> | undefined;
   #localFallbacks: FallbackCandidates | undefined;
@@ -61,10 +65,8 @@ export class Ring {
     for (const { id, dc } of state.members) this.#dcByNode.set(id, dc);
     this.#localDc = this.#dcByNode.get(self);
     this.#isMultiDc = new Set(this.#dcByNode.values()).size > 1;
-    const present = state.members.filter((member) => member.state !== "left");
-    for (const { id, dc, rack } of present) this.#rackByNode.set(id, `${dc}\0${rack}`);
-    this.#stayingNodes = present.filter((member) => member.state === "member").map(({ id }) => id);
-    this.#leavingNodes = present.filter((member) => member.state === "leaving").map(({ id }) => id);
+    for (const { id, dc, rack } of currentMembers(state))
+      this.#rackByNode.set(id, `${dc}\0${rack}`);
   }
 
   partitionOf(key: Key): Partition {
@@ -206,14 +208,17 @@ export class Ring {
    * repeating the search for each of 256 partitions blocked requests for 30 ms during a join.
    */
   #findFallbacks(isEligible: (node: NodeId) => boolean): FallbackCandidates {
-    const leaving = new Set(this.#leavingNodes.filter(isEligible));
+    const inState = (state: Member["state"]): NodeId[] =>
+      this.state.members
+        .filter((one) => one.state === state && isEligible(one.id))
+        .map(({ id }) => id);
+    const leaving = new Set(inState("leaving"));
     const primaries = this.state.owners.map((_owners, partition) => {
       const primary = this.localOwners(partition).find(isEligible);
       return primary === undefined || leaving.has(primary) ? undefined : primary;
     });
     const distinctPrimaries = new Set(primaries.filter((primary) => primary !== undefined));
-    const staying = this.#stayingNodes.filter(isEligible);
-    return { staying, leaving, primaries, distinctPrimaries };
+    return { staying: inState("member"), leaving, primaries, distinctPrimaries };
   }
 
   #isInLocalDc(node: NodeId): boolean {

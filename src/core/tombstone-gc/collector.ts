@@ -11,7 +11,8 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { PartitionGcState } from "../events.ts";
 import type { GcMessage, MessageOf } from "../messages.ts";
-import { dataBearingMembers, GcRound, type GcRoundResult, gcRoundDefaults } from "./round.ts";
+import { dataBearingMembers } from "../ring/ring-state.ts";
+import { GcRound, type GcRoundResult, gcRoundDefaults } from "./round.ts";
 import { roundDelayIntervals } from "./round-delay.ts";
 import { WatermarkSync, type WatermarkSyncDeps } from "./watermark-sync.ts";
 
@@ -207,7 +208,7 @@ export class TombstoneGc {
     const ring = this.#deps.ring();
     if (!this.#isPartitionStable(partition)) return false;
     if (Math.min(...ring.owners(partition)) !== self) return false;
-    return dataBearingMembers(ring).every((id) => id === self || liveness.isLive(id));
+    return dataBearingMembers(ring.state).every((id) => id === self || liveness.isLive(id));
   }
 
   /** True if this node owns the partition, its replica is current, and no move is active. */

@@ -20,6 +20,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
+import { dataBearingMembers } from "../ring/ring-state.ts";
 import { raiseCounter, toSortedDots, type WatermarkUpdate } from "../versions/gc-watermark.ts";
 
 export const gcRoundDefaults = {
@@ -186,7 +187,7 @@ export class GcRound {
 
   /** Starts waiting for all members to deliver hints and data of partitions they no longer own. */
   #startHandoffCheck(now: Millis): void {
-    this.#enterStep(now, "strays", dataBearingMembers(this.#ring));
+    this.#enterStep(now, "strays", dataBearingMembers(this.#ring.state));
     this.#sendHandoffCheck(now);
   }
 
@@ -285,10 +286,4 @@ export class GcRound {
     this.#step = "done";
     this.#deps.onEnd(now, { kind: "failed", why });
   }
-}
-
-/** Returns the members that may store replicas or hints. `joining` members store neither. */
-export function dataBearingMembers({ state }: RingView): readonly NodeId[] {
-  const present = state.members.filter((one) => one.state === "member" || one.state === "leaving");
-  return present.map(({ id }) => id);
 }
