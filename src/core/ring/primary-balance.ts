@@ -35,32 +35,34 @@ function useCommonOrder(rows: readonly NodeId[][]): void {
 /** Whether a node must become the primary of fewer partitions (`shed`) or of more (`gain`). */
 type Direction = "shed" | "gain";
 
-interface PrimaryCountBounds {
+/** How many partitions have a node as their primary, and the bounds of that number. */
+interface PrimaryCount {
+  count: number;
   readonly max: number;
   readonly min: number;
 }
 
+/** For each node that a search has reached, the owner list and the node that led to it. */
+type SearchTree = Map<NodeId, readonly [row: NodeId[], from: NodeId] | undefined>;
+
 class PrimaryBalancer {
   readonly #ownerLists: NodeId[][];
-  readonly #primaryCounts = new Map<NodeId, number>();
-  readonly #bounds = new Map<NodeId, PrimaryCountBounds>();
+  readonly #counts = new Map<NodeId, PrimaryCount>();
 
   constructor(rows: NodeId[][]) {
     this.#ownerLists = rows;
     const shares = new Map<NodeId, number>();
-    for (const row of rows) {
+    for (const row of rows)
       for (const node of row) shares.set(node, (shares.get(node) ?? 0) + 1 / row.length);
-      const [first] = row;
-      if (first !== undefined) this.#primaryCounts.set(first, this.#primaryCountOf(first) + 1);
-    }
     for (const [node, share] of shares) {
-      const bound = { max: Math.ceil(share - 1e-6), min: Math.floor(share + 1e-6) };
-      this.#bounds.set(node, bound);
+      const bounds = { max: Math.ceil(share - 1e-6), min: Math.floor(share + 1e-6) };
+      this.#counts.set(node, { count: 0, ...bounds });
     }
+    for (const row of rows) this.#counts.get(row[0]!)!.count += 1;
   }
 
   get nodes(): readonly NodeId[] {
-    return [...this.#bounds.keys()].sort((a, b) => a - b);
+    return [...this.#counts.keys()].sort((a, b) => a - b);
   }
 
   /**
@@ -68,30 +70,26 @@ class PrimaryBalancer {
    * Tries direct swaps with other owners first, then chains of swaps (augmenting paths).
    */
   balance(node: NodeId, direction: Direction): void {
-    for (let index = 0; index < this.#ownerLists.length; index++) {
+    for (const row of this.#ownerLists) {
       if (!this.#isOutOfBounds(node, direction)) return;
-      const row = this.#ownerLists[index] ?? [];
       const [first] = row;
       if ((first === node) !== (direction === "shed") || !row.includes(node)) continue;
       const other =
         direction === "shed" ? row.find((next) => this.#canSwapPrimary(next, direction)) : first;
       if (other === undefined || !this.#canSwapPrimary(other, direction)) continue;
-      this.#setPrimary(index, direction === "shed" ? other : node);
+      this.#setPrimary(row, direction === "shed" ? other : node);
     }
     while (this.#isOutOfBounds(node, direction)) this.#augment(node, direction);
   }
 
   #isOutOfBounds(node: NodeId, direction: Direction): boolean {
-    const { max, min } = this.#bounds.get(node) ?? { max: 0, min: 0 };
-    return direction === "shed"
-      ? this.#primaryCountOf(node) > max
-      : this.#primaryCountOf(node) < min;
+    const { count, max, min } = this.#counts.get(node)!;
+    return direction === "shed" ? count > max : count < min;
   }
 
   /** Moves one primary role along a chain of nodes found by breadth-first search. */
   #augment(node: NodeId, direction: Direction): void {
-    const reachedBy = new Map<NodeId, readonly [row: number, from: NodeId] | undefined>();
-    reachedBy.set(node, undefined);
+    const reachedBy: SearchTree = new Map([[node, undefined]]);
     for (const at of reachedBy.keys()) {
       // An indexed loop is faster. Planning blocks the event loop and spends most of its time here.
       for (let index = 0; index < this.#ownerLists.length; index++) {
@@ -100,7 +98,7 @@ class PrimaryBalancer {
         if ((first === at) !== (direction === "shed") || !row.includes(at)) continue;
         for (const next of direction === "shed" ? row : [first ?? at]) {
           if (reachedBy.has(next)) continue;
-          reachedBy.set(next, [index, at]);
+          reachedBy.set(next, [row, at]);
           if (!this.#canSwapPrimary(next, direction)) continue;
           this.#applyPath(next, reachedBy, direction);
           return;
@@ -111,39 +109,22 @@ class PrimaryBalancer {
   }
 
   #canSwapPrimary(node: NodeId, direction: Direction): boolean {
-    const { max, min } = this.#bounds.get(node) ?? { max: 0, min: 0 };
-    return direction === "shed"
-      ? this.#primaryCountOf(node) < max
-      : this.#primaryCountOf(node) > min;
+    const { count, max, min } = this.#counts.get(node)!;
+    return direction === "shed" ? count < max : count > min;
   }
 
-  #applyPath(
-    end: NodeId,
-    reachedBy: ReadonlyMap<NodeId, readonly [row: number, from: NodeId] | undefined>,
-    direction: Direction,
-  ): void {
+  #applyPath(end: NodeId, reachedBy: SearchTree, direction: Direction): void {
     let node = end;
     for (let step = reachedBy.get(node); step !== undefined; step = reachedBy.get(node)) {
-      const [index, from] = step;
-      this.#setPrimary(index, direction === "shed" ? node : from);
+      const [row, from] = step;
+      this.#setPrimary(row, direction === "shed" ? node : from);
       node = from;
     }
   }
 
-  #setPrimary(index: number, primary: NodeId): void {
-    const row = this.#ownerLists[index] ?? [];
-    const [former] = row;
-    if (former !== undefined) this.#primaryCounts.set(former, this.#primaryCountOf(former) - 1);
-    this.#primaryCounts.set(primary, this.#primaryCountOf(primary) + 1);
-    this.#ownerLists[index]?.splice(
-      0,
-      row.length,
-      primary,
-      ...row.filter((node) => node !== primary),
-    );
-  }
-
-  #primaryCountOf(node: NodeId): number {
-    return this.#primaryCounts.get(node) ?? 0;
+  #setPrimary(row: NodeId[], primary: NodeId): void {
+    this.#counts.get(row[0]!)!.count -= 1;
+    this.#counts.get(primary)!.count += 1;
+    row.splice(0, row.length, primary, ...row.filter((node) => node !== primary));
   }
 }
