@@ -22,7 +22,7 @@ import {
   metaKey,
   rangeOfKind,
 } from "./keyspace.ts";
-import { hasIndexHeaders, hasKeyIndex } from "./store-format.ts";
+import { storeSupports } from "./store-format.ts";
 
 /** A record of this size gets a header. By default, the engine moves it to a blob file. */
 export const headerRecordBytesMin = 1024;
@@ -70,8 +70,8 @@ export class KeyIndex {
 
   /** Starts to maintain and build the index, if the store version allows it. */
   async start(): Promise<void> {
-    this.#storesHeaders ||= await hasIndexHeaders(this.#engine);
-    if (this.#isMaintained || !(await hasKeyIndex(this.#engine))) return;
+    this.#storesHeaders ||= await storeSupports(this.#engine, "indexHeaders");
+    if (this.#isMaintained || !(await storeSupports(this.#engine, "keyIndex"))) return;
     const progress = await this.#engine.get(progressKey);
     if (this.#isMaintained) return;
     this.#isMaintained = true;
@@ -143,7 +143,7 @@ export function affectsKeyIndex({ file, ranges }: TableLoss): boolean {
  */
 export async function invalidateKeyIndex(engine: Engine): Promise<void> {
   // The format record itself may be in the damaged table.
-  if (!(await hasKeyIndex(engine).catch(() => true))) return;
+  if (!(await storeSupports(engine, "keyIndex").catch(() => true))) return;
   await engine.batch([progressWrite("rebuilding", noBytes)], { ...progressOptions, sync: true });
 }
 

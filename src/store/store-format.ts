@@ -21,14 +21,8 @@ const magic = "everwrite-store";
 const versionMin = 2;
 /** Each cluster protocol has its own store version, because it changes the ring's encoding. */
 const versionMax = 5;
-/** The store version of cluster protocol 3, in which every member reads engine format 2. */
-const blobFilesVersion = 4;
-/** The store version of cluster protocol 4, in which every member reads engine format 3. */
-const blobFileRangesVersion = 5;
-/** The first store version that only releases with a key index can open. */
-const keyIndexVersion = 4;
-/** The first store version that only releases that maintain headers in the key index can open. */
-const indexHeadersVersion = 5;
+/** The first store version that only releases with each feature can open. */
+const storeVersionOfFeature = { engineFormat2: 4, keyIndex: 4, engineFormat3: 5, indexHeaders: 5 };
 
 /** What a database contains: `store` means a cluster node's data in a supported version. */
 export type StoreFormat =
@@ -60,14 +54,12 @@ export async function isNodeDirectory(engine: Engine): Promise<boolean> {
   return kind === "store" || kind === "other-version";
 }
 
-export async function hasKeyIndex(engine: Engine): Promise<boolean> {
+export async function storeSupports(
+  engine: Engine,
+  feature: keyof typeof storeVersionOfFeature,
+): Promise<boolean> {
   const format = await detectStoreFormat(engine);
-  return format.kind === "store" && format.version >= keyIndexVersion;
-}
-
-export async function hasIndexHeaders(engine: Engine): Promise<boolean> {
-  const format = await detectStoreFormat(engine);
-  return format.kind === "store" && format.version >= indexHeadersVersion;
+  return format.kind === "store" && format.version >= storeVersionOfFeature[feature];
 }
 
 /** Raises the engine format, unless the database belongs to a node that may still roll back. */
@@ -78,8 +70,8 @@ export async function raiseEngineFormatIfAllowed(engine: Engine): Promise<void> 
 }
 
 function matchEngineFormat(engine: Engine, storeVersion: number): void {
-  if (storeVersion >= blobFileRangesVersion) raiseFormatVersion(engine, 3);
-  else if (storeVersion >= blobFilesVersion) raiseFormatVersion(engine, 2);
+  if (storeVersion >= storeVersionOfFeature.engineFormat3) raiseFormatVersion(engine, 3);
+  else if (storeVersion >= storeVersionOfFeature.engineFormat2) raiseFormatVersion(engine, 2);
 }
 
 /**

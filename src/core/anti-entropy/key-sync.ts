@@ -43,9 +43,8 @@ export class KeySync {
   #tokensOnBothSides: ReadonlySet<string> = new Set();
   /** The peer's digest of each pulled key, to avoid pushing back identical versions. */
   readonly #peerDigests = new Map<string, Hash>();
-  #sentKeyCount = 0;
-  /** Number of pulled keys that changed local data. */
-  #receivedKeyCount = 0;
+  /** `received` counts the pulled keys that changed local data. */
+  readonly #keyCounts = { sent: 0, received: 0 };
 
   constructor(deps: KeySyncDeps, channel: ExchangeChannel, leaves: readonly number[]) {
     this.#deps = deps;
@@ -61,11 +60,7 @@ export class KeySync {
   #compareNextLeaves(now: Millis): void {
     const leaves = this.#remainingLeaves.splice(0, this.#leavesPerListing);
     if (leaves.length === 0) {
-      this.#channel.end(now, {
-        kind: "repaired",
-        sent: this.#sentKeyCount,
-        received: this.#receivedKeyCount,
-      });
+      this.#channel.end(now, { kind: "repaired", ...this.#keyCounts });
       return;
     }
     const request = { kind: "tree-leaves", leaves, digests: [] } as const;
@@ -113,7 +108,7 @@ export class KeySync {
   #merge(entries: readonly Entry[], round: number): void {
     const work = { kind: "merge", entries, round } as const;
     this.#channel.store(work, "merged", ({ changed }, now) => {
-      this.#receivedKeyCount += changed;
+      this.#keyCounts.received += changed;
       // If the key also existed locally, the merged result may have versions that the peer lacks.
       const shared = entries.filter(({ key }) => this.#tokensOnBothSides.has(tokenMapKey(key)));
       for (const { key, versions } of shared)
@@ -148,7 +143,7 @@ export class KeySync {
   #pushEntries(now: Millis, entries: readonly Entry[], round: number): void {
     const request = { kind: "tree-push", entries, round } as const;
     this.#channel.request(now, request, "tree-close", (_answer, later) => {
-      this.#sentKeyCount += entries.length;
+      this.#keyCounts.sent += entries.length;
       this.#channel.endPage(later, (at) => this.#pushNext(at));
     });
   }

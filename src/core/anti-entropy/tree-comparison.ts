@@ -46,8 +46,6 @@ export class TreeComparison {
   readonly deps: TreeComparisonDeps;
   readonly channel: ExchangeChannel;
   startedAt: Millis = 0;
-  /** Indexes of the root's children that differ. */
-  #differingSubtrees: readonly number[] = [];
   #differingLeaves: readonly number[] = [];
 
   constructor(deps: TreeComparisonDeps) {
@@ -80,14 +78,20 @@ export class TreeComparison {
       this.channel.fail(now, "refused");
     } else {
       this.#readLocalHashes("children", [], (local, later) => {
-        this.#differingSubtrees = differingIndexes(local, reply.hashes);
-        this.#compareLeaves(later, (differing, at) => this.#onLeavesCompared(at, differing));
+        const parents = differingIndexes(local, reply.hashes);
+        this.#compareLeaves(later, parents, (differing, at) =>
+          this.#onLeavesCompared(at, differing),
+        );
       });
     }
   }
 
-  #compareLeaves(now: Millis, done: (differing: DifferingLeaf[], now: Millis) => void): void {
-    const parents = this.#differingSubtrees;
+  /** Compares the leaves under `parents`, which are indexes of the root's children. */
+  #compareLeaves(
+    now: Millis,
+    parents: readonly number[],
+    done: (differing: DifferingLeaf[], now: Millis) => void,
+  ): void {
     if (parents.length === 0) {
       done([], now);
       return;
@@ -116,11 +120,11 @@ export class TreeComparison {
       this.channel.end(now, { kind: "repaired", sent: 0, received: 0 });
     else {
       const before = new Map(differing.map((each) => [each.leaf, each]));
-      this.#differingSubtrees = [
-        ...new Set(differing.map(({ leaf }) => Math.floor(leaf / fanOut))),
-      ];
+      const parents = [...new Set(differing.map(({ leaf }) => Math.floor(leaf / fanOut)))];
       this.channel.sleep(now, recheckMs, (later) =>
-        this.#compareLeaves(later, (again, at) => this.#onLeavesRechecked(at, before, again)),
+        this.#compareLeaves(later, parents, (again, at) =>
+          this.#onLeavesRechecked(at, before, again),
+        ),
       );
     }
   }

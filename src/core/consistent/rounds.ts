@@ -16,7 +16,6 @@ import { hasJointMajority, Round, type RoundSpec, type Vote } from "./round.ts";
 export interface RoundsDeps extends NodeContext {
   readonly probes: OwnerProbes;
   readonly acceptor: Pick<BallotAcceptor, "serve">;
-  isRingOutdated(): boolean;
 }
 
 /** Resend delays for an owner that is not ready, and for one that has not replied. */
