@@ -14,7 +14,7 @@ import { toSortedDots } from "../versions/gc-watermark.ts";
 import { hash, varints } from "./background-messages.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";
 import type { MessageKind } from "./kinds.ts";
-import { block, list, oneOf, text, varint } from "./layout.ts";
+import { block, list, oneOf, struct, text, varint } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import { readRedisReplies, writeRedisReplies } from "./redis.ts";
 import { readConsistency, writeConsistency } from "./ring.ts";
@@ -47,6 +47,7 @@ const leavesMax = 1_024;
 
 const flag: Codec<true> = { write: () => undefined, read: () => true };
 const time: Codec<number> = { ...varint, write: (w, at) => w.varint(Math.max(0, Math.round(at))) };
+const olderSibling = struct({ expiresAt: varint, value: block });
 
 const ring: Part<RingState> = {
   kinds: ["promise", "accept", "ring", "ring-news"],
@@ -68,16 +69,7 @@ export const extensionFields: readonly Field[] = [
   property(3, command("scan"), "keysOnly", flag),
   property(4, put, "expiresAt", varint),
   property(5, put, "writtenAt", varint),
-  property(6, put, "olderSiblings", {
-    write: (w, siblings) => {
-      w.count(siblings.length);
-      for (const { expiresAt, value } of siblings) {
-        w.varint(expiresAt);
-        w.block(value);
-      }
-    },
-    read: (r) => r.list(() => ({ expiresAt: r.varint(), value: r.block() }), 2, siblingSetMax),
-  }),
+  property(6, put, "olderSiblings", list(olderSibling, 2, siblingSetMax)),
   property(8, put, "readFirst", {
     write: (w, { r = 0 }) => w.varint(r),
     read: (r) => ({ r: r.varint() || undefined }),

@@ -17,6 +17,7 @@ import type {
   StagedChange,
 } from "../ring/ring-state.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
+import { list, oneOf, struct, text, varint } from "./layout.ts";
 import { tryDecode, type WireReader } from "./reader.ts";
 import { readNodes } from "./replica.ts";
 import { encodeVersioned, type WireWriter } from "./writer.ts";
@@ -32,6 +33,9 @@ const partitionBitsMax = 12;
 const weightMax = 100;
 const memberBytesMin = 13;
 const bucketBytesMin = 5;
+const resolver = oneOf(resolverNames, "resolver");
+const bucket = struct<RingBucket>({ name: text, r: varint, w: varint, resolver, ttlMs: varint });
+const bucketList = list(bucket, bucketBytesMin, bucketsMax);
 
 /** Encodes a ring for storage. The first byte is the cluster protocol version. */
 export function encodeRing(state: RingState): Uint8Array {
@@ -121,14 +125,7 @@ function writeRingFields(writer: WireWriter, state: RingState): void {
     writer.varint(partition);
     writer.varints(to);
   }
-  writer.count(state.buckets.length);
-  for (const { name, r, w, resolver, ttlMs } of state.buckets) {
-    writer.text(name);
-    writer.varint(r);
-    writer.varint(w);
-    writer.u8(resolverNames.indexOf(resolver));
-    writer.varint(ttlMs);
-  }
+  bucketList.write(writer, state.buckets);
   writer.count(state.staged.length);
   for (const change of state.staged) {
     writer.u8(stagedChangeKinds.indexOf(change.kind));
@@ -163,17 +160,9 @@ function readRingFields(reader: WireReader): RingState {
       reader.fail(`partition ${partition} is out of range 0..${partitions - 1}`);
     moves.push({ partition, to: readNodes(reader) });
   }
-  const buckets = reader.list(readBucket, bucketBytesMin, bucketsMax);
+  const buckets = bucketList.read(reader);
   const staged = reader.list(readStagedChange, 2, stagedChangesMax);
   return { clusterId, generation, epoch, n, members, owners, moves, buckets, staged };
-}
-
-function readBucket(reader: WireReader): RingBucket {
-  const name = reader.text();
-  const r = reader.varint();
-  const w = reader.varint();
-  const resolver = resolverNames[reader.u8Below(resolverNames.length, "resolver")]!;
-  return { name, r, w, resolver, ttlMs: reader.varint() };
 }
 
 function readStagedChange(reader: WireReader): StagedChange {
