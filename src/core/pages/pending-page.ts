@@ -13,7 +13,8 @@ import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { PendingCommand, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
 import { isSameSet } from "../ring/check-ring.ts";
-import { homeOwnersOf, majorityOf, servingDcOf } from "../ring/consistent-buckets.ts";
+import { majorityOf } from "../ring/consistent-buckets.ts";
+import { bucketQuorumsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { MergedPage, ReplicaPage } from "./merge-pages.ts";
 
@@ -38,11 +39,8 @@ export function listingQuorumOf(
     const owners = ring.localOwners(partition);
     return { owners, size: Math.min(r, owners.length) };
   }
-  const owners = homeOwnersOf(ring, partition, home);
-  const pending = ring.pendingOwners(partition) ?? [];
-  const pendingDc = servingDcOf(ring, pending, home);
-  const pendingOwners = pending.filter((node) => ring.dcOf(node) === pendingDc);
-  return { owners, size: majorityOf(owners), pendingOwners };
+  const { owners, pending } = bucketQuorumsOf(ring, partition, home);
+  return { owners, size: majorityOf(owners), pendingOwners: pending[0] ?? [] };
 }
 
 /** An owner, and the partitions of the page that it owns. */
