@@ -87,7 +87,6 @@ export function survey<const Question extends SurveyQuestion, Reply>(steps: {
   };
 }
 
-/** Returns the entry of a command that the server handles. */
 export function serverCommand<Reply>(
   entry: AdminCommandEntry<Reply>,
 ): AdminCommandEntry<Reply> & { readonly isServerCommand: true } {

@@ -93,7 +93,6 @@ export function bucketSizesQuestion(
   return { ask: "bucket-sizes", countedBy };
 }
 
-/** Returns a function that gives the size of a bucket. */
 export function combineBucketSizes(
   state: RingState,
   reports: readonly BucketSizesReport[],

@@ -118,7 +118,6 @@ type Reply = (answer: unknown) => void;
 /** An admin query that is sent to every live node. `ask` is the query type. */
 export type SurveyQuestion = { [Type in Ask]: QuestionOf<Type> }[Ask];
 
-/** The answer of each node that answered. */
 export type SurveyAnswers<Question extends SurveyQuestion> = ReadonlyMap<
   NodeId,
   QuestionTypes[Question["ask"]][1]

@@ -56,7 +56,6 @@ export interface RepairTotals {
   readonly sent: number;
   /** Number of received keys that changed local data. */
   readonly received: number;
-  /** Number of failed exchanges. */
   readonly failed: number;
 }
 
@@ -93,7 +92,6 @@ export class Exchanges {
   readonly #syncingByPeer = new Map<NodeId, RunningExchange>();
   readonly #queuedExchanges: QueuedExchange[] = [];
   readonly #backoffUntil = new Map<string, Millis>();
-  /** Counter from which request IDs are derived. */
   #requestCounter: number;
   #nextStartAt: Millis = 0;
   #wasActive = true;

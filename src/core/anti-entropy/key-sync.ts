@@ -33,7 +33,6 @@ const leavesPerListingMax = 256;
 export class KeySync {
   readonly #deps: KeySyncDeps;
   readonly #channel: ExchangeChannel;
-  /** Merkle leaves that still need their keys compared. */
   readonly #remainingLeaves: number[];
   #tokensToPull: readonly Hash[] = [];
   #tokensToPush: readonly Hash[] = [];

@@ -20,7 +20,6 @@ const encoder = new TextEncoder();
 const emptyBytes = new Uint8Array(0);
 const tokenPrefixOf = memoize((bucket) => encoder.encode(`${bucket}\0`));
 
-/** Builds a key and computes its ring token. */
 export function keyOf(bucket: string, bytes: Uint8Array): Key {
   const prefix = bucket === "" ? emptyBytes : tokenPrefixOf(bucket);
   const { high, low } = md5First64(prefix, bytes);

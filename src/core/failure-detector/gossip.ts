@@ -27,7 +27,6 @@ export const gossipDefaults = {
   stallMs: 500,
 } as const;
 
-/** Limit on unanswered probes tracked per peer. */
 const pendingProbesPerPeerMax = 8;
 
 export interface GossipDeps extends NodeContext {

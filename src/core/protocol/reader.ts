@@ -85,7 +85,6 @@ export class WireReader {
     if (this.at !== this.end) this.fail(`message has ${this.end - this.at} trailing bytes`);
   }
 
-  /** Restricts the reader to the range [at, end) of `frame`. */
   setRange(frame: Uint8Array, at: number, end: number): void {
     this.bytes = frame;
     this.at = at;

@@ -41,7 +41,6 @@ interface FormerReplica {
   isEmpty: boolean;
 }
 
-/** Limit on concurrent handovers. */
 const handoversMax = 16;
 /** Minimum interval between asking the owners whether their replicas are complete. */
 const queryIntervalMs = 2_000;

@@ -42,7 +42,6 @@ interface ChunkRequest {
   readonly chunkCount: number;
   /** When the request was sent, or when a chunk was last received or merged. */
   lastActivityAt: Millis;
-  /** Index of the next chunk to merge. */
   nextChunkIndex: number;
   readonly bufferedChunks: Map<number, Chunk>;
 }

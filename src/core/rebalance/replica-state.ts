@@ -113,7 +113,6 @@ export class ReplicaState implements ReplicaStateView {
     });
   }
 
-  /** Returns the status of this node's replica of the partition. */
   of(partition: Partition): ReplicaStatus {
     // A fallback node has only some writes, so its "not found" is not authoritative.
     if (!this.#deps.ring().holds(partition)) return "catching-up";

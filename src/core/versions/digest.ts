@@ -12,7 +12,6 @@ import type { Dot, Versions } from "./versions.ts";
 let laneA = 0;
 let laneB = 0;
 
-/** Hashes a key's versions. */
 export function digestOf({ vector, dots, siblings }: Versions): Hash {
   laneA = 0x2f1a7c3b;
   laneB = 0x6b8e4d15;

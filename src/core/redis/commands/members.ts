@@ -44,7 +44,6 @@ export function lookUp(key: RedisKey, type: CollectionType, members: Argv): (str
   return found;
 }
 
-/** Returns the items without the members at `positions`. */
 export function withoutPositions(
   items: readonly string[],
   width: number,
