@@ -5,18 +5,14 @@
  */
 
 import { type Failed, failed } from "../base/failure.ts";
-import type { NodeContext, Propose } from "../node-context.ts";
 import { type BucketUpdate, createBucket, removeBucket } from "../ring/bucket-changes.ts";
 import { bucketRecordsOf, resolverNames, validateBucketName } from "../ring/buckets.ts";
 import type { BucketRecord, RingState } from "../ring/ring-state.ts";
-import type { BucketCreations } from "./bucket-creation.ts";
+import type { BucketCreationDeps, BucketCreations } from "./bucket-creation.ts";
 import type { AdminArguments, AdminRequest } from "./handler.ts";
 
-export interface BucketDeps extends NodeContext {
-  readonly propose: Propose;
+export interface BucketDeps extends Omit<BucketCreationDeps, "w" | "surveys"> {
   readonly createConsistentBucket: BucketCreations["create"];
-  /** Calls `done` when every live node has installed the epoch, or on timeout. */
-  waitForEpoch(epoch: number, done: () => void): void;
 }
 
 export interface BucketSettings {

@@ -37,7 +37,8 @@ interface Part<T> {
   of(message: Message): T | undefined;
 }
 
-interface Codec<V, T = unknown> {
+/** Unlike a plain `Codec`, it may need the part to decode the value. */
+interface FieldCodec<V, T = unknown> {
   write(writer: WireWriter, value: V): void;
   read(reader: WireReader, part: T): V;
 }
@@ -45,8 +46,11 @@ interface Codec<V, T = unknown> {
 /** The leaves of a Merkle tree. Clients load this codec, but not the tree. */
 const leavesMax = 1_024;
 
-const flag: Codec<true> = { write: () => undefined, read: () => true };
-const time: Codec<number> = { ...varint, write: (w, at) => w.varint(Math.max(0, Math.round(at))) };
+const flag: FieldCodec<true> = { write: () => undefined, read: () => true };
+const time: FieldCodec<number> = {
+  ...varint,
+  write: (w, at) => w.varint(Math.max(0, Math.round(at))),
+};
 const olderSibling = struct({ expiresAt: varint, value: block });
 
 const ring: Part<RingState> = {
@@ -164,7 +168,7 @@ function property<T, K extends keyof T>(
   tag: number,
   part: Part<T>,
   name: K,
-  codec: NoInfer<Codec<Exclude<T[K], undefined | false>, T>>,
+  codec: NoInfer<FieldCodec<Exclude<T[K], undefined | false>, T>>,
 ): Field {
   return field(tag, part, (one) => (one[name] ?? false) !== false, {
     write: (writer, one) => codec.write(writer, one[name] as Exclude<T[K], undefined | false>),
