@@ -9,6 +9,7 @@ import { stagedChangesMax } from "../base/limits.ts";
 import type { Propose, RingChange } from "../node-context.ts";
 import { admitNode, applyChanges } from "../ring/membership-changes.ts";
 import {
+  currentMembers,
   type JoinCandidate,
   type Member,
   protocolMismatch,
@@ -86,9 +87,7 @@ export function handleJoin(
     // version may rise during the join.
     const mismatch = protocolMismatch(state, typeof protocol === "number" ? protocol : 1);
     if (mismatch !== undefined) return failed("PROTOCOL_UNSUPPORTED", mismatch);
-    const sameAddress = state.members.filter(
-      (entry) => entry.address === address && entry.state !== "left",
-    );
+    const sameAddress = currentMembers(state).filter((entry) => entry.address === address);
     const owning = new Set(state.owners.flat());
     // A member with the same address that is down and owns no partitions is assumed to be the
     // joining node itself, retrying after a lost reply.

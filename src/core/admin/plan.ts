@@ -104,11 +104,11 @@ export function buildPlan(input: PlanInput): Plan | Failed {
     epoch: state.epoch,
     changes,
     moves,
-    copies: moves.reduce((sum, { from, to }) => sum + countNewOwners(from, to), 0),
+    copies: moves.reduce((sum, move) => sum + newOwnersOf(move).length, 0),
     copiesMin: balance.reduce((sum, { before, after }) => sum + Math.max(0, after - before), 0),
     bytes: estimateBytes(moves, input),
     balance,
-    warnings: collectWarnings(input, next, target),
+    warnings: collectWarnings(input, next, moves),
   };
 }
 
@@ -127,8 +127,8 @@ export function targetOwners({ owners, moves }: RingState): Owners {
   return owners.map((row, partition) => targets.get(partition) ?? row);
 }
 
-function countNewOwners(from: readonly NodeId[], to: readonly NodeId[]): number {
-  return to.filter((node) => !from.includes(node)).length;
+function newOwnersOf({ from, to }: PlannedMove): readonly NodeId[] {
+  return to.filter((node) => !from.includes(node));
 }
 
 function nodePartitionCounts(
@@ -153,15 +153,15 @@ function nodePartitionCounts(
 
 function estimateBytes(moves: readonly PlannedMove[], { replicaBytes }: PlanInput): number | null {
   let bytes = 0;
-  for (const { partition, from, to } of moves) {
-    const size = replicaBytes(partition);
+  for (const move of moves) {
+    const size = replicaBytes(move.partition);
     if (size === undefined) return null;
-    bytes += size * countNewOwners(from, to);
+    bytes += size * newOwnersOf(move).length;
   }
   return Math.round(bytes);
 }
 
-function collectWarnings(input: PlanInput, next: RingState, target: Owners): readonly string[] {
+function collectWarnings(input: PlanInput, next: RingState, moves: PlannedMove[]): string[] {
   const { state, changes, isLive, rebuildingReplicas } = input;
   const warnings: string[] = [];
   const present = new Set(currentMemberIds(next));
@@ -176,9 +176,7 @@ function collectWarnings(input: PlanInput, next: RingState, target: Owners): rea
       `${rebuildingReplicas} replicas are still rebuilding; removing a node now may lose data`,
     );
   }
-  const newOwners = (to: readonly NodeId[], partition: number): readonly NodeId[] =>
-    to.filter((node) => !state.owners[partition]?.includes(node));
-  for (const [node, copies] of countPartitionsByNode(target.map(newOwners))) {
+  for (const [node, copies] of countPartitionsByNode(moves.map(newOwnersOf))) {
     if (isLive(node)) continue;
     warnings.push(`node ${node} is down but must receive ${copies} replicas; start or remove it`);
   }
@@ -195,7 +193,7 @@ function collectWarnings(input: PlanInput, next: RingState, target: Owners): rea
     const problem = "a consistent bucket moves to another data centre, which needs protocol 4";
     warnings.push(`${problem}; the moves wait until every node is upgraded`);
   }
-  const rackConflicts = findRackConflicts(next.members, target).length;
+  const rackConflicts = findRackConflicts(next.members, targetOwners(next)).length;
   if (rackConflicts > 0)
     warnings.push(`${rackConflicts} partitions will have two replicas in one rack`);
   return warnings;
