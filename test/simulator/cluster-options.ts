@@ -37,6 +37,11 @@ export interface SimClusterOptions {
   /** Overrides the timing of tombstone GC. */
   readonly gcTuning?: Partial<GcTuning>;
   readonly quorumTuning?: Partial<QuorumTuning>;
+  /**
+   * Whether partitions with the same owners start with the same first owner, as in a new cluster.
+   * Default: false, as in a cluster that was upgraded from 0.3.0, where every node leads.
+   */
+  readonly groupsFirstOwners?: boolean;
   /** The data centre of each initial node. Default: the same for all. */
   readonly dcOf?: (id: NodeId) => string;
 }
@@ -53,6 +58,7 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
   return {
     ...defaults,
     ...engine,
+    groupsFirstOwners: false,
     gcTuning: {},
     quorumTuning: {},
     protocol: protocolVersionMax,
@@ -70,7 +76,24 @@ export function buildInitialRing(options: Required<SimClusterOptions>): RingStat
     return { id, address, dc: dcOf(id), rack: "r1", weight: 1, state: "member" };
   });
   const noOwners = Array.from({ length: partitions }, () => []);
-  const owners = planOwners(members, n, noOwners);
+  const planned = planOwners(members, n, noOwners);
+  const owners = options.groupsFirstOwners ? planned : spreadFirstOwners(planned, options.dcOf);
   const changes = { moves: [], buckets: [], staged: [], ...(protocol > 1 && { protocol }) };
   return { clusterId, generation: 1, epoch: 1, n, members, owners, ...changes };
+}
+
+/** Rotates the owners of each data centre in which all partitions have the same first owner. */
+function spreadFirstOwners(
+  owners: RingState["owners"],
+  dcOf: (id: NodeId) => string,
+): RingState["owners"] {
+  const dcs = [...new Set(owners.flat().map(dcOf))];
+  const ownersIn = (row: readonly NodeId[], dc: string) => row.filter((id) => dcOf(id) === dc);
+  return owners.map((row, partition) =>
+    dcs.flatMap((dc) => {
+      const local = ownersIn(row, dc);
+      const isGrouped = owners.every((other) => ownersIn(other, dc)[0] === local[0]);
+      return isGrouped ? local.map((_, i) => local[(i + partition) % local.length]!) : local;
+    }),
+  );
 }

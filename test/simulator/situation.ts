@@ -157,6 +157,7 @@ export function chooseSituation(options: RunOptions): Situation {
       w: quorum,
       dcOf: (id: NodeId) => dataCentres[(firstDc + ((id - 1) % dcs)) % dataCentres.length]!,
       partitions: pick("partitions", [2, 2, 4, 8]),
+      groupsFirstOwners: pick("first owners", [true, false]),
       diskMsMax: pick("disk", [1, 5, 20]),
       memtableBytes: pick("memtable", [8 << 10, 16 << 10, 64 << 10]),
       durability: pick("durability", ["sync", "sync", "sync", "os"] as const),

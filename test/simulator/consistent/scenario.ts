@@ -40,6 +40,7 @@ export class Scenario {
   /** Returns the name of a key in the partition. */
   keyIn(partition: number): string {
     const ring = new Ring(this.cluster.ring, 0);
+    if (!(partition in ring.state.owners)) throw new Error(`no partition ${partition}`);
     for (let i = 0; ; i++)
       if (ring.partitionOf(keyNamed(`locks/${i}`)) === partition) return `locks/${i}`;
   }
