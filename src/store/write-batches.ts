@@ -42,6 +42,13 @@ interface RunningBatch {
   waitCount: number;
 }
 
+/** A group commit, with its writes and the index of each write's item. */
+interface AwaitedCommit {
+  readonly commit: PendingCommit;
+  readonly writes: RecordWrite[];
+  readonly indexes: number[];
+}
+
 const queuedItemsMax = 65_536;
 
 export class WriteBatches {
@@ -96,17 +103,21 @@ export class WriteBatches {
   }
 
   #apply(running: RunningBatch): void {
-    const awaited: { commit: PendingCommit; writes: RecordWrite[]; indexes: number[] }[] = [];
-    running.records.forEach((records, index) => {
-      if (!this.#applyItem(running, index, records)) return;
+    const awaited: AwaitedCommit[] = [];
+    let last: AwaitedCommit | undefined;
+    for (let index = 0; index < running.records.length; index++) {
+      const records = running.records[index]!;
+      if (!this.#applyItem(running, index, records)) continue;
       for (const { lastWrite } of records) {
         if (lastWrite === undefined) continue;
-        const { commit } = lastWrite;
-        if (awaited.at(-1)?.commit !== commit) awaited.push({ commit, writes: [], indexes: [] });
-        awaited.at(-1)!.writes.push(lastWrite);
-        awaited.at(-1)!.indexes.push(index);
+        if (last?.commit !== lastWrite.commit) {
+          last = { commit: lastWrite.commit, writes: [], indexes: [] };
+          awaited.push(last);
+        }
+        last.writes.push(lastWrite);
+        last.indexes.push(index);
       }
-    });
+    }
     running.waitCount += awaited.length;
     for (const { commit, writes, indexes } of awaited) {
       commit.onComplete((failure) => {
@@ -145,7 +156,7 @@ function pendingReadsOf(running: RunningBatch): Promise<void>[] | undefined {
   let reads: Promise<void>[] | undefined;
   for (const records of running.records) {
     for (const { load } of records) {
-      if (!(load instanceof Promise)) continue;
+      if (load === undefined || "error" in load) continue;
       reads ??= [];
       reads.push(load);
     }

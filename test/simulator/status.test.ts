@@ -9,6 +9,8 @@ test("status reports rootsAgree once each partition has matched in some poll", a
   const cluster = new SimCluster({ seed: 7, nodes: 3 });
   await cluster.start();
   let operations = 0;
+  const held: (() => void)[] = [];
+  cluster.intercept = (_from, _to, { kind }, send) => kind === "write-batch" && held.push(send) > 0;
   /** Starts a write without waiting for it, so that replicas differ while `status` runs. */
   const write = (): void => {
     operations += 1;
@@ -27,7 +29,11 @@ test("status reports rootsAgree once each partition has matched in some poll", a
   };
   const poll = async (earlier: object): Promise<Status> => {
     for (let i = 0; i < 8; i++) write();
-    return (await cluster.admin(1, "status", earlier)) as Status;
+    await cluster.run(1);
+    const status = (await cluster.admin(1, "status", earlier)) as Status;
+    for (const send of held.splice(0)) send();
+    await cluster.run(20);
+    return status;
   };
   let polls = 0;
   let found = await poll({});
