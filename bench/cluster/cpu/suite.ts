@@ -20,6 +20,7 @@ import {
   type EverwriteBuild,
   useBaselineBuild,
 } from "../stores/everwrite-build.ts";
+import { degradedWorkloads } from "./degraded.ts";
 import { compareRestores, restoreWorkload } from "./restore.ts";
 import {
   type CpuTarget,
@@ -30,9 +31,11 @@ import {
   redisCallers,
 } from "./workloads.ts";
 
+const allWorkloads = [...cpuWorkloads, ...degradedWorkloads];
+
 const cpuUsage = `\
 bench cpu [WORKLOAD…]  compare the server CPU time per key with another build (default: every workload)
-${cpuWorkloads.map(({ name }) => `  ${name}`).join("\n")}
+${allWorkloads.map(({ name }) => `  ${name}`).join("\n")}
   ${restoreWorkload} (20,000 keys of 1,000 bytes for each of --seconds and --warm-up)
 
 --baseline D           package directory of the other build, 0.3.0 or later (required)
@@ -45,14 +48,11 @@ ${cpuWorkloads.map(({ name }) => `  ${name}`).join("\n")}
 /** Flushes that a measurement has started may end in this time, and count towards it. */
 const settleMs = 200;
 
-interface Cluster extends CpuTarget {
-  readonly pids: readonly number[];
-}
-
 interface Sample {
   readonly cpuUs: number;
   readonly busiestUs: number;
   readonly keysPerSecond: number;
+  readonly p999Ms: number;
 }
 
 export async function runCpuSuite(argv: readonly string[], output: BenchOutput): Promise<number> {
@@ -66,12 +66,17 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
   useBaselineBuild(options.baseline);
   mkdirSync(options.directory, { recursive: true });
   output.print(describeEnvironment(captureEnvironment()));
-  const lines = [["", "µs a key", "ratio", "busiest node", "ratio", "keys/s", "ratio"]];
-  const compare = async (current: Cluster, baseline: Cluster): Promise<void> => {
+  const lines = [
+    ["", "µs a key", "ratio", "busiest node", "ratio", "keys/s", "ratio", "p99.9 ms", "ratio"],
+  ];
+  const compare = async (current: CpuTarget, baseline: CpuTarget): Promise<void> => {
     for (const workload of workloads) {
       output.note(workload.name);
-      for (const cluster of [current, baseline]) await measure(cluster, workload, warmUpSeconds);
-      const samples = new Map<Cluster, Sample[]>([
+      for (const cluster of [current, baseline]) {
+        await workload.prepare?.(cluster);
+        await measure(cluster, workload, warmUpSeconds);
+      }
+      const samples = new Map<CpuTarget, Sample[]>([
         [current, []],
         [baseline, []],
       ]);
@@ -109,7 +114,7 @@ export function parseCpuOptions(argv: readonly string[]) {
     help: { type: "boolean", short: "h" },
   });
   if (values.help) return undefined;
-  const names = [...cpuWorkloads.map(({ name }) => name), restoreWorkload];
+  const names = [...allWorkloads.map(({ name }) => name), restoreWorkload];
   const unknown = positionals.find((name) => !names.includes(name));
   if (unknown !== undefined)
     throw new UsageError(`bench cpu: unknown workload ${unknown}; choose from ${names.join(", ")}`);
@@ -118,7 +123,7 @@ export function parseCpuOptions(argv: readonly string[]) {
   const seconds = parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 });
   const warmUp = values["warm-up"] ?? `${2 * seconds}`;
   return {
-    workloads: cpuWorkloads.filter(
+    workloads: allWorkloads.filter(
       ({ name }) => positionals.length === 0 || positionals.includes(name),
     ),
     measuresRestore: positionals.length === 0 || positionals.includes(restoreWorkload),
@@ -135,7 +140,7 @@ async function withCluster(
   directory: string,
   build: EverwriteBuild,
   count: number,
-  use: (cluster: Cluster) => Promise<void>,
+  use: (cluster: CpuTarget) => Promise<void>,
 ): Promise<void> {
   mkdirSync(directory);
   const settings = { redis: "127.0.0.1:0" };
@@ -151,11 +156,14 @@ async function withCluster(
   try {
     const port = Number(new URL(nodes.at(-1)!.redisUrl!).port);
     while (redis.length < redisCallers) redis.push(await RedisConnection.open(port));
-    const client = await build.connect(nodes.map(({ address }) => address));
+    const endpoints = nodes.map(({ address }) => address);
+    const client = await build.connect(endpoints);
     let newIndex = loadedKeyCount;
     const cluster = {
       client,
       redis,
+      endpoints,
+      directory,
       pids: servers.map(({ pid }) => pid),
       nextNewIndex: () => newIndex++,
     };
@@ -168,8 +176,13 @@ async function withCluster(
   }
 }
 
-async function measure(cluster: Cluster, workload: CpuWorkload, seconds: number): Promise<Sample> {
+async function measure(
+  cluster: CpuTarget,
+  workload: CpuWorkload,
+  seconds: number,
+): Promise<Sample> {
   const readCpuMs = (): number[] => cluster.pids.map((pid) => readProcessUsage(pid).cpuMs);
+  const endRound = await workload.beginRound?.(cluster);
   const before = readCpuMs();
   const operate = (caller: number) => workload.operate(cluster, caller);
   const load = await closedLoop({
@@ -178,16 +191,22 @@ async function measure(cluster: Cluster, workload: CpuWorkload, seconds: number)
     operate,
     onResult: () => {},
   });
+  await endRound?.();
   if (load.failures > 0) throw new Error(`${workload.name} failed: ${load.errorMessages[0]}`);
   await sleep(settleMs);
   const keys = load.operations * workload.keysPerCall;
   const costs = readCpuMs().map((cpuMs, i) => (1000 * (cpuMs - before[i]!)) / keys);
   const cpuUs = costs.reduce((sum, cost) => sum + cost, 0);
-  return { cpuUs, busiestUs: Math.max(...costs), keysPerSecond: keys / load.seconds };
+  return {
+    cpuUs,
+    busiestUs: Math.max(...costs),
+    keysPerSecond: keys / load.seconds,
+    p999Ms: load.latency.p999Ms,
+  };
 }
 
 function summarize(current: readonly Sample[], baseline: readonly Sample[]): string[] {
-  return (["cpuUs", "busiestUs", "keysPerSecond"] as const).flatMap((field) => {
+  return (["cpuUs", "busiestUs", "keysPerSecond", "p999Ms"] as const).flatMap((field) => {
     const figure = medianAndRange(current.map((sample) => sample[field]))!;
     const ratio = medianAndRange(current.map((sample, i) => sample[field] / baseline[i]![field]))!;
     const range = `${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)}`;

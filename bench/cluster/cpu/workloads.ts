@@ -6,6 +6,10 @@ import type { RedisConnection } from "../redis/connection.ts";
 
 export interface CpuTarget {
   readonly client: Client;
+  readonly endpoints: readonly string[];
+  readonly pids: readonly number[];
+  /** Holds the nodes' data directories. */
+  readonly directory: string;
   /** One connection per caller, all to the last node. */
   readonly redis: readonly RedisConnection[];
   /** Returns a key index that the cluster has not seen. */
@@ -17,6 +21,10 @@ export interface CpuWorkload {
   readonly callers: number;
   readonly keysPerCall: number;
   operate(target: CpuTarget, caller: number): Promise<unknown>;
+  /** Runs once, before the warm-up. */
+  prepare?(target: CpuTarget): Promise<void>;
+  /** Runs before each round. The function that it returns runs after the round. */
+  beginRound?(target: CpuTarget): Promise<(() => Promise<void>) | undefined>;
 }
 
 export const loadedKeyCount = 10_000;
@@ -25,8 +33,8 @@ const consistentBucket = "consistent";
 const smallValues = new ValuePool(100);
 const redisValue = "v".repeat(100);
 const random = new Xorshift32(5);
-const randomKey = (): Buffer => keyAt(random.below(loadedKeyCount));
-const randomValue = (): Buffer => smallValues.valueAt(random.below(loadedKeyCount), 0);
+export const randomKey = (): Buffer => keyAt(random.below(loadedKeyCount));
+export const randomValue = (): Buffer => smallValues.valueAt(random.below(loadedKeyCount), 0);
 const redisKey = (index: number): string => `key:${index}`;
 
 export const cpuWorkloads: readonly CpuWorkload[] = [
@@ -41,6 +49,7 @@ export const cpuWorkloads: readonly CpuWorkload[] = [
       if (results.some(({ value }) => value === undefined)) throw new Error("a key was not found");
     },
   },
+  single("get", 1, ({ client }) => client.get(randomKey())),
   ...[1, 64].map((callers) =>
     single("set", callers, ({ client }) => client.set(randomKey(), randomValue())),
   ),
@@ -79,7 +88,11 @@ function putMany(name: string, values: ValuePool): CpuWorkload {
   return { name, callers: batchCallers, keysPerCall: keysPerBatch, operate };
 }
 
-async function putAll(bucket: Pick<Client, "putMany">, indexes: number[], values: ValuePool) {
+export async function putAll(
+  bucket: Pick<Client, "putMany">,
+  indexes: number[],
+  values: ValuePool,
+) {
   const entries = indexes.map((index) => [keyAt(index), values.valueAt(index, 0)] as const);
   for (const result of await bucket.putMany(entries)) if (!result.ok) throw result.error;
 }
