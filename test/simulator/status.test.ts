@@ -9,12 +9,15 @@ test("status reports rootsAgree once each partition has matched in some poll", a
   const cluster = new SimCluster({ seed: 7, nodes: 3 });
   await cluster.start();
   let operations = 0;
-  const held: (() => void)[] = [];
-  cluster.intercept = (_from, _to, { kind }, send) => kind === "write-batch" && held.push(send) > 0;
+  // The other replicas receive the writes after the survey.
+  cluster.intercept = (_from, _to, { kind }, send) => {
+    if (kind === "write-batch") cluster.timeline.afterSync(6, send);
+    return kind === "write-batch";
+  };
   /** Starts a write without waiting for it, so that replicas differ while `status` runs. */
   const write = (): void => {
     operations += 1;
-    void cluster.runRequest(1, {
+    void cluster.request(1, {
       kind: "put",
       key: keyOf("", Buffer.from(`key ${operations}`)),
       context: undefined,
@@ -30,10 +33,7 @@ test("status reports rootsAgree once each partition has matched in some poll", a
   const poll = async (earlier: object): Promise<Status> => {
     for (let i = 0; i < 8; i++) write();
     await cluster.run(1);
-    const status = (await cluster.admin(1, "status", earlier)) as Status;
-    for (const send of held.splice(0)) send();
-    await cluster.run(20);
-    return status;
+    return (await cluster.admin(1, "status", earlier)) as Status;
   };
   let polls = 0;
   let found = await poll({});
