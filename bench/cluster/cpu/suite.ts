@@ -8,8 +8,7 @@ import { medianAndRange } from "../../lib/measurement.ts";
 import type { BenchOutput } from "../../lib/output.ts";
 import { captureEnvironment, describeEnvironment } from "../../report/environment.ts";
 import { alignColumns, formatFigure } from "../../report/table.ts";
-import { sleep } from "../faults/recording.ts";
-import { closedLoop } from "../load-generator.ts";
+import { closedLoop, type LoadResult } from "../load-generator.ts";
 import { readProcessUsage } from "../process-usage.ts";
 import { RedisConnection } from "../redis/connection.ts";
 import { stopAll } from "../servers.ts";
@@ -40,13 +39,12 @@ ${allWorkloads.map(({ name }) => `  ${name}`).join("\n")}
 
 --baseline D           package directory of the other build, 0.3.0 or later (required)
 --nodes 3              nodes in each of the two clusters, which use durability sync
---rounds 5             pairs of measurements; the builds take turns to go first
---seconds 2            duration of each measurement
+--rounds 5             number of rounds; within a round, the builds take turns every 0.5 s
+--seconds 2            load on each build in a round
 --warm-up S            seconds of load before a workload's first round (default: twice --seconds)
 --dir D                server data directory (default: the system's temporary directory)`;
 
-/** Flushes that a measurement has started may end in this time, and count towards it. */
-const settleMs = 200;
+const sliceSeconds = 0.5;
 
 interface Sample {
   readonly cpuUs: number;
@@ -72,18 +70,12 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
   const compare = async (current: CpuTarget, baseline: CpuTarget): Promise<void> => {
     for (const workload of workloads) {
       output.note(workload.name);
-      for (const cluster of [current, baseline]) {
-        await workload.prepare?.(cluster);
-        await measure(cluster, workload, warmUpSeconds);
-      }
-      const samples = new Map<CpuTarget, Sample[]>([
-        [current, []],
-        [baseline, []],
-      ]);
-      for (let round = 0; round < rounds; round++)
-        for (const cluster of round % 2 === 0 ? [current, baseline] : [baseline, current])
-          samples.get(cluster)!.push(await measure(cluster, workload, seconds));
-      lines.push([workload.name, ...summarize(samples.get(current)!, samples.get(baseline)!)]);
+      for (const cluster of [current, baseline]) await workload.prepare?.(cluster);
+      await measureRound([current, baseline], workload, warmUpSeconds);
+      const samples: Sample[][] = [];
+      while (samples.length < rounds)
+        samples.push(await measureRound([current, baseline], workload, seconds));
+      lines.push([workload.name, ...summarize(samples)]);
     }
   };
   await withTempDirectory(options.directory, (directory) =>
@@ -154,8 +146,10 @@ async function withCluster(
   const servers = nodes.map(({ server }) => server);
   const redis: RedisConnection[] = [];
   try {
-    const port = Number(new URL(nodes.at(-1)!.redisUrl!).port);
-    while (redis.length < redisCallers) redis.push(await RedisConnection.open(port));
+    for (const { redisUrl } of [nodes[0]!, nodes.at(-1)!]) {
+      const port = Number(new URL(redisUrl!).port);
+      for (let i = 0; i < redisCallers; i++) redis.push(await RedisConnection.open(port));
+    }
     const endpoints = nodes.map(({ address }) => address);
     const client = await build.connect(endpoints);
     let newIndex = loadedKeyCount;
@@ -176,39 +170,58 @@ async function withCluster(
   }
 }
 
-async function measure(
-  cluster: CpuTarget,
+/**
+ * Loads the clusters in turns of `sliceSeconds`, so that a change in the machine's speed affects both.
+ * A cluster's CPU time includes the other's turns, in which it may flush and compact.
+ */
+async function measureRound(
+  clusters: readonly CpuTarget[],
   workload: CpuWorkload,
   seconds: number,
-): Promise<Sample> {
-  const readCpuMs = (): number[] => cluster.pids.map((pid) => readProcessUsage(pid).cpuMs);
-  const endRound = await workload.beginRound?.(cluster);
-  const before = readCpuMs();
-  const operate = (caller: number) => workload.operate(cluster, caller);
-  const load = await closedLoop({
-    callers: workload.callers,
-    seconds,
-    operate,
-    onResult: () => {},
+): Promise<Sample[]> {
+  const readCpuMs = ({ pids }: CpuTarget): number[] =>
+    pids.map((pid) => readProcessUsage(pid).cpuMs);
+  const sides = clusters.map((cluster) => ({
+    cluster,
+    before: readCpuMs(cluster),
+    loads: [] as LoadResult[],
+  }));
+  const slices = workload.beginRound === undefined ? seconds / sliceSeconds : 1;
+  for (let slice = 0; slice < slices; slice++) {
+    for (const { cluster, loads } of slice % 2 === 0 ? sides : sides.toReversed()) {
+      const endRound = await workload.beginRound?.(cluster);
+      const load = await closedLoop({
+        callers: workload.callers,
+        seconds: seconds / slices,
+        operate: (caller) => workload.operate(cluster, caller),
+        onResult: () => {},
+      });
+      await endRound?.();
+      if (load.failures > 0) throw new Error(`${workload.name} failed: ${load.errorMessages[0]}`);
+      loads.push(load);
+    }
+  }
+  return sides.map(({ cluster, before, loads }) => {
+    const keys = sum(loads.map(({ operations }) => operations)) * workload.keysPerCall;
+    const costs = readCpuMs(cluster).map((cpuMs, i) => (1000 * (cpuMs - before[i]!)) / keys);
+    return {
+      cpuUs: sum(costs),
+      busiestUs: Math.max(...costs),
+      keysPerSecond: keys / sum(loads.map((load) => load.seconds)),
+      p999Ms: sum(loads.map(({ latency }) => latency.p999Ms)) / slices,
+    };
   });
-  await endRound?.();
-  if (load.failures > 0) throw new Error(`${workload.name} failed: ${load.errorMessages[0]}`);
-  await sleep(settleMs);
-  const keys = load.operations * workload.keysPerCall;
-  const costs = readCpuMs().map((cpuMs, i) => (1000 * (cpuMs - before[i]!)) / keys);
-  const cpuUs = costs.reduce((sum, cost) => sum + cost, 0);
-  return {
-    cpuUs,
-    busiestUs: Math.max(...costs),
-    keysPerSecond: keys / load.seconds,
-    p999Ms: load.latency.p999Ms,
-  };
 }
 
-function summarize(current: readonly Sample[], baseline: readonly Sample[]): string[] {
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
+
+/** Each round has the sample of this build, and then that of the baseline. */
+function summarize(rounds: readonly (readonly Sample[])[]): string[] {
   return (["cpuUs", "busiestUs", "keysPerSecond", "p999Ms"] as const).flatMap((field) => {
-    const figure = medianAndRange(current.map((sample) => sample[field]))!;
-    const ratio = medianAndRange(current.map((sample, i) => sample[field] / baseline[i]![field]))!;
+    const figure = medianAndRange(rounds.map(([current]) => current![field]))!;
+    const ratio = medianAndRange(rounds.map(([ours, theirs]) => ours![field] / theirs![field]))!;
     const range = `${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)}`;
     return [formatFigure(figure.median), `${ratio.median.toFixed(2)} (${range})`];
   });

@@ -10,7 +10,7 @@ export interface CpuTarget {
   readonly pids: readonly number[];
   /** Holds the nodes' data directories. */
   readonly directory: string;
-  /** One connection per caller, all to the last node. */
+  /** `redisCallers` connections to the first node, and then as many to the last. */
   readonly redis: readonly RedisConnection[];
   /** Returns a key index that the cluster has not seen. */
   nextNewIndex(): number;
@@ -36,10 +36,9 @@ const random = new Xorshift32(5);
 export const randomKey = (): Buffer => keyAt(random.below(loadedKeyCount));
 export const randomValue = (): Buffer => smallValues.valueAt(random.below(loadedKeyCount), 0);
 const redisKey = (index: number): string => `key:${index}`;
+const randomRedisKey = (): string => redisKey(random.below(loadedKeyCount));
 
 export const cpuWorkloads: readonly CpuWorkload[] = [
-  putMany("putMany-100", smallValues),
-  putMany("putMany-1000", new ValuePool(1000)),
   {
     name: "getMany",
     callers: batchCallers,
@@ -58,13 +57,19 @@ export const cpuWorkloads: readonly CpuWorkload[] = [
       client.bucket(consistentBucket).set(randomKey(), randomValue()),
     ),
   ),
-  single("redis-set", redisCallers, ({ redis }, caller) =>
-    redis[caller]!.run(["SET", redisKey(random.below(loadedKeyCount)), redisValue]),
-  ),
-  single("redis-get", redisCallers, async ({ redis }, caller) => {
-    const [, value] = await redis[caller]!.run(["GET", redisKey(random.below(loadedKeyCount))]);
-    if (value !== redisValue) throw new Error("GET returned another value");
-  }),
+  // Of three nodes, the first leads every key, and the last forwards every command.
+  ...["", "-forwarded"].flatMap((suffix, node) => [
+    single(`redis-set${suffix}`, redisCallers, ({ redis }, caller) =>
+      redis[node * redisCallers + caller]!.run(["SET", randomRedisKey(), redisValue]),
+    ),
+    single(`redis-get${suffix}`, redisCallers, async ({ redis }, caller) => {
+      const [, value] = await redis[node * redisCallers + caller]!.run(["GET", randomRedisKey()]);
+      if (value !== redisValue) throw new Error("GET returned another value");
+    }),
+  ]),
+  // These come last, because the compactions that follow them would count towards other workloads.
+  putMany("putMany-100", smallValues),
+  putMany("putMany-1000", new ValuePool(1000)),
 ];
 
 /** Writes the fixed keys to each bucket. */
