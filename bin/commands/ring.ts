@@ -54,7 +54,12 @@ function ringText(state: RingState, sizes: ReadonlyMap<number, string>): string 
   const title = `${state.owners.length} partitions, ${state.n} replicas, epoch ${state.epoch}\n`;
   const caption =
     "partitions run clockwise from the top; each symbol is the node with the first replica\n";
-  return `${title}${caption}${picture.join("")}${table}${balanceText(state)}`;
+  const hasOneFirstOwner = state.owners.every(([first]) => first === state.owners[0]?.[0]);
+  const note =
+    hasOneFirstOwner && state.owners.some((owners) => owners.length > 1)
+      ? "partitions with the same owners have the same first replica, so that their requests share batches\n"
+      : "";
+  return `${title}${caption}${picture.join("")}${table}${note}${balanceText(state)}`;
 }
 
 /** Reports how evenly each data centre spreads replicas over its nodes, adjusted for weight. */

@@ -240,7 +240,8 @@ describe("admin commands", () => {
     for (const owners of state.owners) expect([...owners].sort()).toEqual([1, 2, 3]);
     const text = (await run("ring")).stdout;
     expect(text).toMatch(/^16 partitions, 3 replicas, epoch \d+\n/);
-    expect(text).toMatch(/^ *1 +1 +127\.0\.0\.1:\d+ +dc1 +1 +16 +[56] +[\d.]+ \w+\n/m);
+    expect(text).toMatch(/^ *1 +1 +127\.0\.0\.1:\d+ +dc1 +1 +16 +16 +[\d.]+ \w+\n/m);
+    expect(text).toContain("partitions with the same owners have the same first replica");
     expect(text).toContain(
       "dc1: each node stores 100.0% to 100.0% of the replicas expected for its weight",
     );
