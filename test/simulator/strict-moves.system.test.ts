@@ -125,9 +125,9 @@ describe("a coordinator that missed the whole move", () => {
     },
   );
 
-  test("counts a batched acknowledgement only for the sloppy writes in it", async () => {
+  test("counts a batched acknowledgement only for sloppy writes", async () => {
     const { cluster, key } = await startWithStaleCoordinator();
-    const results = [true, false].map((isStrict, nonce) => {
+    const results = [true, false, true, false].map((isStrict, nonce) => {
       const operation = { at: Math.floor(cluster.timeline.now), nonce, retried: false };
       const write = { key: keyFrom(key), value: Buffer.from(`value ${nonce}`), operation };
       return cluster.request(2, {
@@ -142,8 +142,10 @@ describe("a coordinator that missed the whole move", () => {
     expect(await Promise.all(results)).toMatchObject([
       { code: "WRITE_TIMEOUT" },
       { kind: "stored" },
+      { code: "WRITE_TIMEOUT" },
+      { kind: "stored" },
     ]);
-    expect(cluster.monitor.messageCounts.get("write-batch-reply")).toBe(1);
+    expect(cluster.monitor.messageCounts.get("write-batch-reply")).toBe(2);
     expect(cluster.monitor.violations).toEqual([]);
   });
 
