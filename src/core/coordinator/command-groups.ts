@@ -1,6 +1,7 @@
 /** Divides the gets and puts of one event-loop turn into batches. */
 
 import type { Millis } from "../base/ids.ts";
+import { isSameKey } from "../base/key.ts";
 import { readsPerBatchMax, writesPerBatchMax } from "../base/limits.ts";
 import type { CommandOf } from "../commands.ts";
 import { readsPeerWatermark } from "../quorum/get.ts";
@@ -14,8 +15,10 @@ export type GetOrPut = CommandOf<"get" | "put">;
 interface OpenGroup extends CommandGroup<GetOrPut> {
   readonly commands: BatchedCommand<GetOrPut>[];
   deadlineMs: Millis;
-  /** A number from `ReplicaGroups`, or undefined if the group takes no second command. */
-  readonly replicas: number | undefined;
+  /** A number from `ReplicaGroups`. */
+  readonly replicas: number;
+  /** True if the group takes no second command. */
+  readonly isAlone: boolean;
 }
 
 const commandsPerBatchMax = Math.min(readsPerBatchMax, writesPerBatchMax);
@@ -43,13 +46,10 @@ export function groupCommands(
       consistentBuckets.has(key.bucket) ||
       (isGet && deps.replicaState.of(partition) === "rebuilding") ||
       (isGet && readsPeerWatermark(deps, command, partition));
-    const replicas = isAlone ? undefined : deps.replicaGroups.of(ring, partition);
-    const group = isAlone
-      ? undefined
-      : groups.findLast(
-          (one) => one.replicas === replicas && one.quorum === quorum && accepts(one, command),
-        );
-    if (group === undefined) groups.push({ commands: [entry], quorum, deadlineMs, replicas });
+    const replicas = deps.replicaGroups.of(ring, partition);
+    const group = isAlone ? undefined : findGroup(groups, command, replicas, quorum);
+    if (group === undefined)
+      groups.push({ commands: [entry], quorum, deadlineMs, replicas, isAlone });
     else {
       group.commands.push(entry);
       group.deadlineMs = Math.min(group.deadlineMs, deadlineMs);
@@ -58,9 +58,25 @@ export function groupCommands(
   return groups;
 }
 
-function accepts({ commands }: OpenGroup, { kind, strict, deadlineMs }: GetOrPut): boolean {
-  const first = commands[0]!.command;
-  if (commands.length === commandsPerBatchMax || first.kind !== kind) return false;
-  const differenceMs = Math.abs(first.deadlineMs - deadlineMs);
-  return first.strict === strict && differenceMs <= deadlineTolerance * first.deadlineMs;
+/** Groups start in order, so a put must not join one before an earlier put of the same key. */
+function findGroup(
+  groups: readonly OpenGroup[],
+  { kind, key, strict, deadlineMs }: GetOrPut,
+  replicas: number,
+  quorum: number,
+): OpenGroup | undefined {
+  for (let index = groups.length - 1; index >= 0; index--) {
+    const group = groups[index]!;
+    const { commands } = group;
+    const first = commands[0]!.command;
+    if (group.replicas !== replicas || first.kind !== kind) continue;
+    const hasSameOptions =
+      group.quorum === quorum &&
+      first.strict === strict &&
+      Math.abs(first.deadlineMs - deadlineMs) <= deadlineTolerance * first.deadlineMs;
+    if (hasSameOptions && !group.isAlone)
+      return commands.length < commandsPerBatchMax ? group : undefined;
+    if (kind === "put" && commands.some(({ command }) => isSameKey(command.key, key))) break;
+  }
+  return undefined;
 }

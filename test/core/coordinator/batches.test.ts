@@ -71,6 +71,17 @@ describe("puts of one turn", () => {
     expect(toNode2.map((line) => line.includes("2 writes"))).toEqual([true, false, false, false]);
   });
 
+  test.each([{ w: 3 }, { strict: true }, { deadlineMs: 1_000 }, { trace: true }])(
+    "reach the store in order if the first put of a key has the options %j",
+    (options) => {
+      const cluster = startCluster();
+      const [other, key] = [keys[0]!, keys[1]!];
+      const puts = [cluster.put(other, "x"), cluster.put(key, "first", options)];
+      cluster.request(1, ...puts, cluster.put(key, "second"));
+      expect(getAll(cluster, [key])).toEqual(["first,second"]);
+    },
+  );
+
   test("are divided by the size of their stored versions", () => {
     const cluster = startCluster();
     const versions = remoteWrite("x".repeat(140_000));
