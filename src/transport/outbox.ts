@@ -12,11 +12,14 @@ import type { Socket } from "./sockets.ts";
 /** Flushes all pending outboxes from one `setImmediate` callback. */
 export class OutboxFlusher {
   #scheduledOutboxes: Outbox[] = [];
-  #beforeFlush: (() => void)[] = [];
+  /** Undefined until the first `beforeFlush`, which a client never calls. */
+  #actions: (() => void)[] | undefined;
   #isScheduled = false;
+  readonly #runActions = (): void => {
+    while (this.#actions?.length) this.#actions.shift()!();
+  };
   readonly #flushAll = (): void => {
-    for (const action of this.#beforeFlush) action();
-    this.#beforeFlush = [];
+    this.#runActions();
     this.#isScheduled = false;
     const scheduled = this.#scheduledOutboxes;
     this.#scheduledOutboxes = [];
@@ -28,15 +31,22 @@ export class OutboxFlusher {
     this.#scheduleFlush();
   }
 
-  /** Runs `action` just before the next flush, which includes the messages that it sends. */
+  /**
+   * Runs `action` just before the next flush. That flush includes the messages that the action sends,
+   * even from a microtask, as a put does after its local write.
+   */
   beforeFlush(action: () => void): void {
-    this.#beforeFlush.push(action);
+    this.#actions ??= [];
+    this.#actions.push(action);
     this.#scheduleFlush();
   }
 
   #scheduleFlush(): void {
-    if (!this.#isScheduled) setImmediate(this.#flushAll);
+    if (this.#isScheduled) return;
     this.#isScheduled = true;
+    // Node runs the microtasks between two callbacks.
+    if (this.#actions !== undefined) setImmediate(this.#runActions);
+    setImmediate(this.#flushAll);
   }
 }
 
