@@ -192,14 +192,19 @@ export class Coordinator {
     for (let at = 0; at < replies.length; ) {
       const message = replies[at]!;
       const pending = this.#pendingRequests.get(message.request);
-      const own = replies.slice(at, at + (pending?.size ?? 1));
-      const isWhole = own.length > 1 && !isNewer && isForEachKey(own, pending!);
-      at += isWhole ? own.length : 1;
-      if (isWhole && pending instanceof PendingBatch) {
+      const isWhole =
+        pending instanceof PendingBatch && !isNewer && isForEachKey(replies, at, pending);
+      const size = isWhole ? pending.size : 1;
+      if (isWhole) {
         if (message.kind === "write-reply") this.#deps.backlogs.onAcknowledged(now, from);
-        pending.receiveAll(now, from, own);
+        pending.receiveAll(
+          now,
+          from,
+          size === replies.length ? replies : replies.slice(at, at + size),
+        );
       } else if (!this.#deferIfNewerEpoch({ from, epoch, message }))
         this.receive(now, from, message);
+      at += size;
     }
     return this.#deferredReplies.length === deferredCount;
   }
@@ -498,6 +503,12 @@ export class Coordinator {
   }
 }
 
-function isForEachKey(replies: readonly ReplicaMessage[], { id, size }: PendingRequest): boolean {
-  return replies.length === size && replies.every(({ request }, index) => request === id + index);
+/** Whether the replies from index `at` on are for all keys of the batch, in order. */
+function isForEachKey(
+  replies: readonly ReplicaMessage[],
+  at: number,
+  batch: PendingBatch,
+): boolean {
+  for (let i = 0; i < batch.size; i++) if (replies[at + i]?.request !== batch.id + i) return false;
+  return true;
 }

@@ -69,6 +69,10 @@ export abstract class PendingBatch extends PendingRequest {
     isShared: (input: T, index: number) => boolean,
     handle: (part: this, inputs: readonly T[]) => void,
   ): void {
+    if (inputs.length === this.size && (this.size === 1 || inputs.every(isShared))) {
+      handle(this, inputs);
+      return;
+    }
     const shares = inputs.map(isShared);
     const parts: this[] = [];
     for (let part: this | undefined = this; part && part.id < this.id + inputs.length; ) {
@@ -79,7 +83,7 @@ export abstract class PendingBatch extends PendingRequest {
     }
     for (const part of parts) {
       const start = part.id - this.id;
-      handle(part, parts.length === 1 ? inputs : inputs.slice(start, start + part.size));
+      handle(part, inputs.slice(start, start + part.size));
     }
   }
 }
