@@ -196,8 +196,9 @@ test("a repeated delete at a stale owner keeps the value that was written after 
         trace: false,
       });
     const bucket = await s.via([second]);
-    s.cluster.intercept = (from, to, { kind }) =>
-      to === first && from !== first && ["write", "write-batch", "hints"].includes(kind);
+    // The stale owner also drops its own read repair, as it may under load.
+    s.cluster.intercept = (_from, to, { kind }) =>
+      to === first && ["write", "write-batch", "hints"].includes(kind);
     s.cluster.freeze(first);
     await request(third, false);
     await s.settle(bucket.set("k", 1));
