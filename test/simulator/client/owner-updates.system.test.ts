@@ -196,9 +196,13 @@ test("a repeated delete at a stale owner keeps the value that was written after 
         trace: false,
       });
     const bucket = await s.via([second]);
-    // The stale owner also drops its own read repair, as it may under load.
     s.cluster.intercept = (_from, to, { kind }) =>
       to === first && ["write", "write-batch", "hints"].includes(kind);
+    // A replica drops a read repair under load. Here it drops one because the deadline has passed.
+    s.cluster.beforeEffect = (_node, effect) => {
+      if (effect.kind === "send" && effect.message.kind === "write" && effect.message.repair)
+        Object.assign(effect.message, { deadlineMs: 0 });
+    };
     s.cluster.freeze(first);
     await request(third, false);
     await s.settle(bucket.set("k", 1));
