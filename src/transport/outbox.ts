@@ -12,14 +12,11 @@ import type { Socket } from "./sockets.ts";
 /** Flushes all pending outboxes from one `setImmediate` callback. */
 export class OutboxFlusher {
   #scheduledOutboxes: Outbox[] = [];
-  /** Undefined until the first `beforeFlush`, which a client never calls. */
-  #actions: (() => void)[] | undefined;
+  #beforeFlush: (() => void)[] = [];
   #isScheduled = false;
-  readonly #runActions = (): void => {
-    while (this.#actions?.length) this.#actions.shift()!();
-  };
   readonly #flushAll = (): void => {
-    this.#runActions();
+    for (const action of this.#beforeFlush) action();
+    this.#beforeFlush = [];
     this.#isScheduled = false;
     const scheduled = this.#scheduledOutboxes;
     this.#scheduledOutboxes = [];
@@ -31,22 +28,15 @@ export class OutboxFlusher {
     this.#scheduleFlush();
   }
 
-  /**
-   * Runs `action` just before the next flush. That flush includes the messages that the action sends,
-   * even from a microtask, as a put does after its local write.
-   */
+  /** Runs `action` just before the next flush, which includes the messages that it sends. */
   beforeFlush(action: () => void): void {
-    this.#actions ??= [];
-    this.#actions.push(action);
+    this.#beforeFlush.push(action);
     this.#scheduleFlush();
   }
 
   #scheduleFlush(): void {
-    if (this.#isScheduled) return;
+    if (!this.#isScheduled) setImmediate(this.#flushAll);
     this.#isScheduled = true;
-    // Node runs the microtasks between two callbacks.
-    if (this.#actions !== undefined) setImmediate(this.#runActions);
-    setImmediate(this.#flushAll);
   }
 }
 
