@@ -127,7 +127,7 @@ describe("a coordinator that missed the whole move", () => {
 
   test("counts a batched acknowledgement only for sloppy writes", async () => {
     const { cluster, key } = await startWithStaleCoordinator();
-    const results = [true, false, true, false].map((isStrict, nonce) => {
+    const results = [true, true, false, false].map((isStrict, nonce) => {
       const operation = { at: Math.floor(cluster.timeline.now), nonce, retried: false };
       const write = { key: keyFrom(key), value: Buffer.from(`value ${nonce}`), operation };
       return cluster.request(2, {
@@ -141,8 +141,8 @@ describe("a coordinator that missed the whole move", () => {
     await cluster.run(3_000);
     expect(await Promise.all(results)).toMatchObject([
       { code: "WRITE_TIMEOUT" },
-      { kind: "stored" },
       { code: "WRITE_TIMEOUT" },
+      { kind: "stored" },
       { kind: "stored" },
     ]);
     expect(cluster.monitor.messageCounts.get("write-batch-reply")).toBe(2);
