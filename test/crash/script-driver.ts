@@ -103,7 +103,7 @@ export class ScriptDriver {
     await this.#attempt(async () => {
       const start = this.disk.journal.length;
       this.#engine = await openEngine(this.disk, this.setup, directory, clock);
-      // On a full disk, recovery keeps the old WALs. No sync repairs one whose earlier sync failed.
+      // On a full disk, recovery keeps the old WALs. After a failed sync, a later one cannot repair a WAL.
       const durable = this.disk.journal.includes("rename CURRENT.tmp -> CURRENT", start);
       if (this.errors.length > 0) await this.#reconcileHistory(this.#engine, { durable });
     });

@@ -266,7 +266,7 @@ export class MemoryStore {
   }
 }
 
-/** Answers the operations whose state this store does not keep. */
+/** Returns fixed outcomes for the operations that this store does not model. */
 function fixedOutcomeOf(work: StoreWork): StoreOutcome {
   switch (work.kind) {
     case "measure":

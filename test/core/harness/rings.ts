@@ -30,7 +30,7 @@ export function ringWith(
   return { clusterId, generation: 1, epoch: 1, n: 3, members, owners, ...empty, ...more };
 }
 
-/** Builds a ring whose owners the planner chooses. */
+/** Builds a ring, and assigns its partitions with the planner. */
 export function ringOf(members: readonly Member[], partitions = 8, n = 3): RingState {
   return ringWith(members, planOwners(members, n, emptyOwners(partitions)), { n });
 }

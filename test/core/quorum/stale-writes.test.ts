@@ -14,7 +14,7 @@ import { membersOf, ringWith } from "../harness/rings.ts";
 
 const state = ringWith(membersOf(2), Array(4).fill([1, 2]), { n: 2 });
 
-/** Sends a write to node 1, whose store reports `rejected`, and returns the replies. */
+/** Makes node 1's store report `rejected` for a write, and returns the node's replies. */
 function repliesToWrite(rejected: readonly RejectedWrite[]): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(state, 1);

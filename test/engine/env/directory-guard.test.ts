@@ -1,4 +1,4 @@
-/** Tests an engine whose files another program deletes, moves or replaces. */
+/** Tests what happens when another program deletes, moves or replaces an engine's files. */
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

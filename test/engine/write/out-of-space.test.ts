@@ -1,4 +1,4 @@
-/** Tests an engine whose disk another program fills between two checks of the free space. */
+/** Tests what happens when another program fills the disk between two free-space checks. */
 import { describe, expect, onTestFinished, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import type { LsmEngine } from "../../../native-free-engine/engine.ts";
