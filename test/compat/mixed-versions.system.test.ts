@@ -247,7 +247,9 @@ test("a bucket name that starts with U+FEFF stays separate after an upgrade with
     return values;
   };
   await pollStatus().toMatchObject({ transfers: 0 });
-  await client.bucket("orders").put("k1", "plain");
+  await client.bucket("orders").put("k1", "plain", { w: 2 });
+  // This write is also a hint if the first node has not yet seen the second one as up.
+  await pollStatus().toMatchObject({ hintsPending: 0 });
   await second.close();
   await client.bucket("\ufefforders").put("k1", "marked", { w: 1 });
   await pollStatus().toMatchObject({ hintsPending: 1 });
