@@ -42,7 +42,11 @@ export interface DriverDeps {
   readonly clock: NodeClock;
   readonly log: Log;
   readonly counters: NodeCounters;
-  readonly store: { run(work: StoreWork, done: (outcome: StoreOutcome) => void): void };
+  readonly store: {
+    run(work: StoreWork, done: (outcome: StoreOutcome) => void): void;
+    /** Delivers the outcomes that are ready now, instead of in a microtask. */
+    deliverOutcomes(): void;
+  };
   /** Never rejects. */
   evaluate(job: RedisJob): Promise<RedisOutcome>;
   send(to: NodeId, message: Message): void;
@@ -150,6 +154,16 @@ export class Driver {
     this.#isTimeCached = false;
   };
 
+  /**
+   * Starts the queued gets and puts. A put is sent to the other owners after the local store has
+   * applied it. Handling that outcome at once saves an event-loop turn and a frame to each owner.
+   */
+  readonly #flush = (): void => {
+    this.#dispatch({ kind: "flush", now: this.#now() });
+    this.#deps.store.deliverOutcomes();
+    if (!this.#isHandlingEvent) this.#drainEventQueue();
+  };
+
   /** Queues the event and drains the queue synchronously, unless a drain is already running. */
   #dispatch(event: Event): void {
     this.#eventQueue.push(event);
@@ -209,7 +223,7 @@ export class Driver {
           this.#deps.reply(effect.id, effect.result);
           break;
         case "schedule-flush":
-          this.#deps.beforeFlush(() => this.#dispatch({ kind: "flush", now: this.#now() }));
+          this.#deps.beforeFlush(this.#flush);
           break;
         case "ring":
           this.#deps.ringChanged(effect.state);

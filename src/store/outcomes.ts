@@ -26,7 +26,7 @@ export class OutcomeQueue {
   }
 
   deliver(done: OutcomeCallback, outcome: StoreOutcome): void {
-    if (this.#pendingDeliveries.length === 0) queueMicrotask(this.#onMicrotask);
+    if (this.#pendingDeliveries.length === 0) queueMicrotask(this.deliverPending);
     this.#pendingDeliveries.push(done, outcome);
   }
 
@@ -44,7 +44,7 @@ export class OutcomeQueue {
     this.deliver(done, this.toFailure(error));
   }
 
-  readonly #onMicrotask = (): void => {
+  readonly deliverPending = (): void => {
     const waiting = this.#pendingDeliveries;
     this.#pendingDeliveries = [];
     for (let i = 0; i < waiting.length; i += 2) {

@@ -197,6 +197,10 @@ export class Store {
     }
   }
 
+  deliverOutcomes(): void {
+    this.#outcomes.deliverPending();
+  }
+
   /** Resolves when the startup scan and the build of the key index have finished. */
   async ready(): Promise<void> {
     await this.#startupScan?.done;

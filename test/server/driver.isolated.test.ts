@@ -23,6 +23,8 @@ function createDriver(
   options: {
     readonly started?: readonly Effect[];
     readonly run?: (work: StoreWork, done: (outcome: StoreOutcome) => void) => void;
+    readonly deliverOutcomes?: () => void;
+    readonly beforeFlush?: (action: () => void) => void;
     readonly log?: Log;
   } = {},
 ): DriverFixture {
@@ -42,9 +44,12 @@ function createDriver(
     counters,
     clock: new NodeClock(),
     log: options.log ?? silentLog,
-    store: { run: options.run ?? ((_work, answer) => answer({ kind: "durable" })) },
+    store: {
+      run: options.run ?? ((_work, answer) => answer({ kind: "durable" })),
+      deliverOutcomes: options.deliverOutcomes ?? (() => {}),
+    },
     send: (to, message) => done.push(`${message.kind} to ${to}`),
-    beforeFlush: (action) => action(),
+    beforeFlush: options.beforeFlush ?? ((action) => action()),
     reply: (id, result: Result) => done.push(`reply ${id} ${result.kind}`),
     ringChanged: ({ epoch }) => done.push(`epoch ${epoch}`),
     downChanged: (nodes) => done.push(`down ${nodes.join()}`),
@@ -67,6 +72,25 @@ test("a message to self is delivered after the current event", async () => {
   expect(events.map(({ kind }) => kind)).toEqual(["request", "message"]);
   expect(events[1]).toMatchObject({ from: 1, message: { kind: "ping", sequence: 1 } });
   expect(done).toEqual(["ping to 2", "ping to 3"]);
+});
+
+test("a flush sends the messages that follow from the store's immediate outcomes", () => {
+  const actions: (() => void)[] = [];
+  const ready: (() => void)[] = [];
+  const effects = {
+    link: [{ kind: "schedule-flush" }],
+    flush: [{ kind: "store", ticket: 1, work: { kind: "write-batch", writes: [] } }],
+    stored: [ping(2)],
+  };
+  const { driver, done } = createDriver((event) => effects[event.kind], {
+    beforeFlush: (action) => actions.push(action),
+    run: (_work, answer) => ready.push(() => answer({ kind: "durable" })),
+    deliverOutcomes: () => ready.pop()?.(),
+  });
+  driver.onLinkChanged(2, true);
+  expect(done).toEqual([]);
+  actions[0]();
+  expect(done).toEqual(["ping to 2"]);
 });
 
 test("a later event and its effects do not overtake a waiting batch of requests", () => {

@@ -108,6 +108,10 @@ export class Healer {
     else this.#queuedWork.push([work, done]);
   }
 
+  deliverOutcomes(): void {
+    this.#state.store.deliverOutcomes();
+  }
+
   statistics() {
     const { bytes, passes } = this.#state.scrubber.totals;
     return {
