@@ -16,6 +16,14 @@ function defaultOf({ isRequired, defaultText, default: value }) {
   return defaultText ?? code(typeof value === "string" ? value : JSON.stringify(value));
 }
 
+/** Removes the sentences of a doc comment that the Default column states. */
+function meaningOf(name, comment) {
+  const meaning = comment.replace(/\s+(Default: .*?|Required)\.(?=\s|$)/gs, "");
+  if (/\bDefault\b/.test(meaning))
+    throw new Error(`write the default of NodeConfig.${name} as a sentence "Default: VALUE."`);
+  return meaning;
+}
+
 export async function configurationPage() {
   const { nodeSettings, flagOf, variableOf } = await loadSettings();
   const rows = fieldsOf("NodeConfig").map(({ name, type, comment }) => {
@@ -28,7 +36,7 @@ export async function configurationPage() {
       type.includes("Record<") ? "none" : code(variableOf(name)),
       defaultOf(setting),
       setting.values,
-      comment,
+      meaningOf(name, comment),
     ];
   });
   return page(
@@ -40,7 +48,8 @@ export async function configurationPage() {
       "comma-separated. Boolean variables take `true`, `false`, `1` or `0`. Unknown or invalid\n" +
       "settings fail with `CONFIG_INVALID`.",
     table(["Setting", "Flag", "Environment variable", "Default", "Values", "Meaning"], rows),
-    "See also the options of the [engine](api-engine.md#engineoptions) and the\n" +
+    "See also the [limits that a node applies by itself](limits.md), the options of the\n" +
+      "[engine](api-engine.md#engineoptions) and the\n" +
       "[client](api-client.md#connectoptions), and [kvctl's variables](scripting.md#environment-variables).",
   );
 }
