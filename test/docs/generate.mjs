@@ -4,6 +4,7 @@ import { writeFileSync } from "node:fs";
 import { apiPages } from "./api.mjs";
 import { cliPage, errorsPage } from "./cli.mjs";
 import { configurationPage } from "./configuration.mjs";
+import { metricsPage } from "./metrics.mjs";
 import { redisPage } from "./redis.mjs";
 
 /** Returns the text of each generated page, by its file name in docs/. */
@@ -13,6 +14,7 @@ export async function generatePages() {
     ...apiPages(),
     "cli.md": cliPage(),
     "errors.md": errorsPage(everwrite),
+    "metrics.md": await metricsPage(everwrite),
     "redis.md": await redisPage(),
     "configuration.md": await configurationPage(),
   };

@@ -109,7 +109,7 @@ export class NodeMonitor {
       gauge("everwrite_ready", "1 if /readyz succeeds, otherwise 0.", () =>
         Number(readinessFailure(this.phase) === undefined),
       ),
-      gauge("everwrite_connections", "Open client connections.", () =>
+      gauge("everwrite_connections", "Open client connections, including probes and scrapes.", () =>
         this.#protocols.map((one) => ({
           labels: { protocol: one.name },
           value: one.connectionCount(),
@@ -131,15 +131,19 @@ export class NodeMonitor {
       counter("everwrite_hints_delivered_total", "Hints that this node delivered.", () =>
         read("hintsDelivered"),
       ),
-      counter("everwrite_read_repairs_total", "Read repairs that this node sent.", () =>
-        read("readRepairs"),
+      counter(
+        "everwrite_read_repairs_total",
+        "Read repairs that this node sent, one per stale replica.",
+        () => read("readRepairs"),
       ),
-      gauge("everwrite_partitions_led", "Partitions whose consistent keys this node leads.", () =>
-        read("partitionsLed"),
+      gauge(
+        "everwrite_partitions_led",
+        "Partitions whose consistent keys this node leads. The first such request elects a leader.",
+        () => read("partitionsLed"),
       ),
       counter(
         "everwrite_leader_changes_total",
-        "Times that this node became the leader of a partition.",
+        "Times that this node became the leader of a partition. A steady rise means timeouts, or nodes that disagree on who is live.",
         () => read("leaderChanges"),
       ),
       counter(
@@ -198,8 +202,10 @@ function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
     gauge("everwrite_disk_full", "1 while puts are rejected with DISK_FULL, otherwise 0.", () =>
       Number(engine.stats().diskFull),
     ),
-    gauge("everwrite_engine_table_bytes", "Total size of the live SSTables.", () =>
-      engine.stats().levels.reduce((sum, level) => sum + level.bytes, 0),
+    gauge(
+      "everwrite_engine_table_bytes",
+      "Total size of the live SSTables, without blob files and the WAL.",
+      () => engine.stats().levels.reduce((sum, level) => sum + level.bytes, 0),
     ),
     gauge(
       "everwrite_engine_blob_files",
@@ -213,7 +219,7 @@ function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
     ),
     gauge(
       "everwrite_engine_blob_garbage_bytes",
-      "Bytes in blob files that no SSTable refers to.",
+      "Bytes in blob files that no SSTable refers to. Compactions free them.",
       () => engine.stats().blobGarbageBytes,
     ),
     gauge(
@@ -228,7 +234,7 @@ function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
     ),
     counter(
       "everwrite_engine_stall_seconds_total",
-      "Total duration of write stalls.",
+      "Time that writes waited for flushes or compactions.",
       () => engine.stats().stallMs / 1000,
     ),
   ];

@@ -24,16 +24,20 @@ export function processMetrics(): Metric[] {
     optionalGauge("process_resident_memory_bytes", "Resident set size.", memory("rss")),
     optionalGauge(
       "process_virtual_memory_bytes",
-      "Virtual memory size.",
+      "Virtual memory size, on Linux.",
       () => 1024 * readProcNumber("status", /^VmSize:\s+(\d+)/m),
     ),
     // Subtract the descriptor that lists the directory.
     optionalGauge(
       "process_open_fds",
-      "Open file descriptors.",
+      "Open file descriptors, on Linux.",
       () => readdirSync("/proc/self/fd").length - 1,
     ),
-    optionalGauge("process_max_fds", "Limit on open file descriptors.", readOpenFileLimit),
+    optionalGauge(
+      "process_max_fds",
+      "Limit on open file descriptors, on Linux.",
+      readOpenFileLimit,
+    ),
     optionalGauge("nodejs_heap_size_total_bytes", "Allocated heap.", memory("heapTotal")),
     optionalGauge("nodejs_heap_size_used_bytes", "Used heap.", memory("heapUsed")),
     optionalGauge("nodejs_external_memory_bytes", "Memory outside the heap.", memory("external")),

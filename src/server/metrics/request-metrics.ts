@@ -123,7 +123,7 @@ export function requestMetrics(protocols: readonly ProtocolStats[]): Metric[] {
     ),
     {
       name: durationName,
-      help: "Time from receiving a client request to queuing its response.",
+      help: "Time from receiving a client request to queuing its response, failures included. Buckets range from 0.1 ms to 10 s.",
       type: "histogram",
       collect: () => all.flatMap((stats) => stats.durationSamples()),
     },

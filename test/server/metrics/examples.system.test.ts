@@ -41,7 +41,7 @@ test("every error code of the alert rules is exported at 0 before its first erro
 });
 
 test("the manual lists every metric and alert", () => {
-  const manual = read("docs/monitoring.md");
+  const manual = read("docs/metrics.md");
   const sources = metrics + read("examples/monitoring/alerts.yml");
   const names = sources.match(/(?<=# TYPE |alert: )\w+/g);
   expect(names?.filter((name) => !manual.includes(name))).toEqual([]);
