@@ -173,6 +173,12 @@ export const nodeSettings = {
     ...boolean,
     help: "run a Redis MSET or MULTI over several keys key by key, instead of refusing it",
   },
+  redisErrors: {
+    ...oneOf("err", "standard"),
+    default: "err",
+    argument: "<form>",
+    help: "first word of Redis failures and refusals: err (default), or standard, which phpredis needs",
+  },
   memtableBytes: {
     ...size(65_536, memtableBytesMax),
     defaultText: "16 MiB; less with under 1 GiB of memory",

@@ -13,6 +13,7 @@ export const devCommand: CommandSpec = {
       "first of three Redis ports (default: 6380 with port 7400, else free ports)",
     ],
     ["--redis-split-multi", "run a Redis MSET or MULTI over several keys key by key"],
+    ["--redis-errors <form>", "err (default), or standard, which phpredis needs"],
     ["--log-level <level>", "silent (default), error, warn, info or debug"],
   ],
   examples: ["kvctl dev", "kvctl dev --data dev-cluster --port 7500"],

@@ -13,6 +13,8 @@ interface DevClusterOptions {
   /** 0 picks a free port, which the node keeps when it restarts. */
   readonly redisPorts: readonly number[];
   readonly redisSplitMulti: boolean;
+  /** The node validates it. */
+  readonly redisErrors: unknown;
   readonly logLevel: string;
   /** Called after a node has shut itself down, for example because its disk failed. */
   onFatal(error: Error): void;
@@ -60,13 +62,13 @@ export class DevCluster {
   /** Starts a node unless it is running. Only a node's first start needs `seeds`. */
   async startNode(number: number, seeds: readonly string[] = []): Promise<void> {
     if (this.#running.has(number)) return;
-    const { directory, logLevel, redisPorts, redisSplitMulti, onFatal } = this.#options;
+    const { directory, logLevel, redisPorts, redisSplitMulti, redisErrors, onFatal } = this.#options;
     const data = join(directory, `n${number}`);
     const flags = { data, listen: this.endpoints[number - 1], join: seeds, logLevel, cacheBytes };
     const url = this.redisUrls[number - 1];
     const redis = url === undefined ? `${host}:${redisPorts[number - 1]}` : new URL(url).host;
     // Ignore EVERWRITE_* variables, which may hold the addresses of another cluster.
-    const node = await serveNode(undefined, {}, { ...flags, redis, redisSplitMulti });
+    const node = await serveNode(undefined, {}, { ...flags, redis, redisSplitMulti, redisErrors });
     this.redisUrls[number - 1] = node.redisUrl!;
     this.#running.set(number, node);
     void node.died.then(onFatal);

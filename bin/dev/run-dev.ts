@@ -33,6 +33,7 @@ export async function runDev(invocation: Invocation): Promise<number> {
     ports,
     redisPorts: await chooseRedisPorts(firstRedisPort, ports),
     redisSplitMulti: options["redisSplitMulti"] === true,
+    redisErrors: options["redisErrors"],
     logLevel: String(logLevel),
     onFatal: (error) => shutdown.abort(error),
   });

@@ -10,6 +10,6 @@ USER 1000:1000
 # The data is in a subdirectory, so that checkpoints are on the same volume.
 VOLUME /var/lib/everwrite
 ENV EVERWRITE_DATA=/var/lib/everwrite/data
-EXPOSE 7400
+EXPOSE 7400 6380
 ENTRYPOINT ["kvctl"]
 CMD ["serve"]

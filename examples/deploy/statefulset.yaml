@@ -24,6 +24,8 @@ spec:
   ports:
     - name: everwrite
       port: 7400
+    - name: redis
+      port: 6380
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -88,6 +90,8 @@ spec:
             - serve
             - --listen=0.0.0.0:7400
             - --advertise=$(POD).$(DOMAIN):7400
+            - --redis=0.0.0.0:6380
+            - --redis-errors=standard
             - --bootstrap-expect=3
             - --join=everwrite-0.$(DOMAIN):7400,everwrite-1.$(DOMAIN):7400,everwrite-2.$(DOMAIN):7400
             - --tls-ca=/etc/everwrite/ca.crt
@@ -96,6 +100,8 @@ spec:
           ports:
             - name: everwrite
               containerPort: 7400
+            - name: redis
+              containerPort: 6380
           # The port opens after WAL recovery. Allow 5 minutes for it.
           startupProbe:
             httpGet: { scheme: HTTPS, port: 7400, path: /livez }

@@ -84,6 +84,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       monitor,
       log,
       splitsMulti: settings.redisSplitMulti,
+      hasStandardErrors: settings.redisErrors === "standard",
     };
     const redisAddress = parseAddress(settings.redis ?? "");
     const redis =

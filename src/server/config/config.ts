@@ -120,6 +120,12 @@ export interface NodeConfig {
    */
   readonly redisSplitMulti?: boolean | undefined;
   /**
+   * The first word of a Redis error for a cluster failure or a refusal. `err` uses `ERR`, which
+   * phpredis reports like a missing key. `standard` uses `CLUSTERDOWN`, `IOERR`, `CROSSSLOT` or
+   * `REFUSED`. Default: `err`.
+   */
+  readonly redisErrors?: "err" | "standard" | undefined;
+  /**
    * Memtable size in bytes that triggers a flush, from 64 KiB to 128 MiB. Default: 16 MiB, or less
    * with under 1 GiB of memory.
    */

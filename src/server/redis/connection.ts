@@ -8,7 +8,7 @@ import {
   setImmediate,
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
-import { encodeError } from "../../core/redis/reply.ts";
+import { encodeError, isEncodedError } from "../../core/redis/reply.ts";
 import { isError } from "../../errors.ts";
 import type { Log } from "../logging/log.ts";
 import type { ProtocolStats } from "../metrics/request-metrics.ts";
@@ -17,6 +17,7 @@ import { Dispatcher, type Task } from "./dispatcher.ts";
 import { errorReply, metricCodeOf } from "./failures.ts";
 import { ProtocolError, RespParser } from "./parser.ts";
 import type { Session } from "./session.ts";
+import { withStandardError } from "./standard-errors.ts";
 
 export interface RedisConnectionDeps {
   readonly session: Session;
@@ -45,6 +46,7 @@ const waitingInputBytesMax = 64 << 10;
 const commandsPerTurn = 1_024;
 /** After the last reply, the client has this long to read it and close its side. */
 const lingerMs = 2_000;
+const readOnlyOps: ReadonlySet<Task["op"]> = new Set(["get", "scan", "admin"]);
 
 export class RedisConnection {
   readonly #socket: Socket;
@@ -55,6 +57,9 @@ export class RedisConnection {
   /** An exclusive task that waits for the earlier ones, or "running". */
   #exclusive: Task | "running" | undefined;
   #runningCount = 0;
+  #startedCount = 0;
+  /** The position of the last command that has, or may have, written a key. */
+  #lastWriteAt = 0;
   /** The size of the running commands, and of the replies that wait for an earlier one. */
   #heldBytes = 0;
   #reportedBytes = 0;
@@ -186,17 +191,21 @@ export class RedisConnection {
   #start(task: Task, commandBytes: number): void {
     const pending: PendingReply = { text: undefined };
     const startedAt = performance.now();
+    const position = ++this.#startedCount;
     if (task.isExclusive) this.#exclusive = "running";
     this.#replies.push(pending);
     this.#runningCount += 1;
     this.#heldBytes += commandBytes + pendingReplyBytes;
-    const end = (text: string): void => {
+    const end = (reply: string): void => {
+      const text = this.session.server.hasStandardErrors
+        ? this.#toStandardReply(reply, task, position)
+        : reply;
       pending.text = text;
       if (task.isExclusive) this.#exclusive = undefined;
       this.#runningCount -= 1;
       this.#heldBytes += text.length - commandBytes;
       this.#recentReplyBytes = Math.max(text.length, 0.8 * this.#recentReplyBytes);
-      this.#deps.stats[task.op].record(metricCodeOf(text), performance.now() - startedAt);
+      this.#deps.stats[task.op].record(metricCodeOf(reply), performance.now() - startedAt);
     };
     const endLater = (text: string): void => {
       end(text);
@@ -209,6 +218,13 @@ export class RedisConnection {
     } catch (error) {
       end(this.#errorReply(error));
     }
+  }
+
+  #toStandardReply(reply: string, { op }: Task, position: number): string {
+    const mayHaveWritten =
+      !readOnlyOps.has(op) && (!isEncodedError(reply) || reply.includes(" applied=maybe "));
+    if (mayHaveWritten) this.#lastWriteAt = Math.max(this.#lastWriteAt, position);
+    return withStandardError(reply, { mayResend: this.#lastWriteAt < position });
   }
 
   #errorReply(error: unknown): string {

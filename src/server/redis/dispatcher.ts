@@ -20,6 +20,7 @@ import {
 } from "./key-calls.ts";
 import { bytesOf } from "./key-pipeline.ts";
 import type { Session } from "./session.ts";
+import { withStandardError } from "./standard-errors.ts";
 
 export interface Task {
   /** The label in the request metrics. */
@@ -233,7 +234,10 @@ export class Dispatcher {
       for (const call of segment)
         replies.push(hasKey(call) ? keyReplies[next++]! : await this.#run(call).catch(errorReply));
     } while (replies.length < calls.length);
-    return `*${replies.length}\r\n${replies.join("")}`;
+    const items = this.#session.server.hasStandardErrors
+      ? replies.map((reply) => withStandardError(reply, { mayResend: false }))
+      : replies;
+    return `*${items.length}\r\n${items.join("")}`;
   }
 }
 

@@ -13,9 +13,10 @@ import { RedisConnection } from "./connection.ts";
 import { Databases } from "./databases.ts";
 import { ScriptCache } from "./script-cache.ts";
 import { type RedisServer, Session } from "./session.ts";
+import { withStandardError } from "./standard-errors.ts";
 
 export interface RedisListenerDeps
-  extends Pick<RedisServer, "requests" | "scripts" | "splitsMulti"> {
+  extends Pick<RedisServer, "requests" | "scripts" | "splitsMulti" | "hasStandardErrors"> {
   readonly auth: Authenticator;
   readonly monitor: Pick<NodeMonitor, "addProtocol">;
   readonly log: Log;
@@ -66,9 +67,10 @@ export async function listenForRedis(
   const accept = (socket: Socket): void => {
     const refusal = port.connectionLimit.addLongLived(socket, "client");
     if (refusal !== undefined) {
-      const error = `OVERLOADED applied=no ${refusal.message}`;
+      const error = encodeError(`ERR OVERLOADED applied=no ${refusal.message}`);
+      const reply = deps.hasStandardErrors ? withStandardError(error, { mayResend: true }) : error;
       socket.on("error", () => socket.destroy());
-      socket.end(encodeError(`ERR ${error}`), () => socket.destroy());
+      socket.end(reply, () => socket.destroy());
       return;
     }
     const session = new Session(shared, port.track(socket, 0), ++lastId);

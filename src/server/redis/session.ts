@@ -23,6 +23,8 @@ export interface RedisServer {
   readonly scriptCache: ScriptCache;
   /** The `redisSplitMulti` setting. */
   readonly splitsMulti: boolean;
+  /** Whether the `redisErrors` setting is `standard`. */
+  readonly hasStandardErrors: boolean;
   connectionCount(): number;
 }
 

@@ -1,0 +1,31 @@
+/**
+ * Implements `--redis-errors standard`, which replaces the `ERR` of a cluster failure or a refusal.
+ * For an error that starts with `ERR`, phpredis returns false, as it does for a missing key. It
+ * throws for each of the words here.
+ */
+import { retryableCodes } from "../../core/base/failure.ts";
+
+const codedError = /^([A-Z_]+) applied=(\w+) /;
+const severalKeys = /^unsupported (key |\S+ over several keys|command \S+ it must be atomic over)/;
+const otherRefusal =
+  /^(unsupported |the script (or transaction )?exceeded |a transaction can have |the command names )/;
+
+/**
+ * Returns any other reply unchanged. go-redis resends a command after `CLUSTERDOWN`, together with
+ * the rest of its pipeline or transaction. Pass `mayResend: false` if that could repeat a write.
+ */
+export function withStandardError(reply: string, { mayResend }: { mayResend: boolean }): string {
+  if (!reply.startsWith("-ERR ")) return reply;
+  const text = reply.slice("-ERR ".length);
+  return `-${firstWordFor(text.replace(/^user_script:\d+: /, ""), mayResend)} ${text}`;
+}
+
+function firstWordFor(text: string, mayResend: boolean): string {
+  const [, code, applied] = codedError.exec(text) ?? [];
+  if (code === undefined)
+    return severalKeys.test(text) ? "CROSSSLOT" : otherRefusal.test(text) ? "REFUSED" : "ERR";
+  // Redis uses IOERR for a MIGRATE whose outcome is unknown. No client resends after it.
+  if (applied !== "no") return "IOERR";
+  if (!retryableCodes.has(code) && !/_TIMEOUT$|^CONNECTION_LOST$/.test(code)) return "REFUSED";
+  return mayResend ? "CLUSTERDOWN" : "IOERR";
+}

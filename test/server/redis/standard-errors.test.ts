@@ -1,0 +1,78 @@
+/** Tests the first word of errors with `--redis-errors standard`. */
+import { expect, onTestFinished, test, vi } from "vitest";
+import { failed } from "../../../src/core/base/failure.ts";
+import { toBinary } from "../../../src/core/base/binary.ts";
+import { withStandardError } from "../../../src/server/redis/standard-errors.ts";
+import { Operations } from "../../../src/server/requests/operations.ts";
+import { error, ok, queued, RedisFixture } from "./redis-fixture.ts";
+
+async function connect(redisSplitMulti = false) {
+  const fixture = new RedisFixture();
+  onTestFinished(() => fixture.close());
+  await fixture.startCluster([{ redisErrors: "standard", redisSplitMulti }]);
+  return fixture.redis();
+}
+
+test.each([
+  ["QUORUM_UNAVAILABLE applied=no too few", "CLUSTERDOWN"],
+  ["READ_TIMEOUT applied=no no answer", "CLUSTERDOWN"],
+  ["OVERLOADED applied=no retry", "CLUSTERDOWN"],
+  ["QUORUM_UNAVAILABLE applied=maybe too few", "IOERR"],
+  ["WRITE_TIMEOUT applied=maybe no answer", "IOERR"],
+  ["INVALID_ARGUMENT applied=no bucket redis0 is an ordinary bucket", "REFUSED"],
+  ["syntax error", "ERR"],
+  ["unknown command 'unsupported'", "ERR"],
+])("ERR %s starts with %s", (text, word) =>
+  expect(withStandardError(`-ERR ${text}\r\n`, { mayResend: true })).toBe(`-${word} ${text}\r\n`),
+);
+
+test("a refusal starts with a word that clients raise, and an error of Redis keeps its own", async () => {
+  const client = await connect();
+  const cases: [string[], RegExp][] = [
+    [["MSET", "a", "1", "b", "2"], /^CROSSSLOT unsupported 'mset' over several keys/],
+    [["RENAME", "a", "b"], /^CROSSSLOT unsupported command 'rename'/],
+    [["EVAL", "return 1", "2", "a", "b"], /^CROSSSLOT unsupported 'eval'/],
+    [["EVAL", "redis.call('get', 'b')", "1", "a"], /^CROSSSLOT .*unsupported key 'b'/],
+    [["EVAL", "redis.call('publish', 'a', 'b')", "0"], /^REFUSED .*unsupported 'publish'/],
+    [["EVAL", "while true do end", "0"], /^REFUSED .*time limit/],
+    [["EVAL", "return ('x'):rep(2^27)", "0"], /^REFUSED .*memory limit/],
+    [["SUBSCRIBE", "a"], /^REFUSED unsupported command 'subscribe'/],
+    [["SET", "a", "x".repeat(2 ** 20 + 1)], /^REFUSED VALUE_TOO_LARGE applied=no /],
+    [["GET", ""], /^REFUSED KEY_EMPTY applied=no /],
+    [["SET", "a", "1", "NOPE"], /^ERR syntax error/],
+    [["NOPE"], /^ERR unknown command/],
+  ];
+  for (const [argv, pattern] of cases) expect(await client.call(...argv)).toEqual(error(pattern));
+  const lines = ["MULTI", "SET a 1", "SET b 2", "EXEC"];
+  expect(await Promise.all(lines.map((line) => client.call(...line.split(" "))))).toEqual([
+    ok,
+    queued,
+    error(/^CROSSSLOT unsupported MULTI/),
+    error(/^EXECABORT/),
+  ]);
+});
+
+test("a failure is not CLUSTERDOWN if resending its pipeline or transaction would repeat a write", async () => {
+  const client = await connect(true);
+  const { runRedis } = Operations.prototype;
+  let fail = (): void => {};
+  const spy = vi.spyOn(Operations.prototype, "runRedis");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockImplementation(function (this: Operations, key, update, timeoutMs, answer) {
+    const refuse = () => answer(failed("DISK_FULL", "no space"));
+    if (toBinary(key.bytes) === "failing") refuse();
+    else if (toBinary(key.bytes) === "slow") fail = refuse;
+    else
+      runRedis.call(this, key, update, timeoutMs, (result) => {
+        answer(result);
+        setImmediate(fail);
+      });
+  });
+  expect(await client.call("INCR", "failing")).toEqual(error(/^CLUSTERDOWN DISK_FULL applied=no /));
+  const notResent = error(/^IOERR DISK_FULL applied=no /);
+  client.write("MULTI\r\nINCR failing\r\nINCR n\r\n");
+  for (const reply of [ok, queued, queued]) expect(await client.read()).toEqual(reply);
+  expect(await client.call("EXEC")).toEqual([notResent, 1]);
+  client.write("INCR slow\r\nINCR n\r\n");
+  expect([await client.read(), await client.read()]).toEqual([notResent, 2]);
+});
