@@ -37,6 +37,12 @@ export class RedisKey {
     return this.state.value !== undefined;
   }
 
+  /** Undefined for a string or an absent key. */
+  get type(): CollectionType | undefined {
+    const { value } = this.state;
+    return typeof value === "object" ? value.type : undefined;
+  }
+
   /** The expiry of a new value without a TTL of its own. */
   get defaultExpiry(): Millis {
     const { now, bucketTtlMs } = this.environment;

@@ -70,7 +70,8 @@ export function needsThread({ updates, value }: RedisJob): boolean {
 
 function mayTakeLong(argv: Argv): boolean {
   if (isScript(argv) || argv.length > inlineArgumentsMax) return true;
-  return argv.length > 2 && keyCommands.get(argv[0]!)?.mayBeSlow === true;
+  const hasWork = argv.length > 2 || argv[0]!.startsWith("sort");
+  return hasWork && keyCommands.get(argv[0]!)?.mayBeSlow === true;
 }
 
 export function isScript([name]: Argv): boolean {

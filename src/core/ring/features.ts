@@ -35,6 +35,8 @@ const protocolOfFeature = {
   /** A leader's writes wait for the data centre that will serve its bucket. */
   servingDcMoves: 4,
   opaqueContexts: 4,
+  /** A leader runs `SORT`, `SUNION`, `ZUNION` and their like. */
+  redisSortAndAlgebra: 4,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

@@ -1,6 +1,7 @@
 /** Runs commands that name keys: groups them into one transaction per key, and combines the replies. */
 import { keyBytesMax } from "../../core/base/limits.ts";
 import { keysOf, type RedisKeyCommand } from "../../core/redis/commands/command.ts";
+import { sortAndAlgebraNames } from "../../core/redis/commands/table.ts";
 import {
   commandError,
   ReplyError,
@@ -11,8 +12,9 @@ import {
 import { checkValueSize } from "../../core/redis/redis-key.ts";
 import { isEncodedError } from "../../core/redis/reply.ts";
 import { isScript } from "../../core/redis/run.ts";
+import { checkSupport } from "../../core/ring/features.ts";
 import type { Argv, TransactionReplies } from "../../core/updates/redis-update.ts";
-import { errorReply } from "./failures.ts";
+import { errorReply, failureError } from "./failures.ts";
 import { bytesOf } from "./key-pipeline.ts";
 import { compileErrorText, sha1Of } from "./lua.ts";
 import type { Session } from "./session.ts";
@@ -74,7 +76,13 @@ export function checkKeyCall(
     if (length === 0) throw commandError(`KEY_EMPTY ${limits}`);
     if (length > keyBytesMax) throw commandError(`KEY_TOO_LARGE ${limits}`);
   }
-  if (!hasSeveralKeys(call)) return call;
+  if (!hasSeveralKeys(call)) {
+    const refusal =
+      sortAndAlgebraNames.has(name) &&
+      checkSupport(session.server.requests.node.ring(), "redisSortAndAlgebra", `'${name}'`);
+    if (refusal) throw failureError(refusal);
+    return call;
+  }
   if (command.combine === undefined)
     throw commandError(
       `unsupported '${name}' over several keys: only one key can change atomically`,

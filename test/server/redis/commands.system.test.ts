@@ -157,6 +157,10 @@ describe("several keys", () => {
   test.each([
     "RENAME a b",
     "RPOPLPUSH a b",
+    "SUNION a b",
+    "ZUNION 2 a b",
+    "SORT a BY weight:*",
+    "SORT a STORE b",
     "MSETNX a 1 b 2",
     "EVAL return 2 a b",
     "BLPOP a 0",
@@ -165,6 +169,15 @@ describe("several keys", () => {
   ])("%s is unsupported even with the flag", async (line) =>
     expect(await calls(split, line)).toEqual([error(/^ERR unsupported .*: \w/)]),
   );
+
+  test("SORT, SUNION and ZUNION work on one key", async () => {
+    await calls(a, "RPUSH one:l 10 9 1e0; SADD one:s a; ZADD one:z 1 a 2 b");
+    expect(await calls(c, "SORT one:l; SUNION one:s; ZUNION 1 one:z WEIGHTS -1")).toEqual([
+      ["1e0", "9", "10"],
+      ["a"],
+      ["b", "a"],
+    ]);
+  });
 
   test("MGET and DEL take thousands of keys", async () => {
     const keys = range(2_000).map((n) => `many${n}`);

@@ -63,6 +63,10 @@ const words: Readonly<Record<string, readonly string[]>> = {
   rangeOption: ["", "", "WITHSCORES", "LIMIT $count $count"],
   rev: ["", "REV"],
   side: ["LEFT", "right"],
+  sortOption: ["", "ALPHA", "ALPHA", "DESC", "asc", "LIMIT $index $count", "GET #", "GET x", "LIMIT"],
+  unionOption: ["", "WITHSCORES", "WITHSCORES", "AGGREGATE min", "AGGREGATE MAX", "AGGREGATE x"],
+  limitOption: ["", "LIMIT $count"],
+  weight: ["1", "2", "-1", "0.5", "x"],
   take: ["", "COUNT $count"],
   lposOption: ["", "RANK $index", "COUNT $count", "MAXLEN $count"],
   pattern: ["*", "a*", "?", "[a-c]", "[^a]*", "*b", "\\a", "[", "[c-a]", "s?", "*[12]"],
@@ -90,10 +94,12 @@ const templates: Readonly<Record<string, string>> = {
     LPUSH $member $member; RPUSH $member $member $member; LPUSHX $member; RPUSHX $member; LPOP; RPOP;
     LPOP $count; RPOP $count; LSET $index $member; LINSERT BEFORE $member $member; LTRIM $index $index;
     LINSERT after $member $member; LREM $index $member; LMOVE $key $side $side; RPOPLPUSH $key;
-    LMPOP! 1 $key $side $take; RPUSH $member $member $member $member`,
+    LMPOP! 1 $key $side $take; RPUSH $member $member $member $member;
+    SORT $sortOption $sortOption; SORT_RO $sortOption ALPHA; SORT_RO! $key BY nosort $sortOption`,
   t: `SCARD; SMEMBERS; SISMEMBER $member; SMISMEMBER $member $member; SRANDMEMBER; SRANDMEMBER $index;
     SSCAN 0 MATCH $pattern COUNT 1000; SADD $member $member $member; SADD $member; SREM $member $member;
-    SPOP! $key 100; SPOP! $key 0; SPOP! $key -1`,
+    SPOP! $key 100; SPOP! $key 0; SPOP! $key -1; SUNION! $key; SINTER! $key $key; SDIFF! $key;
+    SDIFF! $key $key; SINTERCARD! 1 $key $limitOption; SORT $sortOption; ZUNION! 1 $key $unionOption`,
   z: `ZCARD; ZSCORE $member; ZMSCORE $member $member; ZRANK $member; ZREVRANK $member; ZCOUNT $bound $bound;
     ZRANGE $index $index $rev $rangeOption; ZRANGE $bound $bound BYSCORE $rev $rangeOption $rangeOption;
     ZREVRANGE $index $index $rangeOption; ZRANGEBYSCORE $bound $bound $rangeOption $rangeOption;
@@ -101,7 +107,9 @@ const templates: Readonly<Record<string, string>> = {
     ZSCAN 0 MATCH $pattern; ZADD $addOption $addOption $score $member; ZINCRBY $score $member;
     ZADD $addOption $score $member $score $member; ZADD $score $member $score $member $score $member;
     ZREM $member $member; ZREMRANGEBYRANK $index $index; ZREMRANGEBYSCORE $bound $bound; ZPOPMIN; ZPOPMAX;
-    ZPOPMIN $count; ZPOPMAX $count; ZMPOP! 1 $key MIN $take; ZMPOP! 1 $key max $take; ZRANGE 0 -1 WITHSCORES`,
+    ZPOPMIN $count; ZPOPMAX $count; ZMPOP! 1 $key MIN $take; ZMPOP! 1 $key max $take; ZRANGE 0 -1 WITHSCORES;
+    ZUNION! 1 $key WEIGHTS $weight $unionOption; ZINTER! 2 $key $key WEIGHTS $weight $weight $unionOption $unionOption;
+    ZDIFF! 1 $key $unionOption; ZDIFF! 2 $key $key; ZINTERCARD! 1 $key $limitOption; SORT_RO $sortOption ALPHA`,
   x: `ZADD! $key 0 $member 0 $member 0 $member; ZLEXCOUNT $lex $lex; ZRANGEBYLEX $lex $lex $rangeOption;
     ZREVRANGEBYLEX $lex $lex $rangeOption; ZRANGE $lex $lex BYLEX $rev $rangeOption; ZREMRANGEBYLEX $lex $lex`,
 };
@@ -112,7 +120,7 @@ const severalKeys = `MGET $other $other; EXISTS $other $other; TOUCH $other; DEL
   PING! $value; ECHO! $value`;
 
 /** Their replies hold random members, or members in an order that Redis does not specify. */
-export const unordered = /^(smembers|spop|sscan|keys|scan)$/i;
+export const unordered = /^(smembers|sunion|sinter|sdiff|spop|sscan|keys|scan)$/i;
 export const sampled = /rand/i;
 
 export class RandomCommands {

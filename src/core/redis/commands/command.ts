@@ -61,7 +61,7 @@ export function keysOf({ keys, access }: RedisKeyCommand, argv: Argv): Argv {
   const first = keys.countAt + 1;
   if (access !== "script") {
     if (count <= 0) throw commandError("numkeys should be greater than 0");
-    if (first + count >= argv.length) throw syntaxError();
+    if (first + count > argv.length) throw syntaxError();
   } else if (count < 0) throw commandError("Number of keys can't be negative");
   else if (first + count > argv.length)
     throw commandError("Number of keys can't be greater than number of args");

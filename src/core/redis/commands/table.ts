@@ -7,7 +7,9 @@ import type { KeyCommands, RedisKeyCommand } from "./command.ts";
 import { hashCommands } from "./hashes.ts";
 import { keyspaceCommands } from "./keyspace.ts";
 import { listCommands } from "./lists.ts";
+import { setAlgebraCommands, sortedSetAlgebraCommands } from "./set-algebra.ts";
 import { setCommands } from "./sets.ts";
+import { sortCommands } from "./sort.ts";
 import { sortedSetCommands } from "./sorted-sets.ts";
 import { stringCommands } from "./strings.ts";
 
@@ -22,17 +24,22 @@ const script: RedisKeyCommand = {
 };
 
 export const keyCommandGroups: Readonly<Record<string, KeyCommands>> = {
-  Keys: keyspaceCommands,
+  Keys: { ...keyspaceCommands, ...sortCommands },
   Strings: stringCommands,
   Hashes: hashCommands,
   Lists: listCommands,
-  Sets: setCommands,
-  "Sorted sets": sortedSetCommands,
+  Sets: { ...setCommands, ...setAlgebraCommands },
+  "Sorted sets": { ...sortedSetCommands, ...sortedSetAlgebraCommands },
   Scripts: { eval: script, eval_ro: script, evalsha: script, evalsha_ro: script },
 };
 
 export const keyCommands: ReadonlyMap<string, RedisKeyCommand> = new Map(
   Object.values(keyCommandGroups).flatMap((group) => Object.entries(group)),
+);
+
+/** The commands that a leader before protocol 4 does not know. */
+export const sortAndAlgebraNames: ReadonlySet<string> = new Set(
+  Object.keys({ ...sortCommands, ...setAlgebraCommands, ...sortedSetAlgebraCommands }),
 );
 
 /** A command that needs neither a key nor a connection. */

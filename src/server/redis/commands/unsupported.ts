@@ -13,9 +13,8 @@ const namesByReason: Readonly<Record<string, string>> = {
     geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro
     geosearch geosearchstore`,
   "it must be atomic over several keys": `
-    copy lcs move rename renamenx sdiff sdiffstore sinter sintercard sinterstore smove sort sort_ro
-    sunion sunionstore swapdb zdiff zdiffstore zinter zintercard zinterstore zrangestore zunion
-    zunionstore`,
+    copy lcs move rename renamenx sdiffstore sinterstore smove sunionstore swapdb zdiffstore
+    zinterstore zrangestore zunionstore`,
   "there are no functions; use EVAL": `
     fcall fcall_ro function|delete function|dump function|help function|kill function|list
     function|load function|restore function|stats`,
