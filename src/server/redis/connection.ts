@@ -1,6 +1,6 @@
 /**
- * One Redis connection. It runs several commands at once, and sends their replies in order. It stops
- * reading while too many commands are unanswered, or while the client does not read its replies.
+ * One Redis connection. It runs several commands at once, and sends their replies in order. It starts no
+ * further command while too many are unanswered, or while the client does not read its replies.
  */
 import type { Socket } from "node:net";
 import {
@@ -15,6 +15,7 @@ import type { ProtocolStats } from "../metrics/request-metrics.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import { Dispatcher, type Task } from "./dispatcher.ts";
 import { errorReply, metricCodeOf } from "./failures.ts";
+import { InputQueue } from "./input-queue.ts";
 import { ProtocolError, RespParser } from "./parser.ts";
 import type { Session } from "./session.ts";
 import { withStandardError } from "./standard-errors.ts";
@@ -51,6 +52,7 @@ const readOnlyOps: ReadonlySet<Task["op"]> = new Set(["get", "scan", "admin"]);
 export class RedisConnection {
   readonly #socket: Socket;
   readonly #deps: RedisConnectionDeps;
+  readonly #input = new InputQueue();
   readonly #parser = new RespParser();
   readonly #dispatcher: Dispatcher;
   readonly #replies: PendingReply[] = [];
@@ -75,7 +77,7 @@ export class RedisConnection {
     this.#dispatcher = new Dispatcher(deps.session);
     socket.on("data", (chunk: Buffer) => {
       if (this.#state !== "open") return;
-      this.#parser.push(chunk.toString("latin1"));
+      this.#input.push(chunk);
       this.#advance();
     });
     socket.on("end", () => {
@@ -135,7 +137,10 @@ export class RedisConnection {
       socket.end();
       setTimeout(() => socket.destroy(), lingerMs).unref();
     }
-    const mustPause = !needsInput && this.#parser.bufferedBytes > waitingInputBytesMax;
+    // Some clients write a whole pipeline before they read, so a pause would deadlock. The
+    // listener's buffer budget limits their input instead.
+    const waitsForClient = socket.writableNeedDrain && this.session.grant !== undefined;
+    const mustPause = !needsInput && !waitsForClient && this.#inputBytes > waitingInputBytesMax;
     if (this.#state === "open" && mustPause) socket.pause();
     else if (socket.isPaused()) socket.resume();
     this.#account();
@@ -153,15 +158,19 @@ export class RedisConnection {
         this.#start(this.#exclusive, 0);
         continue;
       }
-      const before = this.#parser.bufferedBytes;
+      const before = this.#inputBytes;
       const argv = this.#parse();
       if (argv === undefined) return this.#state === "open" || this.#state === "input-ended";
       const task = this.#dispatcher.prepare(argv);
       if (task.isExclusive) this.#exclusive = task;
-      else this.#start(task, before - this.#parser.bufferedBytes);
+      else this.#start(task, before - this.#inputBytes);
     }
     this.#schedule();
     return false;
+  }
+
+  get #inputBytes(): number {
+    return this.#input.bytes + this.#parser.bufferedBytes;
   }
 
   get #isFull(): boolean {
@@ -173,9 +182,12 @@ export class RedisConnection {
   #parse(): string[] | undefined {
     const { session, log } = this.#deps;
     try {
-      const argv = this.#parser.next(
-        session.grant ? commandBytesMax : unauthenticatedCommandBytesMax,
-      );
+      const bytesMax = session.grant ? commandBytesMax : unauthenticatedCommandBytesMax;
+      let argv = this.#parser.next(bytesMax);
+      while (argv === undefined && this.#input.bytes > 0) {
+        this.#parser.push(this.#input.shift()!);
+        argv = this.#parser.next(bytesMax);
+      }
       if (argv === undefined || !/^(post$|host:)/i.test(argv[0]!)) return argv;
       // A web page can send an HTTP request to this port, with commands in its body.
       log.debug("client.closed", { why: "an HTTP request reached the Redis port" });
@@ -259,7 +271,7 @@ export class RedisConnection {
       if (isHolding) session.server.requests.hold();
       else session.server.requests.release();
     }
-    const input = this.#parser.bufferedBytes + this.#dispatcher.queuedBytes;
+    const input = this.#inputBytes + this.#dispatcher.queuedBytes;
     const bytes = isOpen ? input + this.#heldBytes + this.#socket.writableLength : 0;
     const change = bytes - this.#reportedBytes;
     this.#reportedBytes = bytes;

@@ -61,7 +61,9 @@ export async function listenForRedis(
     bufferedBytes += change;
     if (change < 0 || bufferedBytes <= bufferedBytesMax) return;
     const largest = [...connections].reduce((a, b) => (b.bufferedBytes > a.bufferedBytes ? b : a));
-    logClosed({ why: `Redis connections buffer over ${bufferedBytesMax} bytes` });
+    const problem = `Redis connections buffer over ${bufferedBytesMax} bytes, and this one has the most`;
+    const why = `${problem}; read replies while sending, or send shorter pipelines`;
+    logClosed({ by: largest.session.caller.by, bytes: largest.bufferedBytes, why });
     largest.destroy();
   };
   const accept = (socket: Socket): void => {

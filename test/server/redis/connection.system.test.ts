@@ -100,6 +100,27 @@ describe("one node", () => {
     expect(replies.at(-1)).toBe(1_000);
   });
 
+  test("answers a pipeline that the client writes in full before it reads", async () => {
+    const client = await fixture.redis();
+    const text = "x".repeat(30_000);
+    client.socket.pause();
+    const pipeline = encodeCommand(["ECHO", text]).repeat(2_000);
+    await new Promise((resolve) => client.socket.write(pipeline, "latin1", resolve));
+    client.socket.resume();
+    const replies = await Promise.all(Array.from({ length: 2_000 }, () => client.read()));
+    expect(replies.filter((reply) => reply === text)).toHaveLength(2_000);
+  });
+
+  test("closes a connection that exceeds the buffer budget without reading", async () => {
+    const client = await fixture.redis();
+    const command = Buffer.from(encodeCommand(["ECHO", "x".repeat(2 ** 20)]));
+    client.socket.pause();
+    let sentMiB = 0;
+    while (!(await new Promise((resolve) => client.socket.write(command, resolve)))) sentMiB += 1;
+    expect(sentMiB).toBeLessThan(600);
+    expect(await other.call("PING")).toEqual({ type: "+", text: "PONG" });
+  });
+
   test("refuses to listen on another address without TLS and tokens", async () => {
     const started = startSmallNode(fixture.path("exposed"), { redis: "0.0.0.0:0" });
     await expect(started).rejects.toMatchObject({ code: "INSECURE_BIND" });
