@@ -26,6 +26,9 @@ import { failureError } from "./failures.ts";
 /** What an update needs to know about the connection. */
 export interface PipelineSession extends Pick<RedisUpdate, "resp"> {
   readonly caller: Caller;
+  readonly hasClientClosed: boolean;
+  /** Set to start no further command. */
+  isEnding: boolean;
   prefixesIn(bucket: string): readonly string[];
 }
 
@@ -96,6 +99,11 @@ export class KeyPipeline {
   #send(queue: PipelinedKey): void {
     const { key, entries } = queue;
     const now = performance.now();
+    // A client that has timed out sends its commands again on a new connection.
+    if (queue.lastFailure !== undefined && this.#session.hasClientClosed) {
+      this.#session.isEnding = true;
+      for (const entry of entries.splice(0)) entry.reject(failureError(queue.lastFailure));
+    }
     while (entries.length > 0 && entries[0]!.deadlineAt - now < 2 * deadlineMsMin)
       entries.shift()!.reject(failureError(queue.lastFailure ?? queueTimeout));
     if (entries.length === 0) {

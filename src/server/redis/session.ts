@@ -43,8 +43,10 @@ export class Session {
   resp: Resp = 2;
   bucket = databaseBuckets[0]!;
   name: string | undefined;
-  /** Set by `QUIT`. */
+  /** Set by `QUIT`, and when the commands of a closed connection are abandoned. */
   isEnding = false;
+  /** The client has closed at least its sending side, so it may have given up on its commands. */
+  hasClientClosed = false;
 
   constructor(server: RedisServer, source: Session["source"], id: number) {
     this.server = server;

@@ -1,5 +1,7 @@
 /** Tests a Redis connection with bad and slow clients, and with nodes that stop. */
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { failed } from "../../../src/core/base/failure.ts";
+import { Operations } from "../../../src/server/requests/operations.ts";
 import { startSmallNode } from "../node-fixture.ts";
 import { error, ok, RedisFixture } from "./redis-fixture.ts";
 import { encodeCommand, type RespClient } from "./resp-client.mjs";
@@ -74,6 +76,23 @@ describe("one node", () => {
       2,
       undefined,
     ]);
+  });
+
+  test("does not retry the commands of a client that has closed", async () => {
+    const client = await fixture.redis();
+    const spy = vi.spyOn(Operations.prototype, "runRedis");
+    onTestFinished(() => spy.mockRestore());
+    spy.mockImplementation((_key, _update, _timeoutMs, answer) =>
+      answer(failed("QUORUM_UNAVAILABLE", "no majority")),
+    );
+    client.write("INCR gone\r\nINCR gone\r\nPING\r\nINCR gone\r\n");
+    await expect.poll(() => spy.mock.calls.length).toBeGreaterThan(1);
+    await new Promise<void>((resolve) => client.socket.end(resolve));
+    await other.call("PING");
+    spy.mockRestore();
+    await client.closed;
+    expect(await client.read()).toEqual(error(/^ERR QUORUM_UNAVAILABLE applied=no/));
+    expect(await other.call("GET", "gone")).toBeNull();
   });
 
   test("ignores commands after QUIT", async () => {
