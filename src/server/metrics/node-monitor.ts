@@ -5,9 +5,10 @@
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { CertificateExpiry } from "../../core/admin/report.ts";
 import type { LocalStatus } from "../../core/admin/status.ts";
+import type { BucketSize } from "../../core/base/key-counts.ts";
 import { releaseVersion } from "../../core/base/protocol-version.ts";
 import type { RequestTotals } from "./activity-monitor.ts";
-import { dataMetrics, type LocalCounts } from "./data-metrics.ts";
+import { bucketSizes, dataMetrics, type LocalCounts } from "./data-metrics.ts";
 import { type NodePhase, readinessFailure } from "./health.ts";
 import { counter, gauge, type Metric } from "./metric.ts";
 import { processMetrics } from "./process-metrics.ts";
@@ -80,6 +81,11 @@ export class NodeMonitor {
 
   requestTotals(): RequestTotals {
     return requestTotals(this.#protocols.map(({ stats }) => stats));
+  }
+
+  /** Estimates the sizes of buckets in the whole cluster from this node's replicas. */
+  async estimateBucketSizes(names: readonly string[]): Promise<BucketSize[]> {
+    return bucketSizes(await this.#node?.countKeys(), names);
   }
 
   /** Returns all metrics in the Prometheus text format. The first call loads prom-client. */

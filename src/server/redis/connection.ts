@@ -59,7 +59,6 @@ export class RedisConnection {
   /** An exclusive task that waits for the earlier ones, or "running". */
   #exclusive: Task | "running" | undefined;
   #runningCount = 0;
-  #startedCount = 0;
   /** The position of the last command that has, or may have, written a key. */
   #lastWriteAt = 0;
   /** The size of the running commands, and of the replies that wait for an earlier one. */
@@ -205,7 +204,7 @@ export class RedisConnection {
   #start(task: Task, commandBytes: number): void {
     const pending: PendingReply = { text: undefined };
     const startedAt = performance.now();
-    const position = ++this.#startedCount;
+    const position = ++this.session.server.totals.commands;
     if (task.isExclusive) this.#exclusive = "running";
     this.#replies.push(pending);
     this.#runningCount += 1;

@@ -18,7 +18,7 @@ import { withStandardError } from "./standard-errors.ts";
 export interface RedisListenerDeps
   extends Pick<RedisServer, "requests" | "scripts" | "splitsMulti" | "hasStandardErrors"> {
   readonly auth: Authenticator;
-  readonly monitor: Pick<NodeMonitor, "addProtocol">;
+  readonly monitor: Pick<NodeMonitor, "addProtocol" | "estimateBucketSizes">;
   readonly log: Log;
 }
 
@@ -50,12 +50,13 @@ export async function listenForRedis(
     ...deps,
     databases,
     scriptCache: new ScriptCache(),
+    totals: { connections: 0, commands: 0 },
     connectionCount,
   };
   const logClosed = throttleLog((fields, suppressed) =>
     log.warn("client.closed", { ...fields, suppressed }),
   );
-  let [lastId, bufferedBytes] = [0, 0];
+  let bufferedBytes = 0;
 
   const onBuffered = (change: number): void => {
     bufferedBytes += change;
@@ -75,7 +76,7 @@ export async function listenForRedis(
       socket.end(reply, () => socket.destroy());
       return;
     }
-    const session = new Session(shared, port.track(socket, 0), ++lastId);
+    const session = new Session(shared, port.track(socket, 0), ++shared.totals.connections);
     const connection = new RedisConnection(socket, { session, stats, log, onBuffered });
     connections.add(connection);
     socket.on("close", () => connections.delete(connection));

@@ -5,6 +5,7 @@ import { ReplyError } from "../../core/redis/errors.ts";
 import type { Resp, Transaction, TransactionReplies } from "../../core/updates/redis-update.ts";
 import type { Authenticator, ClientGrant, ConnectionSource } from "../auth/authenticator.ts";
 import { type Caller, callerOf, type Principal } from "../auth/authorization.ts";
+import type { NodeMonitor } from "../metrics/node-monitor.ts";
 import type { RequestService } from "../requests/request-service.ts";
 import { type Databases, databaseBuckets } from "./databases.ts";
 import { KeyPipeline } from "./key-pipeline.ts";
@@ -25,6 +26,9 @@ export interface RedisServer {
   readonly splitsMulti: boolean;
   /** Whether the `redisErrors` setting is `standard`. */
   readonly hasStandardErrors: boolean;
+  readonly monitor: Pick<NodeMonitor, "estimateBucketSizes">;
+  /** Since the node started. */
+  readonly totals: { connections: number; commands: number };
   connectionCount(): number;
 }
 

@@ -112,3 +112,10 @@ test("revoking a token closes its connections", async () => {
   await revoked.closed;
   expect(await kept.call("SET", "k", "v")).toEqual(ok);
 });
+
+test("INFO counts keys only for a caller that may read the whole database", async () => {
+  const [writer, scoped] = [await connect("writer"), await connect("scoped")];
+  await writer.call("SET", "counted", "v");
+  await expect.poll(() => writer.call("INFO", "keyspace")).toMatch(/^db0:keys=/m);
+  expect(await scoped.call("INFO", "keyspace")).toBe("# Keyspace\r\n");
+});

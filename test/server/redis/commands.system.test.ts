@@ -260,6 +260,25 @@ describe("limits", () => {
   });
 });
 
+describe("redis-cli", () => {
+  test("can send READONLY, and uses its own help", async () => {
+    const replies = await calls(a, "READONLY; READWRITE; COMMAND DOCS");
+    expect(replies).toEqual([ok, ok, error(/^ERR COMMAND DOCS has no entries/)]);
+  });
+
+  test("finds the fields of --stat in INFO", async () => {
+    const client = await fixture.redis();
+    const field = async (name: string) =>
+      new RegExp(`^${name}:(.*)`, "m").exec((await client.call("INFO")) as string)?.[1];
+    await calls(client, "SELECT 7; SET a 1; SET b 2");
+    await expect.poll(() => field("db7")).toBe("keys=2,expires=0,avg_ttl=0");
+    expect([await field("db8"), await field("blocked_clients")]).toEqual([undefined, "0"]);
+    expect(await field("total_connections_received")).toBe(`${await client.call("CLIENT", "ID")}`);
+    const commands = Number(await field("total_commands_processed"));
+    expect(await field("total_commands_processed")).toBe(`${commands + 1}`);
+  });
+});
+
 test("metrics count Redis requests and connections", async () => {
   await calls(c, "SET counted v; LPUSH counted v; INCR counted:n");
   const metrics = await scrape(fixture.nodes[2]!);

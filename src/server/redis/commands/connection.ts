@@ -1,7 +1,6 @@
 /** The commands that concern a connection or describe the node. */
 import { dateNow, setTimeout } from "../../../../native-free-engine/base/real-timers.ts";
 import { utf8 } from "../../../core/base/binary.ts";
-import { releaseVersion } from "../../../core/base/protocol-version.ts";
 import { optionName } from "../../../core/redis/commands/command.ts";
 import { keylessCommands } from "../../../core/redis/commands/table.ts";
 import { commandError, quote, ReplyError, syntaxError } from "../../../core/redis/errors.ts";
@@ -10,10 +9,9 @@ import { ok, type Reply, status } from "../../../core/redis/reply.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
 import { databaseBuckets } from "../databases.ts";
 import type { Session } from "../session.ts";
+import { info, redisVersion } from "./info.ts";
 import { connectionCommand, type SessionCommand, type SessionCommands } from "./session-command.ts";
 
-/** The release of Redis that the commands match. */
-const redisVersion = "7.0.0";
 const nameBytesMax = 1_024;
 
 export const connectionCommands: SessionCommands = {
@@ -37,6 +35,9 @@ export const connectionCommands: SessionCommands = {
       connectionCommand(arity, (_, args) => run(args, dateNow())),
     ]),
   ),
+  // These select replica reads in Redis Cluster. Here every node serves every key.
+  readonly: connectionCommand(1, () => ok),
+  readwrite: connectionCommand(1, () => ok),
   wait: connectionCommand(3, wait),
   info: connectionCommand(-1, info),
   "client|id": connectionCommand(2, ({ id }) => id),
@@ -129,34 +130,4 @@ function wait({ server: { requests } }: Session, [replicas, timeout]: Argv): num
   parseAtLeast(0, timeout!, "timeout is negative, not an integer or out of range");
   const { n, owners } = requests.node.ring();
   return Math.min(n, owners[0]?.length ?? 0) >> 1;
-}
-
-function info({ server }: Session, wanted: Argv): Reply {
-  const sections: Record<string, Record<string, string | number>> = {
-    Server: {
-      redis_version: redisVersion,
-      everwrite_version: releaseVersion,
-      redis_mode: "standalone",
-      arch_bits: 64,
-      uptime_in_seconds: Math.floor(process.uptime()),
-    },
-    Clients: { connected_clients: server.connectionCount() },
-    Memory: {
-      used_memory: process.memoryUsage.rss(),
-      maxmemory: 0,
-      maxmemory_policy: "noeviction",
-    },
-    Persistence: { loading: 0 },
-    Replication: { role: "master", connected_slaves: 0 },
-    Cluster: { cluster_enabled: 0 },
-  };
-  const names = wanted.map(optionName);
-  const isAll = names.length === 0 || names.some((name) => /^(all|default|everything)$/.test(name));
-  const texts = Object.entries(sections)
-    .filter(([title]) => isAll || names.includes(title.toLowerCase()))
-    .map(([title, fields]) => {
-      const lines = Object.entries(fields).map(([name, value]) => `${name}:${value}\r\n`);
-      return `# ${title}\r\n${lines.join("")}`;
-    });
-  return { type: "verbatim", text: texts.join("\r\n") };
 }

@@ -41,7 +41,10 @@ export const commandGroups: Readonly<Record<string, Readonly<Record<string, Redi
     "command|count": connectionCommand(2, () => topLevelNames.length),
     "command|info": connectionCommand(-2, (_, names) => describeAll(names)),
     "command|list": connectionCommand(-2, (_, filter) => listCommands(filter)),
-    "command|docs": connectionCommand(-2, () => ({ type: "map", items: [] })),
+    // After an error, redis-cli uses its built-in help. After an empty reply, it has none.
+    "command|docs": connectionCommand(-2, () => {
+      throw commandError("COMMAND DOCS has no entries; see docs/redis.md for the commands");
+    }),
     "command|getkeys": connectionCommand(-3, (_, given) => {
       const { command, argv } = findCommand(given, true);
       if ("keys" in command) return keysOf(command, argv);

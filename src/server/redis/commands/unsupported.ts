@@ -24,7 +24,7 @@ const namesByReason: Readonly<Record<string, string>> = {
     client|caching client|getredir client|help client|info client|kill client|list client|no-evict
     client|pause client|reply client|tracking client|trackinginfo client|unblock client|unpause`,
   "each node serves every key, and kvctl manages the cluster": `
-    acl asking bgrewriteaof bgsave cluster failover lastsave psync readonly readwrite replconf
+    acl asking bgrewriteaof bgsave cluster failover lastsave psync replconf
     replicaof role save shutdown slaveof sync config|help config|resetstat config|rewrite config|set`,
 };
 
