@@ -4,7 +4,7 @@
  */
 
 import { unreachable } from "../../native-free-engine/base/assert.ts";
-import { Admin } from "./admin/admin.ts";
+import { Admin, type AdminDeps } from "./admin/admin.ts";
 import type { ReportDeps } from "./admin/report.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
@@ -79,6 +79,8 @@ export interface NodeOptions {
   readonly certificateExpiry?: ReportDeps["certificateExpiry"];
   /** Supplies the resource use in `status` and the history in `activity`. Default: none. */
   readonly monitor?: ReportDeps["monitor"];
+  /** Holds the Redis scripts that peers share. Default: none. */
+  readonly scriptCache?: AdminDeps["scriptCache"];
 }
 
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
@@ -250,6 +252,7 @@ export class Node implements EffectSink {
       isAddressChangePending: () => this.#addressUpdater.isPending,
       certificateExpiry,
       monitor: options.monitor,
+      scriptCache: options.scriptCache,
       clockSkews: () => this.#gossip.clockSkew.fromMedian(),
       isConnected: (node) => this.#liveness.isConnected(node),
       hasForgottenVotes: () => !this.#epochs.recovery.isDone,

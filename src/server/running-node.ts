@@ -53,6 +53,7 @@ import { NodeCounters } from "./metrics/counters.ts";
 import { readLocalCounts } from "./metrics/data-metrics.ts";
 import type { NodePhase } from "./metrics/health.ts";
 import type { NodeMonitor } from "./metrics/node-monitor.ts";
+import type { ScriptCache } from "./redis/script-cache.ts";
 import type { ScriptThreads } from "./redis/script-threads.ts";
 import { runLocalCommand } from "./requests/local-commands.ts";
 import type { RequestService } from "./requests/request-service.ts";
@@ -69,6 +70,7 @@ export interface NodeServerDeps {
   readonly listeners: Listeners;
   readonly redisUrl: string | undefined;
   readonly scripts: ScriptThreads;
+  readonly scriptCache: ScriptCache;
   readonly requests: RequestService;
   readonly monitor: NodeMonitor;
   readonly auth: Authenticator;
@@ -256,6 +258,7 @@ export class NodeServer implements RunningNode {
       transferBytesPerSecond: settings.transferBytesPerSecond,
       certificateExpiry,
       monitor: this.#activity,
+      scriptCache: deps.scriptCache,
     });
     this.#core = core;
     this.#driver = new Driver({

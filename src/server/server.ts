@@ -26,6 +26,7 @@ import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
 import { createCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
 import { listenForRedis } from "./redis/listener.ts";
+import { ScriptCache } from "./redis/script-cache.ts";
 import { ScriptThreads } from "./redis/script-threads.ts";
 import { RequestService } from "./requests/request-service.ts";
 import { NodeServer } from "./running-node.ts";
@@ -77,10 +78,12 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     );
     const scripts = new ScriptThreads(log);
     openResources.push(scripts);
+    const scriptCache = new ScriptCache();
     const redisDeps = {
       auth,
       requests,
       scripts,
+      scriptCache,
       monitor,
       log,
       splitsMulti: settings.redisSplitMulti,
@@ -106,6 +109,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       listeners,
       redisUrl: redis?.urlAt(isWildcard(redisAddress?.host ?? "") ? advertisedName : undefined),
       scripts,
+      scriptCache,
       requests,
       monitor,
       auth,

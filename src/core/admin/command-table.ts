@@ -32,6 +32,7 @@ import {
 } from "./membership.ts";
 import { transfersReply } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
+import { shareScripts } from "./script-sharing.ts";
 import { buildStatus } from "./status.ts";
 import { membersSince, selectMembers, storageReply } from "./storage.ts";
 import { parseQuestion, previousStatusOf } from "./survey-schema.ts";
@@ -179,6 +180,9 @@ const adminCommands = {
   // Credentials.
   "bind-certificate": { role: "internal", run: handleBindCertificate },
   "rotate-context-key": serverCommand<{ readonly number: number }>({ role: "admin", audit: true }),
+
+  // Redis.
+  "share-scripts": { role: "internal", run: shareScripts },
 
   // Buckets.
   "bucket-list": {

@@ -8,7 +8,7 @@ import type { RepairTotals } from "../anti-entropy/exchange.ts";
 import type { ScrubAction, ScrubReport } from "../base/damage.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import { expiresAtMax, keyBytesMax } from "../base/limits.ts";
+import { expiresAtMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import type { ResultCallback, ResultOf } from "../commands.ts";
 import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
@@ -71,6 +71,21 @@ export interface AnswerDeps extends ReportDeps {
   /** Runs a command that a node without a vote has passed on. */
   runForPeer(command: PassedCommand, reply: ResultCallback): void;
   now(): Millis;
+  readonly scriptCache?: { answer(question: ScriptsQuestion): ScriptsAnswer } | undefined;
+}
+
+/** Applies to a node's cache of Redis scripts, in the order of the fields. */
+export interface ScriptsQuestion {
+  readonly flush: boolean;
+  /** Source texts. */
+  readonly add: readonly string[];
+  /** SHA-1 digests in hex. */
+  readonly find: readonly string[];
+}
+
+export interface ScriptsAnswer {
+  /** The scripts that were found. The answer has a size limit, but holds at least one of them. */
+  readonly sources: readonly string[];
 }
 
 export type PassedCommand = Omit<AdminCommand, "kind">;
@@ -103,6 +118,7 @@ interface QuestionTypes {
   activity: [ActivityQuestion, ActivityReport];
   /** `compact` starts a full compaction before the report. */
   storage: [{ readonly compact: boolean }, StorageReport];
+  scripts: [ScriptsQuestion, ScriptsAnswer];
   cleanup: [object, GcReport];
   command: [PassedCommand, ResultOf<"answer"> | Failed];
   epoch: [{ readonly epoch: number }, { readonly epoch: number }];
@@ -125,6 +141,7 @@ export type SurveyAnswers<Question extends SurveyQuestion> = ReadonlyMap<
 
 const isOptionalBallot = optional((text) => isString(text) && /^ff[0-9a-f]{14}$/.test(text));
 const isOptionalTime = optional((time) => isNumber(time) && Math.abs(time) <= expiresAtMax);
+const isScript = (text: unknown) => isString(text) && text.length <= valueBytesMax;
 const isTableProblem = fields({ file: isString, problem: isString });
 
 const isKeyCountReport = fields({
@@ -298,6 +315,11 @@ export const questions: {
         reply(outcome.kind === "storage" ? outcome.report : null),
       ),
     isAnswer: fields({ engine: isObject, compaction: isString }),
+  },
+  scripts: {
+    isValid: fields({ flush: isBoolean, add: listOf(isScript), find: listOf(isString) }),
+    answer: ({ scriptCache }, question, reply) => reply(scriptCache?.answer(question) ?? null),
+    isAnswer: fields({ sources: listOf(isScript) }),
   },
   cleanup: {
     answer: (deps, _, reply) => reply(deps.gcReport()),

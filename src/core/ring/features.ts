@@ -37,6 +37,8 @@ const protocolOfFeature = {
   opaqueContexts: 4,
   /** A leader runs `SORT`, `SUNION`, `ZUNION` and their like. */
   redisSortAndAlgebra: 4,
+  /** Nodes exchange the scripts of Redis clients. */
+  sharedScripts: 4,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

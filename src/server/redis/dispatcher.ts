@@ -13,6 +13,7 @@ import {
   checkKeyCall,
   hasManyKeys,
   type KeyCall,
+  missingScriptOf,
   runKeyCall,
   runKeyCalls,
   severalKeysError,
@@ -86,6 +87,10 @@ export class Dispatcher {
           : this.#checkSessionCall({ command, argv, args, bucket });
       if (name === "reset") this.#discard();
       if (this.#multi !== undefined && name !== "quit") return this.#queue(this.#multi, call);
+      if (missingScriptOf(this.#session, argv) !== undefined) {
+        const run = () => this.#fetchScripts([call]).then(() => this.#run(call));
+        return { op, isExclusive: true, run };
+      }
       const isExclusive = !("keys" in call) || hasManyKeys(call) || !this.#isOpen(call);
       return { op, isExclusive, run: () => this.#run(call) };
     } catch (error) {
@@ -113,6 +118,11 @@ export class Dispatcher {
 
   #open(bucket: string): Promise<void> {
     return this.#session.server.databases.open(bucket, this.#session.caller.by);
+  }
+
+  #fetchScripts(calls: readonly Call[]): Promise<void> {
+    const digests = calls.flatMap(({ argv }) => missingScriptOf(this.#session, argv) ?? []);
+    return this.#session.server.sharedScripts.fetch(digests);
   }
 
   #run(call: Call): Promise<string> {
@@ -202,6 +212,10 @@ export class Dispatcher {
       throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
     const isOnKey = (call: Call): boolean =>
       hasKey(call) && call.keys.every((one) => isSameKey(key!, { bucket: call.bucket, key: one }));
+    if (calls.some(({ argv }) => missingScriptOf(this.#session, argv) !== undefined)) {
+      const run = () => this.#fetchScripts(calls).then(() => this.#exec(calls, watch));
+      return { op: "put", isExclusive: true, run };
+    }
     const isExclusive = !calls.every((call) => isOnKey(call) && this.#isOpen(call));
     return { op: "put", isExclusive, run: () => this.#exec(calls, watch) };
   }

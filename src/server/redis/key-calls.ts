@@ -97,14 +97,14 @@ export function checkKeyCall(
 export async function runKeyCall(session: Session, call: KeyCall): Promise<string> {
   const { bucket, keys } = call;
   if (hasSeveralKeys(call)) return (await runKeyCalls(session, [call]))![0]!;
+  const onReply = cacheScript(session, call.argv);
   const argv = withScriptSource(session, call.argv);
   const transaction = { commands: [argv], revision: undefined };
   const replies = await (keys[0] === undefined
     ? session.evaluate(transaction)
     : session.pipeline.run(bucket, keys[0], transaction, isReadOnly(session, call)));
   const reply = replies![0]!;
-  if (isScript(argv) && reply.startsWith(`-ERR ${compileErrorText}`))
-    session.server.scriptCache.delete(sha1Of(argv[1]!));
+  onReply?.(reply);
   return reply;
 }
 
@@ -127,16 +127,17 @@ export async function runKeyCalls(
   const watched = watch && groupOf(watch.bucket, watch.key);
   const readers = calls.map((call): (() => string) => {
     try {
+      const onReply = cacheScript(session, call.argv);
       const parts = partsOf(session, call).map(([key, argv]) => {
         const group = groupOf(call.bucket, key);
         group.isReadOnly &&= isReadOnly(session, call);
         return { group, index: group.commands.push(argv) - 1 };
       });
-      return () =>
-        combine(
-          call,
-          parts.map(({ group, index }) => group.replies![index]!),
-        );
+      return () => {
+        const replies = parts.map(({ group, index }) => group.replies![index]!);
+        onReply?.(replies[0]!);
+        return combine(call, replies);
+      };
     } catch (error) {
       return () => errorReply(error);
     }
@@ -204,10 +205,29 @@ function combine({ command }: KeyCall, replies: readonly string[]): string {
   return `*${replies.length}\r\n${replies.map((reply) => reply.slice("*1\r\n".length)).join("")}`;
 }
 
+/** Returns the digest of an `EVALSHA` whose script this node must fetch first. */
+export function missingScriptOf({ server }: Session, [name = "", sha1 = ""]: Argv) {
+  return name.startsWith("evalsha") && server.sharedScripts.isMissing(sha1) ? sha1 : undefined;
+}
+
+/**
+ * Caches the script of an `EVAL` at once, for a pipelined `EVALSHA`. If it is new, returns a function
+ * for the reply, which shares the script unless it failed to compile.
+ */
+function cacheScript({ server }: Session, argv: Argv): ((reply: string) => void) | undefined {
+  if (!isScript(argv)) return undefined;
+  const sha1 = sha1Of(argv[1]!);
+  if (server.scriptCache.get(sha1) !== undefined) return undefined;
+  server.scriptCache.add(argv[1]!, sha1);
+  return (reply) => {
+    if (reply.startsWith(`-ERR ${compileErrorText}`)) server.scriptCache.delete(sha1);
+    else void server.sharedScripts.share(sha1);
+  };
+}
+
 /** Sends a script's text with each call, so that the key's leader needs no cache. */
 function withScriptSource({ server: { scriptCache } }: Session, argv: Argv): Argv {
   const [name = "", script = ""] = argv;
-  if (isScript(argv)) scriptCache.add(script);
   if (!name.startsWith("evalsha")) return argv;
   const source = scriptCache.get(script);
   if (source === undefined) throw new ReplyError("NOSCRIPT No matching script. Please use EVAL.");

@@ -11,12 +11,12 @@ import type { NodeMonitor } from "../metrics/node-monitor.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import { RedisConnection } from "./connection.ts";
 import { Databases } from "./databases.ts";
-import { ScriptCache } from "./script-cache.ts";
 import { type RedisServer, Session } from "./session.ts";
+import { SharedScripts } from "./shared-scripts.ts";
 import { withStandardError } from "./standard-errors.ts";
 
 export interface RedisListenerDeps
-  extends Pick<RedisServer, "requests" | "scripts" | "splitsMulti" | "hasStandardErrors"> {
+  extends Pick<RedisServer, "requests" | "scripts" | "scriptCache" | "splitsMulti" | "hasStandardErrors"> {
   readonly auth: Authenticator;
   readonly monitor: Pick<NodeMonitor, "addProtocol" | "estimateBucketSizes">;
   readonly log: Log;
@@ -49,7 +49,7 @@ export async function listenForRedis(
   const shared: RedisServer = {
     ...deps,
     databases,
-    scriptCache: new ScriptCache(),
+    sharedScripts: new SharedScripts(deps.scriptCache, requests),
     totals: { connections: 0, commands: 0 },
     connectionCount,
   };

@@ -1,14 +1,23 @@
-/** The scripts that clients of this node have loaded, by SHA-1. The least recently used are evicted. */
+/** A node's copy of the scripts that clients have loaded, by SHA-1. The least recently used are evicted. */
+import type { ScriptsAnswer, ScriptsQuestion } from "../../core/admin/survey-schema.ts";
+import { valueBytesMax } from "../../core/base/limits.ts";
 import { valueTooLarge } from "../../core/redis/errors.ts";
 import { sha1Of } from "./lua.ts";
 
-const scriptBytesMax = 1 << 20;
+const scriptBytesMax = valueBytesMax;
 const totalBytesMax = 16 << 20;
-const scriptsMax = 10_000;
+export const scriptsMax = 10_000;
+/** A message takes no further script at this size. */
+const messageBytesTarget = 256 << 10;
 
 export class ScriptCache {
   readonly #sources = new Map<string, string>();
   #totalBytes = 0;
+  #flushCount = 0;
+
+  get flushCount(): number {
+    return this.#flushCount;
+  }
 
   get(sha1: string): string | undefined {
     const name = sha1.toLowerCase();
@@ -19,10 +28,9 @@ export class ScriptCache {
   }
 
   /** Returns the script's SHA-1. */
-  add(source: string): string {
+  add(source: string, sha1 = sha1Of(source)): string {
     if (source.length > scriptBytesMax)
       throw valueTooLarge("the script", source.length, scriptBytesMax);
-    const sha1 = sha1Of(source);
     if (this.get(sha1) !== undefined) return sha1;
     this.#sources.set(sha1, source);
     this.#totalBytes += source.length;
@@ -41,5 +49,26 @@ export class ScriptCache {
   clear(): void {
     this.#sources.clear();
     this.#totalBytes = 0;
+    this.#flushCount += 1;
+  }
+
+  /** Removes leading digests from `queue`, and returns their scripts for one message. */
+  takeForMessage(queue: string[]): string[] {
+    const sources: string[] = [];
+    let [count, bytes] = [0, 0];
+    while (count < queue.length && bytes < messageBytesTarget) {
+      const source = this.get(queue[count++]!);
+      if (source !== undefined) sources.push(source);
+      bytes += source?.length ?? 0;
+    }
+    queue.splice(0, count);
+    return sources;
+  }
+
+  /** Handles the message of another node. */
+  answer({ flush, add, find }: ScriptsQuestion): ScriptsAnswer {
+    if (flush) this.clear();
+    for (const source of add) this.add(source);
+    return { sources: this.takeForMessage([...find]) };
   }
 }

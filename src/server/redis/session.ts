@@ -11,6 +11,7 @@ import { type Databases, databaseBuckets } from "./databases.ts";
 import { KeyPipeline } from "./key-pipeline.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { ScriptThreads } from "./script-threads.ts";
+import type { SharedScripts } from "./shared-scripts.ts";
 
 /** What the connections of a listener share. */
 export interface RedisServer {
@@ -22,6 +23,7 @@ export interface RedisServer {
   readonly databases: Databases;
   readonly scripts: ScriptThreads;
   readonly scriptCache: ScriptCache;
+  readonly sharedScripts: SharedScripts;
   /** The `redisSplitMulti` setting. */
   readonly splitsMulti: boolean;
   /** Whether the `redisErrors` setting is `standard`. */

@@ -40,9 +40,7 @@ test("a script loaded through one node runs for keys that other nodes lead", asy
     client.call("EVALSHA", sha1, 1, `n${i % 30}`, 2),
   );
   expect((await Promise.all(replies)).slice(-30)).toEqual(Array(30).fill(20));
-  expect(await (await fixture.redis(1)).call("EVALSHA", sha1, 1, "n0", 2)).toEqual(
-    error(/^NOSCRIPT/),
-  );
+  expect(await (await fixture.redis(1)).call("EVALSHA", sha1, 1, "n0", 2)).toBe(22);
 });
 
 test.each([

@@ -1,4 +1,4 @@
-/** The commands that manage this node's script cache. */
+/** The commands that manage the cluster's script caches. */
 import { optionName } from "../../../core/redis/commands/command.ts";
 import { ReplyError, syntaxError } from "../../../core/redis/errors.ts";
 import { isEncodedError, ok, type Reply } from "../../../core/redis/reply.ts";
@@ -15,13 +15,14 @@ return problem and { err = "ERR ${compileErrorText}: " .. problem }`;
 
 export const scriptCommands: SessionCommands = {
   "script|load": connectionCommand(3, load),
-  "script|exists": connectionCommand(-3, ({ server }, hashes) =>
-    hashes.map((sha1) => Number(server.scriptCache.get(sha1) !== undefined)),
-  ),
+  "script|exists": connectionCommand(-3, async ({ server }, digests) => {
+    await server.sharedScripts.fetch(digests);
+    return digests.map((sha1) => Number(server.scriptCache.get(sha1) !== undefined));
+  }),
   "script|flush": {
-    ...connectionCommand(-2, ({ server }, args) => {
+    ...connectionCommand(-2, async ({ server }, args) => {
       checkFlushMode(args);
-      server.scriptCache.clear();
+      await server.sharedScripts.flush();
       return ok;
     }),
     access: "write",
@@ -41,5 +42,7 @@ async function load(session: Session, [source = ""]: Argv): Promise<Reply> {
   const commands = [["eval_ro", syntaxCheck, "0", parseScript(source).body]];
   const [reply = ""] = (await session.evaluate({ commands, revision: undefined })) ?? [];
   if (isEncodedError(reply)) throw new ReplyError(reply.slice(1, -2));
-  return session.server.scriptCache.add(source);
+  const sha1 = session.server.scriptCache.add(source);
+  await session.server.sharedScripts.share(sha1);
+  return sha1;
 }
