@@ -205,6 +205,10 @@ test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and 
     }
   };
   await incrementEachKey([old, current]);
+  const redis = await owned(RespClient.connect(current.redisUrl));
+  const sha1 = await redis.call("SCRIPT", "LOAD", "return 1");
+  expect(await redis.call("SCRIPT", "EXISTS", sha1, "0".repeat(40))).toEqual([1, 0]);
+  expect((await redis.call("SORT", keys[0])).text).toMatch(/^ERR PROTOCOL_UNSUPPORTED applied=no/);
 
   // The 0.3.0 node must accept the context that the current node gives a 0.2.0 client.
   const oldest = await owned(libraries["0.2.0"].connect(current.address, options));
@@ -217,6 +221,8 @@ test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and 
   const upgraded = await world.start("leaders-1", { ...settings, listen: old.address });
   await pollStatus().toMatchObject({ clusterProtocol: protocolVersionMax, missingLinks: [] });
   await incrementEachKey([upgraded, current]);
+  const upgradedRedis = await owned(RespClient.connect(upgraded.redisUrl));
+  expect(await upgradedRedis.call("EVALSHA", sha1, 0)).toBe(1);
 });
 
 test("kvctl backs up, drops and restores on a 0.2.0 node, which cannot audit these jobs", async () => {

@@ -19,6 +19,7 @@ import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { NodeClock } from "../../src/server/clock.ts";
+import { ScriptCache } from "../../src/server/redis/script-cache.ts";
 import { nodeTuning } from "../../src/server/storage/data-directory.ts";
 import { Healer } from "../../src/store/healing/healer.ts";
 import { Store } from "../../src/store/store.ts";
@@ -71,6 +72,7 @@ export interface SimIncarnation {
   readonly engineClock: EngineClock;
   /** The clock that timestamps the core's events. */
   readonly clock: NodeClock;
+  readonly scriptCache: ScriptCache;
   readonly pendingReplies: Map<number, (result: Result) => void>;
 }
 
@@ -223,6 +225,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const random = seededRandom(seed * 1_000_003 + deps.incarnation);
   const ring = storedRing ?? deps.ring;
   const { gcTuning, quorumTuning } = deps;
+  const scriptCache = new ScriptCache();
   const node: Node = new Node({
     self: host.id,
     started,
@@ -232,8 +235,9 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     w,
     gcTuning,
     quorumTuning,
+    scriptCache,
   });
-  return { node, store, engine, engineClock, clock, pendingReplies: new Map() };
+  return { node, store, engine, engineClock, clock, scriptCache, pendingReplies: new Map() };
 }
 
 /** Moves the checkpoint off the disk, as an operator should. */

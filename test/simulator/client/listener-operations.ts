@@ -7,8 +7,9 @@ import { callerOf } from "../../../src/server/auth/authorization.ts";
 import { Databases } from "../../../src/server/redis/databases.ts";
 import { Dispatcher } from "../../../src/server/redis/dispatcher.ts";
 import { errorReply } from "../../../src/server/redis/failures.ts";
-import { ScriptCache } from "../../../src/server/redis/script-cache.ts";
+import type { ScriptCache } from "../../../src/server/redis/script-cache.ts";
 import { type RedisServer, Session } from "../../../src/server/redis/session.ts";
+import { SharedScripts } from "../../../src/server/redis/shared-scripts.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
 import type { RequestService } from "../../../src/server/requests/request-service.ts";
 import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
@@ -42,10 +43,15 @@ function connect(
   if (node === undefined || requests === undefined) return undefined;
   const access = accessOf[kind] ?? "write";
   const attempt: Attempt = { operation, access, timeoutMs: deadlineMsDefault, via: [node] };
-  const send = async <T>(request: (requests: RequestService) => Promise<T>): Promise<T> => {
+  const { scriptCache } = cluster.hostOf(node)!.incarnation!;
+  const send = async <T>(
+    request: (requests: RequestService, scriptCache: ScriptCache) => Promise<T>,
+  ): Promise<T> => {
     requests.checkServing();
     requests.hold();
-    const reply = network.onNode(node, () => request(requests)).finally(() => requests.release());
+    const reply = network
+      .onNode(node, () => request(requests, scriptCache))
+      .finally(() => requests.release());
     // A node that has crashed never replies.
     const timeout = cluster.pause(4 * deadlineMsDefault).then(() => {
       throw new ClusterError("CLOSED", "the connection closed", { applied: "maybe" });
@@ -56,12 +62,17 @@ function connect(
 }
 
 /** Runs commands on a new connection. Returns the last reply, or throws the error that it holds. */
-async function runRedis(requests: RequestService, commands: readonly string[][]): Promise<string> {
+async function runRedis(
+  requests: RequestService,
+  scriptCache: ScriptCache,
+  commands: readonly string[][],
+): Promise<string> {
   const auth = {
     requiresClientAuth: false,
     authenticateClient: () => ({ kind: "pass", ...grant }),
   };
-  const shared = { databases: new Databases(requests), scriptCache: new ScriptCache() };
+  const sharedScripts = new SharedScripts(scriptCache, requests);
+  const shared = { databases: new Databases(requests), scriptCache, sharedScripts };
   // Only scripts without a key use the server's other fields.
   const server = { auth, requests, ...shared } as unknown as RedisServer;
   const source = { remote: "client", markAuthenticated() {} } as Session["source"];
@@ -143,7 +154,7 @@ export const listenerOperations: Record<string, Operation> = {
     });
     const commands = caller.chance(25) ? [["multi"], command, ["exec"]] : [command];
     return caller.call(connection.attempt, [bucket, key], request, async () => {
-      const reply = await connection.send((requests) => runRedis(requests, commands));
+      const reply = await connection.send((...node) => runRedis(...node, commands));
       const { outcome, result, existed } = observeRedis(kind, reply.replace(/^\*1\r\n/, ""));
       if (outcome === "refused") throw new ClusterError("PRECONDITION_FAILED", reply);
       const hasValue = kind === "get" || kind === "increment";
@@ -151,11 +162,30 @@ export const listenerOperations: Record<string, Operation> = {
     });
   },
 
+  /** Loads a script through one node, and looks for it through another. Only a fault excuses a miss. */
+  "redis-script": async (caller, name) => {
+    const [loader, user] = [connect(caller, name, "get"), connect(caller, name, "get")];
+    if (loader === undefined || user === undefined) return;
+    const source = `return ${caller.model.newId()}`;
+    // Without sharing, the second node must fetch the script, as it does after a restart.
+    const isShared = caller.chance(50);
+    const via = [...loader.attempt.via!, ...user.attempt.via!];
+    await caller.model.attempt({ ...loader.attempt, access: "admin", via }, async () => {
+      const sha1 = await loader.send(async (requests, cache) => {
+        const added = cache.add(source);
+        if (isShared) await new SharedScripts(cache, requests).share(added);
+        return added;
+      });
+      const reply = await user.send((...node) => runRedis(...node, [["script", "exists", sha1]]));
+      if (reply !== "*1\r\n:1\r\n") throw new ClusterError("NOT_FOUND", "the script is missing");
+    });
+  },
+
   "redis-database": (caller, name) => {
     const [bucket, isFlush] = [caller.pickBucket(isRedis), caller.chance(10)];
     const connection = bucket && connect(caller, name, isFlush ? "delete" : "get");
     if (bucket === undefined || connection === undefined) return undefined;
-    const run = (...argv: string[]) => connection.send((requests) => runRedis(requests, [argv]));
+    const run = (...argv: string[]) => connection.send((...node) => runRedis(...node, [argv]));
     if (isFlush) return clear(caller, connection.attempt, bucket, {}, () => run("flushdb"));
     return list(caller, connection.attempt, bucket, {}, async () => {
       const names = (await run("keys", "*")).split("\r\n").filter((line) => line.startsWith("k"));

@@ -18,5 +18,5 @@ export const operationNames = [...Object.keys(operations), ...Object.keys(worklo
 /** How often an operation is chosen. The others leave time for the calls that observe their effect. */
 export function weightOf(name: string): number {
   if (name in adminOperations || name === "clear" || name === "backup") return 1;
-  return name in rangeOperations || name === "redis-database" ? 4 : 16;
+  return name in rangeOperations || name.startsWith("redis-") ? 4 : 16;
 }
