@@ -62,7 +62,8 @@ export class DevCluster {
   /** Starts a node unless it is running. Only a node's first start needs `seeds`. */
   async startNode(number: number, seeds: readonly string[] = []): Promise<void> {
     if (this.#running.has(number)) return;
-    const { directory, logLevel, redisPorts, redisSplitMulti, redisErrors, onFatal } = this.#options;
+    const { directory, logLevel, redisPorts, redisSplitMulti, redisErrors, onFatal } =
+      this.#options;
     const data = join(directory, `n${number}`);
     const flags = { data, listen: this.endpoints[number - 1], join: seeds, logLevel, cacheBytes };
     const url = this.redisUrls[number - 1];

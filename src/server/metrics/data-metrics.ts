@@ -81,7 +81,10 @@ function nodeSize(counts: LocalCounts | undefined): DataSize | undefined {
 }
 
 /** Returns the default bucket and the largest named buckets, or the largest of those in `only`. */
-export function bucketSizes(counts: LocalCounts | undefined, only?: readonly string[]): BucketSize[] {
+export function bucketSizes(
+  counts: LocalCounts | undefined,
+  only?: readonly string[],
+): BucketSize[] {
   const counted = counts?.complete.partitions.length ?? 0;
   if (counts === undefined || counted === 0) return [];
   const { ring, heldCount, complete } = counts;
@@ -89,7 +92,10 @@ export function bucketSizes(counts: LocalCounts | undefined, only?: readonly str
   const sizes = new Map(names.map((name) => [name, { name, keys: 0, bytes: 0 }]));
   for (const bucket of complete.buckets) sizes.set(bucket.name, bucket);
   const [defaultBucket, ...named] = sizes.values();
-  const largest = named.filter(({ name }) => only?.includes(name) ?? true).sort((a, b) => b.bytes - a.bytes).slice(0, labelledBucketsMax - 1);
+  const largest = named
+    .filter(({ name }) => only?.includes(name) ?? true)
+    .sort((a, b) => b.bytes - a.bytes)
+    .slice(0, labelledBucketsMax - 1);
   // The average over all nodes corrects each node's error, so even a small bucket is scaled.
   const scale = (value: number): number => Math.round((value * ring.owners.length) / heldCount);
   return [defaultBucket!, ...largest].flatMap(({ name, ...sample }) => {

@@ -16,7 +16,10 @@ import { SharedScripts } from "./shared-scripts.ts";
 import { withStandardError } from "./standard-errors.ts";
 
 export interface RedisListenerDeps
-  extends Pick<RedisServer, "requests" | "scripts" | "scriptCache" | "splitsMulti" | "hasStandardErrors"> {
+  extends Pick<
+    RedisServer,
+    "requests" | "scripts" | "scriptCache" | "splitsMulti" | "hasStandardErrors"
+  > {
   readonly auth: Authenticator;
   readonly monitor: Pick<NodeMonitor, "addProtocol" | "estimateBucketSizes">;
   readonly log: Log;

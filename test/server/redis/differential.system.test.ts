@@ -54,7 +54,9 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     const args = ["--port", address.split(":")[1]!, "--bind", "127.0.0.1", "--save", ""];
     // Redis keeps the fields of a hash in insertion order only while its values are this short.
     args.push("--hash-max-listpack-value", "10000");
-    server = new TestProcess(["redis-server", ...args], { cwd: fixture.directory });
+    // Redis sorts text by its locale.
+    const env = { ...process.env, LC_ALL: "C" };
+    server = new TestProcess(["redis-server", ...args], { cwd: fixture.directory, env });
     await Promise.all([server.prints("Ready to accept"), fixture.startCluster()]);
     [real, ours] = [await RespClient.connect(`redis://${address}`), await fixture.redis()];
   });

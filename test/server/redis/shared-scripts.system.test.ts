@@ -49,8 +49,14 @@ test("SCRIPT FLUSH empties the cache of every node", async () => {
 test("a script that does not compile is cached on no node", async () => {
   const [first, second] = [await fixture.redis(0), await fixture.redis(1)];
   await first.call("EVAL", "return (", 0);
-  await Promise.all([first.call("MULTI"), first.call("EVAL", "return )", 1, "k"), first.call("EXEC")]);
-  expect(await second.call("SCRIPT", "EXISTS", sha1Of("return ("), sha1Of("return )"))).toEqual([0, 0]);
+  await Promise.all([
+    first.call("MULTI"),
+    first.call("EVAL", "return )", 1, "k"),
+    first.call("EXEC"),
+  ]);
+  expect(await second.call("SCRIPT", "EXISTS", sha1Of("return ("), sha1Of("return )"))).toEqual([
+    0, 0,
+  ]);
 });
 
 test("a script outlives the node that loaded it, and an unknown one gets NOSCRIPT", async () => {

@@ -77,7 +77,11 @@ function scoredMembers(key: RedisKey): { member: string; score: number }[] {
 
 function parseOptions(argv: Argv, operation: Operation) {
   const count = Number(argv[1]);
-  let [weights, aggregate, hasScores] = [Array<number>(count).fill(1), aggregates.get("sum"), false];
+  let [weights, aggregate, hasScores] = [
+    Array<number>(count).fill(1),
+    aggregates.get("sum"),
+    false,
+  ];
   for (let i = 2 + count; i < argv.length; i++) {
     const name = optionName(argv[i]);
     if (name === "withscores") hasScores = true;

@@ -1,7 +1,13 @@
 /** `SORT` and `SORT_RO`, without the options that name other keys. */
 
 import type { Argv } from "../../updates/redis-update.ts";
-import { commandError, type ReplyError, replyBytesMax, replyTooLarge, syntaxError } from "../errors.ts";
+import {
+  commandError,
+  type ReplyError,
+  replyBytesMax,
+  replyTooLarge,
+  syntaxError,
+} from "../errors.ts";
 import { parseInteger, toDouble } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import type { Reply } from "../reply.ts";
@@ -31,10 +37,13 @@ function sort(key: RedisKey, args: Argv): Reply {
 function sortByNumber(members: readonly string[]): string[] {
   const pairs = members.map((member) => {
     const number = member === "" ? 0 : toDouble(member.replace(/^[ \t-\r]+/, ""));
-    if (Number.isNaN(number)) throw commandError("One or more scores can't be converted into double");
+    if (Number.isNaN(number))
+      throw commandError("One or more scores can't be converted into double");
     return { member, number };
   });
-  pairs.sort((a, b) => a.number - b.number || (a.member < b.member ? -1 : Number(a.member > b.member)));
+  pairs.sort(
+    (a, b) => a.number - b.number || (a.member < b.member ? -1 : Number(a.member > b.member)),
+  );
   return pairs.map(({ member }) => member);
 }
 

@@ -41,7 +41,9 @@ export async function info(session: Session, wanted: Argv): Promise<Reply> {
   const texts: string[] = [];
   for (const [title, read] of Object.entries(sections)) {
     if (!isAll && !names.includes(title.toLowerCase())) continue;
-    const lines = Object.entries(await read(session)).map(([name, value]) => `${name}:${value}\r\n`);
+    const lines = Object.entries(await read(session)).map(
+      ([name, value]) => `${name}:${value}\r\n`,
+    );
     texts.push(`# ${title}\r\n${lines.join("")}`);
   }
   return { type: "verbatim", text: texts.join("\r\n") };
