@@ -41,6 +41,8 @@ export const accessByRole = {
   admin: "read, write and admin",
 };
 const secretBytes = 32;
+const invalidFileHint =
+  'correct the file; here --token-file is the JSON file of hashes that "kvctl token create" writes, not a client\'s token';
 
 /** An entry of the token file. Other fields are preserved when the file is rewritten. */
 interface TokenRecord extends Readonly<Record<string, unknown>> {
@@ -167,13 +169,22 @@ async function readTokenFile(path: string): Promise<readonly TokenRecord[]> {
 /** Validates the records with the server's parser before writing them. */
 async function writeTokenFile(path: string, records: readonly TokenRecord[]): Promise<void> {
   const text = `${JSON.stringify({ tokens: records }, undefined, 2)}\n`;
-  await parseTokenFile(path, text);
+  await parseTokenFile(path, text, 'see "kvctl token --help"');
   await writeSecret(path, text);
 }
 
-async function parseTokenFile(path: string, text: string): Promise<readonly TokenEntry[]> {
+/** `hint` replaces the default advice for CONFIG_INVALID, which is about "kvctl serve". */
+async function parseTokenFile(
+  path: string,
+  text: string,
+  hint = invalidFileHint,
+): Promise<readonly TokenEntry[]> {
   const { parseTokens } = await import("../../src/server/auth/tokens.ts");
-  return parseTokens(text, path).all;
+  try {
+    return parseTokens(text, path).all;
+  } catch (error) {
+    throw Object.assign(error as Error, { hint });
+  }
 }
 
 function requireFile(path: string): string {

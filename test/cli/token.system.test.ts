@@ -56,6 +56,17 @@ test("tokens can be added, listed and revoked individually", async () => {
   expect(await run(path, "revoke", "a")).toMatchObject({ code: 3 });
 });
 
+test.each([["list"], ["revoke", "a"], ["create", "--role", "read"]])(
+  "token %s of an invalid file says which file it expects",
+  async (...args) => {
+    const path = join(scratch(), "ada.token");
+    writeFileSync(path, "a-client-token\n", { mode: 0o600 });
+    const { code, stderr } = await run(path, ...args);
+    expect([code, stderr]).toEqual([2, expect.stringContaining("JSON file of hashes")]);
+    expect(stderr).not.toContain("serve");
+  },
+);
+
 describe("rejected commands leave the token file unchanged", () => {
   test.each([
     [["create"], 2, /missing or invalid --role/],

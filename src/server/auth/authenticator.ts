@@ -172,7 +172,8 @@ export class Authenticator implements OutboundAuth {
     const { identity, problem } = checkCertificate(hasCa ? source.presented : undefined, "client");
     if (problem !== undefined) return this.#refuse(source, "AUTH_FAILED", problem);
     if (tokens !== undefined && token !== undefined) {
-      const grant = this.#grantFor({ entry: tokens.find(token) });
+      // A Redis password that was read from a token file ends with a line feed.
+      const grant = this.#grantFor({ entry: tokens.find(token.trim()) });
       if (grant !== undefined) return { kind: "pass", ...grant };
       // Unknown and expired tokens get the same message, to reveal nothing about the token file.
       return this.#refuse(source, "AUTH_FAILED", "the token is not valid");

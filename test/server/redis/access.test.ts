@@ -58,6 +58,10 @@ test("every command needs a token first, and a wrong one is refused", async () =
   expect(await client.call("GET", "k")).toEqual(error(/^NOAUTH /));
 });
 
+test("a password may end with the line feed of its token file", async () => {
+  expect(await (await connect()).call("AUTH", `${tokenOf("reader")}\n`)).toEqual(ok);
+});
+
 test("a command may have 16 KiB before AUTH, and more in the same pipeline after it", async () => {
   const large = "x".repeat(20_000);
   expect(await (await connect()).call("AUTH", large)).toEqual(error(/^ERR Protocol error/));
