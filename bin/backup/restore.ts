@@ -9,6 +9,7 @@ import { describeKey, quote } from "../cli/bytes.ts";
 import { CommandError, exitCodes } from "../cli/exit.ts";
 import { withBulkClient } from "../cluster/connection.ts";
 import { confirm, isPromptVisible } from "../cluster/membership.ts";
+import { createBucketWithHint } from "../data/bucket-kinds.ts";
 import { ClusterWriter, consistentValues } from "../data/cluster-writer.ts";
 import { usableHome } from "../data/consistent-buckets.ts";
 import type { BackupReader } from "./file-reader.ts";
@@ -64,7 +65,7 @@ async function createBucket(job: BackupJob, client: Client, bucket: BucketRecord
     const problem = `bucket ${quote(name)}: the cluster has no data centre ${quote(bucket.home)}`;
     job.warn("HOME_CHANGED", `${problem}; using that of the queried node as the home`);
   }
-  await client.createBucket(name, { ...settings, home });
+  await createBucketWithHint(client, name, { ...settings, home });
 }
 
 /** Returns the buckets to create. Existing buckets keep their settings, as their keys need them. */

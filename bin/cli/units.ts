@@ -87,3 +87,9 @@ export function rate(amount: number, ms: number): string {
   const step = perSecond < 1000 ? 1 : 10 ** (Math.floor(Math.log10(perSecond)) - 2);
   return `${count(Math.round(perSecond / step) * step)}/s`;
 }
+
+/** Formats a TTL in --ttl syntax, using the largest unit that divides it exactly. */
+export function formatTtl(ms: number): string {
+  const unit = ["d", "h", "m", "s"].find((name) => ms % parseDuration(`1${name}`) === 0) ?? "ms";
+  return `${ms / parseDuration(`1${unit}`)}${unit}`;
+}

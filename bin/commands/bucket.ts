@@ -6,7 +6,7 @@ import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
 import { formatTable } from "../cli/table.ts";
-import { count, parseDuration, plural, size } from "../cli/units.ts";
+import { count, formatTtl, parseDuration, plural, size } from "../cli/units.ts";
 import {
   sendAdminRequest,
   timeoutOption,
@@ -15,6 +15,7 @@ import {
 } from "../cluster/connection.ts";
 import { exitCodeIfDeclined } from "../cluster/membership.ts";
 import { formatKnown } from "../cluster/usage-text.ts";
+import { createBucketWithHint } from "../data/bucket-kinds.ts";
 
 export const bucketCommand: CommandSpec = {
   name: "bucket",
@@ -70,7 +71,7 @@ async function bucket(invocation: Invocation): Promise<number> {
   const options = { timeoutMs: timeoutOption(invocation) };
   const records = await withClient(invocation, async (client) => {
     if (verb === "set") await client.setBucket(name, properties, options);
-    else await client.createBucket(name, { ...properties, consistent, home }, options);
+    else await createBucketWithHint(client, name, { ...properties, consistent, home }, options);
     return (await client.buckets(options)).filter((one) => one.name === name);
   });
   await invocation.output.result(records[0], formatTable(records, columnsFor(records)));
@@ -174,10 +175,4 @@ function listingText(
     data: ({ bytes }) => formatKnown(bytes, size),
   });
   return named.length === 0 ? `${table}no buckets have been created\n` : table;
-}
-
-/** Formats a TTL in --ttl syntax, using the largest unit that divides it exactly. */
-function formatTtl(ms: number): string {
-  const unit = ["d", "h", "m", "s"].find((name) => ms % parseDuration(`1${name}`) === 0) ?? "ms";
-  return `${ms / parseDuration(`1${unit}`)}${unit}`;
 }

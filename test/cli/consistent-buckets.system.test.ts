@@ -173,6 +173,27 @@ test("an export warns if it omits that a bucket is consistent", async () => {
   expect(await warningsOf(...offline, "--all-buckets")).toEqual([]);
 });
 
+test.each(["created", "implicit"])(
+  "the advice after --if-absent makes an ordinary bucket consistent: %s bucket",
+  async (kind) => {
+    const { client, locks: bucket, kvctl } = await startTarget(`advised-${kind}`);
+    if (kind === "created") await client.createBucket("locks");
+    await bucket.set("name", "bob");
+    const claim = () => kvctl("put", "--if-absent", "--bucket", "locks", "name", "eve");
+    const create = () => kvctl("bucket", "create", "locks", "--consistent");
+    expect((await claim()).stderr).toContain("under an unused name");
+    const { stderr } = await create();
+    expect(stderr).toMatch(/BUCKET_EXISTS.*kvctl export.*kvctl bucket drop.*kvctl import/s);
+    expect(stderr).not.toContain("bucket set");
+    const file = join(scratch(), "locks.ndjson");
+    writeFileSync(file, (await kvctl("export", "--bucket", "locks")).stdout);
+    await kvctl("bucket", "drop", "locks", "--yes");
+    await create();
+    await kvctl("import", file, "--bucket", "locks");
+    expect((await claim()).stderr).toContain("PRECONDITION_FAILED");
+  },
+);
+
 test("a cluster restored from a checkpoint issues no version of the lost writes", async () => {
   const made = await source.kvctl("checkpoint", "monday", "--json");
   const [, checkpoint = ""] = /"path": ?"([^"]+)"/.exec(made.stdout) ?? [];

@@ -19,7 +19,7 @@ export function checkOrdinaryUpdate(
     const problem = "only a consistent bucket has compare-and-set";
     return failed(
       "INVALID_ARGUMENT",
-      `${problem}; create one with "kvctl bucket create NAME --consistent"`,
+      `${problem}; create one under an unused name with "kvctl bucket create NAME --consistent"`,
     );
   }
   if (update.kind !== "increment" || resolver !== "lww") return command;

@@ -137,7 +137,7 @@ export function checkConditionAllowed(
 ): void {
   if (!operations.isConsistent(bucket)) {
     const problem = `${name} is not supported here: only a consistent bucket has compare-and-set`;
-    const remedy = 'create one with "kvctl bucket create NAME --consistent"';
+    const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
     throw invalidArgument(`${problem}; ${remedy}, or send the context to keep concurrent writes`);
   }
   if (context !== undefined || blind)

@@ -1,0 +1,38 @@
+/** Recognises Redis buckets, and explains how to change an existing bucket's kind or settings. */
+
+import type { Client } from "../../src/client/api.ts";
+import { isClusterError } from "../../src/errors.ts";
+import type { BucketRecord } from "../../src/index.ts";
+
+export function isRedisBucket(name: unknown): boolean {
+  return /^redis(\d|1[0-5])$/.test(String(name));
+}
+
+/** Returns the remedy for BUCKET_EXISTS. `existing` is undefined if the bucket has only keys. */
+export function changeBucketHint(
+  existing: BucketRecord | undefined,
+  wanted: { readonly consistent?: unknown; readonly home?: unknown },
+): string {
+  const isSameKind = Boolean(existing?.consistent) === Boolean(wanted.consistent);
+  if (isSameKind && (wanted.home ?? existing?.home) === existing?.home)
+    return 'change it with "kvctl bucket set"';
+  return (
+    "consistency and home cannot be changed; to keep the name and the keys, stop the writers and run " +
+    '"kvctl export --bucket NAME", "kvctl bucket drop NAME", this command and "kvctl import FILE --bucket NAME"'
+  );
+}
+
+/** Creates a bucket. A BUCKET_EXISTS error gets the remedy that applies to the existing bucket. */
+export async function createBucketWithHint(
+  client: Client,
+  ...args: Parameters<Client["createBucket"]>
+): Promise<void> {
+  const [name, wanted = {}, options] = args;
+  try {
+    await client.createBucket(...args);
+  } catch (error) {
+    if (!isClusterError(error, "BUCKET_EXISTS")) throw error;
+    const existing = (await client.buckets(options)).find((bucket) => bucket.name === name);
+    throw Object.assign(error, { hint: changeBucketHint(existing, wanted) });
+  }
+}
