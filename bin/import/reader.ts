@@ -56,7 +56,7 @@ export async function* readRecords(
     case "json-map":
       return yield* readJsonDocument(normalizeLineEnds(chunks), "map", context);
     case "raw-tsv":
-      return yield* readLines(chunks, parseTsv, context);
+      return yield* readLines(chunks, withCrWarning(parseTsv, context), context);
     case "tsv": {
       // An export may have CR inside a value, but ends every line with a bare LF.
       const hasCrLineEnds = /\r\n|\r[^\r\n\t]*\t[^\n]*$/.test(sample);
@@ -95,6 +95,22 @@ async function* readLines(
   }
 }
 
+/** True if a CR separates two parts of a TSV line that each have a tab. */
+function mayHoldCrRows(text: string): boolean {
+  const cr = text.indexOf("\r", text.indexOf("\t"));
+  return cr !== -1 && text.includes("\t", cr);
+}
+
+function withCrWarning(parse: RecordParser, { warnOnce }: ReadContext): RecordParser {
+  return (text, line) => {
+    if (mayHoldCrRows(text)) {
+      const message = "stored a carriage return as data; if it ends a row, use --format csv";
+      warnOnce("CARRIAGE_RETURN_KEPT", line, message);
+    }
+    return parse(text, line);
+  };
+}
+
 /** Skips empty TSV rows, and warns about text that a spreadsheet would interpret differently. */
 function withSpreadsheetChecks(
   parse: RecordParser,
@@ -112,6 +128,10 @@ function withSpreadsheetChecks(
       warnOnce(code, line, `stored ${what} as data; for a spreadsheet, use --format csv`);
     if (/\r./.test(text)) {
       if (text.endsWith("\r")) return { problem: "mixed line ends", hint: "use --format csv" };
+      if (mayHoldCrRows(text)) {
+        const hint = "use --format csv if CR ends a row, or --format raw-tsv if it is data";
+        return { problem: "mixed line ends: the line may be several rows that end in CR", hint };
+      }
       kept("CARRIAGE_RETURN_KEPT", "a carriage return");
     }
     if (text.indexOf("\t") !== text.lastIndexOf("\t")) kept("TABS_KEPT", "extra tabs or columns");

@@ -112,6 +112,7 @@ test.each<[string, Options, string[], string[]]>([
     ["1 HEADER_KEPT", "2 QUOTES_KEPT", "3 TABS_KEPT", "4 CARRIAGE_RETURN_KEPT"],
   ],
   ['\t\n"a"\t"b"\n', { format: "raw-tsv" }, ["=", '"a"="b"'], []],
+  ["a\t1\rb\t2\n", { format: "raw-tsv" }, ["a=1\rb\t2"], ["1 CARRIAGE_RETURN_KEPT"]],
   ["ab\0\tcd\0\n", tsv, ["ab\0=cd\0"], []],
   ["sku\tprice\r\na\t1\r\n", tsv, ["a=1"], ["1 HEADER_DETECTED"]],
   ['a1\t"x, y"\r\n', tsv, ["a1=x, y"], []],
@@ -147,6 +148,35 @@ test.each<[string, Data, Options?]>([
   ["Markdown table", "| key | value |\n|---|---|\n| a | 1 |\n"],
 ])("reports: %s", async (message, data, options = {}) => {
   await expect(read(inChunks(data), options)).rejects.toThrow(message);
+});
+
+test("every row is read or the file is refused, with any mix of line ends", async () => {
+  const rows = (delimiter: string) => ["a", "b", "c"].map((key, i) => `${key}${delimiter}${i}`);
+  const objects = ["a", "b", "c"].map((key, value) => JSON.stringify({ key, value }));
+  const files: [string[], string[]][] = [
+    [rows("\t"), ["csv", "tsv"]],
+    [rows(","), ["csv"]],
+    [objects, ["ndjson", "json"]],
+  ];
+  const ends = ["\n", "\r", "\r\n"];
+  const mixes = ends.flatMap((a) =>
+    ends.flatMap((b) => [...ends, "", "\n\n"].map((c) => [a, b, c])),
+  );
+  for (const [lines, formats] of files) {
+    for (const mix of mixes) {
+      const text = lines.map((line, i) => line + mix[i]).join("");
+      for (const data of [text, Buffer.from(`\ufeff${text}`, "utf16le")]) {
+        for (const format of [undefined, ...formats]) {
+          const result = await read(inChunks(data), { format }).catch((error: Error) => error);
+          const label = `${format} ${JSON.stringify(text)}`;
+          if (!(result instanceof Error))
+            expect(result.entries, label).toEqual(["a=0", "b=1", "c=2"]);
+          else
+            expect(`${format} ${result.message}`, label).toMatch(/^tsv line \d: mixed line ends/);
+        }
+      }
+    }
+  }
 });
 
 test.each([
