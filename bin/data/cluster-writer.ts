@@ -10,7 +10,9 @@ import { siblingBytesMax, siblingsMax } from "../../src/core/base/limits.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { describeKey, quote, toMapKey } from "../cli/bytes.ts";
+import { changeBucketHint, isRedisBucket } from "./bucket-kinds.ts";
 import { repeatIfUnknown, usableHome } from "./consistent-buckets.ts";
+import { toDecimalCounter } from "./counters.ts";
 import type { BucketSettingsLine, EntryLine, InvalidLine } from "./entry-lines.ts";
 
 const putsInFlightDefault = 256;
@@ -34,6 +36,8 @@ interface WriterOptions {
   readonly onlyBucket: string | undefined;
   /** Write without reading the causal context first. Existing values then remain as siblings. */
   readonly isBlind: boolean;
+  /** Store a PN-Counter as its total in a consistent bucket. */
+  readonly convertsCounters?: boolean;
   readonly r: number | undefined;
   readonly w: number | undefined;
   readonly strict: boolean;
@@ -85,7 +89,8 @@ export class ClusterWriter {
     const { home, ...settings }: { home?: unknown } = line.settings;
     // Skip creation if the bucket exists with the same settings. Creation needs the admin role, and
     // importing into existing buckets should need only the write role.
-    const known: Record<string, unknown> = { ...(await this.#bucketSettings(bucket)) };
+    const existing = await this.#bucketSettings(bucket);
+    const known: Record<string, unknown> = { ...existing };
     const isSame = Object.entries(settings).every(([name, value]) => known[name] === value);
     if (known["name"] === bucket && isSame) return undefined;
     try {
@@ -97,7 +102,8 @@ export class ClusterWriter {
       const subject = `cannot create bucket ${quote(bucket)}`;
       if (!isClusterError(error) || !invalidSettingsCodes.includes(error.code))
         throw prefixErrorMessage(subject, error);
-      const remedy = error.code === "BUCKET_EXISTS" ? '; change it with "kvctl bucket set"' : "";
+      const remedy =
+        error.code === "BUCKET_EXISTS" ? `; ${changeBucketHint(existing, settings)}` : "";
       return { problem: `${subject}: ${error.message}${remedy}` };
     }
     this.#buckets = undefined;
@@ -160,11 +166,14 @@ export class ClusterWriter {
     return (await this.#buckets).find(({ name }) => name === bucket);
   }
 
-  async #write(name: string, entry: EntryLine, isAbsent: boolean): Promise<void> {
-    const { key, value, expiries } = entry;
-    const { r, w, strict, signal } = this.#options;
+  async #write(name: string, line: EntryLine, isAbsent: boolean): Promise<void> {
+    const { r, w, strict, signal, convertsCounters } = this.#options;
     const bucket = name === "" ? this.#client : this.#client.bucket(name);
     const settings = await this.#bucketSettings(name);
+    const needsDecimal =
+      line.isCounter && convertsCounters && (settings?.consistent || isRedisBucket(name));
+    const entry: EntryLine = needsDecimal ? toDecimalCounter(line, Date.now()) : line;
+    const { key, value, expiries } = entry;
     if (settings?.consistent) return this.#writeConsistent(bucket, entry, settings);
     // Under last-write-wins, a put without a context can lose to a delete from a faster clock.
     // Siblings that join another client's write can exceed the sibling limits.

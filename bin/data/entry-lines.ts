@@ -20,6 +20,7 @@ import {
 } from "../cli/bytes.ts";
 import { CommandError } from "../cli/exit.ts";
 import { isCollectionField, parseCollection } from "./collection-fields.ts";
+import { pnCounterTotal } from "./counters.ts";
 import {
   findSyntaxError,
   hasMoreValuesThan,
@@ -66,6 +67,8 @@ export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
   readonly bucket?: string;
   /** True if the line came from exporting a node's data directory. Set only along with `bucket`. */
   readonly isFromNode?: boolean;
+  /** True if the values are a PN-Counter, which some targets store as its total. */
+  readonly isCounter?: true;
 };
 
 /** An import line with the name and settings of a bucket to create. The server validates both. */
@@ -95,18 +98,18 @@ export function entryBuilder(encoding: Encoding, limits: EntryLimits) {
   const readValues = (key: TextOrBytes, found: LineFields): EntryLine | InvalidLine => {
     const value = read("value", found.value, found.valueBase64);
     if (isInvalidLine(value)) return value;
-    const others = found.siblings ?? [];
-    if (others.length === 0) return { type: "put", key, value };
-    if (limits.siblingBytesMax === undefined) {
-      return { problem: `found ${others.length + 1} siblings, but only a cluster can store them` };
-    }
     const siblings: TextOrBytes[] = [];
-    for (const other of others) {
+    for (const other of found.siblings ?? []) {
       const sibling = read("value", other.value, other.valueBase64);
       if (isInvalidLine(sibling)) return sibling;
       siblings.push(sibling);
     }
-    return { type: "put", key, value, siblings };
+    const entry: EntryLine =
+      siblings.length === 0 ? { type: "put", key, value } : { type: "put", key, value, siblings };
+    if (found.mayBeCounter && pnCounterTotal([value, ...siblings]) !== undefined)
+      return { ...entry, isCounter: true };
+    if (siblings.length === 0 || limits.siblingBytesMax !== undefined) return entry;
+    return { problem: `found ${siblings.length + 1} siblings, but only a cluster can store them` };
   };
   return build;
 }
@@ -172,6 +175,8 @@ interface LineFields extends ValueFields {
   readonly bucket?: unknown;
   /** Version metadata. Present only in lines exported from a node's data directory. */
   readonly versions?: unknown;
+  /** Set for "value" and "values" of an export line. Other data is stored byte for byte. */
+  readonly mayBeCounter?: boolean;
 }
 
 /** Validates the line's bucket and expiry times, and adds them to the entry. */
@@ -325,7 +330,16 @@ function parseJsonFields(
       };
     }
   }
-  const fields = { key, keyBase64, valueBase64, expiresAt, bucket, versions } as LineFields;
+  const mayBeCounter = value !== undefined || "values" in parsed;
+  const fields = {
+    key,
+    keyBase64,
+    valueBase64,
+    expiresAt,
+    bucket,
+    versions,
+    mayBeCounter,
+  } as LineFields;
   if (collection !== undefined) {
     const bytes = parseCollection(
       collection,
@@ -399,6 +413,11 @@ function formatJsonMember(name: "key" | "value", bytes: Uint8Array, encoding: En
   const text = tryDecodeUtf8(bytes);
   if (text !== undefined) return `"${name}":${JSON.stringify(text)}`;
   return `"${name}Base64":"${encode(bytes, "base64")}"`;
+}
+
+/** Appends JSON members, such as `"a":1`, to an NDJSON line. */
+export function withMembers(line: string, members: string | undefined): string {
+  return members ? `${line.slice(0, -"}\n".length)},${members}}\n` : line;
 }
 
 /** Formats a key and its siblings as one NDJSON line. Without `values`, prints only the key. */

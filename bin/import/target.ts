@@ -8,6 +8,7 @@ import { plural } from "../cli/units.ts";
 import { parseQuorumOptions, withBulkClient } from "../cluster/connection.ts";
 import { BatchWriter } from "../data/batch-writer.ts";
 import type { ImportCounts } from "../data/cluster-writer.ts";
+import { toDecimalCounter } from "../data/counters.ts";
 import { writeDirectory } from "../data/database.ts";
 import type {
   BucketSettingsLine,
@@ -50,6 +51,7 @@ export async function withWriter(
     const onlyBucket = typeof bucket === "string" ? bucket : undefined;
     const options = {
       isBlind: blind === true,
+      convertsCounters: true,
       onlyBucket,
       ttlMs,
       ...parseQuorumOptions(invocation),
@@ -73,12 +75,14 @@ function engineWriter(
   const batches = new BatchWriter(engine, counts);
   return {
     onlyBucket: "",
-    add: (entry) => {
+    add: (line) => {
+      const entry: EntryLine = line.isCounter ? toDecimalCounter(line, Date.now()) : line;
+      const { key, value } = entry;
       const usesTtl = entry.expiries === undefined && Number.isFinite(ttlMs);
       const expiresAtMs = usesTtl ? Date.now() + ttlMs : (entry.expiries?.[0] ?? undefined);
-      if (expiresAtMs === undefined) return batches.add(entry);
+      if (expiresAtMs === undefined) return batches.add({ type: "put", key, value });
       if (expiresAtMs <= Date.now()) counts.expired += 1;
-      return batches.add({ ...entry, expiresAtMs });
+      return batches.add({ type: "put", key, value, expiresAtMs });
     },
     waitForCapacity: () => batches.waitForCapacity(),
     finish: () => batches.finish(),
