@@ -12,18 +12,21 @@ import type { Output } from "../cli/output.ts";
 import { formatTable } from "../cli/table.ts";
 import { plural } from "../cli/units.ts";
 import { parseQuorumOptions, selectBucket, withClient } from "../cluster/connection.ts";
+import { isRedisBucket } from "../data/bucket-kinds.ts";
+import { collectionMember, collectionText } from "../data/collection-fields.ts";
 import { readDirectory } from "../data/database.ts";
-import { entryObject } from "../data/entry-lines.ts";
+import { entryObject, withMembers } from "../data/entry-lines.ts";
 import { nodeEntryLine } from "../data/node-directory.ts";
 
 export const getCommand: CommandSpec = {
   name: "get",
-  summary: "print the raw value of a key; exit 3 if the key does not exist",
+  summary: "print the value of a key; exit 3 if the key does not exist",
   arguments: [["<key>", "the key"]],
   options: [
     ["--siblings", "cluster only: print all siblings (concurrently written values)"],
     ["--resolve <how>", "cluster only: merge siblings with a resolver: lww, union or counter"],
     ["--number", "print the total of a counter; exit 4 if the value is not a counter"],
+    ["--raw", "print the stored bytes of a Redis collection instead of JSON"],
     flags.bucket,
     flags.readQuorum,
     flags.strict,
@@ -50,25 +53,23 @@ async function get(invocation: Invocation): Promise<number> {
   );
 }
 
-async function getFromEngine({ options, output }: Invocation, engine: Engine, key: Uint8Array) {
+async function getFromEngine(invocation: Invocation, engine: Engine, key: Uint8Array) {
+  const { options, output } = invocation;
   const value = await engine.get(key);
   if (value === undefined) throw notFoundError(key);
   if (options["number"]) return printNumber(output, [value]);
-  if (!output.json) return printValue(output, value);
+  if (!output.json) return printValue(invocation, value);
   // Unlike ttl(), a scan returns the exact expiry time.
   const scan = engine.scan({ gte: key, lte: key, values: false, expiries: true });
   const [entry] = await scan.nextMany(1).finally(() => scan.close());
   if (entry === undefined) throw notFoundError(key);
   const fields = entryObject(key, value, parseEncoding(options));
-  await output.result({ ...fields, ...expiryField(entry.expiresAtMs) }, "");
+  await printJson(invocation, { ...fields, ...expiryField(entry.expiresAtMs) }, [value]);
   return exitCodes.ok;
 }
 
-async function getFromNodeDirectory(
-  { options, output }: Invocation,
-  node: NodeDirectory,
-  key: Uint8Array,
-) {
+async function getFromNodeDirectory(invocation: Invocation, node: NodeDirectory, key: Uint8Array) {
+  const { options, output } = invocation;
   const entry = await node.get("", key);
   const { collapseIfEqual } = await import("../../src/client/results.ts");
   const values = collapseIfEqual(entry?.values ?? []);
@@ -76,7 +77,7 @@ async function getFromNodeDirectory(
   if (entry === undefined || only === undefined) throw notFoundError(key);
   if (options["number"]) return printNumber(output, values);
   if (output.json) {
-    await output.result(JSON.parse(nodeEntryLine(entry, options)), "");
+    await printJson(invocation, JSON.parse(nodeEntryLine(entry, options)), values);
     return values.length > 1 ? exitCodes.conflict : exitCodes.ok;
   }
   if (values.length > 1) {
@@ -85,7 +86,7 @@ async function getFromNodeDirectory(
       hint: "use --json to print all siblings",
     });
   }
-  return printValue(output, only);
+  return printValue(invocation, only);
 }
 
 async function getFromCluster(invocation: Invocation): Promise<number> {
@@ -112,11 +113,12 @@ async function getFromCluster(invocation: Invocation): Promise<number> {
  * remain after conflict resolution.
  */
 async function printResult(
-  { output, options }: Invocation,
+  invocation: Invocation,
   key: Uint8Array,
   found: Found,
   values: readonly Uint8Array[],
 ): Promise<number> {
+  const { output, options } = invocation;
   const encoding = parseEncoding(options);
   const showSiblings = options["siblings"] === true;
   if (found.degraded === true) {
@@ -136,13 +138,11 @@ async function printResult(
     const { context, degraded, version } = found;
     const isLww = options["resolve"] === "lww";
     const expiry = values.length > 1 ? {} : expiryField(expiryOfValue(found, only, isLww));
-    await output.result(
-      { ...entry, ...expiry, siblings, context, version, degraded: degraded === true },
-      "",
-    );
+    const fields = { ...entry, ...expiry, siblings, context, version, degraded: degraded === true };
+    await printJson(invocation, fields, values);
     return values.length > 1 && !showSiblings ? exitCodes.conflict : exitCodes.ok;
   }
-  if (values.length === 1) return printValue(output, only);
+  if (values.length === 1) return printValue(invocation, only);
   if (showSiblings || output.isTerminal) await output.write(siblingTable(found, output.isTerminal));
   if (showSiblings) return exitCodes.ok;
   const subject = `${plural(values.length, "sibling")} for ${escapeBytes(key)}`;
@@ -169,11 +169,28 @@ function notFoundError(key: Uint8Array): CommandError {
   return new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
 }
 
-/** Prints a value. Adds a newline only on a terminal, so that a file receives the exact bytes. */
-async function printValue(output: Output, value: Uint8Array): Promise<number> {
-  await output.write(value);
-  if (output.isTerminal) await output.write("\n");
+function wantsStoredBytes(options: Invocation["options"]): boolean {
+  return options["raw"] === true || parseEncoding(options) !== "text";
+}
+
+/**
+ * Prints a value. A file receives the exact bytes, without a newline, unless the value is a
+ * collection in a Redis bucket.
+ */
+async function printValue({ options, output }: Invocation, value: Uint8Array): Promise<number> {
+  const decodes =
+    !wantsStoredBytes(options) && (output.isTerminal || isRedisBucket(options["bucket"]));
+  const collection = decodes ? collectionText(value) : undefined;
+  await output.write(collection ?? value);
+  if (output.isTerminal || collection !== undefined) await output.write("\n");
   return exitCodes.ok;
+}
+
+/** Adds a collection as text, because a JavaScript object would reorder members that are numbers. */
+function printJson({ options, output }: Invocation, fields: object, values: readonly Uint8Array[]) {
+  const decodes = !wantsStoredBytes(options) && values.length === 1;
+  const member = decodes ? collectionMember(values[0]!) : undefined;
+  return output.write(withMembers(`${JSON.stringify(fields)}\n`, member));
 }
 
 async function printNumber(output: Output, values: readonly Uint8Array[], version?: string) {

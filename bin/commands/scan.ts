@@ -2,14 +2,18 @@
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
+import { counterFailure, numberOf } from "../../src/core/updates/counter.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../cli/arguments.ts";
-import { encode, escapeBytes, parseEncoding } from "../cli/bytes.ts";
+import { describeKey, encode, escapeBytes, parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { type Output, printLines } from "../cli/output.ts";
 import { parseClusterScanOptions, selectBucket, withBulkClient } from "../cluster/connection.ts";
+import { collectionMember, collectionText } from "../data/collection-fields.ts";
+import { pnCounterTotal } from "../data/counters.ts";
 import { readDirectory } from "../data/database.ts";
-import { entryLine } from "../data/entry-lines.ts";
+import { entryLine, withMembers } from "../data/entry-lines.ts";
 import { nodeEntryLine, scanNodeEntries } from "../data/node-directory.ts";
 
 export const scanCommand: CommandSpec = {
@@ -20,6 +24,7 @@ export const scanCommand: CommandSpec = {
     ...flags.order,
     ["--keys-only", "omit values"],
     ["--count", "print only the number of entries"],
+    ["--number", "print each value as a counter's total; exit 4 at a value that is not a counter"],
     flags.bucket,
     flags.timeout,
     ...flags.encodings,
@@ -37,6 +42,8 @@ const countBatchSize = 1000;
 
 async function scan(invocation: Invocation): Promise<void> {
   const { options } = invocation;
+  if (options["number"] && (options["keysOnly"] || options["count"]))
+    throw usageError("--number cannot be combined with --keys-only or --count");
   if (targetsCluster(invocation)) return scanCluster(invocation);
   const format = entryFormatter(invocation);
   const range = { ...parseRange(options), values: !options["keysOnly"] && !options["count"] };
@@ -72,8 +79,10 @@ async function scanNodeDirectory(invocation: Invocation, directory: NodeDirector
   const format = entryFormatter(invocation);
   const { collapseIfEqual } = await import("../../src/client/results.ts");
   await printLines(output, scanNodeEntries(invocation, directory), (entry) => {
-    if (output.json && !keysOnly) return nodeEntryLine(entry, options);
-    return format(entry.key, collapseIfEqual(entry.values));
+    const values = collapseIfEqual(entry.values);
+    if (!output.json || keysOnly || options["number"]) return format(entry.key, values);
+    const line = nodeEntryLine(entry, options);
+    return parseEncoding(options) === "text" ? withMembers(line, decodedMember(values)) : line;
   });
 }
 
@@ -103,8 +112,37 @@ function entryFormatter({ options, output }: Invocation) {
   const keysOnly = options["keysOnly"] === true;
   const text = (bytes: Uint8Array) =>
     encoding === "text" ? escapeBytes(bytes) : encode(bytes, encoding);
-  return (key: Uint8Array, values: readonly Uint8Array[]): string => {
-    if (output.json) return entryLine(key, keysOnly ? undefined : values, encoding);
-    return keysOnly ? `${text(key)}\n` : `${text(key)}\t${values.map(text).join("\t")}\n`;
+  const valuesText = (values: readonly Uint8Array[]): string => {
+    if (encoding !== "text") return values.map(text).join("\t");
+    const texts = () => values.map((value) => collectionText(value) ?? text(value)).join("\t");
+    return `${pnCounterTotal(values) ?? texts()}`;
   };
+  return (key: Uint8Array, values: readonly Uint8Array[]): string => {
+    if (keysOnly) return output.json ? entryLine(key, undefined, encoding) : `${text(key)}\n`;
+    const total = options["number"] ? requireTotal(key, values) : undefined;
+    if (!output.json) return `${text(key)}\t${total ?? valuesText(values)}\n`;
+    if (total !== undefined)
+      return withMembers(entryLine(key, undefined, encoding), `"value":${total}`);
+    const line = entryLine(key, values, encoding);
+    return encoding === "text" ? withMembers(line, decodedMember(values)) : line;
+  };
+}
+
+/** Returns the JSON member that accompanies the stored form of a PN-Counter or a Redis collection. */
+function decodedMember(values: readonly Uint8Array[]): string | undefined {
+  const total = pnCounterTotal(values);
+  if (total !== undefined) return `"number":${total}`;
+  return values.length === 1 ? collectionMember(values[0]!) : undefined;
+}
+
+function requireTotal(key: Uint8Array, values: readonly Uint8Array[]): number {
+  const total = numberOf(values);
+  if (total !== undefined) return total;
+  const { code, message } = counterFailure(values);
+  const problem = code === "CONFLICT" ? message : "the value is not a counter";
+  const hint = "select only counters with --prefix, or omit --number";
+  throw new CommandError(code, `${describeKey(key)}: ${problem}`, {
+    exit: exitCodes.conflict,
+    hint,
+  });
 }

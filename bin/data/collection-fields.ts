@@ -12,7 +12,7 @@ import {
   hasPairs,
   hasTypeHeader,
 } from "../../src/core/base/collections.ts";
-import { decode, encode, tryDecodeUtf8 } from "../cli/bytes.ts";
+import { decode, encode, escapeControls, tryDecodeUtf8 } from "../cli/bytes.ts";
 import { rawJsonMembers } from "./json-text.ts";
 
 /** Returns a JSON member such as `"list":["a"]`, or undefined if the value is no collection. */
@@ -30,6 +30,12 @@ export function collectionMember(bytes: Uint8Array): string | undefined {
   return parsed instanceof Uint8Array && toBinary(parsed) === toBinary(bytes)
     ? `"${name}":${json}`
     : undefined;
+}
+
+/** Returns a collection as JSON, such as `{"list":["a"]}`, or undefined for another value. */
+export function collectionText(bytes: Uint8Array): string | undefined {
+  const member = collectionMember(bytes);
+  return member && escapeControls(`{${member}}`);
 }
 
 export function isCollectionField(name: string): boolean {
@@ -70,7 +76,8 @@ export function parseCollection(name: string, json: string, bytesMax: number): U
 function sortByScore(items: readonly string[]): string[] | undefined {
   const pairs: { member: string; score: number }[] = [];
   for (let at = 0; at < items.length; at += 2) {
-    const score = items[at + 1]!.trim() === "" ? Number.NaN : Number(items[at + 1]);
+    const text = items[at + 1]!.replace(/^([+-]?)inf$/, "$1Infinity");
+    const score = text.trim() === "" ? Number.NaN : Number(text);
     if (Number.isNaN(score)) return undefined;
     pairs.push({ member: items[at]!, score });
   }
