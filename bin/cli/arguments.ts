@@ -115,3 +115,10 @@ export function parseRange(options: Options) {
   if (lt && lte) throw usageError("give either --lt or --lte, not both");
   return { ...limits, prefix, gte, gt, lt, lte };
 }
+
+export function parseDelimiter(given: unknown): string | undefined {
+  if (given === undefined) return undefined;
+  const delimiter = String(given).replace(/^(tab|\\t)$/i, "\t");
+  if (/^[^"\r\n]$/.test(delimiter)) return delimiter;
+  throw usageError(`--delimiter must be one character or "tab", got ${quote(delimiter)}`);
+}

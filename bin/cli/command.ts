@@ -67,7 +67,6 @@ export const flags = {
     ["--limit <n>", "maximum number of entries"],
     ["--reverse", "descending key order"],
   ],
-  format: ["--format <form>", "ndjson (default) or tsv: key TAB value"],
   stage: ["--stage", 'stage the change for "kvctl plan" and "kvctl commit"'],
   yes: ["--yes", "skip the confirmation prompt (implied if stdin is not a terminal)"],
 } as const;

@@ -34,7 +34,11 @@ export const commandCodes = {
   FILE_EXISTS: { exit: 2, applied: "no", meaning: "the output file already exists" },
   NOT_FOUND: { exit: 3, applied: "no", meaning: "the key or token does not exist" },
   BAD_LINE: { exit: 2, applied: "no", meaning: "an import line is invalid" },
-  NOT_TEXT: { exit: 2, applied: "no", meaning: "a key or value cannot be represented in TSV" },
+  NOT_TEXT: {
+    exit: 2,
+    applied: "no",
+    meaning: "a key or value cannot be represented in CSV or TSV",
+  },
   NOT_RESOLVED: { exit: 4, applied: "no", meaning: "the resolver cannot merge the siblings" },
   NODE_DIRECTORY: {
     exit: 2,

@@ -20,15 +20,20 @@ import {
   withBulkClient,
 } from "../cluster/connection.ts";
 import { readDirectory } from "../data/database.ts";
-import { bucketSettingsLine, ExportFormatter } from "../data/export-formatter.ts";
+import { ExportFormatter } from "../data/export-formatter.ts";
 import { scanNodeEntries, toExportEntry } from "../data/node-directory.ts";
 
 export const exportCommand: CommandSpec = {
   name: "export",
-  summary: "write entries to stdout in the format that import reads; in key order with --db",
+  summary: "write entries to stdout in a format that import reads; one bucket is in key order",
   options: [
     ["--all-buckets", "include every bucket and its settings"],
-    flags.format,
+    ["--with-settings", "include the name and settings of the --bucket"],
+    [
+      "--format <form>",
+      "ndjson (default); csv, for spreadsheets; or tsv: key TAB value, unescaped",
+    ],
+    ["--delimiter <char>", 'cell separator of csv: "," (default), ";", "|" or tab'],
     ...flags.range,
     ...flags.order,
     flags.bucket,
@@ -38,7 +43,8 @@ export const exportCommand: CommandSpec = {
   examples: [
     "kvctl --db data export > data.ndjson",
     "kvctl -e localhost:7400 export --all-buckets > data.ndjson",
-    "kvctl --db data export --format tsv --prefix user:",
+    "kvctl -e localhost:7400 export --bucket names --with-settings > names.ndjson",
+    "kvctl --db data export --format csv --prefix user: > users.csv",
   ],
   run: exportEntries,
 };
@@ -54,30 +60,37 @@ async function exportEntries(invocation: Invocation): Promise<void> {
     const started = performance.now();
     const progress = createProgress(output);
     let done = 0;
+    await output.write(formatter.formatHeader([]));
     await printLines(output, engine.scan(range), (pair) => {
       done += 1;
       if (done % progressIntervalEntries === 0 && !output.isTerminal) {
         progress.update(() => progressLine(done, started));
       }
       const siblings = [{ value: pair[1], expiresAt: pair.expiresAtMs }];
-      return formatter.formatLine({ key: pair[0], siblings });
+      return formatter.formatLine({ key: pair[0], siblings }, true);
     });
     progress.finish();
   };
   // Exports a node's data directory. Nodes with equal data produce byte-identical output.
   const exportNode = async (directory: NodeDirectory): Promise<void> => {
-    if (options["allBuckets"])
-      await output.write(directory.buckets.map(bucketSettingsLine).join(""));
-    const entries = scanNodeEntries(invocation, directory);
-    await printLines(output, entries, (entry) => formatter.formatLine(toExportEntry(entry)));
-    if (!options["allBuckets"]) formatter.warnOfOmittedConsistency(directory.buckets);
+    const consistent = consistentNames(directory.buckets);
+    await output.write(formatter.formatHeader(directory.buckets));
+    await printLines(output, scanNodeEntries(invocation, directory), (entry) =>
+      formatter.formatLine(toExportEntry(entry), consistent.has(entry.bucket)),
+    );
+    formatter.warnOfOmittedSettings(directory.buckets.filter(({ consistent }) => consistent));
   };
   await readDirectory(invocation, exportEngine, exportNode);
   formatter.warnOfOmittedFields();
+  formatter.warnOfFormulas();
 }
 
 function progressLine(done: number, started: number): string {
   return `exported ${plural(done, "entry", "entries")}, ${rate(done, performance.now() - started)}`;
+}
+
+function consistentNames(buckets: readonly BucketRecord[]): ReadonlySet<string> {
+  return new Set(buckets.filter(({ consistent }) => consistent).map(({ name }) => name));
 }
 
 async function exportCluster(invocation: Invocation): Promise<void> {
@@ -86,7 +99,6 @@ async function exportCluster(invocation: Invocation): Promise<void> {
   const range = parseClusterScanOptions(invocation);
   const allBuckets = options["allBuckets"] === true;
   const bucket = typeof options["bucket"] === "string" ? options["bucket"] : undefined;
-  const { collapseIfEqual } = await import("../../src/client/results.ts");
   const { resolvers } = await import("../../src/calls/resolvers.ts");
   const run = async (client: Client): Promise<void> => {
     const created = await client.buckets({ timeoutMs: timeoutOption(invocation) });
@@ -94,34 +106,32 @@ async function exportCluster(invocation: Invocation): Promise<void> {
     const started = performance.now();
     const progress = createProgress(output);
     let done = 0;
-    if (allBuckets) await output.write(created.map(bucketSettingsLine).join(""));
+    const exported = created.filter(({ name }) => allBuckets || name === bucket);
+    const consistent = consistentNames(exported);
+    await output.write(formatter.formatHeader(exported));
     await printLines(output, client.exportEntries({ ...range, bucket, allBuckets }), (entry) => {
       done += 1;
       progress.update(() => progressLine(done, started));
-      if (allBuckets) return formatter.formatLine(entry);
-      const resolved = resolveForExport(entry.siblings, settings, resolvers, formatter.isTsv);
-      // NDJSON keeps equal siblings, with the expiry time of each. TSV has room for one value.
-      const isOneValue =
-        formatter.isTsv && collapseIfEqual(resolved.map(({ value }) => value)).length === 1;
-      const siblings = isOneValue ? resolved.slice(-1) : resolved;
-      return formatter.formatLine({
-        key: entry.key,
-        siblings,
-        hasBucketTtl: (settings?.ttlMs ?? 0) > 0,
-      });
+      const isConsistent = consistent.has(entry.bucket);
+      if (allBuckets || options["withSettings"]) return formatter.formatLine(entry, isConsistent);
+      const siblings = resolveForExport(entry.siblings, settings, resolvers, formatter.isTable);
+      const hasBucketTtl = (settings?.ttlMs ?? 0) > 0;
+      return formatter.formatLine({ key: entry.key, siblings, hasBucketTtl }, isConsistent);
     })
       .catch(async (error: unknown) => {
         if (!isClusterError(error, "QUORUM_UNAVAILABLE") && !isClusterError(error, "READ_TIMEOUT"))
           throw error;
-        const exported = created.filter(({ name }) => allBuckets || name === bucket);
         throw Object.assign(error, { hint: await quorumHint(invocation, client, exported) });
       })
       .finally(() => progress.finish());
     if (output.isClosed) return;
     formatter.warnOfOmittedFields();
-    if (allBuckets) return;
-    if (settings !== undefined) formatter.warnOfOmittedConsistency([settings]);
-    await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
+    formatter.warnOfFormulas();
+    formatter.warnOfOmittedSettings(exported);
+    if (bucket === undefined && !allBuckets)
+      await warnOfOmittedBuckets(invocation, client, created);
+    if (bucket !== undefined && settings === undefined && done === 0)
+      await warnIfBucketIsUnknown(invocation, client, bucket);
   };
   // Nodes on release 0.1.0 cannot coordinate --all-buckets. Routing mode "any" contacts only the
   // nodes listed in -e, which lets the user choose an upgraded coordinator.
@@ -160,41 +170,58 @@ function resolveForExport(
   siblings: readonly ExportedSibling[],
   settings: BucketRecord | undefined,
   resolvers: Readonly<Record<ResolverName, Resolver>>,
-  isTsv: boolean,
+  isTable: boolean,
 ): readonly Pick<ExportedSibling, "value" | "expiresAt">[] {
   const resolver = settings?.resolver ?? "siblings";
   if (resolver === "siblings" || siblings.length < 2) return siblings;
   if (resolver === "lww") return siblings.slice(-1);
   const expiresAt = siblings.find((sibling) => sibling.expiresAt !== undefined)?.expiresAt;
-  if (!isTsv && siblings.some((sibling) => sibling.expiresAt !== expiresAt)) return siblings;
+  if (!isTable && siblings.some((sibling) => sibling.expiresAt !== expiresAt)) return siblings;
   const value = resolvers[resolver](siblings);
   return value === undefined || value.length > valueBytesMax ? siblings : [{ value, expiresAt }];
+}
+
+/**
+ * Lists the buckets that were created or hold data, without reading keys. The export has finished,
+ * so a failure only makes the list incomplete. Release 0.1.0 lists only the created buckets.
+ */
+async function listBuckets(invocation: Invocation, client: Client, only?: string[]) {
+  try {
+    const reply = await sendAdminRequest(invocation, client, "bucket-list", {
+      withData: true,
+      only,
+    });
+    return { buckets: reply.buckets, isComplete: "complete" in reply && reply.complete };
+  } catch (error) {
+    if (!isClusterError(error)) throw error;
+    return { buckets: [], isComplete: false };
+  }
 }
 
 async function warnOfOmittedBuckets(
   invocation: Invocation,
   client: Client,
   created: readonly BucketRecord[],
-  exported: string,
 ): Promise<void> {
-  const { options, output } = invocation;
-  const names = new Set(created.map(({ name }) => name));
-  try {
-    // A bucket can hold data without having been created explicitly. Finding such buckets takes a
-    // full scan, so skip the search when --limit is set.
-    if (options["limit"] === undefined) {
-      const found = await client.bucketsWithData({ timeoutMs: timeoutOption(invocation) });
-      for (const name of found) names.add(name);
-    }
-  } catch (error) {
-    if (!isClusterError(error)) throw error;
-    const message = `other buckets may hold data that was not exported: ${error.message}`;
+  const { output } = invocation;
+  const listing = await listBuckets(invocation, client);
+  if (!listing.isComplete) {
+    const cause = "a node is down, starting or not upgraded, or there are too many buckets";
+    const message = `other buckets may hold data that was not exported: ${cause}`;
     warn(output, { code: "BUCKETS_NOT_LISTED", message });
   }
-  names.delete(exported);
-  if (names.size === 0) return;
-  const buckets = [...names].sort();
-  const list = buckets.map((name) => (name === "" ? "the default bucket" : quote(name))).join(", ");
+  const buckets = [...new Set([...created, ...listing.buckets].map(({ name }) => name))].sort();
+  if (buckets.length === 0) return;
+  const list = buckets.map(quote).join(", ");
   const message = `buckets not exported: ${list}; use --all-buckets to export them too`;
   warn(output, { code: "BUCKETS_OMITTED", message, buckets });
+}
+
+/** An empty export is the right result for an unused bucket, but the name may be misspelt. */
+async function warnIfBucketIsUnknown(invocation: Invocation, client: Client, bucket: string) {
+  const { buckets, isComplete } = await listBuckets(invocation, client, [bucket]);
+  if (buckets.some(({ name }) => name === bucket)) return;
+  const problem = `bucket ${quote(bucket)} has no settings or ${isComplete ? "" : "matching "}keys`;
+  const message = `${problem}; check the name with "kvctl bucket list"`;
+  warn(invocation.output, { code: "BUCKET_UNKNOWN", message, buckets: [bucket] });
 }

@@ -1,13 +1,20 @@
-/** Formats exported entries as NDJSON or TSV, and warns about fields that TSV omits. */
+/** Formats exported entries as NDJSON, CSV or TSV, and warns about what the output omits. */
 
+import { isPnCounter } from "../../src/core/updates/counter.ts";
 import type { BucketRecord, ExportedSibling } from "../../src/index.ts";
-import { type Encoding, escapeBytes, parseEncoding, quote } from "../cli/bytes.ts";
+import { parseDelimiter } from "../cli/arguments.ts";
+import { type Encoding, encode, escapeBytes, parseEncoding, quote } from "../cli/bytes.ts";
 import type { Invocation, Options } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { type Output, warn } from "../cli/output.ts";
-import { plural } from "../cli/units.ts";
+import { formatTtl, plural } from "../cli/units.ts";
+import { isRedisBucket } from "./bucket-kinds.ts";
 import { collectionMember } from "./collection-fields.ts";
-import { entryLine, formatEntry, type LineFormat, type LineOptions } from "./entry-lines.ts";
+import { pnCounterTotal } from "./counters.ts";
+import { csvHeader, csvRow, exportDelimiters, isFormula } from "./csv-export.ts";
+import { entryLine, formatEntry, type LineFormat, withMembers } from "./entry-lines.ts";
+
+type ExportFormat = LineFormat | "csv";
 
 interface Entry {
   readonly key: Uint8Array;
@@ -21,48 +28,102 @@ interface Entry {
 }
 
 export class ExportFormatter {
-  readonly isTsv: boolean;
-  readonly #lineOptions: LineOptions;
+  /** True for CSV and TSV, which hold only a key and one value. */
+  readonly isTable: boolean;
+  readonly #format: ExportFormat;
+  readonly #encoding: Encoding;
+  readonly #delimiter: string;
+  readonly #includesSettings: boolean;
   readonly #output: Output;
   #omittedExpiryCount = 0;
   #omittedBucketNameCount = 0;
+  #formulaRowCount = 0;
 
   constructor({ options, output }: Invocation) {
-    this.#lineOptions = { format: parseFormat(options), encoding: parseEncoding(options) };
+    this.#format = parseFormat(options);
+    this.#encoding = parseEncoding(options);
+    this.#delimiter = parseDelimiter(options["delimiter"]) ?? ",";
     this.#output = output;
-    this.isTsv = this.#lineOptions.format === "tsv";
-    if (options["allBuckets"] !== true) return;
-    if (this.isTsv)
-      throw usageError("TSV cannot hold bucket names or settings", "use --format ndjson");
-    if (options["bucket"] !== undefined)
+    this.isTable = this.#format !== "ndjson";
+    const { allBuckets, withSettings, bucket, delimiter } = options;
+    this.#includesSettings = allBuckets === true || withSettings === true;
+    if (delimiter !== undefined && this.#format !== "csv")
+      throw usageError("--delimiter requires --format csv");
+    if (!exportDelimiters.includes(this.#delimiter))
+      throw usageError(`--delimiter must be ",", ";", "|" or tab, got ${quote(this.#delimiter)}`);
+    if (this.isTable && this.#includesSettings)
+      throw usageError(`${this.#name} cannot hold bucket names or settings`, "use --format ndjson");
+    if (allBuckets && bucket !== undefined)
       throw usageError("use --all-buckets or --bucket, not both");
+    if (withSettings && !allBuckets && bucket === undefined)
+      throw usageError("--with-settings requires --bucket");
   }
 
-  formatLine(entry: Entry): string {
-    if (!this.isTsv) return jsonLine(entry, this.#lineOptions.encoding, collectionMember);
+  get #name(): string {
+    return this.#format.toUpperCase();
+  }
+
+  /** Returns the lines before the first entry. */
+  formatHeader(exported: readonly BucketRecord[]): string {
+    if (this.#format === "csv") return csvHeader(this.#delimiter);
+    return this.#includesSettings ? exported.map(bucketSettingsLine).join("") : "";
+  }
+
+  /**
+   * Pass `hasDecimalCounters` for an embedded database or a consistent bucket. A PN-Counter there is
+   * the application's own data, and must be imported unchanged.
+   */
+  formatLine(entry: Entry, hasDecimalCounters: boolean): string {
+    const encoding = this.#encoding;
+    if (!this.isTable) {
+      return jsonLine(entry, encoding, (value) => {
+        if (hasDecimalCounters && isPnCounter(value))
+          return `"valueBase64":"${encode(value, "base64")}"`;
+        return encoding === "text" ? collectionMember(value) : undefined;
+      });
+    }
     const { key, siblings, bucket = "", hasBucketTtl } = entry;
-    const [only] = siblings;
-    if (only === undefined || siblings.length > 1) {
+    const values = siblings.map(({ value }) => value);
+    const total = hasDecimalCounters ? undefined : pnCounterTotal(values);
+    if (total === undefined && values.some((value) => Buffer.compare(value, values[0]!) !== 0)) {
       throw new CommandError(
         "CONFLICT",
-        `${escapeBytes(key)} has siblings, which TSV cannot hold`,
+        `${escapeBytes(key)} has siblings, which ${this.#name} cannot hold`,
         { exit: exitCodes.conflict, hint: "use --format ndjson" },
       );
     }
-    if (only.expiresAt !== undefined || hasBucketTtl) this.#omittedExpiryCount += 1;
+    if (hasBucketTtl || siblings.some(({ expiresAt }) => expiresAt !== undefined))
+      this.#omittedExpiryCount += 1;
     if (bucket !== "") this.#omittedBucketNameCount += 1;
-    return formatEntry(key, only.value, this.#lineOptions);
+    const value = total === undefined ? values[0]! : Buffer.from(`${total}`);
+    if (this.#format === "csv") return csvRow(key, value, this.#delimiter, encoding);
+    const line = formatEntry(key, value, { format: "tsv", encoding });
+    if (encoding === "text" && line.split(/[\t\r\n]"?|^"/).some(isFormula))
+      this.#formulaRowCount += 1;
+    return line;
   }
 
-  /** Without a settings line, `import` would create each of these buckets as an ordinary one. */
-  warnOfOmittedConsistency(exported: readonly BucketRecord[]): void {
-    for (const { name, consistent, home } of exported) {
-      if (!consistent) continue;
-      const problem = `bucket ${quote(name)} is consistent, with home ${quote(home ?? "")}, but only --all-buckets exports that setting`;
-      const remedy =
-        'before you import into a new bucket, run "kvctl bucket create NAME --consistent"';
-      const message = `${problem}; ${remedy}`;
-      warn(this.#output, { code: "CONSISTENCY_OMITTED", message, buckets: [name] });
+  /** Without a settings line, `import` would write to an ordinary bucket with default settings. */
+  warnOfOmittedSettings(exported: readonly BucketRecord[]): void {
+    if (this.#includesSettings) return;
+    for (const { name, consistent, home, resolver, r, w, ttlMs } of exported) {
+      // A Redis bucket becomes consistent with its first write.
+      const losesConsistency = consistent && !isRedisBucket(name);
+      const flags = [
+        consistent && "--consistent",
+        resolver !== "siblings" && `--resolver ${resolver}`,
+        r > 0 && `--r ${r}`,
+        w > 0 && `--w ${w}`,
+        ttlMs > 0 && `--ttl ${formatTtl(ttlMs)}`,
+      ].filter(Boolean);
+      if (!losesConsistency && flags.length === (consistent ? 1 : 0)) continue;
+      const kind = consistent ? `, which is consistent with home ${quote(home ?? "")}` : "";
+      const message =
+        `the export omits the settings of bucket ${quote(name)}${kind}; before you import into a ` +
+        `new bucket, run "kvctl bucket create NAME ${flags.join(" ")}", ` +
+        "or export NDJSON with --with-settings or --all-buckets";
+      const code = losesConsistency ? "CONSISTENCY_OMITTED" : "SETTINGS_OMITTED";
+      warn(this.#output, { code, message, buckets: [name] });
     }
   }
 
@@ -73,9 +134,18 @@ export class ExportFormatter {
     ] as const) {
       if (count === 0) continue;
       const entries = plural(count, "entry", "entries");
-      const message = `TSV omits the ${what} of ${entries}; use --format ndjson`;
+      const message = `${this.#name} omits the ${what} of ${entries}; use --format ndjson`;
       warn(this.#output, { code, message });
     }
+  }
+
+  /** TSV has no escapes, because scripts and `import --format tsv` read its fields unchanged. */
+  warnOfFormulas(): void {
+    if (this.#formulaRowCount === 0) return;
+    const message =
+      `a spreadsheet would evaluate text in ${plural(this.#formulaRowCount, "row")} as a formula; ` +
+      "for a spreadsheet, use --format csv, or --format csv --delimiter tab";
+    warn(this.#output, { code: "FORMULAS_UNESCAPED", message });
   }
 }
 
@@ -94,20 +164,20 @@ export function jsonLine(
   }
   if (versions !== undefined) extra += `,"versions":${JSON.stringify(versions)}`;
   const values = siblings.map(({ value }) => value);
-  const member = encoding === "text" && values.length === 1 ? memberOf?.(values[0]!) : undefined;
+  const member = values.length === 1 ? memberOf?.(values[0]!) : undefined;
   if (member !== undefined) extra = `,${member}${extra}`;
   const line = entryLine(key, member === undefined ? values : undefined, encoding);
-  return extra === "" ? line : `${line.slice(0, -"}\n".length)}${extra}}\n`;
+  return withMembers(line, extra.slice(1));
 }
 
-export function bucketSettingsLine(bucket: BucketRecord): string {
+function bucketSettingsLine(bucket: BucketRecord): string {
   const { name, r, w, resolver, ttlMs, consistent, home } = bucket;
   const settings = consistent ? { consistent, home, ttlMs } : { r, w, resolver, ttlMs };
   return `${JSON.stringify({ bucket: name, settings })}\n`;
 }
 
-export function parseFormat(options: Options): LineFormat {
+export function parseFormat(options: Options): ExportFormat {
   const { format = "ndjson" } = options;
-  if (format === "ndjson" || format === "tsv") return format;
-  throw usageError(`--format must be ndjson or tsv, got ${String(format)}`);
+  if (format === "ndjson" || format === "csv" || format === "tsv") return format;
+  throw usageError(`--format must be ndjson, csv or tsv, got ${String(format)}`);
 }

@@ -1,5 +1,6 @@
 /** The options of `import` that describe the input file. */
 
+import { parseDelimiter } from "../cli/arguments.ts";
 import { type Encoding, parseEncoding, quote } from "../cli/bytes.ts";
 import type { Options } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
@@ -20,6 +21,10 @@ export const inputFlags = [
   ["--skip-lines <n>", "ignore this many lines above the table"],
   ["--delimiter <char>", 'cell separator: one character, or "tab" (default: detected)'],
   ["--trim", "remove spaces around unquoted cells"],
+  [
+    "--unescape",
+    "remove the apostrophe that export --format csv puts before a formula (default: detected)",
+  ],
   ["--encoding <name>", "character set, such as windows-1252 (default: UTF-8 or UTF-16)"],
 ] as const;
 
@@ -33,6 +38,7 @@ export interface InputOptions {
   readonly skipLines: number;
   readonly delimiter: string | undefined;
   readonly trim: boolean;
+  readonly unescapesFormulas: boolean;
   /** Character set of the file (--encoding). */
   readonly charset: string | undefined;
   /** Representation of keys and values within the text (--hex, --base64). */
@@ -45,10 +51,7 @@ export function parseInputOptions(options: Options): InputOptions {
   if (format !== options["format"]) {
     throw usageError(`--format must be one of ${formats.join(", ")}, got ${text("format")}`);
   }
-  const delimiter = text("delimiter")?.replace(/^(tab|\\t)$/i, "\t");
-  if (delimiter !== undefined && !/^[^"\r\n]$/.test(delimiter)) {
-    throw usageError(`--delimiter must be one character or "tab", got ${quote(delimiter)}`);
-  }
+  const delimiter = parseDelimiter(options["delimiter"]);
   const skipLines = text("skipLines") ?? "0";
   if (!/^\d+$/.test(skipLines)) {
     throw usageError(`--skip-lines must be a non-negative integer, got ${quote(skipLines)}`);
@@ -62,12 +65,15 @@ export function parseInputOptions(options: Options): InputOptions {
     skipLines: Number(skipLines),
     delimiter,
     trim: options["trim"] === true,
+    unescapesFormulas: options["unescape"] === true,
     charset: parseCharset(text("encoding")),
     encoding: parseEncoding(options),
   };
   if (parsed.rowJson && (parsed.value !== undefined || parsed.encoding !== "text")) {
     throw usageError("--row-json cannot be combined with --value, --hex or --base64");
   }
+  if (parsed.rowJson && parsed.unescapesFormulas)
+    throw usageError("--row-json cannot be combined with --unescape");
   if (format === "raw-tsv" && (selectsColumns(parsed) || describesTable(parsed))) {
     throw usageError("raw-tsv has no header or columns to choose from", "use --format csv");
   }
@@ -75,7 +81,9 @@ export function parseInputOptions(options: Options): InputOptions {
     throw usageError("json-map has no fields to choose from", "omit --key, --value and --row-json");
   }
   if (format?.includes("json") && describesTable(parsed)) {
-    throw usageError("--header, --skip-lines, --delimiter and --trim do not apply to JSON");
+    throw usageError(
+      "--header, --skip-lines, --delimiter, --trim and --unescape do not apply to JSON",
+    );
   }
   return parsed;
 }
@@ -84,8 +92,9 @@ export function selectsColumns({ key, value, rowJson }: InputOptions): boolean {
   return key !== undefined || value !== undefined || rowJson;
 }
 
-export function describesTable({ header, skipLines, delimiter, trim }: InputOptions): boolean {
-  return header === true || skipLines > 0 || delimiter !== undefined || trim;
+export function describesTable(options: InputOptions): boolean {
+  const { header, skipLines, delimiter, trim, unescapesFormulas } = options;
+  return header === true || skipLines > 0 || delimiter !== undefined || trim || unescapesFormulas;
 }
 
 function parseCharset(name: string | undefined): string | undefined {

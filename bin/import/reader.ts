@@ -1,6 +1,7 @@
 /** Reads import input as batches of records: decodes it, detects its format and parses it. */
 
 import { type Input, openInput } from "../cli/files.ts";
+import { delimiterOfExport } from "../data/csv-export.ts";
 import { lineParser } from "../data/entry-lines.ts";
 import { readLineBatches } from "../data/line-reader.ts";
 import {
@@ -47,6 +48,12 @@ export async function* readRecords(
     return yield* readJsonDocument(normalizeLineEnds(chunks), "map", context);
   }
   const sample = sampleText(head);
+  const delimiter = delimiterOfExport(head);
+  if (delimiter !== undefined && !options.rowJson && /^[ct]sv$/.test(options.format ?? "csv")) {
+    const { readTable } = await import("./table.ts");
+    const exported = { delimiter: options.delimiter ?? delimiter, unescapesFormulas: true };
+    return yield* readTable(chunks, sample, { ...context, options: { ...options, ...exported } });
+  }
   const parseTsv = lineParser({ format: "tsv", encoding: options.encoding }, limits);
   switch (detectFormat(sample, path, options)) {
     case "ndjson":

@@ -1,6 +1,7 @@
 /** Converts the rows of a CSV or TSV table to entries, using its key and value columns. */
 
 import { quote } from "../cli/bytes.ts";
+import { isEscapedFormula, unescapeRow } from "../data/csv-export.ts";
 import { columnsHint, entryBuilder } from "../data/entry-lines.ts";
 import type { Chunks } from "./decoding.ts";
 import {
@@ -122,6 +123,12 @@ function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
         line,
         'stored a formula (="…") as written; save the sheet with values only',
       );
+    }
+    if (options.unescapesFormulas) return build(unescapeRow(key, value));
+    if (isEscapedFormula(key) || isEscapedFormula(value)) {
+      const message =
+        "kept the apostrophe before a formula; if kvctl export added it, use --unescape";
+      warnOnce("APOSTROPHE_KEPT", line, message);
     }
     return build({ key, value });
   };

@@ -86,7 +86,7 @@ describe("invalid requests are rejected", () => {
     ["put k v --sync", ["put", "k", "v", "--sync"], "USAGE", 2],
     ["scan --gte a --gt b", ["scan", "--gte", "a", "--gt", "b"], "USAGE", 2],
     ["scan --limit -1", ["scan", "--limit", "-1"], "USAGE", 2],
-    ["export --format csv", ["export", "--format", "csv"], "USAGE", 2],
+    ["export --format xml", ["export", "--format", "xml"], "USAGE", 2],
     ["trace del k", ["trace", "del", "k"], "USAGE", 2],
     ["compact --prefix a", ["compact", "--prefix", "a"], "USAGE", 2],
     ["salvage", ["salvage"], "USAGE", 2],

@@ -216,12 +216,44 @@ test("export names the buckets it omits, created or not", async () => {
   await client.bucket("emptied").delete("k");
   const stderr = expect.stringContaining('"created", "implicit"; use --all-buckets');
   expect(await run("export")).toMatchObject({ code: 0, stdout, stderr });
-  const one = await run("export", "--bucket", "implicit", "--json");
-  expect(JSON.parse(one.stderr).warning.buckets).toEqual(["", "created"]);
+  expect(await run("export", "--bucket", "implicit")).toMatchObject({ stdout, stderr: "" });
   expect((await run("export", "--all-buckets")).stderr).toBe("");
   for (const flag of ["--format=tsv", "--bucket=created"]) {
     expect(await run("export", "--all-buckets", flag)).toMatchObject({ code: 2, stdout: "" });
   }
+});
+
+test("export of one bucket does not scan the others", async () => {
+  const { client, run } = await newCluster();
+  await client.bucket("b").put("k", "v");
+  const request = vi.spyOn(Admin.prototype, "request");
+  onTestFinished(() => request.mockRestore());
+  for (const args of [[], ["--bucket", "b"]]) expect((await run("export", ...args)).code).toBe(0);
+  expect(request.mock.calls.map(([, { name }]) => name)).not.toContain("scan-buckets");
+});
+
+test("export warns of a bucket that has no settings or keys", async () => {
+  const { client, run } = await newCluster();
+  await client.createBucket("empty");
+  await client.bucket("implicit").put("k", "v");
+  const stderr = expect.stringContaining('bucket "typo" has no settings or keys');
+  expect(await run("export", "--bucket", "typo")).toMatchObject({ code: 0, stdout: "", stderr });
+  for (const name of ["empty", "implicit"])
+    expect((await run("export", "--bucket", name, "--prefix", "x")).stderr).toBe("");
+});
+
+test("export of one bucket warns of its settings, or includes them with --with-settings", async () => {
+  const [source, target] = [await newCluster(), await newCluster()];
+  await source.client.createBucket("names", { consistent: true });
+  await source.client.createBucket("sessions", { resolver: "lww", ttlMs: hourMs });
+  const { stderr } = await source.run("export", "--bucket", "sessions");
+  expect(stderr).toContain('"kvctl bucket create NAME --resolver lww --ttl 1h"');
+  for (const name of ["names", "sessions"]) {
+    await source.client.bucket(name).set("k", "v");
+    await copy(source, target, ["--bucket", name, "--with-settings"], []);
+  }
+  expect(await target.client.buckets()).toEqual(await source.client.buckets());
+  expect(await contents(target.client)).toEqual(await contents(source.client));
 });
 
 test("export of one bucket resolves siblings only if import can restore the result", async () => {
@@ -348,7 +380,7 @@ test("export and import respect token roles and prefixes", async () => {
   await client.bucket("private").put("k", "v");
   expect(await limited.run("export", "--all-buckets")).toMatchObject({ code: 8, stdout: "" });
   const partial = await limited.run("export");
-  expect(partial).toMatchObject({ code: 0, stderr: expect.stringContaining("other buckets may") });
+  expect(partial.code).toBe(0);
   expect(partial.stderr).not.toContain("private");
   await client.createBucket("existing", { resolver: "lww" });
   await copy(reader, writer, ["--all-buckets"], []);
@@ -376,7 +408,7 @@ test("without putSiblings, import uses puts and refuses an oversized set whole",
   });
 });
 
-test("on a node without scan-buckets, --all-buckets fails and a plain export warns", async () => {
+test("on a node without scan-buckets, --all-buckets fails and a plain export works", async () => {
   const { run } = await newCluster();
   const { request } = Admin.prototype;
   const spy = vi.spyOn(Admin.prototype, "request");
@@ -385,10 +417,7 @@ test("on a node without scan-buckets, --all-buckets fails and a plain export war
   });
   onTestFinished(() => spy.mockRestore());
   expect((await run("export", "--all-buckets")).stderr).toContain("(PROTOCOL_UNSUPPORTED)");
-  expect(await run("export")).toMatchObject({
-    code: 0,
-    stderr: expect.stringContaining("too old"),
-  });
+  expect((await run("export")).code).toBe(0);
 });
 
 test("export retries a page until --timeout, then fails", async () => {
@@ -426,6 +455,8 @@ test("--all-buckets reports a bucket with an unreachable r, and the remedy works
   expect(blocked.stderr).toContain('bucket "orders" has r=3');
   expect(blocked.stderr).toContain("kvctl bucket set NAME --r 2");
   expect(blocked.stderr).not.toMatch(/carts|--w/);
+
+  expect((await run("export")).stderr).toContain("other buckets may hold data");
 
   await run("bucket", "set", "orders", "--r", "2");
   const exported = await run("export", "--all-buckets");

@@ -165,7 +165,7 @@ describe("error handling", () => {
     [["--db", "data", "get", "a", "b"], /too many arguments/],
     [["--db", "data", "scan", "--limit", "x"], /--limit must be a non-negative integer, got x/],
     [["--db", "data", "scan", "--lte", "a", "--lt", "b"], /either --lt or --lte/],
-    [["--db", "data", "export", "--format", "csv"], /ndjson or tsv, got csv/],
+    [["--db", "data", "export", "--format", "xml"], /ndjson, csv or tsv, got xml/],
     [["--db", "data", "import", "-", "--on-error", "panic"], /stop or skip, got panic/],
     [["get", "a"], /no database specified/],
     [["--db", "", "get", "a"], /no database specified/],

@@ -1,0 +1,107 @@
+import { parse } from "csv-parse/sync";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { csvHeader, csvRow, exportDelimiters } from "../../bin/data/csv-export.ts";
+import { parseInputOptions } from "../../bin/import/options.ts";
+import { readRecords } from "../../bin/import/reader.ts";
+import { newDatabase } from "./run-kvctl.ts";
+
+const lines = (...entries: [string, string][]) =>
+  entries.map(([key, value]) => `${JSON.stringify({ key, value })}\n`).join("");
+
+async function readEntries(text: string): Promise<unknown[]> {
+  async function* chunks() {
+    yield Buffer.from(text);
+  }
+  const entries: unknown[] = [];
+  const batches = readRecords(chunks(), "-", {
+    options: parseInputOptions({}),
+    limits: { keyBytesMax: 1000, valueBytesMax: 1000 },
+    recordBytesMax: 100_000,
+    progress: { lineCount: 0 },
+    warnOnce: () => {},
+  });
+  for await (const batch of batches)
+    entries.push(...batch.map(({ entry }) => ("key" in entry ? [entry.key, entry.value] : entry)));
+  return entries;
+}
+
+test("import reads back every row that the CSV export accepts, and no cell is a formula", async () => {
+  const pieces = [...`'"=+-@,;| \t\r\n\ufeff\x1aé5`, "key", "Value", '{"a":1}', "sep=;", ", "];
+  const text = fc.array(fc.constantFrom(...pieces), { maxLength: 4 }).map((all) => all.join(""));
+  const row = fc.oneof(
+    { weight: 9, arbitrary: fc.tuple(text, text) },
+    fc.tuple(fc.constantFrom("key", "KEY", "'key"), fc.constantFrom("value", "Value")),
+  );
+  const property = fc.asyncProperty(
+    fc.array(row),
+    fc.constantFrom(...exportDelimiters),
+    async (rows, delimiter) => {
+      let file = csvHeader(delimiter);
+      const written = rows.filter(([key, value]) => {
+        try {
+          file += csvRow(Buffer.from(key), Buffer.from(value), delimiter, "text");
+          return true;
+        } catch (error) {
+          expect(error).toMatchObject({ code: "NOT_TEXT" });
+          return false;
+        }
+      });
+      expect(await readEntries(file)).toEqual(written);
+      const cells: string[] = parse(file, { bom: true, delimiter }).flat();
+      expect(cells).toHaveLength(2 * written.length + 2);
+      expect(
+        cells.filter((cell) => /^([\t\r]|\s*[-=+@])/.test(cell) && !/^-5+$/.test(cell)),
+      ).toEqual([]);
+    },
+  );
+  await fc.assert(property, { numRuns: 500 });
+});
+
+test("export --format csv escapes formulas, and import removes the escapes", async () => {
+  const [source, target] = [newDatabase(), newDatabase()];
+  const data = lines(["=A1", "+49 30"], ["a", "-5"], ["b", "'=x"], ["c", '\'tis "so",\nno']);
+  await source.feed(data, "import", "-");
+  const exported = await source.run("export", "--format", "csv");
+  expect(exported).toMatchObject({
+    stdout: `\ufeffkey,value\r\n'=A1,'+49 30\r\na,-5\r\nb,''=x\r\nc,"'tis ""so"",\nno"\r\n`,
+    stderr: "",
+  });
+  await target.feed(exported.stdout, "import", "-");
+  expect((await target.run("export")).stdout).toBe(data);
+});
+
+test("import keeps the apostrophes of another CSV file, unless --unescape is set", async () => {
+  const { feed, run } = newDatabase();
+  const file = "key,value\na,'=1+1\n";
+  expect((await feed(file, "import", "-")).stderr).toContain("use --unescape");
+  expect((await run("get", "a")).stdout).toBe("'=1+1");
+  await feed(file, "import", "-", "--unescape");
+  expect((await run("get", "a")).stdout).toBe("=1+1");
+});
+
+test("export --format tsv warns of formulas, and its remedy round-trips", async () => {
+  const [source, target] = [newDatabase(), newDatabase()];
+  const data = lines(["a", "=1+1"], ["b", "x\t@SUM(A1)"], ["c", "-5"]);
+  await source.feed(data, "import", "-");
+  expect(await source.run("export", "--format", "tsv")).toMatchObject({
+    stdout: "a\t=1+1\nb\tx\t@SUM(A1)\nc\t-5\n",
+    stderr: expect.stringMatching(/2 rows as a formula.*--format csv --delimiter tab/),
+  });
+  const { stdout } = await source.run("export", "--format", "csv", "--delimiter", "tab");
+  expect(stdout).toContain("a\t'=1+1\r\n");
+  await target.feed(stdout, "import", "-", "--format", "tsv");
+  expect((await target.run("export")).stdout).toBe(data);
+});
+
+test("export --format csv refuses binary data, which round-trips with --base64", async () => {
+  const [source, target] = [newDatabase(), newDatabase()];
+  await source.run("put", "--hex", "6b", "f800");
+  expect(await source.run("export", "--format", "csv")).toMatchObject({
+    code: 2,
+    stderr: expect.stringMatching(/value of key "k".*NOT_TEXT.*--base64/s),
+  });
+  const { stdout } = await source.run("export", "--format", "csv", "--base64");
+  await target.feed(stdout, "import", "-", "--base64");
+  expect((await target.run("get", "k")).bytes.toString("hex")).toBe("f800");
+});
