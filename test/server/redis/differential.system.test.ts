@@ -1,13 +1,16 @@
 /** Sends the same commands to Everwrite and to Redis 7.0, and compares the replies. */
 import "./long-deadline.ts";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { keyCommands } from "../../../src/core/redis/commands/table.ts";
 import { commandGroups } from "../../../src/server/redis/commands/table.ts";
 import { unsupportedCommands } from "../../../src/server/redis/commands/unsupported.ts";
+import { feedKvctl } from "../../cli/run-kvctl.ts";
 import { spawnSync } from "../../support/blocking-spawn.mjs";
 import { closedAddress } from "../../support/closed-address.ts";
 import { TestProcess } from "../../support/kvctl-process.mjs";
 import { randomFrom, seed } from "../../support/random.ts";
+import { root } from "../../support/root.ts";
 import { sized } from "../../support/test-size.ts";
 import { RandomCommands, sampled, unordered } from "./random-commands.ts";
 import { RedisFixture } from "./redis-fixture.ts";
@@ -48,9 +51,10 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
   let server: TestProcess;
   let real: RespClient;
   let ours: RespClient;
+  let address: string;
 
   beforeAll(async () => {
-    const address = await closedAddress();
+    address = await closedAddress();
     const args = ["--port", address.split(":")[1]!, "--bind", "127.0.0.1", "--save", ""];
     // Redis keeps the fields of a hash in insertion order only while its values are this short.
     args.push("--hash-max-listpack-value", "10000");
@@ -65,6 +69,37 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     await real?.close();
     await server?.end("SIGKILL");
     await fixture.close();
+  });
+
+  test("examples/redis-export and kvctl import copy every type with its TTL", async () => {
+    const [source, copy] = [await RespClient.connect(`redis://${address}`), await fixture.redis()];
+    onTestFinished(() => source.close());
+    for (const client of [source, copy]) await client.call("SELECT", 9);
+    await source.call("SET", "string\xff", "\0\xfe", "EX", 86_400);
+    await source.call("HSET", "hash", "b", "1", "a", "\xff");
+    await source.call("RPUSH", "list", "b", "", "b");
+    await source.call("SADD", "set", "a");
+    await source.call("ZADD", "zset", "-inf", "low", 0.1, "mid", "inf", "high");
+    await source.call("XADD", "events", "*", "a", "1");
+    const program = join(root, "examples/redis-export/export.mjs");
+    const exported = spawnSync(process.execPath, [program, `redis://${address}/9`], {
+      encoding: "utf8",
+    });
+    expect(exported).toMatchObject({ status: 1, stderr: 'skipped the stream "events"\n' });
+    await copy.call("SET", "hash", "replaced");
+    const args = ["-e", fixture.nodes[0]!.address, "import", "-", "--bucket", "redis9"];
+    expect(await feedKvctl(args, exported.stdout)).toMatchObject({ code: 0 });
+    for (const read of [
+      ["GET", "string\xff"],
+      ["HGETALL", "hash"],
+      ["LRANGE", "list", 0, -1],
+      ["SMEMBERS", "set"],
+      ["ZRANGE", "zset", 0, -1, "WITHSCORES"],
+      ["TTL", "hash"],
+    ])
+      expect(await copy.call(...read)).toEqual(await source.call(...read));
+    expect(await copy.call("TTL", "string\xff")).toBeGreaterThan(80_000);
+    for (const client of [source, copy]) await client.call("FLUSHDB");
   });
 
   /** Pipelines the commands to both servers. */
