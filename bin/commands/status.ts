@@ -96,6 +96,7 @@ export function statusText(cluster: Status): string {
     keys: ({ usage }) => formatKnown(usage?.keys, count),
     data: ({ usage }) => formatKnown(usage?.bytes, size),
     "on disk": ({ usage }) => formatKnown(usage?.diskBytes, size),
+    ...(nodes.some((node) => node.redisUrl) && { redis: (node) => node.redisUrl ?? "-" }),
   });
   return `${head}${table}${[usageLine(cluster), ...healthLines(cluster)].join("\n")}\n`;
 }

@@ -3,7 +3,6 @@ import type { Status } from "../core/admin/status.ts";
 
 /** Omits the fields that serve only kvctl's text output or `--wait`. */
 export function statusJson(cluster: Status): object {
-  const nodes = cluster.nodes.map(({ partitions: _owned, hints: _kept, ...node }) => node);
   const { timeLeftMs: _left, staged: _staged, differing: _differing, ...stableFields } = cluster;
-  return { ...stableFields, nodes };
+  return stableFields;
 }

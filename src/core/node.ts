@@ -81,6 +81,8 @@ export interface NodeOptions {
   readonly monitor?: ReportDeps["monitor"];
   /** Holds the Redis scripts that peers share. Default: none. */
   readonly scriptCache?: AdminDeps["scriptCache"];
+  /** The URL of the Redis port that `status` reports for this node. Default: none. */
+  readonly redisUrl?: ReportDeps["redisUrl"];
 }
 
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
@@ -253,6 +255,7 @@ export class Node implements EffectSink {
       certificateExpiry,
       monitor: options.monitor,
       scriptCache: options.scriptCache,
+      redisUrl: options.redisUrl,
       clockSkews: () => this.#gossip.clockSkew.fromMedian(),
       isConnected: (node) => this.#liveness.isConnected(node),
       hasForgottenVotes: () => !this.#epochs.recovery.isDone,

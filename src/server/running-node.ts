@@ -259,6 +259,7 @@ export class NodeServer implements RunningNode {
       certificateExpiry,
       monitor: this.#activity,
       scriptCache: deps.scriptCache,
+      redisUrl: deps.redisUrl,
     });
     this.#core = core;
     this.#driver = new Driver({

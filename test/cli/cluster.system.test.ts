@@ -225,6 +225,8 @@ describe("admin commands", () => {
         live: true,
         hasForgottenVotes: false,
         diskFull: false,
+        partitions: 16,
+        hints: expect.any(Number),
         usage: expect.objectContaining({ uptimeMs: expect.any(Number), downForMs: null }),
       });
     }

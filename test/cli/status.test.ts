@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { isConverged, isHealthy, nextPollArgs } from "../../bin/cluster/cluster-health.ts";
 import { statusText } from "../../bin/commands/status.ts";
+import { statusJson } from "../../src/calls/status-json.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 
 const node = (id: number, diskFull = false): NodeStatus => ({
@@ -90,4 +91,15 @@ test("status shows key counts, and says when they are unknown", () => {
   expect(text).toMatch(/^ 1 .* 1,500 +2.0 KiB +4.0 KiB\n 2 .*( +unknown){3}$/m);
   expect(text).toContain("about 1,500 keys and 2.0 KiB of data");
   expect(statusText(healthy)).toContain("the number of keys is unknown");
+});
+
+test("status has a redis column only if a node has a Redis port", () => {
+  const nodes = [{ ...node(1), redisUrl: "rediss://h:6379" }, node(2)];
+  expect(statusText({ ...healthy, nodes })).toMatch(/ redis\n 1 .* rediss:\/\/h:6379\n 2 .* -\n/);
+  expect(statusText(healthy)).not.toContain("redis");
+});
+
+test("the JSON status has each node's hints and partitions", () => {
+  const nodes = [{ ...node(1), hints: 5 }];
+  expect(statusJson({ ...healthy, nodes })).toMatchObject({ nodes: [{ hints: 5, partitions: 8 }] });
 });

@@ -68,6 +68,7 @@ export interface StateReport extends CertificateExpiry {
   readonly roots: Readonly<Record<string, string | null>>;
   readonly keyCounts?: KeyCountReport | undefined;
   readonly resources?: ResourceReport | undefined;
+  readonly redisUrl?: string | undefined;
 }
 
 /** `standing` says whether the node's replica is current, catching up on hints, or rebuilding. */
@@ -89,6 +90,7 @@ export interface ReportDeps extends NodeContext {
   isAddressChangePending(): boolean;
   readonly certificateExpiry?: (() => CertificateExpiry | undefined) | undefined;
   readonly monitor?: ProcessMonitor | undefined;
+  readonly redisUrl?: string | undefined;
   transfers(): readonly TransferReport[];
   readonly transferLimit: { bytesPerSecond: number };
 }
@@ -132,6 +134,7 @@ export function reportState(
       roots,
       keyCounts,
       resources: withUsage ? deps.monitor?.resources() : undefined,
+      redisUrl: deps.redisUrl,
       ...deps.certificateExpiry?.(),
     });
   };

@@ -22,6 +22,8 @@ import { type CertificateExpiry, estimateRebalanceTime, type StateReport } from 
 export interface NodeStatus extends CertificateExpiry {
   readonly id: NodeId;
   readonly address: string;
+  /** The URL of the node's Redis port. Absent if it has none, or if the node did not report it. */
+  readonly redisUrl?: string;
   readonly dc: string;
   readonly rack: string;
   readonly weight: number;
@@ -141,6 +143,7 @@ export function buildStatus(
     nodes: present.map(({ id, address, dc, rack, weight, state: role }) => ({
       id,
       address,
+      ...redisUrlOf(reports.get(id)),
       dc,
       rack,
       weight,
@@ -218,6 +221,10 @@ function releaseAndProtocolOf(report?: StateReport): Pick<NodeStatus, "version" 
   if (report === undefined) return { version: null, protocol: null };
   const { version = firstRelease.version, protocol = firstRelease.protocol } = report;
   return { version, protocol };
+}
+
+function redisUrlOf(report?: StateReport): Pick<NodeStatus, "redisUrl"> {
+  return report?.redisUrl === undefined ? {} : { redisUrl: report.redisUrl };
 }
 
 function certificateExpiryOf(report?: StateReport): CertificateExpiry {

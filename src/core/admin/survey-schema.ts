@@ -174,6 +174,7 @@ const isStateReport = fields({
   roots: recordOf(nullable(isString)),
   keyCounts: optional(isKeyCountReport),
   resources: optional(isResourceReport),
+  redisUrl: optional(isString),
   certificateExpiresAt: isOptionalTime,
   caExpiresAt: isOptionalTime,
 });
