@@ -407,6 +407,7 @@ export class NodeServer implements RunningNode {
   }
 
   #onRingChanged(state: RingState): void {
+    this.#deps.events.recordRingChange(this.#ring, state);
     this.#ring = state;
     this.#membershipStatus.setRing(state);
     this.#peers.setRing(state);

@@ -71,3 +71,17 @@ test("an event that several nodes report is listed once, and a repeated event ag
   const { events = [] } = addReply(addReply(undefined, reply, 6000), reply, 8000);
   expect(groupEvents(events).map(({ nodes }) => nodes)).toEqual([[1], [1, 2]]);
 });
+
+test("a ring change that a restarted node reports late is listed once", () => {
+  const report = (node: number, time: number) => {
+    const events = ["first", "second"].map(
+      (message) => ({ time, level: "info", event: "node.epoch", message }) as const,
+    );
+    return { node, samples: [], events };
+  };
+  const { events = [] } = addReply(undefined, { nodes: [report(1, 0), report(2, 90_000)] }, 0);
+  expect(groupEvents(events)).toMatchObject([
+    { message: "second", nodes: [1, 2] },
+    { message: "first", nodes: [1, 2] },
+  ]);
+});

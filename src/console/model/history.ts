@@ -59,7 +59,7 @@ export function addReply(
       all.filter((sample) => sample.time > time - historyMs),
     );
   const added = nodes.flatMap(({ node, events = [] }) => events.map((one) => ({ ...one, node })));
-  const all = [...(previous?.events ?? []), ...added];
+  const all = [...added.toReversed(), ...(previous?.events ?? [])];
   const unique = new Map(all.map((one) => [`${one.node} ${one.time} ${one.message}`, one]));
   const events = [...unique.values()].sort((a, b) => b.time - a.time).slice(0, eventsMax);
   const isHidden = nodes.some((report) => report.events === undefined);
@@ -104,7 +104,9 @@ export function groupEvents(events: readonly ReportedEvent[]) {
   const latest = new Map<string, (typeof groups)[number]>();
   for (const { node, ...event } of events.toReversed()) {
     const group = latest.get(event.message);
-    if (group && event.time - group.time <= sameEventMs && !group.nodes.includes(node)) {
+    // A node that was down reports the ring changes that it missed when it returns.
+    const delayMsMax = event.event === "node.epoch" ? Infinity : sameEventMs;
+    if (group && event.time - group.time <= delayMsMax && !group.nodes.includes(node)) {
       group.nodes.push(node);
     } else {
       groups.push({ ...event, nodes: [node] });

@@ -4,10 +4,16 @@
  */
 import type { ClusterEvent, ResourceReport } from "../../core/admin/activity.ts";
 import type { Millis, NodeId } from "../../core/base/ids.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
 import type { NodeClock } from "../clock.ts";
 import type { Log } from "./log.ts";
+import { ringSentences } from "./ring-sentences.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
+type RecordedEvent = Omit<ClusterEvent, "message"> & {
+  readonly at: Millis;
+  describe(self: string): string;
+};
 type Describe = (fields: Fields, self: string) => string;
 
 const eventsMax = 100;
@@ -17,7 +23,6 @@ const descriptions: Readonly<Record<string, Describe>> = {
   "node.serving": (_, self) => `${self} started`,
   "node.down": ({ node, address }) => `node ${node} (${address}) became unreachable`,
   "node.up": ({ node, address }) => `node ${node} (${address}) is reachable again`,
-  "node.epoch": ({ epoch, changes }) => `epoch ${epoch}: ${[changes].flat().join("; ")}`,
   "node.forgotten": (_, self) => `${self} is rebuilding because its data was rolled back`,
   "node.moves-stuck": () => "partition moves are not progressing",
   "ring.join-finished": ({ node, address }) => `node ${node} (${address}) finished joining`,
@@ -34,7 +39,7 @@ const descriptions: Readonly<Record<string, Describe>> = {
 
 export class RecentEvents {
   readonly #clock: NodeClock;
-  readonly #events: (Omit<ClusterEvent, "message"> & { at: Millis; fields: Fields })[] = [];
+  readonly #events: RecordedEvent[] = [];
   readonly #downSince = new Map<NodeId, Millis>();
 
   constructor(clock: NodeClock) {
@@ -47,9 +52,15 @@ export class RecentEvents {
       (level: ClusterEvent["level"]) =>
       (event: string, fields?: object): void => {
         log[level](event, fields);
-        if (Object.hasOwn(descriptions, event)) this.#record(level, event, { ...fields });
+        if (Object.hasOwn(descriptions, event)) this.#recordLogEvent(level, event, { ...fields });
       };
     return { ...log, info: recording("info"), warn: recording("warn"), error: recording("error") };
+  }
+
+  /** Records one event for each change. The log instead has one line for each epoch. */
+  recordRingChange(before: RingState, after: RingState): void {
+    for (const sentence of ringSentences(before, after))
+      this.#record("info", "node.epoch", () => sentence);
   }
 
   /** Returns the events of the last `lastMs`, oldest first. */
@@ -57,8 +68,8 @@ export class RecentEvents {
     const since = this.#clock.now() - lastMs;
     return this.#events
       .filter(({ at }) => at >= since)
-      .map(({ time, level, event, fields }) => {
-        const message = descriptions[event]!(fields, `node ${self}`);
+      .map(({ time, level, event, describe }) => {
+        const message = describe(`node ${self}`);
         return { time, level, event, message: message.slice(0, messageCharactersMax) };
       });
   }
@@ -68,11 +79,15 @@ export class RecentEvents {
     return [...this.#downSince].map(([node, since]) => ({ node, forMs: Math.round(now - since) }));
   }
 
-  #record(level: ClusterEvent["level"], event: string, fields: Fields): void {
+  #recordLogEvent(level: ClusterEvent["level"], event: string, fields: Fields): void {
     const at = this.#clock.now();
     if (event === "node.down") this.#downSince.set(Number(fields["node"]), at);
     if (event === "node.up") this.#downSince.delete(Number(fields["node"]));
-    this.#events.push({ at, time: this.#clock.wall(), level, event, fields });
+    this.#record(level, event, (self) => descriptions[event]!(fields, self));
+  }
+
+  #record(level: ClusterEvent["level"], event: string, describe: RecordedEvent["describe"]): void {
+    this.#events.push({ at: this.#clock.now(), time: this.#clock.wall(), level, event, describe });
     if (this.#events.length > eventsMax) this.#events.shift();
   }
 }

@@ -8,6 +8,17 @@ import { clusterProtocolOf } from "../../core/ring/ring-state.ts";
  * partition moves, which takes many epochs, and reports only their start.
  */
 export function describeRingChanges(before: RingState, after: RingState): string[] {
+  const moves = countStartedMoves(before, after);
+  return [
+    ...describeClusterChanges(before, after),
+    ...describeStagedChanges(before, after),
+    ...describeBucketChanges(before, after),
+    ...(moves > 0 ? [`partition moves started: ${moves}`] : []),
+  ];
+}
+
+/** Describes the changes of the generation, the protocol and the members. */
+export function describeClusterChanges(before: RingState, after: RingState): string[] {
   const changes: string[] = [];
   if (after.generation !== before.generation)
     changes.push(`ring force started generation ${after.generation}`);
@@ -18,11 +29,12 @@ export function describeRingChanges(before: RingState, after: RingState): string
     for (const change of describeMemberChanges(earlierMembers.get(member.id), member))
       changes.push(`${labelOf(member)} ${change}`);
   }
-  changes.push(...describeStagedChanges(before, after), ...describeBucketChanges(before, after));
-  const planned = new Set(before.moves.map(({ partition, to }) => `${partition} ${to}`));
-  const started = after.moves.filter(({ partition, to }) => !planned.has(`${partition} ${to}`));
-  if (started.length > 0) changes.push(`partition moves started: ${started.length}`);
   return changes;
+}
+
+export function countStartedMoves(before: RingState, after: RingState): number {
+  const planned = new Set(before.moves.map(({ partition, to }) => `${partition} ${to}`));
+  return after.moves.filter(({ partition, to }) => !planned.has(`${partition} ${to}`)).length;
 }
 
 function labelOf({ id, address }: Member): string {
