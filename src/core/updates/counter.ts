@@ -8,7 +8,7 @@ import type { Sum } from "./update.ts";
 
 /** A decimal start value counts under this writer, so that concurrent conversions merge into one. */
 export const initialWriter = "initial";
-const decimalBytesMax = 17;
+export const decimalBytesMax = 17;
 const encoder = new TextEncoder();
 const pnCounterPrefix = encoder.encode('{"type":"pn-counter"');
 

@@ -1,8 +1,10 @@
 /** Generates the OpenAPI 3.1 document from the route table, and defines the response schemas. */
+
 import { z } from "zod";
 import { latencyBoundsMs } from "../../core/admin/activity.ts";
 import { keyBytesMax, valueBytesMax } from "../../core/base/limits.ts";
 import { releaseVersion } from "../../core/base/protocol-version.ts";
+import { valueTypes } from "../../core/updates/value-type.ts";
 import { jsonBodyBytesMax } from "./json-body.ts";
 import { describeParameter, type ParameterName } from "./parameters.ts";
 import { jsonResponse } from "./responses.ts";
@@ -107,7 +109,15 @@ const applied = { type: "string", enum: ["no", "maybe", "yes"] };
 const content = { value: string, values: array(string) };
 const listedKey = object(
   { key: string },
-  { ...content, bytes: integer, siblings: integer, expiresAt: integer, version: string },
+  {
+    ...content,
+    bytes: integer,
+    siblings: integer,
+    expiresAt: integer,
+    version: string,
+    type: { type: "string", enum: valueTypes },
+    number: integer,
+  },
 );
 const keyResult = object(
   { key: string, status: { ...integer, description: "As for a request of this key alone." } },

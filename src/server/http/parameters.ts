@@ -98,7 +98,7 @@ const parameters = {
   values: { ...flag, purpose: "List each key as an object, with its value" },
   details: {
     ...flag,
-    purpose: "List each key as an object, with its size, expiry time and version",
+    purpose: "List each key as an object, with its type, size, expiry time and version",
   },
   as: {
     purpose: "Return the number of a counter as JSON",

@@ -1,6 +1,7 @@
 /** Handles the listing of keys and the deletion of a prefix. */
 import type { Key } from "../../core/base/key.ts";
 import { pageKeysMax } from "../../core/base/limits.ts";
+import { valueTypeOf } from "../../core/updates/value-type.ts";
 import type { Entry } from "../../core/versions/versions.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import type { Operations } from "../requests/operations.ts";
@@ -30,6 +31,7 @@ function describeEntry(operations: Operations, entry: Entry, query: Query): obje
     siblings: value === undefined ? values.length : 1,
     expiresAt: Number.isFinite(expiresAt) ? expiresAt : undefined,
     version,
+    ...valueTypeOf(value === undefined ? values : [value]),
   };
   const content =
     query.values &&

@@ -107,8 +107,8 @@ test("a listing takes bounds and a direction, and its cursor belongs to them", a
   const query = "gt=r1&lte=r4&reverse=true&limit=2&details=true";
   const first = await listed(query);
   expect(first.keys).toEqual([
-    { key: "r4", bytes: 3, siblings: 1 },
-    { key: "r3", bytes: 2, siblings: 1, expiresAt: 4e12 },
+    { key: "r4", bytes: 3, siblings: 1, type: "text" },
+    { key: "r3", bytes: 2, siblings: 1, expiresAt: 4e12, type: "text" },
   ]);
   expect(await listed(`${query}&cursor=${first.next}`)).toEqual({
     keys: [{ key: "r2", bytes: 4, siblings: 2 }],
