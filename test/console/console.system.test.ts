@@ -23,7 +23,7 @@ let directory: string;
 let browser: Browser;
 let page: Page;
 let client: Client;
-const nodes: { url: URL; kill(): Promise<unknown> }[] = [];
+const nodes: { url: URL; redisUrl: string | undefined; kill(): Promise<unknown> }[] = [];
 const pageErrors: string[] = [];
 
 /** Starts or restarts a node, and reads the console's URL from its output. */
@@ -31,18 +31,25 @@ async function serve(index: number): Promise<void> {
   const args = [
     ...["serve", "--data", `n${index}`, "--durability", "os"],
     ...["--listen", nodes[index]?.url.host ?? "127.0.0.1:0", "--token-file", "tokens.json"],
-    ...(index === 0 ? ["--config", "first.json"] : ["--join", nodes[0]!.url.host]),
+    ...(index === 0
+      ? ["--config", "first.json", "--redis", "127.0.0.1:0"]
+      : ["--join", nodes[0]!.url.host]),
     ...["--log-level", "silent"],
   ];
   const node = spawnKvctl(args, { cwd: directory });
   await node.prints("console: ");
   const url = new URL(/^console: (.*)/m.exec(node.stdout)![1]!);
-  nodes[index] = { url, kill: () => node.end("SIGKILL") };
+  nodes[index] = {
+    url,
+    redisUrl: /^redis: (.*)/m.exec(node.stdout)?.[1],
+    kill: () => node.end("SIGKILL"),
+  };
 }
 
 const click = (name: string) => page.getByRole("button", { name, exact: true }).first().click();
 const field = (label: string) => page.getByLabel(label, { exact: true });
 const see = (text: string | RegExp) => page.getByText(text).first().waitFor();
+const countButtons = (name: string) => page.getByRole("button", { name, exact: true }).count();
 const signOut = () => Promise.all([page.waitForEvent("load"), click("Sign out")]);
 const open = (route: string) => page.goto(`${nodes[0]!.url}#/${route}`);
 const stored = async (key: string | Uint8Array) =>
@@ -146,11 +153,11 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await page.keyboard.press("Enter");
     await page.getByRole("link", { name: "old/a" }).click();
     await edit("1234");
-    await page.getByRole("row", { name: "old/a 4 bytes" }).waitFor();
+    await page.getByRole("row", { name: "old/a Integer 1,234 4 bytes" }).waitFor();
     await click("Delete all with this prefix");
     expect(await page.locator(".key-list td").allTextContents()).toEqual([
-      ...["old/a", "4 bytes", "None"],
-      ...["old/b", "5 bytes", "2 days"],
+      ...["old/a", "Integer 1,234", "4 bytes", "None"],
+      ...["old/b", "Integer 12,345", "5 bytes", "2 days"],
     ]);
     await field("Type the prefix to confirm").fill("o");
     expect(await page.getByRole("button", { name: "Delete keys" }).isDisabled()).toBe(true);
@@ -161,14 +168,73 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     expect(await page.locator("main img").count()).toBe(0);
   });
 
-  test("shows a Redis hash by its type", async () => {
-    const hash = encodeValue({ type: "hash", items: ["name", "<b>Ada</b>", "id", "\xff"] });
+  test("shows the items of a Redis hash as JSON strings, without Edit", async () => {
+    const hash = encodeValue({ type: "hash", items: ["a%20b", "<b>A</b>\n", "id", "\xff"] });
     await client.put("hash", Buffer.from(hash, "latin1"));
     await openKey("hash");
     await see("2 elements");
-    await see('"name": "<b>Ada</b>"');
-    await see('"id": "%FF"');
+    await see('"a%20b": "<b>A</b>\\n"');
+    await see('"id": "\\xff"');
+    expect(await countButtons("Edit")).toBe(0);
     await client.delete("hash");
+  });
+
+  test("lists the type of each key, and the total of a counter", async () => {
+    const bucket = client.bucket("types");
+    await bucket.put("a", Buffer.from(encodeValue({ type: "zset", items: ["m", "1"] }), "latin1"));
+    await bucket.increment("b", -1_234);
+    await bucket.put("c", "{}");
+    for (const value of ["one", "two"]) await bucket.put("d", value);
+    await open("keys?bucket=types");
+    await see("Counter -1,234");
+    expect(await page.locator('.key-list td[data-label="Type"]').allTextContents()).toEqual([
+      "Sorted set",
+      "Counter -1,234",
+      "JSON",
+      "2 siblings",
+    ]);
+  });
+
+  test("escapes directional characters in bucket names, values, the editor and events", async () => {
+    const [name, escaped] = ["invoice\u202efdp.exe", "invoice\\u202efdp.exe"];
+    const expectNoOverride = async () => {
+      const fields =
+        "[...document.querySelectorAll('input, textarea, option')].map((f) => f.value)";
+      expect(await page.evaluate(`document.body.innerText + ${fields}`)).not.toContain("\u202e");
+    };
+    await client.createBucket(name);
+    await client.bucket(name).put(name, name);
+    await open("buckets");
+    await page.getByRole("link", { name: escaped }).click();
+    await page.getByRole("link", { name: "invoice%E2%80%AEfdp.exe" }).click();
+    expect(await page.locator("pre").textContent()).toBe(escaped);
+    await field("Prefix").fill(name);
+    await click("List keys");
+    await click("Delete all with this prefix");
+    await click("Edit");
+    await expectNoOverride();
+    await field("New value").fill(`${escaped}2`);
+    await click("Save");
+    await see("Saved.");
+    const found = await client.bucket(name).get(name, { valueEncoding: "utf8" });
+    expect(found.value).toBe(`${name}2`);
+    await page.getByRole("link", { name: "Overview" }).click();
+    await see(`bucket "${escaped}" was created`);
+    await expectNoOverride();
+  });
+
+  test("shows a node's Redis URL, and one event for a consistent bucket", async () => {
+    await client.createBucket("once", { consistent: true });
+    await open("overview");
+    await see(nodes[0]!.redisUrl!);
+    const sentence = 'consistent bucket "once" was created in data centre dc1';
+    await see(sentence);
+    expect(await page.locator(".events p", { hasText: '"once"' }).allTextContents()).toEqual([
+      sentence,
+    ]);
+    const headers = { Authorization: `Bearer ${tokenOf("reader")}` };
+    const status = await (await fetch(new URL("/v1/status", nodes[1]!.url), { headers })).json();
+    expect(status.nodes.map((node) => node.redisUrl)).toEqual(nodes.map((node) => node.redisUrl));
   });
 
   test("refuses to replace a newer version in a consistent bucket", async () => {
@@ -221,6 +287,15 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await client.increment("visits", -2);
     await openKey("visits");
     await see("Counter: 1,498");
+    expect(await countButtons("Edit")).toBe(0);
+  });
+
+  test("adds up the siblings of a counter, and does not offer to keep one", async () => {
+    for (const up of [{ a: 2 }, { b: 3 }])
+      await client.put("likes", JSON.stringify({ type: "pn-counter", up, down: {} }));
+    await openKey("likes");
+    await see("Counter: 5");
+    expect([await countButtons("Edit"), await countButtons("Keep this value")]).toEqual([0, 0]);
   });
 
   test.each([
@@ -332,12 +407,10 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
   test("shows earlier requests after a reload, and every column at 390 px", async () => {
     await page.setViewportSize({ width: 390, height: 800 });
     await page.reload();
-    for (const route of ["latency", "overview", "buckets"]) {
+    for (const route of ["latency", "overview", "buckets", "keys"]) {
       await open(route);
-      await page
-        .locator(`td[data-label="${route === "buckets" ? "Bucket" : "Node"}"]`)
-        .first()
-        .waitFor();
+      const column = { buckets: "Bucket", keys: "Key" }[route] ?? "Node";
+      await page.locator(`td[data-label="${column}"]`).first().waitFor();
       if (route === "latency") expect(await page.getByText("no recent requests").count()).toBe(0);
       expect(await page.evaluate("document.documentElement.scrollWidth"), route).toBe(390);
     }

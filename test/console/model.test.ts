@@ -1,12 +1,17 @@
 /** Tests the console's conversions and calculations without a browser. */
+
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatKey, indentJson, parseHex, parseKey } from "../../src/console/model/bytes.ts";
+import { formatCollection } from "../../src/console/model/collection.ts";
 import { createDraft, draftBytes } from "../../src/console/model/draft.ts";
+import { formatNumber } from "../../src/console/model/format.ts";
 import { addReply, alignSamples, groupEvents } from "../../src/console/model/history.ts";
+import { escapeText, unescapeText } from "../../src/console/model/invisible.ts";
 import { trafficOf } from "../../src/console/model/traffic.ts";
+import { utf8 } from "../../src/core/base/binary.ts";
 
-const unit = fc.constantFrom(..."%2Ff /+\r\n\0\ufeff\u202eé😀");
+const unit = fc.constantFrom(..."%2Ff /+\r\n\0\ufeff\u202eé😀\u200d\u3164\u{e0041}", "\\", "u202e");
 const bytes = fc.oneof(
   fc.uint8Array(),
   fc.string({ unit }).map((text) => new TextEncoder().encode(text)),
@@ -20,6 +25,46 @@ test("an unedited draft has the same bytes", () => {
   fc.assert(
     fc.property(bytes, (value) => Buffer.from(value).equals(draftBytes(createDraft(value)))),
   );
+});
+
+test("escaped text has no directional character, and unescapes to the same text", () => {
+  fc.assert(
+    fc.property(fc.string({ unit }), (text) => {
+      expect(escapeText(text)).not.toMatch(/\p{Bidi_Control}/u);
+      expect(unescapeText(escapeText(text))).toBe(text);
+    }),
+  );
+});
+
+test.each([
+  ["a\u202eb\u2066c\u061c", "a\\u202eb\\u2066c\\u061c"],
+  ["a\u200bb\u200dc\u00ad\u3164\u2028", "a\\u200bb\\u200dc\\u00ad\\u3164\\u2028"],
+  ["\u{e0041}", "\\udb40\\udc41"],
+])("the invisible characters of %j are escaped", (text, escaped) => {
+  expect(escapeText(text)).toBe(escaped);
+});
+
+test.each(["👩‍👩‍👧 ❤️ 1️⃣", "می‌خواهم", "a\tb\nC:\\users"])("%j is not escaped", (text) => {
+  expect(escapeText(text)).toBe(text);
+});
+
+test("the text items of a collection are JSON strings", () => {
+  const texts = fc.array(fc.string({ unit }), { minLength: 1 });
+  fc.assert(
+    fc.property(texts, (items) => {
+      expect(JSON.parse(formatCollection({ type: "list", items: items.map(utf8) }))).toEqual(items);
+    }),
+  );
+});
+
+test("a binary item differs from text that spells its escape", () => {
+  expect(formatCollection({ type: "hash", items: ['\xff"', '\\xff"'] })).toBe(
+    '{\n  "\\xff\\"": "\\\\xff\\""\n}',
+  );
+});
+
+test("a negative total is not rounded", () => {
+  expect(formatNumber(-1_234)).toBe("-1,234");
 });
 
 test.each(["f", "0 1", "zz", "0x00"])("the hex %j is rejected", (text) => {

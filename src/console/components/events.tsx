@@ -1,6 +1,8 @@
 /** The list of recent cluster events. */
+
 import { formatTime } from "../model/format.ts";
 import { groupEvents, type History } from "../model/history.ts";
+import { StoredText } from "./stored-text.tsx";
 
 const tones = { info: "neutral", warn: "warning", error: "danger" };
 const shownEventsMax = 100;
@@ -17,7 +19,9 @@ export function Events({ events }: { events: History["events"] }) {
           {groups.map(({ time, level, event, message, nodes }) => (
             <li key={`${time} ${message}`} title={`${event}, logged by node ${nodes.join(", ")}`}>
               <time class={`muted dot ${tones[level]}`}>{formatTime(time)}</time>
-              <p>{message}</p>
+              <p>
+                <StoredText text={message} />
+              </p>
             </li>
           ))}
         </ol>

@@ -1,7 +1,9 @@
 /** Notices and the empty, loading and error states. */
+
 import type { ComponentChildren } from "preact";
 import { ApiError } from "../model/api.ts";
 import type { Tone } from "../model/health.ts";
+import { StoredText } from "./stored-text.tsx";
 
 export function Notice({ tone, children }: { tone: Tone; children: ComponentChildren }) {
   return (
@@ -26,11 +28,12 @@ export function ErrorNotice({
   ifApplied = "The write may have been applied. Reload the key to check.",
 }: ErrorNoticeProps) {
   if (!(error instanceof Error)) return null;
-  if (!(error instanceof ApiError)) return <Notice tone="danger">{error.message}</Notice>;
+  const message = <StoredText text={error.message} />;
+  if (!(error instanceof ApiError)) return <Notice tone="danger">{message}</Notice>;
   const hint = hints?.[error.code];
   return (
     <Notice tone="danger">
-      <strong>{error.code}</strong> {error.message}
+      <strong>{error.code}</strong> {message}
       {error.applied !== "no" && <p>{ifApplied}</p>}
       {hint && <p>{hint}</p>}
     </Notice>

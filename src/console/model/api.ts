@@ -1,11 +1,10 @@
 /** The console's HTTP API client. It also stores the bearer token. */
+
 import type { ActivityReply } from "../../core/admin/activity.ts";
 import type { BucketListing } from "../../core/admin/bucket-listing.ts";
-import type {
-  NodeStatus as FullNodeStatus,
-  Status as FullStatus,
-} from "../../core/admin/status.ts";
+import type { Status as FullStatus, NodeStatus } from "../../core/admin/status.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
+import type { ValueType } from "../../core/updates/value-type.ts";
 import { type Bytes, formatKey, parseKey, percentEncode } from "./bytes.ts";
 
 const tokenStorageKey = "everwrite.token";
@@ -14,12 +13,10 @@ const requestTimeoutMs = 30_000;
 /** Dispatched on `window` when a request gets a 401. */
 export const unauthorizedEvent = "everwrite-unauthorized";
 
-export type NodeStatus = Omit<FullNodeStatus, "partitions" | "hints">;
+export type { NodeStatus };
 
 /** The fields of the cluster status that `GET /v1/status` returns. */
-export interface Status extends Omit<FullStatus, "nodes" | "timeLeftMs" | "staged" | "differing"> {
-  readonly nodes: readonly NodeStatus[];
-}
+export type Status = Omit<FullStatus, "timeLeftMs" | "staged" | "differing">;
 
 interface Problem {
   readonly code: string;
@@ -60,7 +57,7 @@ export interface Entry {
 /** The default bucket comes first, with the name "". */
 export type BucketList = Omit<BucketListing, "defaultBucket">;
 
-export interface ListedKey {
+export interface ListedKey extends ValueType {
   readonly key: string;
   readonly bytes?: number;
   readonly siblings?: number;

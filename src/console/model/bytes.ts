@@ -1,31 +1,10 @@
 /** Lossless conversions between bytes and the text that the console displays and edits. */
-import {
-  collectionJson,
-  decodeValue,
-  hasPairs,
-  hasTypeHeader,
-} from "../../core/base/collections.ts";
+import { decodeText } from "../../core/updates/value-type.ts";
+import { invisibleCharacter } from "./invisible.ts";
 
 export type Bytes = Uint8Array<ArrayBuffer>;
 
 const encoder = new TextEncoder();
-// `ignoreBOM` keeps a leading byte order mark in the decoded text.
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
-/** Returns undefined for invalid UTF-8, and for control characters other than tab, CR and LF. */
-export function decodeText(bytes: Bytes): string | undefined {
-  try {
-    const text = decoder.decode(bytes);
-    return /[^\P{Cc}\t\r\n]/u.test(text) ? undefined : text;
-  } catch {
-    return undefined;
-  }
-}
-
-/** Like `decodeText`, but also rejects CR, because a textarea converts CR and CRLF to LF. */
-export function decodeEditableText(bytes: Bytes): string | undefined {
-  return bytes.includes(0x0d) ? undefined : decodeText(bytes);
-}
 
 export function encodeText(text: string): Bytes {
   if (/\p{Cs}/u.test(text)) throw new Error("The text has an unpaired surrogate. Remove it.");
@@ -55,21 +34,13 @@ export function parseKey(text: string): Bytes {
 /** The inverse of `parseKey`. Escapes binary keys and characters that would be invisible. */
 export function formatKey(key: Bytes): string {
   const ambiguous = /%(?=[0-9a-f]{2})|\p{C}|[^\S ]|^ | $/giu;
-  return decodeText(key)?.replace(ambiguous, encodeURIComponent) ?? percentEncode(key);
+  const text = decodeText(key)?.replace(ambiguous, encodeURIComponent);
+  return text === undefined ? percentEncode(key) : escapeKeyText(text);
 }
 
-const typeNames = { hash: "Hash", list: "List", set: "Set", zset: "Sorted set" } as const;
-
-/** Describes a Redis collection. Its items are shown as keys are. */
-export function decodeCollection(bytes: Bytes) {
-  if (!hasTypeHeader(bytes)) return undefined;
-  const value = decodeValue(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
-  if (typeof value === "string") return undefined;
-  const { type, items } = value;
-  const toText = (item: string): string =>
-    formatKey(Uint8Array.from(item, (character) => character.charCodeAt(0)));
-  const count = items.length / (hasPairs(type) ? 2 : 1);
-  return { name: typeNames[type], count, json: collectionJson(value, toText) };
+/** Escapes the invisible characters of a typed key or prefix. It still parses to the same bytes. */
+export function escapeKeyText(text: string): string {
+  return text.replace(invisibleCharacter, encodeURIComponent);
 }
 
 /** Formats 16 bytes per line. */

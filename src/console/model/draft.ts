@@ -1,10 +1,13 @@
 /** A value that is being edited, in a format that preserves all of its bytes. */
+
 import { valueBytesMax } from "../../core/base/limits.ts";
-import { type Bytes, decodeEditableText, encodeText, formatHex, parseHex } from "./bytes.ts";
+import { decodeText } from "../../core/updates/value-type.ts";
+import { type Bytes, encodeText, formatHex, parseHex } from "./bytes.ts";
 import { formatNumber, formatSize } from "./format.ts";
+import { escapeText, invisibleCharacter, unescapeText } from "./invisible.ts";
 
 export type Draft =
-  | { readonly format: "Text" | "Hex"; readonly text: string }
+  | { readonly format: "Text" | "Escaped" | "Hex"; readonly text: string }
   | { readonly format: "File"; readonly bytes: Bytes };
 
 /** Larger values open without a textarea, because typing in one would be slow. */
@@ -12,21 +15,25 @@ const inlineBytesMax = 128 << 10;
 
 export function createDraft(bytes: Bytes, format = defaultFormat(bytes)): Draft {
   if (format === "File") return { format, bytes };
-  const text = format === "Hex" ? formatHex(bytes) : decodeEditableText(bytes);
-  if (text === undefined) {
-    throw new Error("A text field would change this value's binary data or CR bytes. Use hex.");
-  }
+  if (format === "Hex") return { format, text: formatHex(bytes) };
+  const text = decodeText(bytes);
+  if (text === undefined) throw new Error("A text field would change binary data. Use Hex.");
+  if (format === "Escaped") return { format, text: escapeText(text) };
+  if (text.includes("\r")) throw new Error("A text field would change CR to LF. Use Escaped.");
   return { format, text };
 }
 
 function defaultFormat(bytes: Bytes): Draft["format"] {
   if (bytes.length > inlineBytesMax) return "File";
-  return decodeEditableText(bytes) === undefined ? "Hex" : "Text";
+  const text = decodeText(bytes);
+  if (text === undefined) return "Hex";
+  return text.search(invisibleCharacter) === -1 ? "Text" : "Escaped";
 }
 
 export function draftBytes(draft: Draft): Bytes {
   if (draft.format === "File") return draft.bytes;
-  return draft.format === "Hex" ? parseHex(draft.text) : encodeText(draft.text);
+  if (draft.format === "Hex") return parseHex(draft.text);
+  return encodeText(draft.format === "Escaped" ? unescapeText(draft.text) : draft.text);
 }
 
 export function checkValueSize(size: number): void {

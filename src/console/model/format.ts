@@ -1,8 +1,22 @@
-/** Formats numbers and times for display. */
+/** Formats numbers, times and types for display. */
+import type { ValueType } from "../../core/updates/value-type.ts";
+
+export const typeNames: Readonly<Record<NonNullable<ValueType["type"]>, string>> = {
+  hash: "Hash",
+  list: "List",
+  set: "Set",
+  zset: "Sorted set",
+  counter: "Counter",
+  integer: "Integer",
+  json: "JSON",
+  text: "Text",
+  binary: "Binary",
+};
 
 export function formatNumber(value: number): string {
   if (value > 0 && value < 0.01) return "<0.01";
-  const precision = value < 100 ? { maximumSignificantDigits: 2 } : { maximumFractionDigits: 0 };
+  const precision =
+    Math.abs(value) < 100 ? { maximumSignificantDigits: 2 } : { maximumFractionDigits: 0 };
   return value.toLocaleString("en", precision);
 }
 

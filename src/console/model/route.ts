@@ -1,5 +1,6 @@
 /** Keeps the page, bucket, prefix and selected key in the URL fragment. */
 import { useLayoutEffect, useState } from "preact/hooks";
+import { escapeKeyText } from "./bytes.ts";
 
 export interface Route {
   readonly page: string;
@@ -23,7 +24,12 @@ function parseRoute(hash: string): Route {
   const [, page = "overview", query] =
     /^#\/(overview|latency|buckets|keys|new)(\?.*)?$/.exec(hash) ?? [];
   const get = (name: string) => new URLSearchParams(query).get(name) ?? "";
-  return { page, bucket: get("bucket"), prefix: get("prefix"), key: get("key") };
+  return {
+    page,
+    bucket: get("bucket"),
+    prefix: escapeKeyText(get("prefix")),
+    key: escapeKeyText(get("key")),
+  };
 }
 
 /** While set, leaving the editor or closing the tab asks for confirmation. */

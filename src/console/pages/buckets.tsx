@@ -1,4 +1,5 @@
 /** The Buckets page: each bucket's key count, size and settings. */
+
 import { useState } from "preact/hooks";
 import type { ListedBucket } from "../../core/admin/bucket-listing.ts";
 import { Field } from "../components/controls.tsx";
@@ -6,6 +7,7 @@ import { Empty, Notice } from "../components/feedback.tsx";
 import { type Column, Table } from "../components/table.tsx";
 import type { BucketList, Status } from "../model/api.ts";
 import { formatDuration, formatKnown, formatNumber, formatSize } from "../model/format.ts";
+import { escapeText } from "../model/invisible.ts";
 import { routeHref } from "../model/route.ts";
 
 /** A cluster can have thousands of buckets. The filter finds the others. */
@@ -15,7 +17,9 @@ const rowsWithoutFilterMax = 10;
 export function Buckets({ list, status }: { list: BucketList; status: Status }) {
   const [filter, setFilter] = useState("");
   const { buckets, complete } = list;
-  const matching = buckets.filter(({ name }) => name.toLowerCase().includes(filter.toLowerCase()));
+  const matching = buckets.filter(({ name }) =>
+    escapeText(name).toLowerCase().includes(filter.toLowerCase()),
+  );
   return (
     <>
       <header>
@@ -66,7 +70,7 @@ function columnsOf(status: Status): Column<ListedBucket>[] {
           class="bucket-name"
           href={routeHref({ page: "keys", bucket: name, prefix: "", key: "" })}
         >
-          {name === "" ? <em>Default bucket</em> : name}
+          {name === "" ? <em>Default bucket</em> : escapeText(name)}
         </a>
       ),
     },

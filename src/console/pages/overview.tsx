@@ -1,4 +1,5 @@
 /** The Overview page: health, nodes, request rates, the ring, events, hints and transfers. */
+
 import { useState } from "preact/hooks";
 import { Chart } from "../components/chart.tsx";
 import { Field } from "../components/controls.tsx";
@@ -12,6 +13,7 @@ import type { KeyName, NodeStatus, Status } from "../model/api.ts";
 import { formatDuration, formatKnown, formatNumber, formatSize, plural } from "../model/format.ts";
 import { type Cluster, describeHealth } from "../model/health.ts";
 import { alignSamples, type History, pointsOf } from "../model/history.ts";
+import { escapeText, unescapeText } from "../model/invisible.ts";
 import { MissingNodes } from "./latency.tsx";
 
 interface OverviewProps {
@@ -29,7 +31,9 @@ export function Overview({ cluster, history, initialKey }: OverviewProps) {
   const now = Date.now();
   const { clusterId, epoch, n, r, w } = status;
   const { tone, sentence } = describeHealth(status);
-  const [selected, setSelected] = useState(initialKey);
+  const [key, setKey] = useState(initialKey.key);
+  const [bucket, setBucket] = useState(escapeText(initialKey.bucket));
+  const selected = { key, bucket: unescapeText(bucket) };
   return (
     <>
       <header>
@@ -59,18 +63,8 @@ export function Overview({ cluster, history, initialKey }: OverviewProps) {
             <span class="dot down">Owner down</span>
           </p>
           <div class="row">
-            <Field
-              label="Locate a key"
-              placeholder="user:42"
-              value={selected.key}
-              onChange={(key) => setSelected({ ...selected, key })}
-            />
-            <Field
-              label="Bucket"
-              placeholder="(default)"
-              value={selected.bucket}
-              onChange={(bucket) => setSelected({ ...selected, bucket })}
-            />
+            <Field label="Locate a key" placeholder="user:42" value={key} onChange={setKey} />
+            <Field label="Bucket" placeholder="(default)" value={bucket} onChange={setBucket} />
           </div>
           <Owners cluster={cluster} selected={selected} />
         </section>
@@ -119,12 +113,18 @@ const usageColumns = (
   }),
 );
 
+const redisColumn: Column<NodeStatus> = {
+  title: "Redis",
+  cell: ({ redisUrl }) => <code>{redisUrl ?? "–"}</code>,
+};
+
 function NodeTable({ cluster: { status, ring } }: { cluster: Cluster }) {
   const ownedBy = (id: number) => ring.owners.filter((owners) => owners.includes(id)).length;
   const columns: Column<NodeStatus>[] = [
     { title: "Node", cell: ({ id }) => <NodeName id={id} /> },
     { title: "State", cell: (node) => <NodeState node={node} /> },
     { title: "Address", cell: ({ address }) => <code>{address}</code> },
+    ...(status.nodes.some(({ redisUrl }) => redisUrl) ? [redisColumn] : []),
     { title: "Location", cell: ({ dc, rack }) => [dc, rack].filter(Boolean).join(" / ") || "–" },
     { title: "Version", cell: ({ version }) => version ?? "–" },
     { title: "Weight", isNumber: true, cell: ({ weight }) => weight },

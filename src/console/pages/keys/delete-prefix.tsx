@@ -1,7 +1,9 @@
 /** Deletes all keys with the listed prefix, after the user has typed that prefix again. */
+
 import { useState } from "preact/hooks";
 import { Button, Field, Form } from "../../components/controls.tsx";
 import { deletePrefix } from "../../model/api.ts";
+import { escapeText } from "../../model/invisible.ts";
 import type { Route } from "../../model/route.ts";
 
 export type DeleteResult = { readonly deleted: number } | { readonly error: unknown };
@@ -37,8 +39,8 @@ export function DeletePrefix({ route: { bucket, prefix }, total, onDone }: Delet
       <p>
         <strong>Delete {total}?</strong> This deletes every key that starts with{" "}
         <code class="literal">{prefix}</code> in{" "}
-        {bucket === "" ? "the default bucket" : <code class="literal">{bucket}</code>}, and cannot
-        be undone.
+        {bucket === "" ? "the default bucket" : <code class="literal">{escapeText(bucket)}</code>},
+        and cannot be undone.
       </p>
       <Field label="Type the prefix to confirm" value={typed} onChange={setTyped} takesFocus />
       {isBusy && <p class="muted">Closing or reloading this page stops the deletion.</p>}

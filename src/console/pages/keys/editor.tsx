@@ -70,14 +70,19 @@ export function Editor({ value, entry, children, save, onClose }: EditorProps) {
     <Form class="stack" onSubmit={() => run(submit)}>
       {children}
       <div class="value">
-        <header class="row spread">
+        <header class="row spread wrap">
           <h3>New value</h3>
           <FormatPicker
-            formats={["Text", "Hex", "File"]}
+            formats={["Text", "Escaped", "Hex", "File"]}
             selected={draft.format}
             onSelect={(format) => run(async () => setDraft(createDraft(draftBytes(draft), format)))}
           />
         </header>
+        {draft.format === "Escaped" && (
+          <p class="muted note">
+            <code>\uXXXX</code> is saved as the character with that code.
+          </p>
+        )}
         {draft.format === "File" ? (
           <label class="empty">
             The value is {formatSize(draft.bytes.length)}. Choose a file to replace it.

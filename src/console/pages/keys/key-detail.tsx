@@ -1,8 +1,9 @@
 /** Shows a key's value or siblings. Every write sends the context or version of the displayed read. */
+
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { pnCounter } from "../../../core/crdt/pn-counter.ts";
 import type { BucketResolver } from "../../../core/ring/ring-state.ts";
-import { numberOf } from "../../../core/updates/counter.ts";
+import { isPnCounter } from "../../../core/updates/counter.ts";
+import { decodeCollection, valueTypeOf } from "../../../core/updates/value-type.ts";
 import { Button, useInitialFocus } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Loading, Notice } from "../../components/feedback.tsx";
 import { useAction } from "../../model/action.ts";
@@ -16,6 +17,7 @@ import {
 } from "../../model/api.ts";
 import type { Bytes } from "../../model/bytes.ts";
 import { formatNumber, formatTime } from "../../model/format.ts";
+import { escapeText } from "../../model/invisible.ts";
 import { Editor } from "./editor.tsx";
 import { ValueView } from "./value-view.tsx";
 
@@ -45,7 +47,10 @@ export function KeyDetail({
   const { run, isBusy, error } = useAction();
   const heading = useInitialFocus<HTMLHeadingElement>(editedValue === undefined);
   const count = entry?.values.length ?? 0;
-  const total = useMemo(() => counterTotal(entry?.values ?? []), [entry]);
+  const { type, number } = useMemo(() => valueTypeOf(entry?.values ?? []), [entry]);
+  const total = type === "counter" ? number : undefined;
+  // The siblings of a counter add up, so keeping only one would lose counts.
+  const hasConflict = count > 1 && total === undefined;
 
   /** Discards the displayed entry first, so that a failed read leaves no outdated context. */
   const reload = async (message = "") => {
@@ -81,7 +86,7 @@ export function KeyDetail({
             {name.key}
           </h2>
           <p class="muted">
-            {name.bucket || "Default bucket"}
+            {escapeText(name.bucket) || "Default bucket"}
             {isConsistent && " · consistent"}
             {resolver !== "siblings" && ` · ${resolver} resolver`}
             {entry && count > 0 && ` · ${describeExpiry(entry)}`}
@@ -93,7 +98,10 @@ export function KeyDetail({
           )}
           {total !== undefined && (
             <p>
-              Counter: <strong>{formatNumber(total)}</strong>
+              Counter: <strong>{formatNumber(total)}</strong>{" "}
+              <span class="muted">
+                Change it with <code>kvctl increment</code>.
+              </span>
             </p>
           )}
         </div>
@@ -114,7 +122,7 @@ export function KeyDetail({
       {entry?.isDegraded && (
         <Notice tone="warning">This read was degraded and may miss recent writes.</Notice>
       )}
-      {count > 1 && (
+      {hasConflict && (
         <Notice tone="warning">
           <strong>{count} siblings.</strong> These values were written concurrently. Saving one
           replaces them all.
@@ -132,7 +140,7 @@ export function KeyDetail({
               value={value}
               note={describeWrite(entry, i)}
             >
-              {!editedValue && count > 1 && (
+              {!editedValue && hasConflict && (
                 <Button
                   class="primary"
                   disabled={isBusy}
@@ -141,10 +149,8 @@ export function KeyDetail({
                   Keep this value
                 </Button>
               )}
-              {!editedValue && (
-                <Button disabled={isBusy} onClick={() => setEditedValue(value)}>
-                  Edit
-                </Button>
+              {!editedValue && total === undefined && (
+                <EditButton value={value} disabled={isBusy} onEdit={setEditedValue} />
               )}
             </ValueView>
           ))}
@@ -162,9 +168,16 @@ export function KeyDetail({
   );
 }
 
-/** Decodes PN-Counters. A decimal integer is readable as it is. */
-function counterTotal(values: readonly Bytes[]): number | undefined {
-  return values.some((value) => pnCounter.decode(value)) ? numberOf(values) : undefined;
+/** The editor writes raw bytes, which for a collection or a counter are not what is displayed. */
+function EditButton(props: { value: Bytes; disabled: boolean; onEdit(value: Bytes): void }) {
+  const { value, disabled, onEdit } = props;
+  const isEditable = useMemo(() => !isPnCounter(value) && !decodeCollection(value), [value]);
+  if (!isEditable) return null;
+  return (
+    <Button disabled={disabled} onClick={() => onEdit(value)}>
+      Edit
+    </Button>
+  );
 }
 
 function describeWrite({ writtenAt }: Entry, sibling: number): string | undefined {

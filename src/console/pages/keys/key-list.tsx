@@ -11,6 +11,7 @@ import {
   formatNumber,
   formatSize,
   plural,
+  typeNames,
 } from "../../model/format.ts";
 import { type Route, routeHref } from "../../model/route.ts";
 import { DeletePrefix, type DeleteResult } from "./delete-prefix.tsx";
@@ -106,22 +107,31 @@ function columnsOf(route: Route): Column<ListedKey>[] {
   return [
     {
       title: "Key",
-      cell: ({ key, siblings = 1 }) => (
-        <div class="row">
-          <a
-            href={routeHref({ ...route, page: "keys", key })}
-            title={key}
-            aria-current={key === route.key}
-          >
-            {key}
-          </a>
-          {siblings > 1 && <span class="badge warning">{siblings} siblings</span>}
-        </div>
+      cell: ({ key }) => (
+        <a
+          href={routeHref({ ...route, page: "keys", key })}
+          title={key}
+          aria-current={key === route.key}
+        >
+          {key}
+        </a>
       ),
     },
+    { title: "Type", cell: (row) => <KeyType row={row} /> },
     { title: "Size", isNumber: true, cell: ({ bytes }) => formatKnown(bytes, formatSize) },
     { title: "TTL", isNumber: true, cell: formatTtl },
   ];
+}
+
+function KeyType({ row: { type, number, siblings = 1 } }: { row: ListedKey }) {
+  if (type === undefined)
+    return siblings > 1 ? <span class="badge warning">{siblings} siblings</span> : <>–</>;
+  return (
+    <>
+      {typeNames[type]}
+      {number !== undefined && <strong> {formatNumber(number)}</strong>}
+    </>
+  );
 }
 
 function formatTtl({ expiresAt }: ListedKey): string {

@@ -1,11 +1,14 @@
 /** The Keys page: a filter and the key list beside the selected key. */
+
 import { useLayoutEffect, useState } from "preact/hooks";
+import { valueTypeOf } from "../../../core/updates/value-type.ts";
 import { Button, Field, Form } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Notice } from "../../components/feedback.tsx";
 import { Owners, Ring } from "../../components/ring.tsx";
 import type { BucketList, Entry, ListedKey } from "../../model/api.ts";
 import { plural } from "../../model/format.ts";
 import type { Cluster } from "../../model/health.ts";
+import { escapeText, unescapeText } from "../../model/invisible.ts";
 import { navigate, type Route } from "../../model/route.ts";
 import type { DeleteResult } from "./delete-prefix.tsx";
 import { KeyDetail } from "./key-detail.tsx";
@@ -103,7 +106,8 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
 
 function toListedKey(key: string, { values, expiresAt = Infinity }: Entry): ListedKey {
   const bytes = values.reduce((sum, { length }) => sum + length, 0);
-  return { key, bytes, siblings: values.length, ...(expiresAt < Infinity && { expiresAt }) };
+  const expiry = expiresAt < Infinity && { expiresAt };
+  return { key, bytes, siblings: values.length, ...expiry, ...valueTypeOf(values) };
 }
 
 function DeleteNotice({ result }: { result: DeleteResult }) {
@@ -114,10 +118,11 @@ function DeleteNotice({ result }: { result: DeleteResult }) {
 
 function Filter(props: { route: Route; bucketNames: readonly string[]; onReload(): void }) {
   const { route, bucketNames, onReload } = props;
-  const [bucket, setBucket] = useState(route.bucket);
+  const [bucketText, setBucketText] = useState(escapeText(route.bucket));
+  const bucket = unescapeText(bucketText);
   const [prefix, setPrefix] = useState(route.prefix);
   useLayoutEffect(() => {
-    setBucket(route.bucket);
+    setBucketText(escapeText(route.bucket));
     setPrefix(route.prefix);
   }, [route]);
   const submit = () => {
@@ -131,12 +136,12 @@ function Filter(props: { route: Route; bucketNames: readonly string[]; onReload(
         label="Bucket"
         placeholder="(default)"
         list="buckets"
-        value={bucket}
-        onChange={setBucket}
+        value={bucketText}
+        onChange={setBucketText}
       />
       <datalist id="buckets">
         {bucketNames.map((name) => (
-          <option key={name} value={name} />
+          <option key={name} value={escapeText(name)} />
         ))}
       </datalist>
       <Field label="Prefix" placeholder="(all keys)" value={prefix} onChange={setPrefix} />

@@ -1,8 +1,10 @@
 /** Creates a key. It refuses to overwrite an existing one. */
+
 import { useState } from "preact/hooks";
 import { Field } from "../../components/controls.tsx";
 import { fetchRing, readKey, writeKey } from "../../model/api.ts";
 import { type Bytes, formatKey, parseKey } from "../../model/bytes.ts";
+import { escapeText } from "../../model/invisible.ts";
 import { navigate, type Route } from "../../model/route.ts";
 import { Editor } from "./editor.tsx";
 
@@ -27,7 +29,7 @@ export function NewKey({ route, onCreated }: NewKeyProps) {
   };
   return (
     <section class="card">
-      <h2>New key in {route.bucket || "the default bucket"}</h2>
+      <h2>New key in {escapeText(route.bucket) || "the default bucket"}</h2>
       <Editor
         value={new Uint8Array()}
         save={create}

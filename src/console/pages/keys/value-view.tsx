@@ -1,15 +1,13 @@
 /** Displays one value as text, JSON or hex, or a Redis collection by its type. */
+
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { decodeCollection, decodeText } from "../../../core/updates/value-type.ts";
 import { Button, FormatPicker } from "../../components/controls.tsx";
-import {
-  type Bytes,
-  decodeCollection,
-  decodeText,
-  hexDump,
-  indentJson,
-} from "../../model/bytes.ts";
-import { formatNumber, formatSize } from "../../model/format.ts";
+import { StoredText } from "../../components/stored-text.tsx";
+import { type Bytes, hexDump, indentJson } from "../../model/bytes.ts";
+import { countElements, formatCollection } from "../../model/collection.ts";
+import { formatSize, plural, typeNames } from "../../model/format.ts";
 
 /** Longer text is truncated until the user asks for all of it, because its layout is slow. */
 const previewLength = 32_768;
@@ -27,10 +25,13 @@ export function ValueView({
 }) {
   const text = useMemo(() => decodeText(value), [value]);
   const collection = useMemo(() => decodeCollection(value), [value]);
-  const json = useMemo(() => indentJson(collection?.json ?? text ?? ""), [collection, text]);
+  const json = useMemo(
+    () => (collection ? formatCollection(collection) : indentJson(text ?? "")),
+    [collection, text],
+  );
   const formats = ["Hex"];
   if (text !== undefined) formats.unshift("Text");
-  if (json !== undefined) formats.unshift(collection?.name ?? "JSON");
+  if (json !== undefined) formats.unshift(typeNames[collection?.type ?? "json"]);
   const [format, setFormat] = useState(formats[0]!);
   const [limit, setLimit] = useState(previewLength);
   const content = useMemo(() => {
@@ -42,17 +43,19 @@ export function ValueView({
       <header class="row">
         <h3>{title}</h3>
         <span class="muted grow">
-          {collection &&
-            `${formatNumber(collection.count)} ${collection.count === 1 ? "element" : "elements"} · `}
+          {collection && `${plural(countElements(collection), "element")} · `}
           {formatSize(value.length)}
         </span>
         <FormatPicker formats={formats} selected={format} onSelect={setFormat} />
       </header>
       {note && <p class="muted note">{note}</p>}
-      <pre class={format === "Hex" ? "hex" : ""}>{content.slice(0, limit)}</pre>
+      <pre class={format === "Hex" ? "hex" : ""}>
+        <StoredText text={content.slice(0, limit)} />
+      </pre>
       <footer class="row wrap">
         {children}
         <Button onClick={() => download(value)}>Download</Button>
+        {collection && <span class="muted">Change it with Redis commands.</span>}
         {content.length > limit && (
           <>
             <Button onClick={() => setLimit(Infinity)}>Show all</Button>
