@@ -2,7 +2,7 @@
 
 import { resolve } from "node:path";
 import type { Client } from "../../src/client/api.ts";
-import { runAuditedJob } from "../../src/client/audited-job.ts";
+import { runAuditedJob } from "../../src/calls/audited-job.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { CommandError } from "../cli/exit.ts";
 import { withBulkClient } from "../cluster/connection.ts";

@@ -2,7 +2,7 @@
 
 import { resolve } from "node:path";
 import type { Client, ExportOptions } from "../../src/client/api.ts";
-import { runAuditedJob } from "../../src/client/audited-job.ts";
+import { runAuditedJob } from "../../src/calls/audited-job.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { describeKey, quote } from "../cli/bytes.ts";

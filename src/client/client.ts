@@ -29,7 +29,7 @@ import type {
 } from "./api.ts";
 import { ClusterBucket } from "./bucket.ts";
 import { CallDispatcher } from "./call-dispatcher.ts";
-import { dropBucket } from "./drop-bucket.ts";
+import { dropBucket } from "../calls/drop-bucket.ts";
 import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
 import { Incrementer } from "./increment.ts";
 import {

@@ -47,7 +47,7 @@ export function handleCreateBucket(deps: BucketDeps, request: AdminRequest<Bucke
   }
 }
 
-/** Removes only the settings. The client deletes the keys (client/drop-bucket.ts). */
+/** Removes only the settings. The client deletes the keys (calls/drop-bucket.ts). */
 export function dropBucket(deps: BucketDeps, request: AdminRequest<BucketSettings>): void {
   if (request.args["dryRun"] === true) request.answer(bucketSettingsOf(deps.ring().state));
   else changeBucket(removeBucket)(deps, request);

@@ -1,6 +1,6 @@
 /** Tests the audit lines for jobs that a client reports. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { runAuditedJob } from "../../../src/client/audited-job.ts";
+import { runAuditedJob } from "../../../src/calls/audited-job.ts";
 import type { JobName } from "../../../src/core/admin/job-report.ts";
 import { ClusterError } from "../../../src/errors.ts";
 import { JobAudit } from "../../../src/server/logging/job-audit.ts";

@@ -5,7 +5,7 @@
 import { randomUUID } from "node:crypto";
 import type { JobName, JobReport } from "../core/admin/job-report.ts";
 import { isError } from "../errors.ts";
-import type { Client } from "./api.ts";
+import type { Client } from "../client/api.ts";
 
 export interface AuditedJob<T> {
   readonly name: JobName;

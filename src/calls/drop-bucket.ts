@@ -5,9 +5,9 @@
 import type { BucketListing } from "../core/admin/bucket-listing.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
-import type { CallOptions, Client, DroppedBucket } from "./api.ts";
+import type { CallOptions, Client, DroppedBucket } from "../client/api.ts";
 import { runAuditedJob } from "./audited-job.ts";
-import type { ClusterBucket } from "./bucket.ts";
+import type { ClusterBucket } from "../client/bucket.ts";
 
 type BucketClient = Pick<Client, "admin"> & { bucket(name: string): ClusterBucket };
 
