@@ -5,7 +5,16 @@
 import { randomUUID } from "node:crypto";
 import type { JobName, JobReport } from "../core/admin/job-report.ts";
 import { isError } from "../errors.ts";
-import type { Client } from "../client/api.ts";
+
+/** A client, or a node that acts for a caller without one. */
+export interface AdminCaller {
+  admin(name: string, args: object, options: AdminOptions): Promise<unknown>;
+}
+
+export interface AdminOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
 
 export interface AuditedJob<T> {
   readonly name: JobName;
@@ -21,7 +30,7 @@ const reportTimeoutMs = 2_000;
 
 /** Runs the job, and reports its start and its outcome. */
 export async function runAuditedJob<T>(
-  client: Pick<Client, "admin">,
+  client: AdminCaller,
   { name, subject, run, summarize }: AuditedJob<T>,
 ): Promise<T> {
   const job = randomUUID();

@@ -5,33 +5,45 @@
 import type { BucketListing } from "../core/admin/bucket-listing.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
-import type { CallOptions, Client, DroppedBucket } from "../client/api.ts";
-import { runAuditedJob } from "./audited-job.ts";
-import type { ClusterBucket } from "../client/bucket.ts";
+import { type AdminCaller, type AdminOptions, runAuditedJob } from "./audited-job.ts";
 
-type BucketClient = Pick<Client, "admin"> & { bucket(name: string): ClusterBucket };
+/** The result of `dropBucket`. */
+export interface DroppedBucket {
+  /** Number of keys that this call deleted. */
+  readonly deleted: number;
+  /** False if the bucket had neither settings nor keys. */
+  readonly existed: boolean;
+  /** False if a node was down or starting. Writes that only that node holds were not deleted. */
+  readonly complete: boolean;
+}
+
+interface BucketToDrop {
+  /** Must be valid: the empty name would select the default bucket. */
+  readonly name: string;
+  /** Deletes the bucket's keys and returns their number. */
+  clear(): Promise<number>;
+}
 
 export async function dropBucket(
-  client: BucketClient,
-  name: string,
-  options: CallOptions,
+  client: AdminCaller,
+  bucket: BucketToDrop,
+  options: AdminOptions,
 ): Promise<DroppedBucket> {
-  const bucket = client.bucket(name);
+  const { name } = bucket;
   // Check the caller's role and the cluster's version before deleting anything.
   await client.admin("bucket-drop", { name, dryRun: true }, options).catch(rethrowUnknownCommand);
   return runAuditedJob(client, {
     name: "bucket-drop",
     subject: { name },
-    run: () => deleteKeysAndSettings(client, bucket, name, options),
+    run: () => deleteKeysAndSettings(client, bucket, options),
     summarize: (dropped) => dropped,
   });
 }
 
 async function deleteKeysAndSettings(
-  client: BucketClient,
-  bucket: ClusterBucket,
-  name: string,
-  options: CallOptions,
+  client: AdminCaller,
+  { name, clear }: BucketToDrop,
+  options: AdminOptions,
 ): Promise<DroppedBucket> {
   const lookUp = async () => {
     const args = { withData: true, only: [name] };
@@ -41,12 +53,12 @@ async function deleteKeysAndSettings(
   const existed = (await lookUp()).exists;
   try {
     // Delete the keys first, so that they keep their resolver and quorums if the drop fails.
-    let deleted = await bucket.clear(options);
+    let deleted = await clear();
     await client.admin("bucket-drop", { name }, options);
     // The scan misses values that only an unqueried replica has, or that the lww resolver hid.
     const { exists, complete } = await lookUp();
     if (exists) await client.admin("repair", {}, { ...options, timeoutMs: deadlineMsMax });
-    if (exists || !complete) deleted += await bucket.clear(options);
+    if (exists || !complete) deleted += await clear();
     return { deleted, existed: existed || deleted > 0, complete };
   } catch (cause) {
     if (!isClusterError(cause)) throw cause;

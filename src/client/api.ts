@@ -15,9 +15,12 @@ import type {
   ValueInput,
 } from "../../native-free-engine/base/value-encoding.ts";
 import type { Context } from "../calls/context.ts";
+import type { DroppedBucket } from "../calls/drop-bucket.ts";
 import type { ResolverName } from "../calls/resolvers.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import type { Applied, ClusterCode } from "../errors.ts";
+
+export type { DroppedBucket };
 
 /** A UTF-8 string or bytes. Bytes are copied before the call returns, so buffers can be reused. */
 export type BytesInput = string | Uint8Array;
@@ -191,16 +194,6 @@ export interface IncrementOptions extends GetOptions, PutOptions {
 
 /** Options of `expire` and `deleteMany`, which read each key and then write it. */
 export type ReadWriteOptions = ReadOptions & Pick<PutOptions, "w">;
-
-/** The result of `dropBucket`. */
-export interface DroppedBucket {
-  /** Number of keys that this call deleted. */
-  readonly deleted: number;
-  /** False if the bucket had neither settings nor keys. */
-  readonly existed: boolean;
-  /** False if a node was down or starting. Writes that only that node holds were not deleted. */
-  readonly complete: boolean;
-}
 
 export interface ClearOptions extends ReadWriteOptions, KeyBounds {
   /** Deletes only keys that start with these bytes. Default: all keys of the bucket. */

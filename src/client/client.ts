@@ -9,6 +9,7 @@ import {
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
 import { type ValueCodec, viewCodec } from "../../native-free-engine/base/value-encoding.ts";
+import { dropBucket } from "../calls/drop-bucket.ts";
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
@@ -29,7 +30,6 @@ import type {
 } from "./api.ts";
 import { ClusterBucket } from "./bucket.ts";
 import { CallDispatcher } from "./call-dispatcher.ts";
-import { dropBucket } from "../calls/drop-bucket.ts";
 import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
 import { Incrementer } from "./increment.ts";
 import {
@@ -204,7 +204,9 @@ class ClusterClient
 
   async dropBucket(name: string, options: CallOptions = {}): Promise<DroppedBucket> {
     checkOptions("dropBucket", options);
-    return dropBucket(this, name, { timeoutMs: options.timeoutMs, signal: options.signal });
+    const bucket = this.bucket(name);
+    const limits = { timeoutMs: options.timeoutMs, signal: options.signal };
+    return dropBucket(this, { name, clear: () => bucket.clear(limits) }, limits);
   }
 
   async buckets(options?: CallOptions): Promise<readonly BucketRecord[]> {
