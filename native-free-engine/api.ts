@@ -3,10 +3,11 @@
  * set. An argument of the wrong type causes a `TypeError` with the code INVALID_ARGUMENT, and any
  * other failure an `EngineError`.
  */
-import type { DELETE, ModifyFunction } from "./base/modify.ts";
+import type { DELETE, ModifyFunction, ReplaceFunction } from "./base/modify.ts";
 import type {
   DecodedValue,
   KeyEncoding,
+  KeyEncodingFor,
   ValueEncoding,
   ValueInput,
 } from "./base/value-encoding.ts";
@@ -35,9 +36,11 @@ export type Codec = "none" | "values" | "deflate";
 export type Compression = "auto" | Codec | readonly Codec[];
 
 /** Options of `openEngine`. An unknown or invalid option causes OPTION_INVALID. */
-export interface EngineOptions<V = Uint8Array> {
+export interface EngineOptions<V = Uint8Array, E extends KeyEncoding = "view"> {
   /** How values are encoded and decoded. Each call can override it. Default `view` (Uint8Array). */
   readonly valueEncoding?: ValueEncoding<V>;
+  /** `utf8` makes scans yield keys as strings. Each scan can override it. Default `view`. */
+  readonly keyEncoding?: E;
   /** Creates a missing database. If false, opening fails with DATABASE_MISSING. Default true. */
   readonly createIfMissing?: boolean;
   /** Fails with DATABASE_EXISTS if the database exists. Default false. */
@@ -77,7 +80,7 @@ export interface EngineOptions<V = Uint8Array> {
    */
   readonly blobValueBytesMin?: number;
   /**
-   * The newest file format to write. Format 2 (release 0.3.0) adds blob files, and format 3 (0.4.0)
+   * The newest file format to write. Format 2 adds blob files, and format 3
    * keeps the manifest small above about 4 GB of them. With a lower value, `compact()` converts a
    * database back. Every value reads all formats. Default 3.
    */
@@ -111,6 +114,11 @@ export interface WriteOptions {
   readonly useReservedSpace?: boolean | undefined;
   /** Alias of `useReservedSpace`. */
   readonly frees?: boolean | undefined;
+}
+
+export interface DeleteOptions extends WriteOptions {
+  /** Reads the key first, atomically, and resolves to `{ existed }`. Default false. */
+  readonly reportExisted?: boolean | undefined;
 }
 
 export interface PutOptions extends WriteOptions, EntryOptions {}
@@ -223,6 +231,8 @@ export interface Scan<T = Pair> extends AsyncIterable<T> {
    * After a failure, every call rejects until `seek` sets a new position.
    */
   nextMany(count: number, bytesMax?: number): Promise<T[]>;
+  /** Returns all remaining entries, and closes the scan. */
+  toArray(): Promise<T[]>;
   /** Moves to the first key >= `key`. A reverse scan moves to the last key <= `key`. */
   seek(key: BytesInput): void;
   /** Releases the scan's tables and memtables. Idempotent. */
@@ -310,10 +320,11 @@ export interface EngineStats {
 }
 
 /**
- * An open database with values of type `V`. Reads fail with CORRUPTION instead of returning damaged
- * data. A value that cannot be encoded or decoded causes VALUE_ENCODING.
+ * An open database with values of type `V`, whose scans yield keys of type `K`. Reads fail with
+ * CORRUPTION instead of returning damaged data.
+ * A value that cannot be encoded or decoded causes VALUE_ENCODING.
  */
-export interface Engine<V = Uint8Array> extends AsyncDisposable {
+export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable {
   /** Returns the value of `key`, or `undefined` if it is missing or expired. */
   get<E extends ValueEncoding>(
     key: BytesInput,
@@ -333,6 +344,7 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
     options: ReadOptions & { valueEncoding: E },
   ): DecodedValue<E> | undefined;
   getSync<T>(key: BytesInput, options: ReadOptions & WithEncoding<T>): T | undefined;
+  getSync<T extends V = V>(key: BytesInput, options?: ReadOptions): NoInfer<T> | undefined;
   getSync(key: BytesInput, options?: ReadOptions): V | undefined;
   /** Reads all keys from one consistent state. Returns the values in the order of `keys`. */
   getMany<E extends ValueEncoding>(
@@ -343,6 +355,10 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
     keys: readonly BytesInput[],
     options: ReadOptions & WithEncoding<T>,
   ): Promise<(T | undefined)[]>;
+  getMany<T extends V = V>(
+    keys: readonly BytesInput[],
+    options?: ReadOptions,
+  ): Promise<(NoInfer<T> | undefined)[]>;
   getMany(keys: readonly BytesInput[], options?: ReadOptions): Promise<(V | undefined)[]>;
   /** Returns whether `key` exists and has not expired. */
   has(key: BytesInput, options?: ReadOptions): Promise<boolean>;
@@ -359,7 +375,11 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
     options: PutOptions & { valueEncoding: E },
   ): Promise<void>;
   put<T>(key: BytesInput, value: T, options: PutOptions & { valueEncoding: "json" }): Promise<void>;
-  put(key: BytesInput, value: ValueInput<V>, options?: PutOptions): Promise<void>;
+  put<T extends V = V>(
+    key: BytesInput,
+    value: NoInfer<ValueInput<T>>,
+    options?: PutOptions,
+  ): Promise<void>;
   /** Like `put`, and also takes the condition `ifAbsent`. */
   set<E extends ValueEncoding>(
     key: BytesInput,
@@ -367,10 +387,22 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
     options: SetOptions & { valueEncoding: E },
   ): Promise<void>;
   set<T>(key: BytesInput, value: T, options: SetOptions & { valueEncoding: "json" }): Promise<void>;
-  set(key: BytesInput, value: ValueInput<V>, options?: SetOptions): Promise<void>;
+  set<T extends V = V>(
+    key: BytesInput,
+    value: NoInfer<ValueInput<T>>,
+    options?: SetOptions,
+  ): Promise<void>;
   /** Deletes a key. Succeeds if the key does not exist. */
+  delete(
+    key: BytesInput,
+    options: DeleteOptions & { reportExisted: true },
+  ): Promise<{ readonly existed: boolean }>;
   delete(key: BytesInput, options?: WriteOptions): Promise<void>;
   /** Alias of `delete`. */
+  del(
+    key: BytesInput,
+    options: DeleteOptions & { reportExisted: true },
+  ): Promise<{ readonly existed: boolean }>;
   del(key: BytesInput, options?: WriteOptions): Promise<void>;
   /**
    * Applies the operations atomically, even across a crash. Rejects with the same errors as `put`,
@@ -388,13 +420,19 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
     operations: readonly (BatchOperation<V> | (BatchOperation<unknown> & WithEncoding))[],
     options?: WriteOptions,
   ): Promise<void>;
-  batch(operations: readonly BatchOperation<V>[], options?: WriteOptions): Promise<void>;
+  batch<T extends V = V>(
+    operations: readonly BatchOperation<NoInfer<T>>[],
+    options?: WriteOptions,
+  ): Promise<void>;
   /** Stores the entries in one atomic batch. The options of an entry override `options`. */
   putMany<E extends ValueEncoding>(
     entries: Iterable<PutEntry<DecodedValue<E>>>,
     options: PutOptions & { valueEncoding: E },
   ): Promise<void>;
-  putMany(entries: Iterable<PutEntry<V>>, options?: PutOptions): Promise<void>;
+  putMany<T extends V = V>(
+    entries: Iterable<PutEntry<NoInfer<T>>>,
+    options?: PutOptions,
+  ): Promise<void>;
   /** Alias of `putMany`. */
   setMany: Engine<V>["putMany"];
   /** Deletes the keys in one atomic batch. */
@@ -410,9 +448,14 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
    * order. A put or delete made while `fn` runs is ordered after the update and overwrites it.
    * Rejects with DEADLOCK if nested updates would wait for each other.
    *
-   * If `fn` returns `DELETE`, the key is deleted. If it returns undefined, the call rejects with
-   * INVALID_ARGUMENT.
+   * If `fn` returns `DELETE`, the key is deleted. If it returns undefined, a missing key stays
+   * missing; for a key with a value, the call rejects with INVALID_ARGUMENT.
    */
+  modify<E extends ValueEncoding>(
+    key: BytesInput,
+    fn: ReplaceFunction<DecodedValue<E>>,
+    options: UpdateOptions & { valueEncoding: E },
+  ): Promise<DecodedValue<E>>;
   modify<E extends ValueEncoding>(
     key: BytesInput,
     fn: ModifyFunction<DecodedValue<E>>,
@@ -420,9 +463,19 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
   ): Promise<DecodedValue<E> | undefined>;
   modify<T>(
     key: BytesInput,
+    fn: ReplaceFunction<T>,
+    options: UpdateOptions & WithEncoding<T>,
+  ): Promise<T>;
+  modify<T>(
+    key: BytesInput,
     fn: ModifyFunction<T>,
     options: UpdateOptions & WithEncoding<T>,
   ): Promise<T | undefined>;
+  modify<T extends V = V>(
+    key: BytesInput,
+    fn: ReplaceFunction<NoInfer<T>>,
+    options?: UpdateOptions,
+  ): Promise<NoInfer<T>>;
   modify<T extends V = V>(
     key: BytesInput,
     fn: ModifyFunction<NoInfer<T>>,
@@ -440,11 +493,16 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
     fn: UpdateFunction<T>,
     options: UpdateOptions & WithEncoding<T>,
   ): Promise<T | undefined>;
+  update<T extends V = V>(
+    key: BytesInput,
+    fn: UpdateFunction<NoInfer<T>>,
+    options?: UpdateOptions,
+  ): Promise<NoInfer<T> | undefined>;
   update(key: BytesInput, fn: UpdateFunction<V>, options?: UpdateOptions): Promise<V | undefined>;
   /**
    * Atomically adds the integer `by` (default 1) and returns the sum. A missing key counts as 0.
    * The counter is stored as decimal text, unless the value encoding is a custom one. Rejects with
-   * VALUE_ENCODING if the stored value is not a safe integer.
+   * VALUE_ENCODING if the stored value is not a safe integer; `isWrongTypeError` recognises that.
    */
   increment(
     key: BytesInput,
@@ -454,21 +512,29 @@ export interface Engine<V = Uint8Array> extends AsyncDisposable {
   /** Atomically sets the TTL of `key`; Infinity removes it. Returns false if the key is missing. */
   expire(key: BytesInput, ttlMs: number, options?: WriteOptions): Promise<boolean>;
   /** Opens an iterator over a key range, by default over all keys. */
-  scan<K extends KeyEncoding = "view">(
-    options: ScanOptions & { values: false; keyEncoding?: K },
-  ): Scan<Pair<Uint8Array, DecodedValue<K>>>;
-  scan<E extends ValueEncoding, K extends KeyEncoding = "view">(
-    options: ScanOptions & { valueEncoding: E; keyEncoding?: K },
-  ): Scan<Pair<DecodedValue<E>, DecodedValue<K>>>;
+  scan<F extends KeyEncoding = KeyEncodingFor<K>>(
+    options: ScanOptions & { values: false; keyEncoding?: F },
+  ): Scan<Pair<Uint8Array, DecodedValue<F>>>;
+  scan<E extends ValueEncoding, F extends KeyEncoding = KeyEncodingFor<K>>(
+    options: ScanOptions & { valueEncoding: E; keyEncoding?: F },
+  ): Scan<Pair<DecodedValue<E>, DecodedValue<F>>>;
   scan<T = V>(
     options: ScanOptions & Partial<WithEncoding<T>> & { keyEncoding: "utf8" },
   ): Scan<Pair<T, string>>;
-  scan<T>(options: ScanOptions & WithEncoding<T> & { keyEncoding?: "view" }): Scan<Pair<T>>;
-  scan(options?: ScanOptions & { keyEncoding?: "view" }): Scan<Pair<V>>;
+  scan<T = V>(
+    options: ScanOptions & Partial<WithEncoding<T>> & { keyEncoding: "view" },
+  ): Scan<Pair<T>>;
+  scan<T>(
+    options: ScanOptions & WithEncoding<T> & { keyEncoding?: KeyEncodingFor<K> },
+  ): Scan<Pair<T, K>>;
+  scan<T extends V = V>(
+    options?: ScanOptions & { keyEncoding?: KeyEncodingFor<K> },
+  ): Scan<Pair<NoInfer<T>, K>>;
+  scan(options?: ScanOptions & { keyEncoding?: KeyEncodingFor<K> }): Scan<Pair<V, K>>;
   /** Like `scan`, but yields only keys. `keyEncoding: "utf8"` yields them as strings. */
-  keys<K extends KeyEncoding = "view">(
-    options?: KeysOptions & { keyEncoding?: K },
-  ): Scan<DecodedValue<K>>;
+  keys<F extends KeyEncoding = KeyEncodingFor<K>>(
+    options?: KeysOptions & { keyEncoding?: F },
+  ): Scan<DecodedValue<F>>;
   /** Captures the current state for use as the `snapshot` option. Close it after use. */
   snapshot(): Snapshot;
   /** Flushes all memtables to SSTables, and resolves when the tables are durable. */

@@ -8,6 +8,7 @@ import type {
   BatchOperation,
   BytesInput,
   ClearOptions,
+  DeleteOptions,
   EncodingOptions,
   Engine,
   EngineStats,
@@ -47,6 +48,7 @@ import { ManualCompaction } from "./manual-compaction.ts";
 import {
   batchOptionNames,
   checkOptions,
+  deleteOptionNames,
   type EncodedScanOptions,
   incrementOptionNames,
   keysOptionNames,
@@ -218,20 +220,26 @@ export class LsmEngine
     await this.#updater.setIfAbsent(key, encoded, { sync, usesReserve, ttlMs: undefined, expiry });
   }
 
-  delete(key: BytesInput, options: WriteOptions = noOptions): Promise<void> {
+  delete<T = void>(key: BytesInput, options: DeleteOptions = noOptions): Promise<NoInfer<T>> {
     try {
       this.#checkWritable();
       this.#components.diskSpace.checkWriteAllowed("reserved");
-      if (options !== noOptions) rejectUnknownOptions(options, writeOptionNames);
+      if (options !== noOptions) rejectUnknownOptions(options, deleteOptionNames);
+      if (options.reportExisted) return this.#readAndDelete(key, options) as Promise<T>;
       const sync = options.sync ?? this.#syncByDefault;
-      return this.#write(kindTombstone, key, emptyValue, 0, sync);
+      return this.#write(kindTombstone, key, emptyValue, 0, sync) as Promise<T>;
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  del(key: BytesInput, options?: WriteOptions): Promise<void> {
-    return this.delete(key, options);
+  async #readAndDelete(key: BytesInput, options: DeleteOptions): Promise<{ existed: boolean }> {
+    const settings = this.#prepareUpdate(options, deleteOptionNames);
+    return { existed: await this.#updater.deleteIfPresent(key, settings) };
+  }
+
+  del<T = void>(key: BytesInput, options?: DeleteOptions): Promise<NoInfer<T>> {
+    return this.delete<T>(key, options);
   }
 
   batch(
@@ -280,7 +288,8 @@ export class LsmEngine
     // The scan must see earlier writes, even if the caller has not awaited them.
     const { commit } = this.#components;
     if (!commit.flushGroup() || commit.hasStalledWrites) await commit.waitForEarlierWrites();
-    return deleteScannedKeys(this.keys(range), (operations) => this.batch(operations, { sync }));
+    const keys = this.keys({ ...range, keyEncoding: "view" });
+    return deleteScannedKeys(keys, (operations) => this.batch(operations, { sync }));
   }
 
   async modify<T = Uint8Array>(
@@ -336,7 +345,10 @@ export class LsmEngine
     this.#checkOpen();
     const options = readScanOptions(givenOptions);
     const mark = this.#resolveSnapshot(options);
-    const keyEncoding = resolveKeyEncoding(options.keyEncoding);
+    const keyEncoding = resolveKeyEncoding(
+      options.keyEncoding,
+      this.#components.settings.keyEncoding,
+    );
     const codec = resolveValueCodec(options.valueEncoding, this.#valueCodec);
     const scan = openScan(this.#components, options, mark);
     return decodeEntries(
@@ -349,7 +361,10 @@ export class LsmEngine
   keys<T = Uint8Array>(options: KeysOptions & { keyEncoding?: KeyEncoding } = noOptions): Scan<T> {
     checkOptions(options, keysOptionNames);
     const mark = this.#prepareRead(options, keysOptionNames);
-    const keyEncoding = resolveKeyEncoding(options.keyEncoding);
+    const keyEncoding = resolveKeyEncoding(
+      options.keyEncoding,
+      this.#components.settings.keyEncoding,
+    );
     const scan = openScan(this.#components, { ...options, values: false }, mark);
     return decodeKeys(scan, keyEncoding) as Scan<T>;
   }

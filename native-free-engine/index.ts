@@ -5,7 +5,7 @@
 
 import type { Engine, EngineOptions } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
-import type { DecodedValue, ValueEncoding } from "./base/value-encoding.ts";
+import type { DecodedValue, KeyEncoding, ValueEncoding } from "./base/value-encoding.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
 import { newIdentity, openLocalEngine } from "./open-local.ts";
@@ -17,6 +17,7 @@ export type {
   BytesInput,
   ClearOptions,
   Compression,
+  DeleteOptions,
   Durability,
   EncodingOptions,
   Engine,
@@ -42,7 +43,7 @@ export type {
   WriteOptions,
 } from "./api.ts";
 export { batchBytesMax, keyBytesMax, valueBytesMax } from "./base/limits.ts";
-export { DELETE, type ModifyFunction } from "./base/modify.ts";
+export { DELETE, type ModifyFunction, type ReplaceFunction } from "./base/modify.ts";
 export type {
   CustomEncoding,
   DecodedValue,
@@ -50,6 +51,7 @@ export type {
   ValueEncoding,
   ValueInput,
 } from "./base/value-encoding.ts";
+export { isWrongTypeError } from "./base/wrong-type.ts";
 export {
   type Applied,
   type EngineCode,
@@ -67,10 +69,14 @@ export type { VerifyProblem, VerifyReport } from "./tools/verify.ts";
  * is already open for writing, CORRUPTION if a file is damaged, OPTION_INVALID for a bad option, or
  * another code from `engineCodes`.
  */
-export function openEngine<E extends ValueEncoding>(
+export function openEngine<E extends ValueEncoding, F extends KeyEncoding = "view">(
   location: string,
-  options: Omit<EngineOptions, "valueEncoding"> & { valueEncoding: E },
-): Promise<Engine<DecodedValue<E>>>;
+  options: Omit<EngineOptions<unknown, F>, "valueEncoding"> & { valueEncoding: E },
+): Promise<Engine<DecodedValue<E>, DecodedValue<F>>>;
+export function openEngine<V = Uint8Array>(
+  location: string,
+  options: EngineOptions<V, "utf8"> & { keyEncoding: "utf8" },
+): Promise<Engine<V, string>>;
 export function openEngine<V = Uint8Array>(
   location: string,
   options: EngineOptions<V>,
@@ -78,8 +84,8 @@ export function openEngine<V = Uint8Array>(
 export function openEngine(location: string, options?: EngineOptions): Promise<Engine>;
 export async function openEngine(
   location: string,
-  options: EngineOptions<unknown> = {},
-): Promise<Engine<unknown> | Engine> {
+  options: EngineOptions<unknown, KeyEncoding> = {},
+): Promise<unknown> {
   return openLocalEngine(location, options);
 }
 

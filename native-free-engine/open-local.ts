@@ -5,6 +5,7 @@ import type { Engine, EngineOptions } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { availableMemoryBytes, bufferScale } from "./base/memory.ts";
 import { spareDescriptors } from "./base/open-file-limit.ts";
+import type { KeyEncoding } from "./base/value-encoding.ts";
 import { warnWithoutThreads, withInlineFallback } from "./compaction/thread-fallback.ts";
 import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thread-workers.ts";
 import { inlineWorkers } from "./compaction/workers.ts";
@@ -18,7 +19,7 @@ import { loadFilterPackage } from "./sstable/bloom-filter.ts";
 
 export async function openLocalEngine(
   location: string,
-  options: EngineOptions<unknown>,
+  options: EngineOptions<unknown, KeyEncoding>,
   repair?: TableRepair,
   tuning: Partial<EngineTuning> = {},
 ): Promise<Engine> {

@@ -3,6 +3,7 @@
 import type { EngineOptions } from "./api.ts";
 import { parseFileName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
+import type { KeyEncoding } from "./base/value-encoding.ts";
 import { withDirectorySyncs } from "./compaction/workers.ts";
 import { createComponents, type EngineComponents, type Env } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
@@ -48,7 +49,7 @@ const readOnlyRetryDelayMs = 10;
 export async function openWithEnv(
   env: Env,
   directory: string,
-  options: EngineOptions<unknown>,
+  options: EngineOptions<unknown, KeyEncoding>,
   context: OpenContext,
 ): Promise<LsmEngine> {
   try {

@@ -4,6 +4,7 @@ import type {
   ClearOptions,
   Codec,
   Compression,
+  DeleteOptions,
   EncodingOptions,
   EngineOptions,
   EntryOptions,
@@ -28,7 +29,7 @@ import {
   valueBytesMax,
 } from "./base/limits.ts";
 import type { CachePolicy } from "./base/memory.ts";
-import { describeType } from "./base/text.ts";
+import { describeType, describeValue } from "./base/text.ts";
 import {
   findValueCodec,
   type KeyEncoding,
@@ -52,7 +53,7 @@ export interface LevelLimits {
   readonly tableBytes: number;
 }
 
-export interface EngineSettings extends Required<EngineOptions<unknown>> {
+export interface EngineSettings extends Required<EngineOptions<unknown, KeyEncoding>> {
   readonly compression: "auto" | readonly Codec[];
   /** A node raises this while the engine is open, once every member can read the new format. */
   formatVersion: FormatVersion;
@@ -101,6 +102,7 @@ const engineOptionNames: Readonly<Record<keyof EngineOptions, true>> = {
   formatVersion: true,
   workers: true,
   valueEncoding: true,
+  keyEncoding: true,
 };
 const codecs: readonly Codec[] = ["none", "values", "deflate"];
 const defaultOpenFiles = 1000;
@@ -142,7 +144,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
 
 /** Validates the options and fills in defaults. Throws OPTION_INVALID for an invalid option. */
 export function resolveEngineSettings(
-  options: EngineOptions<unknown>,
+  options: EngineOptions<unknown, KeyEncoding>,
   machine: {
     readonly memoryBytes: number;
     readonly bufferScale?: number;
@@ -179,6 +181,7 @@ export function resolveEngineSettings(
       formatVersionMax) as FormatVersion,
     workers: booleanOption("workers", options.workers, true),
     valueEncoding: options.valueEncoding ?? "view",
+    keyEncoding: resolveKeyEncoding(options.keyEncoding, "view"),
     valueCodec: resolveValueCodec(options.valueEncoding, viewCodec),
     tuning: { ...defaultTuning(memtableBytes), ...tuning },
   };
@@ -244,8 +247,8 @@ export function resolveValueCodec(encoding: unknown, defaultCodec: ValueCodec): 
   return codec;
 }
 
-export function resolveKeyEncoding(encoding: unknown): KeyEncoding {
-  return encoding === undefined ? "view" : enumOption("keyEncoding", encoding, ["view", "utf8"]);
+export function resolveKeyEncoding(encoding: unknown, fallback: KeyEncoding): KeyEncoding {
+  return encoding === undefined ? fallback : enumOption("keyEncoding", encoding, ["view", "utf8"]);
 }
 
 function parseCompression(choice: Compression): "auto" | readonly Codec[] {
@@ -259,7 +262,7 @@ function parseCompression(choice: Compression): "auto" | readonly Codec[] {
 }
 
 function integerOption(
-  options: EngineOptions<unknown>,
+  options: EngineOptions<unknown, KeyEncoding>,
   name: "memtableBytes" | "cacheBytes" | "maxOpenFiles" | "blobValueBytesMin" | "formatVersion",
   min: number,
   max: number,
@@ -283,7 +286,7 @@ function enumOption<T extends string>(name: string, value: unknown, allowed: rea
 }
 
 function invalidOptionError(name: string, value: unknown, rule: string): EngineError {
-  const formatted = typeof value === "string" ? JSON.stringify(value) : String(value);
+  const formatted = typeof value === "string" ? JSON.stringify(value) : describeValue(value);
   return new EngineError("OPTION_INVALID", `option ${name} ${rule}, got ${formatted.slice(0, 64)}`);
 }
 
@@ -298,6 +301,10 @@ export const writeOptionNames: OptionNames<WriteOptions> = {
   sync: true,
   useReservedSpace: true,
   frees: true,
+};
+export const deleteOptionNames: OptionNames<DeleteOptions> = {
+  ...writeOptionNames,
+  reportExisted: true,
 };
 export const batchOptionNames: OptionNames<WriteOptions & EncodingOptions> = {
   ...writeOptionNames,

@@ -4,7 +4,11 @@
  */
 
 import { absolutePath, withAbsolutePaths } from "../native-free-engine/base/absolute-path.ts";
-import type { DecodedValue, ValueEncoding } from "../native-free-engine/base/value-encoding.ts";
+import type {
+  DecodedValue,
+  KeyEncoding,
+  ValueEncoding,
+} from "../native-free-engine/base/value-encoding.ts";
 import type {
   Engine,
   EngineOptions,
@@ -17,6 +21,7 @@ import type {
   EncodingFor,
   EncodingOption,
   Endpoint,
+  KeyEncodingOption,
   ValueOf,
 } from "./client/api.ts";
 import { pathSettings } from "./node-settings.ts";
@@ -24,12 +29,17 @@ import type { NodeConfig } from "./server/config/config.ts";
 import type { RunningNode } from "./server/server.ts";
 import type { Restored, RestoreOptions } from "./server/storage/restore.ts";
 
-export { DELETE, type ModifyFunction } from "../native-free-engine/base/modify.ts";
+export {
+  DELETE,
+  type ModifyFunction,
+  type ReplaceFunction,
+} from "../native-free-engine/base/modify.ts";
 export type {
   CustomEncoding,
   KeyEncoding,
   ValueEncoding,
 } from "../native-free-engine/base/value-encoding.ts";
+export { isWrongTypeError } from "../native-free-engine/base/wrong-type.ts";
 export {
   type EngineCode,
   EngineError,
@@ -87,23 +97,31 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   return (await import("./server/server.ts")).startNode(resolved);
 }
 
-/** Connects with a default `valueEncoding` for all calls and buckets. */
 export function connect<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
   endpoints: Endpoint | readonly Endpoint[],
-  options: ConnectOptions & EncodingOption<E>,
+  options: ConnectOptions & EncodingOption<E> & KeyEncodingOption<"utf8">,
+): Promise<Client<ValueOf<T, E>, string>>;
+export function connect<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+  endpoints: Endpoint | readonly Endpoint[],
+  options: ConnectOptions & EncodingOption<E> & Partial<KeyEncodingOption<"view">>,
 ): Promise<Client<ValueOf<T, E>>>;
+export function connect(
+  endpoints: Endpoint | readonly Endpoint[],
+  options: ConnectOptions & KeyEncodingOption<"utf8">,
+): Promise<Client<Uint8Array, string>>;
 /**
  * Connects to a cluster. `endpoints` gives the address or URL of one or more nodes, as an array or a
  * comma-separated string. Rejects with a `ClusterError` if no endpoint accepts the connection.
+ * The options `valueEncoding` and `keyEncoding` set the defaults of all calls and buckets.
  */
 export function connect(
   endpoints: Endpoint | readonly Endpoint[],
-  options?: ConnectOptions,
+  options?: ConnectOptions & Partial<KeyEncodingOption<"view">>,
 ): Promise<Client>;
 export async function connect(
   endpoints: Endpoint | readonly Endpoint[],
   options?: ConnectOptions,
-): Promise<Client> {
+): Promise<unknown> {
   return (await import("./client/client.ts")).connect(endpoints, options);
 }
 
@@ -118,10 +136,14 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
 }
 
 /** Opens the embedded database in directory `location`. "everwrite/engine" also exports this. */
-export function openEngine<E extends ValueEncoding>(
+export function openEngine<E extends ValueEncoding, F extends KeyEncoding = "view">(
   location: string,
-  options: Omit<EngineOptions, "valueEncoding"> & { valueEncoding: E },
-): Promise<Engine<DecodedValue<E>>>;
+  options: Omit<EngineOptions<unknown, F>, "valueEncoding"> & { valueEncoding: E },
+): Promise<Engine<DecodedValue<E>, DecodedValue<F>>>;
+export function openEngine<V = Uint8Array>(
+  location: string,
+  options: EngineOptions<V, "utf8"> & { keyEncoding: "utf8" },
+): Promise<Engine<V, string>>;
 export function openEngine<V = Uint8Array>(
   location: string,
   options: EngineOptions<V>,
@@ -129,10 +151,13 @@ export function openEngine<V = Uint8Array>(
 export function openEngine(location: string, options?: EngineOptions): Promise<Engine>;
 export async function openEngine(
   location: string,
-  options: EngineOptions<unknown> = {},
-): Promise<Engine<unknown> | Engine> {
+  options: EngineOptions<unknown, KeyEncoding> = {},
+): Promise<unknown> {
   const directory = absolutePath(location);
-  return (await import("../native-free-engine/index.ts")).openEngine(directory, options);
+  return (await import("../native-free-engine/index.ts")).openEngine(
+    directory,
+    options as EngineOptions,
+  );
 }
 
 /** Reads and verifies the entire database in directory `location` without modifying it. */

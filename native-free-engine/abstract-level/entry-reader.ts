@@ -171,6 +171,7 @@ function failedScan(error: unknown): Scan {
   const fail = () => Promise.reject(error);
   return {
     nextMany: fail,
+    toArray: fail,
     seek: () => {},
     close: async () => {},
     [Symbol.asyncIterator]: () => ({ next: fail }),

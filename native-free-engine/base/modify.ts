@@ -6,10 +6,26 @@ import type { ValueInput } from "./value-encoding.ts";
 // A registered symbol is the same value in every bundle and every copy of the package.
 export const DELETE: unique symbol = Symbol.for("everwrite.DELETE");
 
-/** Computes a key's new value, or `DELETE`. The argument is undefined if the key is absent. */
+/**
+ * Computes a key's new value, or `DELETE`. The argument is undefined if the key is absent, and
+ * returning undefined then leaves it absent.
+ */
 export type ModifyFunction<V> = (
   value: V | undefined,
-) => ValueInput<V> | typeof DELETE | PromiseLike<ValueInput<V> | typeof DELETE>;
+) =>
+  | ValueInput<V>
+  | typeof DELETE
+  | undefined
+  | PromiseLike<ValueInput<V> | typeof DELETE | undefined>;
+
+// No caller can return this symbol. Without a unique symbol in the expected type, TypeScript widens
+// the result of `() => DELETE` to `symbol`, which then matches no later overload either.
+declare const noValue: unique symbol;
+
+/** A `ModifyFunction` that always returns a value, so that `modify` resolves to one. */
+export type ReplaceFunction<V> = (
+  value: V | undefined,
+) => ValueInput<V> | typeof noValue | PromiseLike<ValueInput<V> | typeof noValue>;
 
 export const missingResultMessage =
   "the function of modify returned undefined; return the new value, or DELETE to delete the key";

@@ -35,3 +35,11 @@ export function describeType(value: unknown): string {
   if (typeof value !== "object") return typeof value;
   return value.constructor?.name || "object";
 }
+
+/** Formats an invalid argument for an error message, so that `"1"` does not look like 1. */
+export function describeValue(value: unknown): string {
+  if (typeof value === "string")
+    return `the string ${JSON.stringify(value.length > 64 ? `${value.slice(0, 64)}...` : value)}`;
+  if (typeof value === "bigint") return `the bigint ${value}`;
+  return typeof value === "number" || typeof value === "boolean" ? `${value}` : describeType(value);
+}

@@ -21,6 +21,9 @@ export type ValueEncoding<V = unknown> = "view" | "buffer" | "utf8" | "json" | C
 /** How scans return keys: as a Uint8Array (`view`) or as a string. */
 export type KeyEncoding = "view" | "utf8";
 
+/** The key encoding under which scans yield keys of type `K`. */
+export type KeyEncodingFor<K> = K extends string ? "utf8" : "view";
+
 /** The type that reads return with encoding `E`. */
 export type DecodedValue<E> = E extends "view"
   ? Uint8Array

@@ -14,6 +14,8 @@ import {
 } from "../base/copy-out.ts";
 import { atEnd, blocked, type CursorEntry, isBlobReference, isExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
+import { describeValue } from "../base/text.ts";
+import { toArray } from "../base/to-array.ts";
 import { BlobReadBatch } from "../blob/read-batch.ts";
 import type { BlobReader } from "../blob/reader.ts";
 import { readReference } from "../blob/reference.ts";
@@ -89,10 +91,10 @@ export class EngineScan implements Scan {
   /** Returns up to `count` entries, stopping early once their values reach `bytesMax`. */
   async #nextBatch(count: number, bytesMax: number): Promise<Pair[]> {
     if (!Number.isInteger(count) || count < 1) {
-      throw argumentError(`count must be a positive integer, got ${String(count)}`);
+      throw argumentError(`count must be a positive integer, got ${describeValue(count)}`);
     }
     if (typeof bytesMax !== "number" || !(bytesMax > 0))
-      throw argumentError(`bytesMax must be a positive number, got ${String(bytesMax)}`);
+      throw argumentError(`bytesMax must be a positive number, got ${describeValue(bytesMax)}`);
     if (this.#closed) throw new EngineError("CLOSED", "the scan is closed");
     if (this.#isReading)
       throw argumentError("the previous nextMany() of this scan has not finished; await it first");
@@ -154,6 +156,10 @@ export class EngineScan implements Scan {
       this.#failure = { error };
       throw error;
     }
+  }
+
+  toArray(): Promise<Pair[]> {
+    return toArray(this);
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Pair, void, undefined> {

@@ -1,5 +1,6 @@
 /** Applies `keyEncoding` and `valueEncoding` to a scan. Scans of bytes do not use this wrapper. */
 import type { BytesInput, Pair, Scan } from "../api.ts";
+import { toArray } from "../base/to-array.ts";
 import {
   decodeUtf8Key,
   type KeyEncoding,
@@ -59,6 +60,10 @@ class DecodedScan<T> implements Scan<T> {
 
   close(): Promise<void> {
     return this.#source.close();
+  }
+
+  toArray(): Promise<T[]> {
+    return toArray(this);
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<T, void, undefined> {

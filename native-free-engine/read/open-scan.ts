@@ -3,7 +3,7 @@
 import type { Range, Scan, ScanOptions } from "../api.ts";
 import { commonPrefixLength, compare } from "../base/bytes.ts";
 import type { Cursor } from "../base/cursor.ts";
-import { describeType } from "../base/text.ts";
+import { describeValue } from "../base/text.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
@@ -137,8 +137,7 @@ function parseLimit(limit: number | undefined): number {
     return Number.MAX_SAFE_INTEGER;
   }
   if (Number.isInteger(limit) && limit >= 0) return limit;
-  const actual = typeof limit === "number" ? limit : describeType(limit);
-  throw argumentError(`limit must be a whole number or -1 for all, got ${actual}`);
+  throw argumentError(`limit must be a whole number or -1 for all, got ${describeValue(limit)}`);
 }
 
 /** Does one step of sorting the memtables. Returns true once every memtable is ready to scan. */

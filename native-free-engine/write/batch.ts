@@ -6,7 +6,7 @@ import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
 import { warnIfSeconds } from "../base/expiry-unit.ts";
 import { keyTooLargeError } from "../base/key-buffer.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
-import { describeType, utf8Bytes } from "../base/text.ts";
+import { describeType, describeValue, utf8Bytes } from "../base/text.ts";
 import { valueTypeError } from "../base/value-encoding.ts";
 import { argumentError, EngineError } from "../errors.ts";
 import { operationBytes } from "../wal/operation.ts";
@@ -51,10 +51,9 @@ export function expiryOf({ ttlMs, expiresAt, expiresAtMs }: EntryOptions, now: n
     warnIfSeconds("expiresAt", expiresAt, now);
     return Math.ceil(expiresAt);
   }
-  const given = typeof expiresAt === "number" ? expiresAt : describeType(expiresAt);
   throw new EngineError(
     "TTL_INVALID",
-    `expiresAt must be milliseconds since 1970, or Infinity for never, got ${given}`,
+    `expiresAt must be milliseconds since 1970, or Infinity for never, got ${describeValue(expiresAt)}`,
   );
 }
 
@@ -132,6 +131,6 @@ function validateExpiry(expiresAtMs: number): number {
   }
   throw new EngineError(
     "TTL_INVALID",
-    `expiresAtMs must be whole Unix milliseconds, 1 to ${expiryMax}, got ${String(expiresAtMs)}`,
+    `expiresAtMs must be whole Unix milliseconds, 1 to ${expiryMax}, got ${describeValue(expiresAtMs)}`,
   );
 }

@@ -13,7 +13,7 @@ import { copyForCaller } from "../base/copy-out.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
 import { copyKey } from "../base/key-buffer.ts";
 import { DELETE, isThenable, missingResultMessage } from "../base/modify.ts";
-import { describeType } from "../base/text.ts";
+import { describeType, describeValue } from "../base/text.ts";
 import { describeKey, type ValueCodec } from "../base/value-encoding.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DiskSpaceMonitor } from "../env/disk-space.ts";
@@ -98,7 +98,8 @@ export class Updater {
         const returned = fn(current && codec.decode(current.value, key));
         return isThenable(returned) ? this.#rejectOnClose(returned) : returned;
       });
-      if (next === undefined && call === "modify") throw argumentError(missingResultMessage);
+      if (next === undefined && call === "modify" && current !== undefined)
+        throw argumentError(missingResultMessage);
       if (next === undefined || next === DELETE) return { value: undefined, result: undefined };
       const value = checkedCopy(key, codec.encode(next, key));
       // Decode the stored bytes, so that the result equals what `get` would return. Pass a copy,
@@ -115,24 +116,26 @@ export class Updater {
     });
   }
 
+  /** Returns whether the key had a value. */
+  deleteIfPresent(key: BytesInput, settings: UpdateSettings): Promise<boolean> {
+    return this.#readModifyWrite(key, settings, (current) => ({
+      value: undefined,
+      result: current !== undefined,
+    }));
+  }
+
   increment(
     keyInput: BytesInput,
     by: number,
     codec: ValueCodec,
     settings: UpdateSettings,
   ): Promise<number> {
-    if (!Number.isSafeInteger(by)) {
-      const actual = typeof by === "number" ? by : describeType(by);
-      throw argumentError(`the increment must be a safe integer, got ${actual}`);
-    }
+    if (!Number.isSafeInteger(by))
+      throw argumentError(`the increment must be a safe integer, got ${describeValue(by)}`);
     if (settings.initialTtlMs !== undefined && settings.ttlMs !== undefined)
       throw argumentError("pass either initialTtlMs or ttlMs, not both");
     return this.#readModifyWrite(keyInput, settings, (current, key) => {
-      const count = current === undefined ? 0 : codec.decode(current.value, key);
-      if (typeof count !== "number" || !Number.isSafeInteger(count)) {
-        const problem = `the value of key ${describeKey(key)} is not a safe integer`;
-        throw new EngineError("VALUE_ENCODING", `${problem}; change it with update or set`);
-      }
+      const count = current === undefined ? 0 : decodeForIncrement(current.value, key, codec);
       const result = count + by;
       if (!Number.isSafeInteger(result)) {
         const problem = `adding ${by} to ${count} in key ${describeKey(key)}`;
@@ -290,6 +293,16 @@ export function decodeCounter(bytes: Uint8Array, key: BytesInput, codec: ValueCo
   }
   const message = `the value of key ${describeKey(key)} is not a safe integer; read it with get`;
   throw new EngineError("WRONG_TYPE", message, cause === undefined ? {} : { cause });
+}
+
+/** The released code of `increment` is VALUE_ENCODING, so WRONG_TYPE is the cause. */
+function decodeForIncrement(bytes: Uint8Array, key: BytesInput, codec: ValueCodec): number {
+  try {
+    return decodeCounter(bytes, key, codec);
+  } catch (cause) {
+    const problem = `the value of key ${describeKey(key)} is not a safe integer`;
+    throw new EngineError("VALUE_ENCODING", `${problem}; change it with update or set`, { cause });
+  }
 }
 
 function checkedCopy(key: Uint8Array, encoded: BytesInput): Uint8Array {

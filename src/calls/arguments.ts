@@ -3,7 +3,11 @@
 import { types } from "node:util";
 import { warnIfSeconds } from "../../native-free-engine/base/expiry-unit.ts";
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
-import { describeType, findLoneSurrogate } from "../../native-free-engine/base/text.ts";
+import {
+  describeType,
+  describeValue,
+  findLoneSurrogate,
+} from "../../native-free-engine/base/text.ts";
 import { type Key, keyOf } from "../core/base/key.ts";
 import { deadlineMsMin, expiresAtMax, keyBytesMax, ttlMsMax } from "../core/base/limits.ts";
 import { copyToSlab, slabAllocationBytesMax, tryEncodeAscii } from "../core/base/slab.ts";
@@ -57,7 +61,7 @@ export function toWireTtl(input: number | undefined, name = "ttlMs"): number | u
   if (input === Number.POSITIVE_INFINITY) return 0;
   if (Number.isFinite(input) && input > 0 && input <= ttlMsMax) return Math.ceil(input);
   const expected = "above 0 and at most ten years, or Infinity for no expiry";
-  throw new ClusterError("TTL_INVALID", `${name} must be ${expected}, got ${String(input)}`);
+  throw new ClusterError("TTL_INVALID", `${name} must be ${expected}, got ${describeValue(input)}`);
 }
 
 /** Converts an expiry time to its wire form, in which 0 means never. */
@@ -68,7 +72,10 @@ export function toWireExpiry(input: number | undefined): number {
     return Math.ceil(input);
   }
   const expected = "milliseconds since 1970, or Infinity for never";
-  throw new ClusterError("TTL_INVALID", `expiresAt must be ${expected}, got ${String(input)}`);
+  throw new ClusterError(
+    "TTL_INVALID",
+    `expiresAt must be ${expected}, got ${describeValue(input)}`,
+  );
 }
 
 /** Starts a countdown. The returned function gives the whole ms left, at least `deadlineMsMin`. */

@@ -6,11 +6,16 @@
  * whether a write took effect. A key or value of the wrong type causes a `TypeError` with the code
  * INVALID_ARGUMENT.
  */
-import type { DELETE, ModifyFunction } from "../../native-free-engine/base/modify.ts";
+import type {
+  DELETE,
+  ModifyFunction,
+  ReplaceFunction,
+} from "../../native-free-engine/base/modify.ts";
 import type {
   CustomEncoding,
   DecodedValue,
   KeyEncoding,
+  KeyEncodingFor,
   ValueEncoding,
   ValueInput,
 } from "../../native-free-engine/base/value-encoding.ts";
@@ -39,6 +44,33 @@ export interface EncodingOption<E = ValueEncoding> {
    * the bucket handle or client, or else `view`. A failed conversion causes VALUE_ENCODING.
    */
   readonly valueEncoding: E;
+}
+
+/** An option of `connect`, `bucket`, `scan` and `keys`. */
+export interface KeyEncodingOption<F = KeyEncoding> {
+  /**
+   * `utf8` makes scans yield keys as strings, and fail with KEY_ENCODING on invalid UTF-8. Default:
+   * the encoding of the bucket handle or client, or else `view` (Uint8Array).
+   */
+  readonly keyEncoding: F;
+}
+
+/** An option of `get`, `getMany` and `scan`. */
+export interface NumberOption {
+  /**
+   * Reads each key as `getNumber` does: `value` is the total of a counter, and any other value
+   * causes WRONG_TYPE. Not allowed with `valueEncoding` or `resolve`.
+   */
+  readonly as: "number";
+}
+
+/** Options of `bucket`, besides `valueEncoding` and `keyEncoding`. */
+export interface BucketOptions {
+  /**
+   * Makes every call fail with BUCKET_UNKNOWN, before it reads or writes, unless the bucket exists
+   * and is consistent. It creates nothing, and needs no admin role. Default: false.
+   */
+  readonly consistent?: boolean | undefined;
 }
 
 /** The encodings that can produce values of type `T`. */
@@ -84,7 +116,8 @@ export interface ConnectOptions {
   readonly requestsMax?: number | undefined;
   /**
    * Access token, if the nodes require one. The token is sent unencrypted unless `tls` is set. A
-   * function is called before each connection attempt, so that it can supply a new token.
+   * function is called before each connection attempt, so that it can supply a new token. White
+   * space around the token is ignored.
    */
   readonly token?: string | (() => string | PromiseLike<string>) | undefined;
   /**
@@ -162,7 +195,6 @@ export interface PutOptions extends CallOptions {
   readonly ttlMs?: number | undefined;
   /**
    * The expiry time in milliseconds since 1970, or Infinity for never; an alternative to `ttlMs`.
-   * Can fail with PROTOCOL_UNSUPPORTED during an upgrade; see docs/upgrading.md.
    */
   readonly expiresAt?: number | undefined;
 }
@@ -187,7 +219,7 @@ export type ModifyOptions<V = Uint8Array> = GetOptions<V> & Omit<PutOptions, "co
 export interface IncrementOptions extends GetOptions, PutOptions {
   /**
    * The TTL if this call creates the key, as for a fixed window. Not allowed with `ttlMs` or
-   * `expiresAt`. Can fail with PROTOCOL_UNSUPPORTED during an upgrade; see docs/upgrading.md.
+   * `expiresAt`.
    */
   readonly initialTtlMs?: number | undefined;
 }
@@ -206,8 +238,8 @@ export type WriteEntry<V = Uint8Array, O = PutOptions> =
   | ({ readonly key: BytesInput; readonly value: ValueInput<V> } & O);
 
 /** The outcome of one write of a batch. `key` is the key as the caller passed it. */
-export type WriteResult =
-  | ({ readonly key: BytesInput; readonly ok: true } & Stored)
+export type WriteResult<R = Stored> =
+  | ({ readonly key: BytesInput; readonly ok: true } & R)
   | {
       readonly key: BytesInput;
       readonly ok: false;
@@ -252,10 +284,7 @@ export interface Found<V = Uint8Array> {
   readonly degraded?: boolean | undefined;
   /** The write time and the writer ID of each value. Times come from the coordinator's clock. */
   readonly written: readonly { readonly time: number; readonly actor: string }[];
-  /**
-   * The expiry time of each value in milliseconds since 1970, or Infinity for no expiry. Can be
-   * undefined during an upgrade; see docs/upgrading.md.
-   */
+  /** The expiry time of each value in milliseconds since 1970, or Infinity for no expiry. */
   readonly expiries?: readonly number[] | undefined;
   /** The request's timeline as JSON, if the `trace` option was set. */
   readonly trace?: string | undefined;
@@ -282,6 +311,16 @@ export interface Stored {
   readonly degraded?: boolean | undefined;
   /** The request's timeline as JSON, if the `trace` option was set. */
   readonly trace?: string | undefined;
+}
+
+/** The result of `delete`. */
+export interface Deleted extends Stored {
+  /**
+   * Whether the key had a value. In a consistent bucket this is exact: of concurrent deletes, one
+   * gets true. In an ordinary bucket it can be wrong after a retry or while owners are unreachable,
+   * and it is undefined for a delete with a context.
+   */
+  readonly existed: boolean | undefined;
 }
 
 /** The result of `update`. */
@@ -313,7 +352,6 @@ export interface KeyBounds {
   readonly lte?: BytesInput | undefined;
 }
 
-/** Bounds and `reverse` can fail with PROTOCOL_UNSUPPORTED during an upgrade; see docs/upgrading.md. */
 export interface OrderedScanOptions extends ScanOptions, KeyBounds {
   /** Returns the keys in descending order. Default: false. */
   readonly reverse?: boolean | undefined;
@@ -322,7 +360,7 @@ export interface OrderedScanOptions extends ScanOptions, KeyBounds {
 export interface KeyScanOptions<K extends KeyEncoding = "view"> extends OrderedScanOptions {
   /** Resumes from the `cursor` of an earlier scan of the same bucket, range and direction. */
   readonly cursor?: string | undefined;
-  /** `utf8` yields keys as strings, and fails with KEY_ENCODING on invalid UTF-8. Default: `view`. */
+  /** `utf8` yields keys as strings. Default: the encoding of the bucket handle or client. */
   readonly keyEncoding?: K | undefined;
 }
 
@@ -333,8 +371,10 @@ export interface EntryScanOptions<K extends KeyEncoding = "view"> extends KeySca
 
 /** A running scan. It can be iterated once. */
 export type ResumableScan<T> = AsyncIterable<T> & {
-  /** The position after the last yielded key, or undefined once the scan has reached the end. */
+  /** The position after the last yielded key. Undefined once the scan has ended, if no key follows. */
   readonly cursor: string | undefined;
+  /** Returns the remaining items. */
+  toArray(): Promise<T[]>;
 };
 
 export interface ExportOptions extends OrderedScanOptions {
@@ -369,9 +409,12 @@ export interface ExportedSibling {
   readonly actor: string;
 }
 
-/** Operations on the keys of one bucket. */
-export interface Bucket<V = Uint8Array> {
-  /** `set` with a `valueEncoding` for this call. */
+/**
+ * Operations on the keys of one bucket. Values have the type `V`, and scans yield keys of type `K`.
+ * Every call that reads or writes values also takes a `valueEncoding`, and a type argument that is
+ * not verified, as in `get<Todo>(key)`.
+ */
+export interface Bucket<V = Uint8Array, K = Uint8Array> {
   set<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     value: ValueInput<ValueOf<T, E>>,
@@ -382,13 +425,16 @@ export interface Bucket<V = Uint8Array> {
    * is not kept. One client's calls apply in order. Concurrent calls from different clients leave
    * siblings, or one value in an `lww` or consistent bucket.
    */
-  set(key: BytesInput, value: ValueInput<V>, options?: SetOptions): Promise<Stored>;
-  /** `get` with a `valueEncoding` for this call. */
+  set<T extends V = V>(
+    key: BytesInput,
+    value: NoInfer<ValueInput<T>>,
+    options?: SetOptions,
+  ): Promise<Stored>;
+  get(key: BytesInput, options: ReadOptions & NumberOption): Promise<Found<number>>;
   get<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     options: GetOptions<ValueOf<T, E>> & EncodingOption<E>,
   ): Promise<Found<ValueOf<T, E>>>;
-  /** `get` with a narrower value type, as in `get<Todo>(key)`. The type is not verified. */
   get<T extends V = V>(
     key: BytesInput,
     options?: GetOptions<NoInfer<T>>,
@@ -398,7 +444,6 @@ export interface Bucket<V = Uint8Array> {
    * QUORUM_UNAVAILABLE or READ_TIMEOUT if too few replicas reply.
    */
   get(key: BytesInput, options?: GetOptions<V>): Promise<Found<V>>;
-  /** `put` with a `valueEncoding` for this call. */
   put<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     object: ValueInput<ValueOf<T, E>>,
@@ -409,14 +454,18 @@ export interface Bucket<V = Uint8Array> {
    * Rejects with QUORUM_UNAVAILABLE or WRITE_TIMEOUT if too few replicas acknowledge it, and with
    * TOO_MANY_SIBLINGS if the key would exceed a sibling limit.
    */
-  put(key: BytesInput, object: ValueInput<V>, options?: PutOptions): Promise<Stored>;
+  put<T extends V = V>(
+    key: BytesInput,
+    object: NoInfer<ValueInput<T>>,
+    options?: PutOptions,
+  ): Promise<Stored>;
   /**
    * Deletes the key, in order with the increments of all clients. With `options.context`, deletes
    * only the values that it covers. In an ordinary bucket, a concurrent `set` or `put` survives.
    */
-  delete(key: BytesInput, options?: DeleteOptions): Promise<Stored>;
+  delete(key: BytesInput, options?: DeleteOptions): Promise<Deleted>;
   /** An alias of `delete`. */
-  del(key: BytesInput, options?: DeleteOptions): Promise<Stored>;
+  del(key: BytesInput, options?: DeleteOptions): Promise<Deleted>;
   /** Returns true if the key has at least one value. */
   has(key: BytesInput, options?: ReadOptions): Promise<boolean>;
   /** Returns the ms until the key expires, Infinity if it never does, or undefined if it is absent. */
@@ -432,7 +481,6 @@ export interface Bucket<V = Uint8Array> {
    * be repeated after a failure. The timeout applies to each page and each key.
    */
   clear(options?: ClearOptions): Promise<number>;
-  /** `setMany` with a `valueEncoding` for this call. */
   setMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     entries: Iterable<WriteEntry<ValueOf<T, E>, SetOptions>>,
     options: Omit<SetOptions, "ifVersion"> & EncodingOption<E>,
@@ -441,29 +489,39 @@ export interface Bucket<V = Uint8Array> {
    * Calls `set` for each entry, and returns a result for each in input order. The batch is not
    * atomic, and the timeout applies to each key. If a key is repeated, its last entry wins.
    */
-  setMany(
-    entries: Iterable<WriteEntry<V, SetOptions>>,
+  setMany<T extends V = V>(
+    entries: Iterable<WriteEntry<NoInfer<T>, SetOptions>>,
     options?: Omit<SetOptions, "ifVersion">,
   ): Promise<WriteResult[]>;
-  /** `putMany` with a `valueEncoding` for this call. */
   putMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     entries: Iterable<WriteEntry<ValueOf<T, E>>>,
     options: Omit<PutOptions, "context"> & EncodingOption<E>,
   ): Promise<WriteResult[]>;
   /** Like `setMany`, but calls `put`. Each entry can have its own `context`. */
-  putMany(
-    entries: Iterable<WriteEntry<V>>,
+  putMany<T extends V = V>(
+    entries: Iterable<WriteEntry<NoInfer<T>>>,
     options?: Omit<PutOptions, "context">,
   ): Promise<WriteResult[]>;
   /** Like `setMany`, but calls `delete`. */
-  deleteMany(keys: Iterable<BytesInput>, options?: ReadWriteOptions): Promise<WriteResult[]>;
-  /** `modify` with a `valueEncoding` for this call. */
+  deleteMany(
+    keys: Iterable<BytesInput>,
+    options?: ReadWriteOptions,
+  ): Promise<WriteResult<Deleted>[]>;
+  modify<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    key: BytesInput,
+    fn: ReplaceFunction<ValueOf<T, E>>,
+    options: ModifyOptions<ValueOf<T, E>> & EncodingOption<E>,
+  ): Promise<ValueOf<T, E>>;
   modify<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     fn: ModifyFunction<ValueOf<T, E>>,
     options: ModifyOptions<ValueOf<T, E>> & EncodingOption<E>,
   ): Promise<ValueOf<T, E> | undefined>;
-  /** `modify` with a narrower value type, as in `modify<Todo>(key, fn)`. */
+  modify<T extends V = V>(
+    key: BytesInput,
+    fn: ReplaceFunction<NoInfer<T>>,
+    options?: ModifyOptions<NoInfer<T>>,
+  ): Promise<NoInfer<T>>;
   modify<T extends V = V>(
     key: BytesInput,
     fn: ModifyFunction<NoInfer<T>>,
@@ -471,8 +529,9 @@ export interface Bucket<V = Uint8Array> {
   ): Promise<NoInfer<T> | undefined>;
   /**
    * Passes the key's value to `fn`, stores the result and returns it. If `fn` returns `DELETE`, the
-   * key is deleted; if it returns undefined, the call rejects with INVALID_ARGUMENT. `fn` may be
-   * async, but must not await another write of the same key.
+   * key is deleted. If it returns undefined, an absent key stays absent; for a key with a value, the
+   * call rejects with INVALID_ARGUMENT. The result has the type `V` if `fn` always returns a value.
+   * `fn` may be async, but must not await another write of the same key.
    *
    * If another client changes the key first, `fn` runs again on the new value. The call rejects with
    * CONFLICT if that lasts until its timeout. In an ordinary bucket, calls on both sides of a
@@ -484,12 +543,16 @@ export interface Bucket<V = Uint8Array> {
     fn: ModifyFunction<V>,
     options?: ModifyOptions<V>,
   ): Promise<V | undefined>;
-  /** `update` with a `valueEncoding` for this call. */
   update<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     merge: UpdateFunction<ValueOf<T, E>>,
     options: GetOptions<ValueOf<T, E>> & PutOptions & EncodingOption<E>,
   ): Promise<Updated<ValueOf<T, E>>>;
+  update<T extends V = V>(
+    key: BytesInput,
+    merge: UpdateFunction<NoInfer<T>>,
+    options?: GetOptions<NoInfer<T>> & PutOptions,
+  ): Promise<Updated<NoInfer<T>>>;
   /**
    * Reads the key, passes its values to `merge` and writes the result, or deletes the key if the
    * result is undefined. The key keeps its expiry time unless the options set one. `merge` may be
@@ -512,8 +575,9 @@ export interface Bucket<V = Uint8Array> {
    * counts as 0, and a decimal integer is a valid start. In an ordinary bucket, two calls can return
    * the same total while nodes disagree about which owners are live.
    *
-   * Rejects with INVALID_ARGUMENT if the value is not a counter, the bucket uses `lww`, or `resolve`
-   * is set. An increment that may have arrived is not repeated, and fails with `applied: "maybe"`.
+   * Rejects with INVALID_ARGUMENT if the bucket uses `lww`, `resolve` is set, or the value is not a
+   * counter, which `isWrongTypeError` recognises. An increment that may have arrived is not repeated,
+   * and fails with `applied: "maybe"`.
    */
   increment(key: BytesInput, by?: number, options?: IncrementOptions): Promise<number>;
   /**
@@ -522,7 +586,6 @@ export interface Bucket<V = Uint8Array> {
    * for any other value.
    */
   getNumber(key: BytesInput, options?: ReadOptions): Promise<number | undefined>;
-  /** `putSiblings` with a `valueEncoding` for this call. */
   putSiblings<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     siblings: readonly SiblingInput<ValueOf<T, E>>[],
@@ -530,47 +593,65 @@ export interface Bucket<V = Uint8Array> {
   ): Promise<Stored>;
   /**
    * Atomically writes up to 512 values, 16 MiB in total, as siblings of each other, oldest first.
-   * The bucket's TTL does not apply. The returned context covers the last value only. Can fail with
-   * PROTOCOL_UNSUPPORTED during an upgrade; see docs/upgrading.md.
+   * The bucket's TTL does not apply. The returned context covers the last value only.
    */
-  putSiblings(
+  putSiblings<T extends V = V>(
     key: BytesInput,
-    siblings: readonly SiblingInput<V>[],
+    siblings: readonly SiblingInput<NoInfer<T>>[],
     options?: PutSiblingsOptions,
   ): Promise<Stored>;
-  /** `getMany` with a `valueEncoding` for this call. */
+  getMany(
+    keys: readonly BytesInput[],
+    options: ReadOptions & NumberOption,
+  ): Promise<Found<number>[]>;
   getMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     keys: readonly BytesInput[],
     options: GetOptions<ValueOf<T, E>> & EncodingOption<E>,
   ): Promise<Found<ValueOf<T, E>>[]>;
+  getMany<T extends V = V>(
+    keys: readonly BytesInput[],
+    options?: GetOptions<NoInfer<T>>,
+  ): Promise<Found<NoInfer<T>>[]>;
   /**
    * Reads several keys under one timeout. Returns the results in the order of `keys`, or rejects
-   * with the first error.
+   * with the first error. `as: "number"` returns the totals of counters.
    */
   getMany(keys: readonly BytesInput[], options?: GetOptions<V>): Promise<Found<V>[]>;
   /** Like `scan`, but yields only the keys. */
-  keys<K extends KeyEncoding = "view">(options?: KeyScanOptions<K>): ResumableScan<KeyOf<K>>;
-  /** `scan` without values. */
-  scan<K extends KeyEncoding = "view">(
-    options: KeyScanOptions<K> & { readonly values: false },
-  ): ResumableScan<[key: KeyOf<K>, found: undefined]>;
-  /** `scan` with string keys and a `valueEncoding` for this call. */
+  keys<F extends KeyEncoding = KeyEncodingFor<K>>(
+    options?: KeyScanOptions<F>,
+  ): ResumableScan<KeyOf<F>>;
+  scan<F extends KeyEncoding = KeyEncodingFor<K>>(
+    options: KeyScanOptions<F> & { readonly values: false },
+  ): ResumableScan<[key: KeyOf<F>, found: undefined]>;
+  scan<F extends KeyEncoding = KeyEncodingFor<K>>(
+    options: EntryScanOptions<F> & NumberOption,
+  ): ResumableScan<[key: KeyOf<F>, found: Found<number>]>;
+  // An explicit `T` turns off inference, so each key encoding needs overloads of its own.
   scan<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
-    options: EntryScanOptions<"utf8"> & { readonly keyEncoding: "utf8" } & EncodingOption<E>,
+    options: EntryScanOptions<"utf8"> & KeyEncodingOption<"utf8"> & EncodingOption<E>,
   ): ResumableScan<[key: string, found: Found<ValueOf<T, E>>]>;
-  /** `scan` with a `valueEncoding` for this call. */
   scan<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
-    options: EntryScanOptions & EncodingOption<E>,
+    options: EntryScanOptions & KeyEncodingOption<"view"> & EncodingOption<E>,
   ): ResumableScan<[key: Uint8Array, found: Found<ValueOf<T, E>>]>;
-  /** `scan` with string keys. */
-  scan(
-    options: EntryScanOptions<"utf8"> & { readonly keyEncoding: "utf8" },
-  ): ResumableScan<[key: string, found: Found<V>]>;
+  scan<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: EntryScanOptions<KeyEncodingFor<K>> & EncodingOption<E>,
+  ): ResumableScan<[key: K, found: Found<ValueOf<T, E>>]>;
+  scan<T extends V = V>(
+    options: EntryScanOptions<"utf8"> & KeyEncodingOption<"utf8">,
+  ): ResumableScan<[key: string, found: Found<NoInfer<T>>]>;
+  scan<T extends V = V>(
+    options: EntryScanOptions & KeyEncodingOption<"view">,
+  ): ResumableScan<[key: Uint8Array, found: Found<NoInfer<T>>]>;
+  scan<T extends V = V>(
+    options?: EntryScanOptions<KeyEncodingFor<K>>,
+  ): ResumableScan<[key: K, found: Found<NoInfer<T>>]>;
   /**
-   * Yields every key once, in key order. A scan is not a snapshot. Each result has a context for the
-   * key's next write, as that of `get` does.
+   * Yields every key once, in key order. A scan is not a snapshot. Each result has a context, as that
+   * of `get` does, so any write can follow without another read. `as: "number"` yields the totals of
+   * counters.
    */
-  scan(options?: EntryScanOptions): ResumableScan<[key: Uint8Array, found: Found<V>]>;
+  scan(options?: EntryScanOptions<KeyEncodingFor<K>>): ResumableScan<[key: K, found: Found<V>]>;
 }
 
 /** Defaults for calls on a named bucket. The options of a call override them. */
@@ -598,22 +679,40 @@ export interface NewBucketProperties extends BucketProperties {
   readonly home?: string | undefined;
 }
 
-export interface Client<V = Uint8Array> extends Bucket<V>, AsyncDisposable {
-  /** `bucket` with its own encoding, as in `bucket<Cart>("carts", { valueEncoding: "json" })`. */
+/** A connection to a cluster. Its key operations use the default bucket. */
+export interface Client<V = Uint8Array, K = Uint8Array> extends Bucket<V, K>, AsyncDisposable {
   bucket<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     name: string,
-    options: EncodingOption<E>,
+    options: BucketOptions & EncodingOption<E> & KeyEncodingOption<"utf8">,
+  ): NamedBucket<ValueOf<T, E>, string>;
+  bucket<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    name: string,
+    options: BucketOptions & EncodingOption<E> & KeyEncodingOption<"view">,
   ): NamedBucket<ValueOf<T, E>>;
-  /** `bucket` with the client's encoding and a narrower value type. */
-  bucket<T extends V = V>(name: string): NamedBucket<T>;
+  bucket<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    name: string,
+    options: BucketOptions & EncodingOption<E>,
+  ): NamedBucket<ValueOf<T, E>, K>;
+  bucket<T extends V = V>(
+    name: string,
+    options: BucketOptions & KeyEncodingOption<"utf8">,
+  ): NamedBucket<T, string>;
+  bucket<T extends V = V>(
+    name: string,
+    options: BucketOptions & KeyEncodingOption<"view">,
+  ): NamedBucket<T>;
+  bucket<T extends V = V>(name: string, options?: BucketOptions): NamedBucket<T, K>;
   /**
-   * Returns a handle to a named bucket. Calling `createBucket` first is optional. Throws
-   * INVALID_ARGUMENT if `name` is invalid, for example empty or over 64 bytes.
+   * Returns a handle to a named bucket, as in `bucket<Cart>("carts", { valueEncoding: "json" })`. It
+   * inherits the client's encodings, unless the options set `valueEncoding` or `keyEncoding`. An
+   * ordinary bucket needs no `createBucket`. Throws INVALID_ARGUMENT if `name` is invalid, for
+   * example empty or over 64 bytes.
    */
-  bucket(name: string): NamedBucket<V>;
+  bucket(name: string, options?: BucketOptions): NamedBucket<V, K>;
   /**
    * Creates a bucket, and resolves once every reachable live node uses its properties. Rejects with
-   * BUCKET_EXISTS if the bucket exists with different properties. `dropBucket` removes one.
+   * BUCKET_EXISTS if the bucket exists with different properties. Needs the admin role, unless the
+   * bucket exists with these properties.
    */
   createBucket(
     name: string,
@@ -634,8 +733,7 @@ export interface Client<V = Uint8Array> extends Bucket<V>, AsyncDisposable {
   buckets(options?: CallOptions): Promise<readonly BucketRecord[]>;
   /**
    * Like `scan`, but yields every sibling with its expiry time. With `allBuckets`, the export fails
-   * with FORBIDDEN if the access token is limited to key prefixes, and with PROTOCOL_UNSUPPORTED if
-   * the coordinator is too old; see docs/upgrading.md.
+   * with FORBIDDEN if the access token is limited to key prefixes.
    */
   exportEntries(options?: ExportOptions): AsyncIterable<ExportedEntry>;
   /**
@@ -650,19 +748,19 @@ export interface Client<V = Uint8Array> extends Bucket<V>, AsyncDisposable {
    * `Session.token` to resume a session in another client. A malformed token throws
    * CONTEXT_INVALID.
    */
-  session(token?: string): Session<V>;
+  session(token?: string): Session<V, K>;
   /** Runs an admin command, such as `status`, `ring` or `locate`, and returns its parsed reply. */
   admin(name: string, args?: object, options?: CallOptions): Promise<unknown>;
   /** Closes all connections. Pending and later calls reject with CLOSED. Idempotent. */
   close(): Promise<void>;
 }
 
-export interface NamedBucket<V = Uint8Array> extends Bucket<V> {
+export interface NamedBucket<V = Uint8Array, K = Uint8Array> extends Bucket<V, K> {
   /** Like `Client.session`, for this bucket. Use the session's token with this bucket only. */
-  session(token?: string): Session<V>;
+  session(token?: string): Session<V, K>;
 }
 
-export interface Session<V = Uint8Array> extends Bucket<V> {
+export interface Session<V = Uint8Array, K = Uint8Array> extends Bucket<V, K> {
   /** The session's state as base64url. Pass it to `session` to resume the session. */
   readonly token: string;
 }

@@ -21,12 +21,12 @@ import { deleteScannedKeys } from "../calls/clear.ts";
 import { isCustomResolver, lww, resolverNameOf } from "../calls/resolvers.ts";
 import { findBucketResolver } from "../calls/siblings.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
-import { numberOf } from "../core/updates/counter.ts";
 import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type {
   Bucket,
   BytesInput,
   ClearOptions,
+  Deleted,
   DeleteOptions,
   EncodingOption,
   Found,
@@ -34,6 +34,7 @@ import type {
   IncrementOptions,
   KeyScanOptions,
   ModifyOptions,
+  NumberOption,
   PutOptions,
   PutSiblingsOptions,
   ReadOptions,
@@ -48,13 +49,13 @@ import type {
 } from "./api.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
 import { mapConcurrently } from "./concurrency.ts";
-import { counterError } from "./increment.ts";
 import { queueIncrement } from "./increment-batch.ts";
 import {
   boundOptionNames,
   checkExpiry,
   checkedCodec,
   checkedCondition,
+  checkedKeyEncoding,
   checkedKeyList,
   checkedTimeout,
   checkedValue,
@@ -62,37 +63,50 @@ import {
   checkOptions,
   checkSiblingList,
   lenientOptions,
+  readsNumbers,
 } from "./input.ts";
 import { KeyRequests, type ReadWriter } from "./key-requests.ts";
 import { valueToModify } from "./modify.ts";
 import { queueOverwrite } from "./overwrite.ts";
-import { applyResolver, decodeFound, foundFromScan, mergedValues } from "./results.ts";
+import { isFromConsistentKey } from "./read-then-write.ts";
+import {
+  applyResolver,
+  decodeFound,
+  foundFromScan,
+  mergedValues,
+  numberFound,
+  totalOf,
+} from "./results.ts";
 import { scanBucket } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
-import { KeyUpdate, type UpdateDeps } from "./update.ts";
+import { KeyUpdate, type Overwritten, type UpdateDeps } from "./update.ts";
 
 type WithEncoding<Options> = Options & Partial<EncodingOption>;
+type ReadValueOptions = WithEncoding<GetOptions<unknown>> & Partial<NumberOption>;
 
-export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
+/** The defaults of a client or bucket handle. */
+export interface Encodings {
+  readonly codec: ValueCodec;
+  readonly keyEncoding: KeyEncoding;
+}
+
+export class ClusterBucket implements Omit<Bucket<unknown>, "get" | "getMany" | "scan" | "keys"> {
   readonly #deps: UpdateDeps;
   readonly #name: string;
-  readonly #codec: ValueCodec;
+  readonly #encodings: Encodings;
   readonly #session: ClusterSession | undefined;
   readonly #requests: ReadWriter;
 
-  constructor(name: string, deps: UpdateDeps, codec: ValueCodec, session?: ClusterSession) {
+  constructor(name: string, deps: UpdateDeps, encodings: Encodings, session?: ClusterSession) {
     this.#name = name;
     this.#deps = deps;
-    this.#codec = codec;
+    this.#encodings = encodings;
     this.#session = session;
     this.#requests = session ?? new KeyRequests(name, deps);
   }
 
   // `get` and `put` are not async, which saves a promise per call.
-  get(
-    key: BytesInput,
-    rawOptions: WithEncoding<GetOptions<unknown>> = {},
-  ): Promise<Found<unknown>> {
+  get(key: BytesInput, rawOptions: ReadValueOptions = {}): Promise<Found<unknown>> {
     try {
       return this.#get(key, lenientOptions("get", rawOptions));
     } catch (error) {
@@ -119,14 +133,17 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     return this.#prepareWrite("set", key, value, { ...options }).send();
   }
 
-  async delete(key: BytesInput, rawOptions: DeleteOptions = {}): Promise<Stored> {
+  async delete(key: BytesInput, rawOptions: DeleteOptions = {}): Promise<Deleted> {
     const options = lenientOptions("delete", rawOptions);
-    if (options.context !== undefined && options.context !== null && !checkedCondition(options))
-      return this.#requests.put(this.#keyOf(key), undefined, options);
-    return this.#overwrite(this.#keyOf(key), undefined, { ...options });
+    if (options.context === undefined || options.context === null || checkedCondition(options))
+      return this.#deleteAll(this.#keyOf(key), { ...options });
+    const stored = await this.#requests.put(this.#keyOf(key), undefined, options);
+    // In a consistent bucket, only the delete of a value has a version.
+    const existed = isFromConsistentKey(stored.context) ? stored.version !== undefined : undefined;
+    return { ...stored, existed };
   }
 
-  del(key: BytesInput, options?: DeleteOptions): Promise<Stored> {
+  del(key: BytesInput, options?: DeleteOptions): Promise<Deleted> {
     return this.delete(key, options);
   }
 
@@ -137,11 +154,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 
   async getNumber(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
     checkOptions("getNumber", options);
-    const values = mergedValues(await this.#requests.get(key, options));
-    if (values.length === 0) return undefined;
-    const number = numberOf(values);
-    if (number !== undefined) return number;
-    throw counterError(values, "WRONG_TYPE");
+    return totalOf(await this.#requests.get(key, options), key);
   }
 
   async ttl(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
@@ -167,16 +180,19 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     checkExpiry(options);
     const codec = this.#codecOf(options);
     let written: Uint8Array | undefined;
-    const encode = (value: unknown): Uint8Array | undefined => {
-      if (value === undefined) throw invalidType(missingResultMessage);
-      written = value === DELETE ? undefined : checkedValue(codec.encode(value, key));
-      return written;
-    };
+    let staysAbsent = false;
     const update = this.#newUpdate(this.#keyOf(key), withByteResolver(options, codec, key));
-    await update.modify((found) => {
-      const value = valueToModify(found, codec.isText === true);
-      return encodeResult(fn(value && codec.decode(value, key)), encode);
-    });
+    const change = (found: Found) => {
+      const current = valueToModify(key, found, codec.isText === true);
+      return encodeResult(fn(current && codec.decode(current, key)), (value) => {
+        staysAbsent = value === undefined;
+        if (staysAbsent && current !== undefined) throw invalidType(missingResultMessage);
+        written =
+          staysAbsent || value === DELETE ? undefined : checkedValue(codec.encode(value, key));
+        return written;
+      });
+    };
+    await update.modify(change, () => staysAbsent);
     return written && codec.decode(copyForCaller(written), key);
   }
 
@@ -234,7 +250,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 
   async getMany(
     keys: readonly BytesInput[],
-    rawOptions: WithEncoding<GetOptions<unknown>> = {},
+    rawOptions: ReadValueOptions = {},
   ): Promise<Found<unknown>[]> {
     const options = { ...lenientOptions("getMany", rawOptions) };
     const copies = checkedKeyList(keys).map((key) => checkedKeyBytes(key));
@@ -265,11 +281,11 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   async deleteMany(
     keys: Iterable<BytesInput>,
     options: ReadWriteOptions = {},
-  ): Promise<WriteResult[]> {
+  ): Promise<WriteResult<Deleted>[]> {
     checkOptions("deleteMany", options);
     return runBatch(parseKeys(keys), this.#deps.calls.batchConcurrency, (entry) => {
       const key = this.#keyOf(entry.key);
-      return { valueBytes: 0, send: () => this.#overwrite(key, undefined, options) };
+      return { valueBytes: 0, send: () => this.#deleteAll(key, options) };
     });
   }
 
@@ -281,7 +297,9 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
           `option ${name} is undefined; to delete every key, call clear() without it`,
         );
     }
-    const keys = scanBucket(this.#deps, this.#name, options, "keys", (key) => this.#keyOf(key));
+    const keys = scanBucket(this.#deps, this.#name, options, "view", "keys", (key) =>
+      this.#keyOf(key),
+    );
     return deleteScannedKeys(keys, this.#deps.calls.batchConcurrency, (key) =>
       this.#overwrite(key, undefined, options),
     );
@@ -289,11 +307,13 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 
   scan(
     rawOptions: WithEncoding<
-      KeyScanOptions<KeyEncoding> & { readonly values?: boolean | undefined }
+      KeyScanOptions<KeyEncoding> &
+        Partial<NumberOption> & { readonly values?: boolean | undefined }
     > = {},
   ): ResumableScan<[key: BytesInput, found: Found<unknown> | undefined]> {
     const options = lenientOptions("scan", rawOptions);
     const codec = this.#codecOf(options);
+    const asNumbers = readsNumbers(options);
     const { values = true } = options;
     if (typeof values !== "boolean")
       throw invalidType(`values must be true or false, got ${describeType(values)}`);
@@ -301,11 +321,13 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
       this.#deps,
       this.#name,
       options,
+      this.#keyEncodingOf(options),
       values ? "entries" : "keys",
       (key, entry) => {
         if (!values) return [key, undefined];
         const resolver = findBucketResolver(this.#deps.ring(), this.#name);
         const found = applyResolver(foundFromScan(entry), resolver);
+        if (asNumbers) return [key, numberFound(found, key)];
         return [key, codec === viewCodec ? found : decodeFound(found, codec, key)];
       },
     );
@@ -313,17 +335,28 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 
   keys(options: KeyScanOptions<KeyEncoding> = {}): ResumableScan<BytesInput> {
     checkOptions("keys", options);
-    return scanBucket(this.#deps, this.#name, options, "keys", (key) => key);
+    return scanBucket(
+      this.#deps,
+      this.#name,
+      options,
+      this.#keyEncodingOf(options),
+      "keys",
+      (key) => key,
+    );
   }
 
   session(token?: string): SessionBucket {
     const { timeoutMs, ring } = this.#deps;
     const n = (): number => ring()?.n ?? 1;
     const session = new ClusterSession({ bucket: this.#requests, timeoutMs, n }, token);
-    return new SessionBucket(this.#name, this.#deps, this.#codec, session);
+    return new SessionBucket(this.#name, this.#deps, this.#encodings, session);
   }
 
-  #get(key: BytesInput, options: WithEncoding<GetOptions<unknown>>): Promise<Found<unknown>> {
+  #get(key: BytesInput, options: ReadValueOptions): Promise<Found<unknown>> {
+    if (readsNumbers(options))
+      return this.#requests
+        .get(key, options as ReadOptions)
+        .then((found) => numberFound(found, key));
     const codec = this.#codecOf(options);
     const found = this.#requests.get(key, withByteResolver(options, codec, key));
     return codec === viewCodec ? found : found.then((bytes) => decodeFound(bytes, codec, key));
@@ -363,7 +396,15 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
     return { valueBytes: bytes.length, send };
   }
 
-  async #overwrite(key: Key, value: Uint8Array | undefined, options: SetOptions): Promise<Stored> {
+  #deleteAll(key: Key, options: SetOptions): Promise<Deleted> {
+    return this.#overwrite(key, undefined, options) as Promise<Deleted>;
+  }
+
+  async #overwrite(
+    key: Key,
+    value: Uint8Array | undefined,
+    options: SetOptions,
+  ): Promise<Overwritten> {
     const condition = checkedCondition(options);
     const { isConsistent } = this.#requests;
     const write = { value, options, condition, isConsistent, session: this.#session };
@@ -379,7 +420,11 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
   }
 
   #codecOf({ valueEncoding }: Partial<EncodingOption>): ValueCodec {
-    return checkedCodec(valueEncoding, this.#codec);
+    return checkedCodec(valueEncoding, this.#encodings.codec);
+  }
+
+  #keyEncodingOf({ keyEncoding }: KeyScanOptions<KeyEncoding>): KeyEncoding {
+    return checkedKeyEncoding(keyEncoding, this.#encodings.keyEncoding);
   }
 }
 
@@ -387,8 +432,8 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "scan" | "keys"> {
 export class SessionBucket extends ClusterBucket {
   readonly #session: ClusterSession;
 
-  constructor(name: string, deps: UpdateDeps, codec: ValueCodec, session: ClusterSession) {
-    super(name, deps, codec, session);
+  constructor(name: string, deps: UpdateDeps, encodings: Encodings, session: ClusterSession) {
+    super(name, deps, encodings, session);
     this.#session = session;
   }
 

@@ -10,6 +10,7 @@ import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
 import { type Command, copyPut, copyUpdate, isRepeatable, isWrite } from "../core/commands.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { NodeReply, ReplyListener } from "./connection.ts";
+import { withKey } from "./key-errors.ts";
 
 export interface CallRequest {
   readonly command: Command;
@@ -222,7 +223,10 @@ export function connectionLostFailure(call: Call, message: string): Failed {
 /** Converts a failure reply to an error. The error's `applied` field accounts for all attempts. */
 export function callFailedError(call: Call, { code, message, applied }: Failed): ClusterError {
   const knownCode = isClusterCode(code) ? code : "INTERNAL";
-  const text = knownCode === code ? message : `${code}: ${message}`;
+  const { command } = call.request;
+  const isAboutValues = (code === "CONFLICT" || code === "WRONG_TYPE") && "key" in command;
+  const detail = isAboutValues ? withKey(command.key.bytes, message) : message;
+  const text = knownCode === code ? detail : `${code}: ${detail}`;
   return new ClusterError(knownCode, text, {
     applied: applied === "no" ? appliedStatusOf(call) : applied,
   });

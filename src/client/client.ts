@@ -8,7 +8,7 @@ import {
   performance,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
-import { type ValueCodec, viewCodec } from "../../native-free-engine/base/value-encoding.ts";
+import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { dropBucket } from "../calls/drop-bucket.ts";
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
@@ -16,6 +16,7 @@ import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors
 import { handshakeMsMax } from "../transport/sockets.ts";
 import type {
   Bucket,
+  BucketOptions,
   BucketProperties,
   CallOptions,
   Client,
@@ -25,17 +26,21 @@ import type {
   Endpoint,
   ExportedEntry,
   ExportOptions,
+  KeyEncodingOption,
   NewBucketProperties,
   ScanOptions,
 } from "./api.ts";
-import { ClusterBucket } from "./bucket.ts";
+import { ClusterBucket, type Encodings } from "./bucket.ts";
 import { CallDispatcher } from "./call-dispatcher.ts";
+import { requireConsistent } from "./consistent-check.ts";
 import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
 import { Incrementer } from "./increment.ts";
 import {
   checkBucket,
   checkedBucketProperties,
   checkedCodec,
+  checkedFlag,
+  checkedKeyEncoding,
   checkedNewBucketProperties,
   checkedSignal,
   checkedTimeout,
@@ -51,6 +56,8 @@ import { bucketsWithData, exportEntries } from "./scan.ts";
 import type { UpdateDeps } from "./update.ts";
 import { UpdateQueue } from "./update-queue.ts";
 
+type EncodingOptions = Partial<EncodingOption & KeyEncodingOption>;
+
 /**
  * Connects through any of the endpoints and resolves once a node has sent the ring.
  * Waits for nodes that are starting. If all endpoints fail or the timeout passes, rejects with
@@ -58,7 +65,7 @@ import { UpdateQueue } from "./update-queue.ts";
  */
 export async function connect(
   endpoints: Endpoint | readonly Endpoint[],
-  rawOptions: ConnectOptions & Partial<EncodingOption> = {},
+  rawOptions: ConnectOptions & EncodingOptions = {},
 ): Promise<Client> {
   return openClient(endpoints, rawOptions);
 }
@@ -75,16 +82,16 @@ export function connectWithOutageRetries(
 /** The simulator passes `dial` to replace the WebSocket transport. */
 export async function openClient(
   endpoints: Endpoint | readonly Endpoint[],
-  rawOptions: ConnectOptions & Partial<EncodingOption>,
+  rawOptions: ConnectOptions & EncodingOptions,
   outageRetries?: OutageRetries,
   dial?: ConnectionPoolOptions["dial"],
 ): Promise<Client> {
   const options = lenientOptions("connect", rawOptions);
-  const codec = checkedCodec(options.valueEncoding, viewCodec);
+  const encodings = checkedEncodings(options, { codec: viewCodec, keyEncoding: "view" });
   const client = new ClusterClient(
     parseEndpoints(endpoints),
     withUrlOptions(endpoints, options),
-    codec,
+    encodings,
     outageRetries,
     dial,
   );
@@ -106,7 +113,8 @@ class ClusterClient
   extends ClusterBucket
   implements Omit<Client, keyof Bucket | "bucket" | "session">
 {
-  readonly #codec: ValueCodec;
+  readonly #encodings: Encodings;
+  readonly #calls: CallDispatcher;
   readonly #pool: ConnectionPool;
   readonly #deps: UpdateDeps;
   readonly #changeListeners = new Set<() => void>();
@@ -114,7 +122,7 @@ class ClusterClient
   constructor(
     endpoints: readonly string[],
     options: ConnectOptions,
-    codec: ValueCodec,
+    encodings: Encodings,
     outageRetries: OutageRetries | undefined,
     dial: ConnectionPoolOptions["dial"],
   ) {
@@ -137,8 +145,9 @@ class ClusterClient
       updateQueue: new UpdateQueue(),
       incrementer: new Incrementer(),
     };
-    super("", deps, codec);
-    this.#codec = codec;
+    super("", deps, encodings);
+    this.#encodings = encodings;
+    this.#calls = calls;
     this.#pool = pool;
     this.#deps = deps;
   }
@@ -175,10 +184,14 @@ class ClusterClient
     });
   }
 
-  bucket(name: string, rawOptions: Partial<EncodingOption> = {}): ClusterBucket {
+  bucket(name: string, rawOptions: BucketOptions & EncodingOptions = {}): ClusterBucket {
     checkBucket(name);
     const options = lenientOptions("bucket", rawOptions);
-    return new ClusterBucket(name, this.#deps, checkedCodec(options.valueEncoding, this.#codec));
+    const encodings = checkedEncodings(options, this.#encodings);
+    if (!checkedFlag("consistent", options.consistent))
+      return new ClusterBucket(name, this.#deps, encodings);
+    const calls = requireConsistent(this.#deps, name, (timeoutMs) => this.buckets({ timeoutMs }));
+    return new ClusterBucket(name, { ...this.#deps, calls }, encodings);
   }
 
   async createBucket(
@@ -249,7 +262,7 @@ class ClusterClient
   }
 
   async close(): Promise<void> {
-    this.#deps.calls.close();
+    this.#calls.close();
     this.#pool.close();
   }
 
@@ -263,6 +276,13 @@ class ClusterClient
     const problem = code === "NO_ENDPOINT" ? "no node is reachable" : "connection rejected";
     return new ClusterError(code, `${problem}: ${reason}`);
   }
+}
+
+function checkedEncodings(options: EncodingOptions, defaults: Encodings): Encodings {
+  return {
+    codec: checkedCodec(options.valueEncoding, defaults.codec),
+    keyEncoding: checkedKeyEncoding(options.keyEncoding, defaults.keyEncoding),
+  };
 }
 
 function encodeAdminArguments(args: object): string {

@@ -69,6 +69,8 @@ async function call<Option, Checked>(
 
 function headersFor(token: string): Headers {
   // The token is sent in an HTTP header, so allow only printable ASCII characters.
-  if (/^[\x21-\x7e]+$/.test(token)) return { authorization: `Bearer ${token}` };
+  // Trimming removes the final line feed of a token file, and a byte order mark.
+  const text = `${token}`.trim();
+  if (/^[\x21-\x7e]+$/.test(text)) return { authorization: `Bearer ${text}` };
   throw invalidArgument("token must consist of printable ASCII characters without spaces");
 }

@@ -7,8 +7,9 @@
 
 import { setBounded } from "../core/base/bounded-map.ts";
 import { type PnCounter, pnCounter } from "../core/crdt/pn-counter.ts";
-import { counterFailure, counterOf, totalsOf } from "../core/updates/counter.ts";
-import { ClusterError } from "../errors.ts";
+import { counterOf, totalsOf } from "../core/updates/counter.ts";
+import type { BytesInput } from "./api.ts";
+import { counterError } from "./key-errors.ts";
 
 /** Maximum PN-Counter keys to remember. An evicted key gets a new writer name on its next use. */
 const countersMax = 100_000;
@@ -20,10 +21,10 @@ export class Incrementer {
     { readonly writer: string; readonly totals: string }
   >();
 
-  /** Merges the values of the key `name`, and adds `by` under this client's writer name. */
-  add(name: string, values: readonly Uint8Array[], by: number): PnCounter {
+  /** Merges the values of the key `name`, and adds `by` under this client's writer name. Errors show `key`. */
+  add(name: string, values: readonly Uint8Array[], by: number, key: BytesInput = name): PnCounter {
     const current = counterOf(values);
-    if (current === undefined) throw counterError(values, "INVALID_ARGUMENT");
+    if (current === undefined) throw counterError(key, values);
     const last = this.#lastWrittenTotals.get(name);
     const isCurrent = last !== undefined && last.totals === totalsOf(current, last.writer);
     const writer = isCurrent ? last.writer : newWriterName();
@@ -32,15 +33,6 @@ export class Incrementer {
     setBounded(this.#lastWrittenTotals, name, { writer, totals }, countersMax);
     return counter;
   }
-}
-
-/** Returns the error for values that hold no number. `code` applies unless they are a conflict. */
-export function counterError(
-  values: readonly Uint8Array[],
-  code: "INVALID_ARGUMENT" | "WRONG_TYPE",
-): ClusterError {
-  const failure = counterFailure(values);
-  return new ClusterError(failure.code === "CONFLICT" ? "CONFLICT" : code, failure.message);
 }
 
 function newWriterName(): string {

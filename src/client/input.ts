@@ -1,8 +1,9 @@
 /** Validates and converts the arguments of client calls before anything is sent. */
 
-import { describeType } from "../../native-free-engine/base/text.ts";
+import { describeType, describeValue } from "../../native-free-engine/base/text.ts";
 import {
   findValueCodec,
+  type KeyEncoding,
   type ValueCodec,
   valueEncodingRule,
 } from "../../native-free-engine/base/value-encoding.ts";
@@ -88,10 +89,10 @@ export const boundOptionNames = { gt: true, gte: true, lt: true, lte: true } as 
 const orderedOptionNames = { ...scanOptionNames, ...boundOptionNames, reverse: true } as const;
 const keysOptionNames = { ...orderedOptionNames, cursor: true, keyEncoding: true } as const;
 const optionNamesByMethod = {
-  connect: { ...connectOptionNames, valueEncoding: true },
-  bucket: { valueEncoding: true },
-  get: { ...getOptionNames, valueEncoding: true },
-  getMany: { ...getOptionNames, valueEncoding: true },
+  connect: { ...connectOptionNames, valueEncoding: true, keyEncoding: true },
+  bucket: { valueEncoding: true, keyEncoding: true, consistent: true },
+  get: { ...getOptionNames, valueEncoding: true, as: true },
+  getMany: { ...getOptionNames, valueEncoding: true, as: true },
   getNumber: readOptionNames,
   has: readOptionNames,
   ttl: readOptionNames,
@@ -107,7 +108,7 @@ const optionNamesByMethod = {
   update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
   modify: { ...getOptionNames, w: true, ...valueOptionNames },
   increment: { ...getOptionNames, ...putOptionNames, initialTtlMs: true },
-  scan: { ...keysOptionNames, values: true, valueEncoding: true },
+  scan: { ...keysOptionNames, values: true, valueEncoding: true, as: true },
   keys: keysOptionNames,
   exportEntries: { ...orderedOptionNames, bucket: true, allBuckets: true, allOwners: true },
   bucketsWithData: scanOptionNames,
@@ -150,9 +151,8 @@ export function checkedContext(input: Context | undefined): Context | undefined 
 }
 
 export function checkedCondition(options: Conditions & PutOptions): Condition | undefined {
-  const { ifVersion, ifAbsent = false } = options;
-  if (typeof ifAbsent !== "boolean")
-    throw invalidType(`ifAbsent must be true or false, got ${describeType(ifAbsent)}`);
+  const { ifVersion } = options;
+  const ifAbsent = checkedFlag("ifAbsent", options.ifAbsent);
   if (!("ifVersion" in options)) return ifAbsent ? { kind: "absent" } : undefined;
   if (options.context) throw invalidArgument("pass either ifVersion or context, not both");
   if (ifVersion === undefined) return { kind: "absent" };
@@ -168,7 +168,7 @@ export function checkedCondition(options: Conditions & PutOptions): Condition | 
 export function checkIncrement(by: number, options: IncrementOptions): void {
   checkOptions("increment", options);
   if (!Number.isSafeInteger(by))
-    throw invalidArgument(`an increment must be an integer, got ${String(by)}`);
+    throw invalidArgument(`an increment must be an integer, got ${describeValue(by)}`);
   checkedSignal(options.signal);
   checkExpiry(options);
   const hasInitialTtl = toWireTtl(options.initialTtlMs, "initialTtlMs") !== undefined;
@@ -184,7 +184,7 @@ export function checkedSignal(input: AbortSignal | undefined): AbortSignal | und
 export function checkedLimit(input: number | undefined): number {
   if (input === undefined) return Number.POSITIVE_INFINITY;
   if (Number.isInteger(input) && input >= 0) return input;
-  const message = `limit must be a non-negative integer, got ${String(input)}`;
+  const message = `limit must be a non-negative integer, got ${describeValue(input)}`;
   throw new ClusterError("RANGE_INVALID", message);
 }
 
@@ -243,14 +243,38 @@ export function checkedCodec(encoding: unknown, fallback: ValueCodec): ValueCode
   throw invalidArgument(`valueEncoding ${valueEncodingRule}, got ${given}`);
 }
 
+export function checkedKeyEncoding(encoding: unknown, fallback: KeyEncoding): KeyEncoding {
+  if (encoding === undefined) return fallback;
+  if (encoding === "view" || encoding === "utf8") return encoding;
+  throw invalidArgument(`keyEncoding must be "view" or "utf8", got ${describeValue(encoding)}`);
+}
+
+/** Returns whether a read has the option `as: "number"`. */
+export function readsNumbers(
+  options: Partial<Record<"as" | "valueEncoding" | "resolve", unknown>>,
+): boolean {
+  if (options.as === undefined) return false;
+  if (options.as !== "number")
+    throw invalidArgument(`as must be "number", got ${describeValue(options.as)}`);
+  if (options.valueEncoding === undefined && options.resolve === undefined) return true;
+  throw invalidArgument('as: "number" cannot be combined with valueEncoding or resolve; omit one');
+}
+
+export function checkedFlag(name: string, input: boolean | undefined): boolean {
+  if (input === undefined || typeof input === "boolean") return input === true;
+  throw invalidType(`${name} must be true or false, got ${describeType(input)}`);
+}
+
 export function resolveConnectOptions(options: ConnectOptions) {
   checkOptions("connect", options);
   const { routing, requestsMax, hedge, dc } = options;
   if (routing !== undefined && routing !== "aware" && routing !== "any") {
-    throw invalidArgument(`routing must be "aware" or "any", got ${JSON.stringify(routing)}`);
+    throw invalidArgument(`routing must be "aware" or "any", got ${describeValue(routing)}`);
   }
   if (requestsMax !== undefined && !(Number.isInteger(requestsMax) && requestsMax >= 1)) {
-    throw invalidArgument(`requestsMax must be a positive integer, got ${String(requestsMax)}`);
+    throw invalidArgument(
+      `requestsMax must be a positive integer, got ${describeValue(requestsMax)}`,
+    );
   }
   if (dc !== undefined && typeof dc !== "string") {
     throw invalidType(`dc must be a string, got ${describeType(dc)}`);
@@ -294,9 +318,8 @@ export function checkedBucketProperties(
 
 export function checkedNewBucketProperties(input: NewBucketProperties): NewBucketProperties {
   if (input === null || typeof input !== "object") return checkedBucketProperties(input);
-  const { consistent = false, home } = input;
-  if (typeof consistent !== "boolean")
-    throw invalidType(`consistent must be true or false, got ${describeType(consistent)}`);
+  const { home } = input;
+  const consistent = checkedFlag("consistent", input.consistent);
   if (home !== undefined && typeof home !== "string")
     throw invalidType(`home must be the name of a data centre, got ${describeType(home)}`);
   if (home !== undefined && !consistent) throw invalidArgument("home requires consistent: true");
@@ -310,12 +333,12 @@ export function checkedTimeout(input: number | undefined, fallback = deadlineMsD
   if (isNumber && timeoutMs >= deadlineMsMin && timeoutMs <= deadlineMsMax)
     return Math.round(timeoutMs);
   const rule = `timeoutMs must be ${deadlineMsMin} to ${deadlineMsMax} milliseconds`;
-  throw new ClusterError("DEADLINE_INVALID", `${rule}, got ${String(timeoutMs)}`);
+  throw new ClusterError("DEADLINE_INVALID", `${rule}, got ${describeValue(timeoutMs)}`);
 }
 
 export function checkedQuorum(name: "r" | "w", input: number | undefined): number | undefined {
   if (input === undefined || (Number.isInteger(input) && input >= 1 && input <= nMax)) return input;
-  const message = `${name} must be an integer from 1 to n (at most ${nMax}), got ${String(input)}`;
+  const message = `${name} must be an integer from 1 to n (at most ${nMax}), got ${describeValue(input)}`;
   throw new ClusterError("QUORUM_INVALID", message);
 }
 

@@ -126,10 +126,10 @@ export class KeyRequests implements ReadWriter {
   get(key: BytesInput, options: ReadOptions): Promise<Found> {
     try {
       const { resolve } = options;
-      const request = this.#readRequest(checkedKey(this.#name, key), options);
+      const checked = checkedKey(this.#name, key);
       return this.#deps.calls
-        .run(request)
-        .then((reply) => this.#resolve(foundFromReply(reply), resolve));
+        .run(this.#readRequest(checked, options))
+        .then((reply) => this.#resolve(foundFromReply(reply, checked.bytes), resolve));
     } catch (error) {
       return Promise.reject(error);
     }

@@ -2,8 +2,8 @@
 import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { counterOf, encodeDecimal, initialWriter, isPnCounter } from "../core/updates/counter.ts";
 import { isNodeWriter } from "../core/updates/counter-writers.ts";
-import { ClusterError } from "../errors.ts";
-import type { Found } from "./api.ts";
+import type { BytesInput, Found } from "./api.ts";
+import { conflictError } from "./key-errors.ts";
 import { mergedValues } from "./results.ts";
 
 /**
@@ -13,7 +13,11 @@ import { mergedValues } from "./results.ts";
  * Unless `isText`, a PN-Counter with the application's own writer names stays encoded, because the
  * function then decodes it with `pnCounter`.
  */
-export function valueToModify(found: Found, isText: boolean): Uint8Array | undefined {
+export function valueToModify(
+  key: BytesInput,
+  found: Found,
+  isText: boolean,
+): Uint8Array | undefined {
   const values = mergedValues(found);
   const counter = values.length > 0 && values.every(isPnCounter) ? counterOf(values) : undefined;
   if (counter !== undefined) {
@@ -25,5 +29,5 @@ export function valueToModify(found: Found, isText: boolean): Uint8Array | undef
   if (values.length < 2) return values[0];
   const problem = `the key has ${values.length} values from concurrent writes`;
   const remedy = "merge them with update(), pass `resolve`, or overwrite them with set()";
-  throw new ClusterError("CONFLICT", `${problem}, and each may hold a change; ${remedy}`);
+  throw conflictError(key, `${problem}, and each may hold a change; ${remedy}`);
 }

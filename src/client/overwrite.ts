@@ -1,15 +1,16 @@
 /**
  * Queues a client's `set` and `delete` calls per key, so that they create no siblings among
  * themselves. Consecutive waiting calls are coalesced: only the last value is written, and all of
- * them share the result. A burst of calls on one key therefore costs two writes.
+ * them share the result. A burst of calls on one key therefore costs two writes, or three if
+ * the first waiting call is a delete.
  *
  * Writes to a consistent bucket are not coalesced, because each needs a version of its own.
  */
 
 import { Context } from "../calls/context.ts";
 import type { Condition } from "../core/updates/update.ts";
-import type { SetOptions, Stored } from "./api.ts";
-import type { KeyUpdate } from "./update.ts";
+import type { SetOptions } from "./api.ts";
+import type { KeyUpdate, Overwritten } from "./update.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
 interface Overwrite {
@@ -29,18 +30,20 @@ export function queueOverwrite(
   queue: UpdateQueue,
   update: KeyUpdate,
   write: Overwrite,
-): Promise<Stored> {
+): Promise<Overwritten> {
   const last = queue.lastQueued(update.name);
-  if (last instanceof QueuedOverwrite && last.tryCoalesce(write)) return last.resultOf(write);
+  const coalesced = last instanceof QueuedOverwrite ? last.tryCoalesce(write) : undefined;
+  if (coalesced !== undefined) return coalesced;
   const queued = new QueuedOverwrite(queue, update, write);
-  return last === undefined ? queued.result : queued.resultOf(write);
+  return last === undefined ? queued.result : queued.resultOf(write, undefined);
 }
 
 class QueuedOverwrite implements QueuedUpdate {
   readonly name: string;
   readonly waitMs: number;
   readonly signal: AbortSignal | undefined;
-  readonly result: Promise<Stored>;
+  readonly result: Promise<Overwritten>;
+  readonly #startsWithDelete: boolean;
   #write: Overwrite;
   #isWaiting = true;
 
@@ -50,7 +53,8 @@ class QueuedOverwrite implements QueuedUpdate {
     this.waitMs = waitMs;
     this.signal = signal;
     this.#write = write;
-    const start = (): Promise<Stored> => {
+    this.#startsWithDelete = write.value === undefined;
+    const start = (): Promise<Overwritten> => {
       this.#isWaiting = false;
       return update.overwrite(this.#write.value, this.#write.options, this.#write.condition);
     };
@@ -61,22 +65,31 @@ class QueuedOverwrite implements QueuedUpdate {
   }
 
   /**
+   * `previous` is the write that `write` replaced, which decides whether a deleted key existed.
+   *
    * With a stale ring, writes to a consistent bucket may have been coalesced. The version and the
    * context of the result must then not serve as a condition for the callers of the other values.
    */
-  async resultOf(write: Overwrite): Promise<Stored> {
-    const stored = await this.result;
-    if (stored.version === undefined || write === this.#write) return stored;
-    return { context: new Context(new Uint8Array(0)), acks: stored.acks };
+  async resultOf(write: Overwrite, previous: Overwrite | undefined): Promise<Overwritten> {
+    const { existed, ...shared } = await this.result;
+    const stored =
+      shared.version === undefined || write === this.#write
+        ? shared
+        : { context: new Context(new Uint8Array(0)), acks: shared.acks };
+    if (write.value !== undefined) return stored;
+    return { ...stored, existed: previous ? previous.value !== undefined : existed === true };
   }
 
-  /** Replaces the waiting write with `next`. Returns false if `next` must be queued separately. */
-  tryCoalesce(next: Overwrite): boolean {
-    const { session, options, condition } = this.#write;
-    if (!this.#isWaiting || session !== next.session) return false;
-    if (next.isConsistent || (condition ?? next.condition) !== undefined) return false;
-    if (sharedOptions.some((name) => options[name] !== next.options[name])) return false;
+  /** Replaces the waiting write with `next`. Returns undefined if `next` must be queued separately. */
+  tryCoalesce(next: Overwrite): Promise<Overwritten> | undefined {
+    const previous = this.#write;
+    const { session, options, condition } = previous;
+    if (!this.#isWaiting || session !== next.session) return undefined;
+    if (next.isConsistent || (condition ?? next.condition) !== undefined) return undefined;
+    if (sharedOptions.some((name) => options[name] !== next.options[name])) return undefined;
+    // The reply to a set does not say whether the key existed, which the first delete must report.
+    if (this.#startsWithDelete && next.value !== undefined) return undefined;
     this.#write = next;
-    return true;
+    return this.resultOf(next, previous);
   }
 }

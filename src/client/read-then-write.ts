@@ -27,6 +27,7 @@ import type { BytesInput, Found, IncrementOptions, PutOptions, Stored } from "./
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import { checkedContext, checkedTimeout, checkedValue } from "./input.ts";
+import { conflictError } from "./key-errors.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
 import { withDegraded } from "./results.ts";
 import { scanForKey } from "./scan.ts";
@@ -172,7 +173,7 @@ export class ReadThenWrite {
           // A round that the timeout interrupts would leave the outcome unknown.
           const roundMs = performance.now() - startedAt - changeMs;
           const marginMs = deadlineMsMin + 2 * Math.min(roundMs, usualRoundMsMax);
-          if (this.remainingMs() <= marginMs) throw versionConflictError(error);
+          if (this.remainingMs() <= marginMs) throw versionConflictError(this.#key, error);
         } else if (!isContentionError(error) || this.remainingMs() <= deadlineMsMin) throw error;
       }
       await this.backOff(startedAt);
@@ -185,7 +186,7 @@ export class ReadThenWrite {
     for (let writes = 1; found.values.length > 1; writes++) {
       if (writes === mergeRoundsMax) {
         const problem = `other clients created siblings after each of ${mergeRoundsMax} merges`;
-        throw new ClusterError("CONFLICT", `${problem}; retry later, or use a resolver`);
+        throw conflictError(this.#key.bytes, `${problem}; retry later, or use a resolver`);
       }
       const startedAt = performance.now();
       stored = await this.write(await this.#applyChange(change, found), found);
@@ -273,7 +274,7 @@ export class ReadThenWrite {
     const expiresAt = await this.expiresAt(found).catch(throwExpiryLookupError);
     if (expiresAt === undefined) {
       const problem = "the key expired, was deleted or has not reached its owners yet";
-      throw new ClusterError("CONFLICT", `${problem}; retry the update, or pass ttlMs`);
+      throw conflictError(this.#key.bytes, `${problem}; retry the update, or pass ttlMs`);
     }
     if (expiresAt === Number.POSITIVE_INFINITY) return { ttlMs: expiresAt };
     if (supports(ring, "explicitTimes")) return { expiresAt };
@@ -301,9 +302,9 @@ export function isContentionError(error: unknown): boolean {
   return error.code === "TOO_MANY_SIBLINGS" || error.code === "CONFLICT";
 }
 
-function versionConflictError(cause: ClusterError): ClusterError {
+function versionConflictError(key: Key, cause: ClusterError): ClusterError {
   const problem = "other clients changed the key after every read until the timeout";
-  return new ClusterError("CONFLICT", `${problem}; retry, or raise timeoutMs`, { cause });
+  return conflictError(key.bytes, `${problem}; retry, or raise timeoutMs`, { cause });
 }
 
 /** Keeps the newest of identical values, so the last-write-wins winner comes last. */

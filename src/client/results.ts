@@ -7,15 +7,17 @@ import { Context, missingScanContext } from "../calls/context.ts";
 import type { Resolver } from "../calls/resolvers.ts";
 import { writtenValues } from "../calls/siblings.ts";
 import type { PageEntry, Result } from "../core/commands.ts";
+import { numberOf } from "../core/updates/counter.ts";
 import { formatKeyVersion, isBallot } from "../core/versions/ballots.ts";
 import { areAllEqual } from "../core/versions/equal-siblings.ts";
 import { ClusterError } from "../errors.ts";
 import type { BytesInput, Found, Stored } from "./api.ts";
 import type { NodeReply } from "./connection.ts";
+import { counterError, withKey } from "./key-errors.ts";
 
 const noBytes = new Uint8Array(0);
 
-export function foundFromReply({ result, signedContext }: NodeReply): Found {
+export function foundFromReply({ result, signedContext }: NodeReply, key: BytesInput): Found {
   if (result.kind !== "found") throw unexpectedReplyError(result);
   const context = new Context(copyForCaller(signedContext ?? noBytes), result.fastest);
   // Copy the values, because they are unaligned views of a buffer that other replies share.
@@ -24,19 +26,25 @@ export function foundFromReply({ result, signedContext }: NodeReply): Found {
     result.values.map(copyForCaller),
     context,
     undefined,
-    result.values,
+    conflictOf(key, result.values),
   );
 }
 
 /** Converts a scanned key to a read result. */
-export function foundFromScan({ versions: { siblings }, signedContext }: PageEntry): Found {
+export function foundFromScan({ key, versions: { siblings }, signedContext }: PageEntry): Found {
   const values = siblings.map(({ value }) => copyForCaller(value));
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
   const context = signedContext ? new Context(copyForCaller(signedContext)) : missingScanContext;
   const dot = siblings.at(-1)?.dot;
   const version = dot !== undefined && isBallot(dot.actor) ? formatKeyVersion(dot) : undefined;
-  return new FoundValues({ written, expiries, version }, values, context, undefined, values);
+  return new FoundValues(
+    { written, expiries, version },
+    values,
+    context,
+    undefined,
+    conflictOf(key.bytes, values),
+  );
 }
 
 export function applyCustomResolver(
@@ -56,7 +64,7 @@ export function applyResolver(found: Found, resolver: Resolver | undefined): Fou
 }
 
 function withMergedValue(found: Found, merged: Uint8Array): Found {
-  return new FoundValues(found, found.values, found.context, copyForCaller(merged), found.values);
+  return new FoundValues(found, found.values, found.context, copyForCaller(merged), undefined);
 }
 
 /** Decodes the siblings and the resolved value. `key` is used in error messages. */
@@ -64,7 +72,28 @@ export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): F
   const values = found.values.map((value) => codec.decode(value, key));
   const merged: Uint8Array | undefined = found instanceof FoundValues ? found.merged : undefined;
   const decoded = merged && codec.decode(merged, key);
-  return new FoundValues(found, values, found.context, decoded, found.values);
+  return new FoundValues(found, values, found.context, decoded, conflictOf(key, found.values));
+}
+
+/** Returns the total of the key's counter, or undefined if the key is absent. */
+export function totalOf(found: Found, key: BytesInput): number | undefined {
+  const values = mergedValues(found);
+  if (values.length === 0) return undefined;
+  const total = numberOf(values);
+  if (total !== undefined) return total;
+  throw counterError(key, values);
+}
+
+/** Replaces the values with their total, for `as: "number"`. */
+export function numberFound(found: Found, key: BytesInput): Found<number> {
+  const total = totalOf(found, key);
+  return new FoundValues(
+    found,
+    total === undefined ? [] : [total],
+    found.context,
+    total,
+    undefined,
+  );
 }
 
 /** Returns the resolved value alone if there is one, and otherwise all siblings. */
@@ -108,13 +137,12 @@ class FoundValues<V> implements Found<V> {
   readonly #expiries: Found["expiries"];
   readonly #mergedValue: V | undefined;
 
-  /** `bytes` are the stored forms of `values`, which decide whether siblings are equal. */
   constructor(
     fields: Omit<Found, "context" | "value" | "values">,
     values: readonly V[],
     context: Context,
     merged: V | undefined,
-    bytes: readonly Uint8Array[],
+    conflict: PropertyDescriptor | undefined,
   ) {
     this.values = values;
     this.written = fields.written;
@@ -125,8 +153,8 @@ class FoundValues<V> implements Found<V> {
     this.#expiries = fields.expiries;
     this.#mergedValue = merged;
     if (merged !== undefined) this.value = merged;
-    else if (areAllEqual(bytes)) this.value = values[0];
-    else Object.defineProperty(this, "value", conflictingValue);
+    else if (conflict === undefined) this.value = values[0];
+    else Object.defineProperty(this, "value", conflict);
   }
 
   get expiries(): Found["expiries"] {
@@ -138,14 +166,25 @@ class FoundValues<V> implements Found<V> {
   }
 }
 
-/** Not enumerable, so that only an explicit access throws. */
-const conflictingValue: PropertyDescriptor = {
-  get(this: Found<unknown>): never {
-    throw new ClusterError(
-      "CONFLICT",
-      `the key has ${this.values.length} values from concurrent writes; ` +
-        "read `values`, pass `resolve`, or merge them with update(). To overwrite a key, " +
-        "use set(), pass the context of a read to put(), or use an lww bucket",
-    );
-  },
-};
+/**
+ * Returns the `value` property of a key whose stored siblings differ. It is not enumerable, so that
+ * only an explicit access throws.
+ */
+function conflictOf(
+  key: BytesInput,
+  siblings: readonly Uint8Array[],
+): PropertyDescriptor | undefined {
+  if (areAllEqual(siblings)) return undefined;
+  // Build the message now, because the caller may reuse the buffer of its key.
+  const message = withKey(
+    key,
+    `the key has ${siblings.length} values from concurrent writes; ` +
+      "read `values`, pass `resolve`, or merge them with update(). To overwrite a key, " +
+      "use set(), pass the context of a read to put(), or use an lww bucket",
+  );
+  return {
+    get(): never {
+      throw new ClusterError("CONFLICT", message);
+    },
+  };
+}

@@ -12,8 +12,10 @@ import type { CallRequest } from "./call.ts";
 import type { CallDispatcher } from "./call-dispatcher.ts";
 import { unexpectedReplyError } from "./results.ts";
 
+export type CallRunner = Pick<CallDispatcher, "run" | "hasSpareCapacity" | "batchConcurrency">;
+
 export interface ClientDeps {
-  readonly calls: CallDispatcher;
+  readonly calls: CallRunner;
   readonly timeoutMs: number;
   ring(): RingState | undefined;
 }
@@ -120,7 +122,7 @@ function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: K
 }
 
 export async function requestPage(
-  calls: CallDispatcher,
+  calls: CallRunner,
   { timeoutMs, signal, retries = 0 }: Pick<ScanSpec, "timeoutMs" | "signal" | "retries">,
   command: Command,
   position: CallRequest["position"],

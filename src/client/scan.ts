@@ -1,7 +1,7 @@
 /** Implements `scan`, `keys` and exports: checks their options and selects the order of the scan. */
 
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
-import { describeType } from "../../native-free-engine/base/text.ts";
+import { toArray } from "../../native-free-engine/base/to-array.ts";
 import { decodeUtf8Key, type KeyEncoding } from "../../native-free-engine/base/value-encoding.ts";
 import {
   fallsBackToTokenOrder,
@@ -14,7 +14,7 @@ import { keyRangeOf } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
 import type { PageEntry } from "../core/commands.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
-import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
+import { ClusterError, invalidArgument } from "../errors.ts";
 import type {
   BytesInput,
   ExportedEntry,
@@ -28,6 +28,7 @@ import type {
 import {
   checkBucket,
   checkedBound,
+  checkedFlag,
   checkedLimit,
   checkedSignal,
   checkedTimeout,
@@ -52,21 +53,22 @@ export function scanBucket<T>(
   deps: ClientDeps,
   bucket: string,
   options: KeyScanOptions<KeyEncoding>,
+  keyEncoding: KeyEncoding,
   content: "keys" | "entries",
   convert: (key: BytesInput, entry: PageEntry) => T,
 ): ResumableScan<T> {
-  const { keyEncoding = "view" } = options;
-  if (keyEncoding !== "view" && keyEncoding !== "utf8") {
-    throw invalidArgument(`keyEncoding must be "view" or "utf8", got ${String(keyEncoding)}`);
-  }
   const keysOnly = content === "keys";
   const scan = { ...toScanSpec(deps, bucket, options), bucket, keysOnly, wantsContexts: !keysOnly };
   const position = parseCursor(scan, options.cursor);
   let isComplete = false;
   async function* run(): AsyncGenerator<T> {
+    if (scan.limit === 0) return;
     let count = 0;
-    for await (const entries of bucketPages(deps, scan, bucket, position)) {
+    // One more key shows whether the scan ends at its limit, and so needs no cursor.
+    const withNextKey = { ...scan, limit: scan.limit + 1 };
+    for await (const entries of bucketPages(deps, withNextKey, bucket, position)) {
       for (const entry of entries) {
+        if (count === scan.limit) return;
         const { bytes } = entry.key;
         const key =
           keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : copyForCaller(bytes);
@@ -76,11 +78,12 @@ export function scanBucket<T>(
         yield item;
       }
     }
-    isComplete = count < scan.limit;
+    isComplete = true;
   }
   const items = run();
   const get = () => (isComplete ? undefined : formatCursor(scan, position));
-  return Object.defineProperty(items, "cursor", { get }) as typeof items & ResumableScan<T>;
+  const members = { cursor: { get }, toArray: { value: () => toArray(items) } };
+  return Object.defineProperties(items, members) as typeof items & ResumableScan<T>;
 }
 
 export function exportEntries(
@@ -160,9 +163,7 @@ function toScanSpec(
   bucket: string | undefined,
   options: OrderedScanOptions,
 ): ScanSpec {
-  const { reverse = false } = options;
-  if (typeof reverse !== "boolean")
-    throw invalidType(`reverse must be true or false, got ${describeType(reverse)}`);
+  const reverse = checkedFlag("reverse", options.reverse);
   const prefix = checkedBound(options.prefix, "prefix") ?? new Uint8Array(0);
   const bounds = {
     gt: checkedBound(options.gt, "gt"),

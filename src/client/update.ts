@@ -14,6 +14,7 @@ import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Found, IncrementOptions, Stored } from "./api.ts";
 import type { Incrementer } from "./increment.ts";
 import { checkedContext, checkedQuorum, checkedSignal } from "./input.ts";
+import { conflictError, counterError } from "./key-errors.ts";
 import { type ReadWriter, requireFeature, type UpdateResult } from "./key-requests.ts";
 import {
   type ChangeFunction,
@@ -28,6 +29,9 @@ export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
   readonly incrementer: Incrementer;
 }
+
+/** Only the result of a delete has `existed`. */
+export type Overwritten = Stored & { readonly existed?: boolean };
 
 /** One call that changes a key. Its attempts share the call's timeout. */
 export class KeyUpdate {
@@ -54,10 +58,15 @@ export class KeyUpdate {
     return { name: this.name, waitMs: this.#inClient.remainingMs(), signal };
   }
 
-  /** Writes the result of `change` if the key is unchanged, and otherwise calls it again. */
-  async modify(change: ChangeFunction): Promise<void> {
+  /**
+   * Writes the result of `change` if the key is unchanged, and otherwise calls it again. Writes
+   * nothing if `isSkipped` returns true after `change`.
+   */
+  async modify(change: ChangeFunction, isSkipped: () => boolean): Promise<void> {
     await this.#deps.updateQueue.run(this.queueEntry(), () =>
-      this.#inClient.run((found, value) => this.#writeIfUnchanged(value, found), change),
+      this.#inClient.run(async (found, value) => {
+        if (!isSkipped()) await this.#writeIfUnchanged(value, found);
+      }, change),
     );
   }
 
@@ -70,7 +79,7 @@ export class KeyUpdate {
     // Another node may disagree with the owner for long, for example about whether a value expired.
     this.#inClient.readsAtOwner = true;
     const { stored } = await this.#applyAtOwner(replacementOf(value, expiry, condition)).catch(
-      throwUncertainAsConflict,
+      (error) => throwUncertainAsConflict(this.#key, error),
     );
     return stored;
   }
@@ -82,7 +91,11 @@ export class KeyUpdate {
   }
 
   /** Returns the new total. `entry` must be at the head of the key's queue. */
-  async increment(entry: QueuedUpdate, by: number): Promise<number> {
+  increment(entry: QueuedUpdate, by: number): Promise<number> {
+    return this.#increment(entry, by).catch(throwWrongTypeAsInvalidArgument);
+  }
+
+  async #increment(entry: QueuedUpdate, by: number): Promise<number> {
     const ring = this.#deps.ring();
     const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
     if (initialTtlMs !== undefined) requireFeature(ring, "ownerUpdates", "initialTtlMs");
@@ -99,11 +112,11 @@ export class KeyUpdate {
         initialTtlMs,
         ...wireExpiryOf(this.#options),
       } as const;
-      return (await this.#applyAtOwner(update).catch(throwWrongTypeAsInvalidArgument)).count;
+      return (await this.#applyAtOwner(update)).count;
     }
     let counter = pnCounter.empty;
     await this.#inClient.changeAndMerge(entry, ({ values }) => {
-      counter = this.#deps.incrementer.add(this.name, values, by);
+      counter = this.#deps.incrementer.add(this.name, values, by, this.#key.bytes);
       return pnCounter.encode(counter);
     });
     return pnCounter.value(counter);
@@ -113,6 +126,8 @@ export class KeyUpdate {
   #incrementIfUnchanged(by: number): Promise<number> {
     return this.#inClient.run(async (found) => {
       const sum = addToDecimal(found.values, by);
+      if (sum.kind === "failed" && sum.code === "WRONG_TYPE")
+        throw counterError(this.#key.bytes, found.values);
       if (sum.kind === "failed") throw invalidArgument(sum.message);
       const { initialTtlMs: ttlMs } = this.#options;
       const isCreated = found.values.length === 0 && ttlMs !== undefined;
@@ -126,11 +141,15 @@ export class KeyUpdate {
     value: Uint8Array | undefined,
     expiry: Expiry,
     condition?: Condition,
-  ): Promise<Stored> {
+  ): Promise<Overwritten> {
     const ring = this.#deps.ring();
     if (condition !== undefined) requireFeature(ring, "ownerUpdates", "a conditional write");
-    const atOwner = async (): Promise<Stored> =>
-      (await this.#applyAtOwner(replacementOf(value, expiry, condition))).stored;
+    const resultOf = (stored: Stored, existed: boolean): Overwritten =>
+      value === undefined ? { ...stored, existed } : stored;
+    const atOwner = async (): Promise<Overwritten> => {
+      const { stored, count } = await this.#applyAtOwner(replacementOf(value, expiry, condition));
+      return resultOf(stored, count > 0);
+    };
     const choice = chooseWrite(ring, {
       isDelete: value === undefined,
       hasCondition: condition !== undefined,
@@ -154,10 +173,10 @@ export class KeyUpdate {
       }
     }
     // Outside the owner's queue, a concurrent increment would keep all the earlier counts.
-    return this.#inClient.run((found) =>
+    return this.#inClient.run(async (found) =>
       found.values.some(isPnCounter) && supports(ring, "ownerSets")
         ? atOwner()
-        : this.#inClient.write(value, found, expiry),
+        : resultOf(await this.#inClient.write(value, found, expiry), found.values.length > 0),
     );
   }
 
@@ -205,13 +224,14 @@ export class KeyUpdate {
 }
 
 /** The function must not run again if an earlier attempt may have stored its result. */
-function throwUncertainAsConflict(cause: unknown): never {
+function throwUncertainAsConflict(key: Key, cause: unknown): never {
   if (!isClusterError(cause, "PRECONDITION_FAILED") || cause.applied === "no") throw cause;
   const problem = "the key has changed, and an earlier attempt of this write may be stored";
-  throw new ClusterError("CONFLICT", `${problem}; read the key`, { applied: "maybe", cause });
+  throw conflictError(key.bytes, `${problem}; read the key`, { applied: "maybe", cause });
 }
 
-/** Releases before 0.3.0 reject an increment of another type of value with INVALID_ARGUMENT. */
-function throwWrongTypeAsInvalidArgument(error: unknown): never {
-  throw isClusterError(error, "WRONG_TYPE") ? invalidArgument(error.message) : error;
+/** The released code of `increment` is INVALID_ARGUMENT, so WRONG_TYPE is the cause. */
+function throwWrongTypeAsInvalidArgument(cause: unknown): never {
+  if (!isClusterError(cause, "WRONG_TYPE")) throw cause;
+  throw new ClusterError("INVALID_ARGUMENT", cause.message, { cause });
 }

@@ -5,6 +5,7 @@ import type {
   ConnectOptions,
   EncodingFor,
   EncodingOption,
+  KeyEncodingOption,
   ValueOf,
 } from "../client/api.ts";
 import type { NodeId } from "../core/base/ids.ts";
@@ -37,15 +38,18 @@ export interface RunningNode extends AsyncDisposable {
   readonly died: Promise<ClusterError>;
   /** Reloads changed certificate, secret and token files now. The node also checks every 2 s. */
   reload(): void;
-  /** Connects with a default `valueEncoding` for all calls and buckets. */
   client<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
-    options: ConnectOptions & EncodingOption<E>,
+    options: ConnectOptions & EncodingOption<E> & KeyEncodingOption<"utf8">,
+  ): Promise<Client<ValueOf<T, E>, string>>;
+  client<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: ConnectOptions & EncodingOption<E> & Partial<KeyEncodingOption<"view">>,
   ): Promise<Client<ValueOf<T, E>>>;
+  client(options: ConnectOptions & KeyEncodingOption<"utf8">): Promise<Client<Uint8Array, string>>;
   /**
    * Connects a client through this node. The caller must close the client. If the node requires
    * authentication, `options` must include a token or certificate.
    */
-  client(options?: ConnectOptions): Promise<Client>;
+  client(options?: ConnectOptions & Partial<KeyEncodingOption<"view">>): Promise<Client>;
   /**
    * Waits up to 5 s for requests in flight, then releases all resources. Idempotent. Rejects if the
    * final disk writes fail.

@@ -314,10 +314,11 @@ export class NodeServer implements RunningNode {
     return this.#membershipStatus.left;
   }
 
-  async client(options?: ConnectOptions): Promise<Client> {
+  // The options determine the key and value types. The overloads of `RunningNode` declare them.
+  async client<C = Client>(options?: ConnectOptions): Promise<NoInfer<C>> {
     const { connect } = await import("../client/client.ts");
     const tls = this.#deps.auth.tls();
-    return connect(this.address, { ...(tls && { tls: { ca: tls.ca } }), ...options });
+    return connect(this.address, { ...(tls && { tls: { ca: tls.ca } }), ...options }) as Promise<C>;
   }
 
   reload(): void {

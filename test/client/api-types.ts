@@ -1,11 +1,14 @@
-/** Type tests of the client API. types.system.test.ts compiles this file without running it. */
+/** Type tests of the client and engine APIs. types.system.test.ts compiles this file without running it. */
 import { expectTypeOf } from "vitest";
 import {
   type Bucket,
   type Client,
   connect,
   DELETE,
+  type Engine,
   type Found,
+  type NamedBucket,
+  openEngine,
   resolvers,
 } from "../../src/index.ts";
 
@@ -60,3 +63,101 @@ for await (const entry of carts.scan({ keyEncoding: "utf8" }))
 for await (const entry of carts.scan({ values: false }))
   expectTypeOf(entry).toEqualTypeOf<[Uint8Array, undefined]>();
 for await (const key of carts.keys({ keyEncoding: "utf8" })) expectTypeOf(key).toBeString();
+
+// A type argument narrows the values of every call.
+const empty: Cart = { items: [] };
+expectTypeOf(await json.getMany<Cart>(["k"])).toEqualTypeOf<Found<Cart>[]>();
+expectTypeOf(await json.scan<Cart>().toArray()).toEqualTypeOf<[Uint8Array, Found<Cart>][]>();
+expectTypeOf(await json.scan<Cart>({ keyEncoding: "utf8", limit: 1 }).toArray()).toEqualTypeOf<
+  [string, Found<Cart>][]
+>();
+expectTypeOf((await json.update<Cart>("k", ([cart]) => cart)).value).toEqualTypeOf<
+  Cart | undefined
+>();
+await json.set<Cart>("k", empty);
+await json.put<Cart>("k", empty, { ttlMs: 1 });
+await json.setMany<Cart>([["k", empty]]);
+await json.putMany<Cart>([{ key: "k", value: empty }]);
+await json.putSiblings<Cart>("k", [{ value: empty }]);
+// @ts-expect-error The value is not a Cart.
+await json.set<Cart>("k", 1);
+// @ts-expect-error A client of bytes cannot return a Cart.
+await bytes.getMany<Cart>(["k"]);
+
+// The result of modify includes undefined only if the function can delete or return undefined.
+const counts = json.bucket<number>("counts", { consistent: true });
+expectTypeOf(await counts.modify("k", (n = 0) => n + 1)).toEqualTypeOf<number>();
+expectTypeOf(
+  await counts.modify("k", async (n = 0) => n + 1, { ttlMs: 1 }),
+).toEqualTypeOf<number>();
+expectTypeOf(await counts.modify("k", () => DELETE)).toEqualTypeOf<number | undefined>();
+expectTypeOf(await counts.modify("k", async (n) => n ?? DELETE)).toEqualTypeOf<
+  number | undefined
+>();
+expectTypeOf(await counts.modify("k", (n) => (n ? n - 1 : DELETE))).toEqualTypeOf<
+  number | undefined
+>();
+expectTypeOf(await counts.modify("k", (n) => n)).toEqualTypeOf<number | undefined>();
+expectTypeOf(await carts.modify("k", (cart) => cart && { items: [] })).toEqualTypeOf<
+  Cart | undefined
+>();
+expectTypeOf(await json.modify<Cart>("k", (cart = empty) => cart)).toEqualTypeOf<Cart>();
+expectTypeOf(
+  await bytes.modify<Cart>("k", () => empty, { valueEncoding: "json" }),
+).toEqualTypeOf<Cart>();
+expectTypeOf(
+  await bytes.modify("k", (old) => `${old}`, { valueEncoding: "utf8" }),
+).toEqualTypeOf<string>();
+await json
+  .bucket<{ state: "open" | "paid" }>("orders")
+  .modify("k", (order) => order && { state: "paid" });
+
+// Keys follow the keyEncoding of the client, the bucket or the call.
+const named = await connect("localhost", { valueEncoding: "json", keyEncoding: "utf8" });
+expectTypeOf(named).toEqualTypeOf<Client<unknown, string>>();
+expectTypeOf(await connect("localhost", { keyEncoding: "utf8" })).toEqualTypeOf<
+  Client<Uint8Array, string>
+>();
+expectTypeOf(named.bucket<Cart>("b", { consistent: true })).toEqualTypeOf<
+  NamedBucket<Cart, string>
+>();
+expectTypeOf(json.bucket<Cart>("b", { keyEncoding: "utf8" })).toEqualTypeOf<
+  NamedBucket<Cart, string>
+>();
+expectTypeOf(named.bucket("b", { keyEncoding: "view" })).toEqualTypeOf<NamedBucket<unknown>>();
+expectTypeOf(await named.bucket<Cart>("b").session().scan().toArray()).toEqualTypeOf<
+  [string, Found<Cart>][]
+>();
+expectTypeOf(await named.scan<Cart>({ prefix: "a" }).toArray()).toEqualTypeOf<
+  [string, Found<Cart>][]
+>();
+expectTypeOf(await named.keys().toArray()).toEqualTypeOf<string[]>();
+expectTypeOf(await named.keys({ keyEncoding: "view" }).toArray()).toEqualTypeOf<Uint8Array[]>();
+// @ts-expect-error Its scans yield strings.
+named satisfies Client<unknown>;
+expectTypeOf(await named.scan({ as: "number" }).toArray()).toEqualTypeOf<
+  [string, Found<number>][]
+>();
+expectTypeOf(await bytes.getMany(["k"], { as: "number" })).toEqualTypeOf<Found<number>[]>();
+expectTypeOf((await bytes.delete("k")).existed).toEqualTypeOf<boolean | undefined>();
+
+const engine = await openEngine("db", { valueEncoding: "json", keyEncoding: "utf8" });
+expectTypeOf(engine).toEqualTypeOf<Engine<unknown, string>>();
+expectTypeOf(
+  await openEngine<Cart>("db", { valueEncoding: "json", keyEncoding: "utf8" }),
+).toEqualTypeOf<Engine<Cart, string>>();
+expectTypeOf(await openEngine("db", { valueEncoding: "utf8" })).toEqualTypeOf<Engine<string>>();
+expectTypeOf(await engine.getMany<Cart>(["k"])).toEqualTypeOf<(Cart | undefined)[]>();
+expectTypeOf(engine.getSync<Cart>("k")).toEqualTypeOf<Cart | undefined>();
+for (const [key, cart] of await engine.scan<Cart>().toArray())
+  expectTypeOf({ key, cart }).toEqualTypeOf<{ key: string; cart: Cart }>();
+expectTypeOf(await engine.keys().toArray()).toEqualTypeOf<string[]>();
+await engine.set<Cart>("k", empty);
+await engine.put<Cart>("k", empty);
+await engine.setMany<Cart>([["k", empty]]);
+await engine.batch<Cart>([{ type: "put", key: "k", value: empty }]);
+expectTypeOf(await engine.modify<number>("k", (n = 0) => n + 1)).toEqualTypeOf<number>();
+expectTypeOf(await engine.modify<number>("k", () => DELETE)).toEqualTypeOf<number | undefined>();
+expectTypeOf(await engine.modify<Cart>("k", (cart) => cart)).toEqualTypeOf<Cart | undefined>();
+expectTypeOf(await engine.update<Cart>("k", (cart) => cart)).toEqualTypeOf<Cart | undefined>();
+expectTypeOf((await engine.delete("k", { reportExisted: true })).existed).toBeBoolean();

@@ -113,3 +113,14 @@ test("value types follow the encoding", async () => {
   // @ts-expect-error A number is not a Cart.
   await db.update("k", () => 1);
 });
+
+test("the engine's keyEncoding applies to scans, and not to clear", async () => {
+  const { db } = await openMemoryEngine<unknown>({ valueEncoding: "json", keyEncoding: "utf8" });
+  await db.set("a", 1);
+  expect(await db.scan().toArray()).toEqual([["a", 1]]);
+  expect(await db.scan({ keyEncoding: "view", valueEncoding: "view" }).toArray()).toHaveLength(1);
+  await db.set(Uint8Array.of(0xff), 2);
+  await expect(db.keys().toArray()).rejects.toMatchObject({ code: "KEY_ENCODING" });
+  expect(db.stats().openScans).toBe(0);
+  expect(await db.clear()).toBe(2);
+});

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import type { Engine } from "../../../native-free-engine/api.ts";
 import { DELETE } from "../../../native-free-engine/base/modify.ts";
+import { isWrongTypeError } from "../../../native-free-engine/base/wrong-type.ts";
 import { createDeferred } from "../../../native-free-engine/write/wal-syncer.ts";
 import { openMemoryEngine } from "../memory-engine.ts";
 
@@ -213,3 +214,32 @@ test("initialTtlMs applies only if increment creates the key", async () => {
   const invalid = db.increment("k", 1, { initialTtlMs: -1 });
   await expect(invalid).rejects.toMatchObject({ code: "TTL_INVALID" });
 });
+
+test("modify leaves a missing key missing if its function returns undefined", async () => {
+  const { db } = await openMemoryEngine<unknown>();
+  expect(await db.modify("k", (value) => value)).toBe(undefined);
+  expect(await db.has("k")).toBe(false);
+});
+
+test("one of several deletes with reportExisted finds the key", async () => {
+  const { db } = await openMemoryEngine<unknown>();
+  await db.set("token", 1);
+  const results = await Promise.all(
+    [1, 2, 3].map(() => db.delete("token", { reportExisted: true })),
+  );
+  expect(results.map(({ existed }) => existed)).toEqual([true, false, false]);
+  expect(await db.has("token")).toBe(false);
+});
+
+test.each(['"text"', "not JSON"])(
+  "isWrongTypeError recognises an increment of %s",
+  async (text) => {
+    const { db } = await openMemoryEngine<unknown>();
+    await db.set("k", text, { valueEncoding: "utf8" });
+    const errorOf = (call: Promise<unknown>) => call.catch((error: unknown) => error);
+    const error = await errorOf(db.increment("k"));
+    expect(error).toMatchObject({ code: "VALUE_ENCODING", cause: { code: "WRONG_TYPE" } });
+    const others = [await errorOf(db.getNumber("k")), await errorOf(db.increment("k", 0.5))];
+    expect([error, ...others].map(isWrongTypeError)).toEqual([true, true, false]);
+  },
+);
