@@ -6,7 +6,8 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import { type BucketUpdate, createBucket, removeBucket } from "../ring/bucket-changes.ts";
-import { bucketRecordsOf, resolverNames, validateBucketName } from "../ring/buckets.ts";
+import { bucketRecordsOf, findBucket, resolverNames, validateBucketName } from "../ring/buckets.ts";
+import { beginCreation } from "../ring/pending-buckets.ts";
 import type { BucketRecord, RingState } from "../ring/ring-state.ts";
 import type { BucketCreationDeps, BucketCreations } from "./bucket-creation.ts";
 import type { AdminArguments, AdminRequest } from "./handler.ts";
@@ -45,6 +46,15 @@ export function handleCreateBucket(deps: BucketDeps, request: AdminRequest<Bucke
       answer("kind" in outcome ? outcome : bucketSettingsOf(outcome)),
     );
   }
+}
+
+/** Whether the bucket exists with these properties, so that `bucket-create` would change nothing. */
+export function isBucketCreated(state: RingState, args: AdminArguments): boolean {
+  const update = parseBucketUpdate(args);
+  if ("kind" in update || findBucket(state, update.name)?.consistency?.pending) return false;
+  return (
+    (update.consistent ? beginCreation(state, update, "") : createBucket(state, update)) === state
+  );
 }
 
 /** Removes only the settings. The client deletes the keys (calls/drop-bucket.ts). */

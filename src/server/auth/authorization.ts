@@ -3,12 +3,14 @@
  * command before executing it. Commands forwarded between nodes are not checked again.
  */
 
+import { isBucketCreated } from "../../core/admin/buckets.ts";
 import { adminCommandEntry } from "../../core/admin/command-table.ts";
 import { isObject, tryParseJson } from "../../core/admin/handler.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import { hasPrefix, isWithinPrefix } from "../../core/base/key-range.ts";
-import { type Command, isReadOnly, opOf } from "../../core/commands.ts";
+import { type Command, type CommandOf, isReadOnly, opOf } from "../../core/commands.ts";
 import type { DataCommand } from "../../core/requests/validate.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
 
 export type Role = "read" | "write" | "admin";
 
@@ -53,6 +55,21 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
   // Name no command, because a put or delete is often refused at its preceding read.
   const action = "key" in command ? "access to this key" : "a scan of this prefix";
   return forbidden(`${principal.name} is limited to key prefixes that do not allow ${action}`);
+}
+
+/**
+ * Lets an application without the admin role run `createBucket` at every start. A creation that would
+ * change nothing becomes a `bucket-list`, which has the same reply. Other commands are unchanged.
+ */
+export function withoutRepeatedCreation(
+  { role }: Principal,
+  command: CommandOf<"admin">,
+  ring: RingState,
+): Command {
+  if (command.name !== "bucket-create" || role === "admin") return command;
+  const args = tryParseJson(command.arguments);
+  const isRepeated = isObject(args) && isBucketCreated(ring, args);
+  return isRepeated ? { ...command, name: "bucket-list", arguments: "{}" } : command;
 }
 
 function authorizeAdminCommand(principal: Principal, command: string): Failed | undefined {

@@ -34,7 +34,12 @@ import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { contextOf, emptyContext } from "../../core/versions/versions.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
 import { ClusterError } from "../../errors.ts";
-import { authorizeCommand, type Caller, restrictToScopes } from "../auth/authorization.ts";
+import {
+  authorizeCommand,
+  type Caller,
+  restrictToScopes,
+  withoutRepeatedCreation,
+} from "../auth/authorization.ts";
 import type { ContextKeys } from "../auth/context-keys.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import { OverwriteRetries } from "./overwrite-retries.ts";
@@ -160,7 +165,7 @@ export class RequestService {
     const command =
       this.#state === "closed"
         ? failed("NOT_READY", "the node has stopped; use another node")
-        : (this.authorize(request.caller, request.command) ?? this.#prepare(request));
+        : this.#admit(request);
     if (command.kind === "failed") this.#answer(request, command);
     else if (command.kind === "scan" && principal.scopes && !request.concealsNextKey) {
       scanWithinScope(
@@ -242,8 +247,15 @@ export class RequestService {
       this.reply(id, failed("CLOSED", message, { applied: "maybe" }));
   }
 
-  /** Returns the command for the core. A write gets its verified context and its send time. */
-  #prepare({ caller, command, context, receivedAt, writeAges }: ClientRequest): Command | Failed {
+  /** Authorizes and returns the command for the core. A write gets its verified context and send time. */
+  #admit(request: ClientRequest): Command | Failed {
+    const { caller, context, receivedAt, writeAges } = request;
+    const command =
+      request.command.kind === "admin" && this.#node !== undefined
+        ? withoutRepeatedCreation(caller.principal, request.command, this.#node.ring())
+        : request.command;
+    const refusal = this.authorize(caller, command);
+    if (refusal !== undefined) return refusal;
     if (!isWrite(command)) return restrictToScopes(caller.principal, command);
     const put = command.kind === "put" ? copyPut(command) : copyUpdate(command);
     if (writeAges !== undefined) put.sent = writeAges.sendTimeOf(put, receivedAt);
