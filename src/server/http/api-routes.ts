@@ -8,8 +8,8 @@ import {
   keysBody,
   putBatch,
 } from "./batch-handlers.ts";
-import { bucketBody, createBucket } from "./bucket-handlers.ts";
-import { incrementBody, incrementKey, readKey, writeKey } from "./key-handlers.ts";
+import { bucketBody, createBucket, dropBucket, setBucket } from "./bucket-handlers.ts";
+import { expireKey, incrementBody, incrementKey, readKey, writeKey } from "./key-handlers.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
 import { parseQuery, type Query } from "./parameters.ts";
 import { hasPreconditions } from "./preconditions.ts";
@@ -66,6 +66,16 @@ const table: readonly ApiRoute[] = [
     handle: incrementKey,
   },
   {
+    method: "PUT",
+    path: "/v1/ttl/{key}",
+    op: "expire",
+    operationId: "expireKey",
+    summary: "Set the TTL of a key to ttlMs, which is required and at most ten years, or Infinity",
+    parameters: ["ttlMs", "r", "w", "strict", "bucket", "timeoutMs"],
+    responses: responses.expire,
+    handle: expireKey,
+  },
+  {
     method: "GET",
     path: "/v1/kv",
     op: "scan",
@@ -73,7 +83,7 @@ const table: readonly ApiRoute[] = [
     summary: "List keys in key order",
     parameters: [
       ...(["prefix", "gt", "gte", "lt", "lte", "reverse", "limit", "cursor"] as const),
-      ...(["values", "details", "valueEncoding", "bucket", "timeoutMs"] as const),
+      ...(["values", "details", "as", "valueEncoding", "bucket", "timeoutMs"] as const),
     ],
     responses: responses.list,
     handle: listKeys,
@@ -94,7 +104,7 @@ const table: readonly ApiRoute[] = [
     op: "get",
     operationId: "getBatch",
     summary: "Read several keys",
-    parameters: ["r", "strict", "valueEncoding", "bucket", "timeoutMs"],
+    parameters: ["as", "r", "strict", "valueEncoding", "bucket", "timeoutMs"],
     body: keysBody,
     responses: responses.batch,
     handle: getBatch,
@@ -165,6 +175,27 @@ const table: readonly ApiRoute[] = [
     body: bucketBody,
     responses: responses.createBucket,
     handle: createBucket,
+  },
+  {
+    method: "PATCH",
+    path: "/v1/buckets/{name}",
+    op: "admin",
+    operationId: "setBucket",
+    summary: "Change the given settings of a bucket",
+    parameters: [],
+    body: bucketBody,
+    responses: responses.setBucket,
+    handle: setBucket,
+  },
+  {
+    method: "DELETE",
+    path: "/v1/buckets/{name}",
+    op: "admin",
+    operationId: "dropBucket",
+    summary: "Delete all keys of a bucket, then its settings",
+    parameters: ["timeoutMs"],
+    responses: responses.dropBucket,
+    handle: dropBucket,
   },
   {
     method: "GET",

@@ -3,9 +3,10 @@ import { z } from "zod";
 import type { Condition } from "../../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../errors.ts";
 import type { BatchWrite, Read } from "../requests/operations.ts";
-import { decodeKey, decodeValue, encodeValue, withJsonBody } from "./json-body.ts";
+import { decodeKey, decodeValue, encodeValue, totalOf, withJsonBody } from "./json-body.ts";
 import {
   checkConditionAllowed,
+  existedOf,
   formatContext,
   parseContextText,
   ttlOf,
@@ -152,12 +153,13 @@ async function writeBatch(
   const entries = writes.map((write) => ({ ...write, hasCallerClosed }));
   const outcomes = await operations.writeMany(query.bucket ?? "", entries, query);
   const results = outcomes.map((outcome) =>
-    settle(outcome, ({ result: { acks, degraded, version }, context }) => ({
+    settle(outcome, ({ result, context }) => ({
       status: 204,
       context: formatContext(context),
-      version,
-      acks,
-      degraded,
+      version: result.version,
+      acks: result.acks,
+      degraded: result.degraded,
+      existed: existedOf(result),
     })),
   );
   return batchResponse(keys, results, warning);
@@ -183,6 +185,7 @@ function describeRead({ result, context, value, ttlMs }: Read, query: Query) {
     ttlMs: Number.isFinite(ttlMs) ? ttlMs : undefined,
     version: result.version,
   };
+  if (query.as === "number") return { status: 200, value: totalOf(value, result.values), ...found };
   if (value !== undefined) return { status: 200, value: encodeValue(value, query), ...found };
   return { status: 300, values: result.values.map((one) => encodeValue(one, query)), ...found };
 }

@@ -1,11 +1,14 @@
-/** Handles the creation of a bucket. */
+/** Handles the routes that create, change and drop a bucket. */
 import { isUtf8 } from "node:buffer";
 import { z } from "zod";
-import { resolverNames } from "../../core/ring/buckets.ts";
+import { resolverNames, validateBucketName } from "../../core/ring/buckets.ts";
 import { invalidArgument } from "../../errors.ts";
-import { withJsonBody } from "./json-body.ts";
+import { checkNoBody, withJsonBody } from "./json-body.ts";
+import type { Query } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
+import { scanKeys } from "./range-handlers.ts";
 import { jsonResponse } from "./responses.ts";
+import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 
 /** The core checks the ranges. */
 export const bucketBody = z.strictObject({
@@ -17,10 +20,33 @@ export const bucketBody = z.strictObject({
   home: z.string().optional().meta({ description: "The home data centre of a consistent bucket." }),
 });
 
-export const createBucket = withJsonBody(bucketBody, async ({ operations, rest }, _, settings) => {
+export const createBucket = writeSettings("bucket-create");
+export const setBucket = writeSettings("bucket-set");
+
+function writeSettings(command: "bucket-create" | "bucket-set") {
+  return withJsonBody(bucketBody, async (request, _, settings) => {
+    const name = bucketNameOf(request);
+    const { buckets } = await request.operations.admin(command, { ...settings, name });
+    return jsonResponse(buckets.find((bucket) => bucket.name === name));
+  });
+}
+
+export async function dropBucket(
+  request: AuthenticatedRequest,
+  query: Query,
+): Promise<HttpResponse> {
+  const bucket = bucketNameOf(request);
+  await checkNoBody(request, "it deletes every key of the bucket");
+  const listKeys = () => scanKeys(request, { ...query, bucket });
+  return jsonResponse(await request.operations.dropBucket(bucket, listKeys, query));
+}
+
+/** Refuses the empty name, so that an unset variable cannot drop the default bucket. */
+function bucketNameOf({ rest }: AuthenticatedRequest): string {
   const bytes = percentDecode(rest);
   if (!isUtf8(bytes)) throw invalidArgument("the bucket name must be percent-encoded UTF-8");
   const name = bytes.toString();
-  const { buckets } = await operations.admin("bucket-create", { ...settings, name });
-  return jsonResponse(buckets.find((bucket) => bucket.name === name));
-});
+  const problem = validateBucketName(name);
+  if (problem !== undefined) throw invalidArgument(problem);
+  return name;
+}

@@ -1,6 +1,7 @@
 /** Reads JSON request bodies, and converts the keys and values in JSON to and from bytes. */
 import { isUtf8 } from "node:buffer";
 import { z } from "zod";
+import { counterFailure, numberOf } from "../../core/updates/counter.ts";
 import { ClusterError, invalidArgument, messageOf } from "../../errors.ts";
 import type { Query } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
@@ -36,6 +37,14 @@ export function withJsonBody<Schema extends z.ZodType>(
   };
 }
 
+/** Waits for the end of the request, so that a truncated one has no effect. */
+export async function checkNoBody(
+  { readBody }: AuthenticatedRequest,
+  remedy: string,
+): Promise<void> {
+  if ((await readBody()).length > 0) throw invalidArgument(`this route takes no body; ${remedy}`);
+}
+
 function parseJson(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
@@ -67,4 +76,12 @@ export function encodeValue(bytes: Uint8Array, { valueEncoding = "base64" }: Que
   if (valueEncoding === "utf8" && !isUtf8(bytes))
     throw new ClusterError("VALUE_ENCODING", "a value is not UTF-8; read it without valueEncoding");
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(valueEncoding);
+}
+
+/** Returns the total of a counter, for `as=number`. Throws WRONG_TYPE or CONFLICT. */
+export function totalOf(resolved: Uint8Array | undefined, values: readonly Uint8Array[]): number {
+  const total = numberOf(resolved === undefined ? values : [resolved]);
+  if (total !== undefined) return total;
+  const { code, message } = counterFailure(values);
+  throw new ClusterError(code === "CONFLICT" ? code : "WRONG_TYPE", message);
 }

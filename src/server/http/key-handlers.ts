@@ -1,12 +1,12 @@
-/** Handles GET, PUT, DELETE and POST of one key. */
+/** Handles the routes of one key: reads, writes, increments and changes of its TTL. */
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { z } from "zod";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
+import type { ResultOf } from "../../core/commands.ts";
 import { failedReadPrefix } from "../../core/quorum/set.ts";
-import { counterFailure, numberOf } from "../../core/updates/counter.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Operations, parseContext } from "../requests/operations.ts";
-import { withJsonBody } from "./json-body.ts";
+import { checkNoBody, totalOf, withJsonBody } from "./json-body.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
 import {
@@ -37,21 +37,10 @@ export async function readKey(request: AuthenticatedRequest, query: Query): Prom
   headers["Cross-Origin-Resource-Policy"] = "same-origin";
   headers["Everwrite-Context"] = formatContext(context);
   if (result.degraded) headers["Everwrite-Degraded"] = "true";
-  if (values.length === 0)
-    return problemResponse(
-      { code: "NOT_FOUND", message: `key ${quote(encodedKey(request))} was not found` },
-      { headers },
-    );
+  if (values.length === 0) return notFoundResponse(request, headers);
   if (ttlMs !== undefined) headers["Everwrite-Ttl-Ms"] = `${ttlMs}`;
   Object.assign(headers, entityTagHeader(result.version));
-  if (query.as === "number") {
-    const number = numberOf(value === undefined ? values : [value]);
-    if (number === undefined) {
-      const { code, message } = counterFailure(values);
-      return problemResponse({ code: code === "CONFLICT" ? code : "WRONG_TYPE", message });
-    }
-    return jsonResponse({ value: number }, headers);
-  }
+  if (query.as === "number") return jsonResponse({ value: totalOf(value, values) }, headers);
   if (value !== undefined) return { status: 200, headers, body: value };
   headers["Content-Type"] = "application/json";
   const encoded = values.map((sibling) => Buffer.from(sibling).toString("base64"));
@@ -87,11 +76,12 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
   const stored = await operations
     .write(write, query)
     .catch(context === undefined && !query.blind ? rethrowFailedRead : rethrowWithHttpRemedy);
+  const existed = existedOf(stored.result);
   const headers = {
     "Everwrite-Context": formatContext(stored.context),
-    "Everwrite-Acks": `${stored.result.acks}`,
-    ...(stored.result.degraded && { "Everwrite-Degraded": "true" }),
+    ...quorumHeaders(stored.result),
     ...(!isDelete && entityTagHeader(stored.result.version)),
+    ...(existed !== undefined && { "Everwrite-Existed": `${existed}` }),
   };
   return { status: 204, headers };
 }
@@ -120,13 +110,48 @@ export const incrementKey = withJsonBody(incrementBody, async (request, query, b
     hasCallerClosed: await watchCallerClose(message),
   };
   const { result } = await operations.increment(increment, query);
-  const headers = {
-    "Everwrite-Acks": `${result.acks}`,
-    ...(result.degraded && { "Everwrite-Degraded": "true" }),
-    ...entityTagHeader(result.version),
-  };
+  const headers = { ...quorumHeaders(result), ...entityTagHeader(result.version) };
   return jsonResponse({ value: result.count }, headers);
 });
+
+export async function expireKey(
+  request: AuthenticatedRequest,
+  query: Query,
+): Promise<HttpResponse> {
+  const { operations, message } = request;
+  const key = operations.authorizeWrite(
+    query.bucket ?? "",
+    percentDecode(encodedKey(request)),
+    false,
+  );
+  if (message.headers["everwrite-context"] !== undefined)
+    throw invalidArgument("a change of TTL does not take Everwrite-Context; omit the header");
+  await checkNoBody(request, "pass the TTL in the parameter ttlMs");
+  const ttlMs = ttlOf(query.ttlMs);
+  if (ttlMs === undefined)
+    throw new ClusterError("TTL_INVALID", "ttlMs is missing; pass Infinity to remove the expiry");
+  const hasCallerClosed = await watchCallerClose(message);
+  const { result } = await operations.expire({ key, hasCallerClosed }, ttlMs, query);
+  if (!result.count) return notFoundResponse(request, quorumHeaders(result));
+  return { status: 204, headers: { ...quorumHeaders(result), ...entityTagHeader(result.version) } };
+}
+
+/** Whether a deleted key had a value. Only the key's owner reports it, and only for a delete. */
+export function existedOf({ count }: ResultOf<"stored">): boolean | undefined {
+  return count === undefined ? undefined : count > 0;
+}
+
+function quorumHeaders({ acks, degraded }: ResultOf<"stored">): Record<string, string> {
+  return { "Everwrite-Acks": `${acks}`, ...(degraded && { "Everwrite-Degraded": "true" }) };
+}
+
+function notFoundResponse(
+  request: AuthenticatedRequest,
+  headers: HttpResponse["headers"],
+): HttpResponse {
+  const message = `key ${quote(encodedKey(request))} was not found`;
+  return problemResponse({ code: "NOT_FOUND", message }, { headers });
+}
 
 /** Throws INVALID_ARGUMENT unless a write may have the condition that the caller calls `name`. */
 export function checkConditionAllowed(

@@ -106,11 +106,16 @@ const clusterEvent = object({ time: integer, level: string, event: string, messa
 
 const applied = { type: "string", enum: ["no", "maybe", "yes"] };
 /** `values` replaces `value` if the key has differing siblings. */
-const content = { value: string, values: array(string) };
+const content = {
+  value: { type: ["string", "integer"], description: "A number with as=number." },
+  values: array(string),
+};
+const keyError = { code: string, detail: string };
 const listedKey = object(
   { key: string },
   {
     ...content,
+    ...keyError,
     bytes: integer,
     siblings: integer,
     expiresAt: integer,
@@ -128,12 +133,17 @@ const keyResult = object(
     ttlMs: { type: "number", description: "Omitted if the key does not expire." },
     acks: integer,
     degraded: boolean,
-    code: string,
-    detail: string,
+    existed: boolean,
+    ...keyError,
     applied,
   },
 );
 const consistency = { consistent: boolean, home: string };
+const bucket = json(
+  "The bucket.",
+  { name: string, r: integer, w: integer, resolver: string, ttlMs: integer },
+  consistency,
+);
 const jsonBodyErrors = {
   413: problem(`The body exceeds ${jsonBodyBytesMax} bytes.`),
   415: problem("The body is not uncompressed application/json."),
@@ -161,7 +171,14 @@ export const responses = {
   write: {
     204: {
       description: "The write reached its quorum.",
-      headers: { "Everwrite-Context": contextHeader, ...writeHeaders },
+      headers: {
+        "Everwrite-Context": contextHeader,
+        "Everwrite-Existed": {
+          description: "Whether the key of a DELETE had a value. Exact in a consistent bucket.",
+          schema: boolean,
+        },
+        ...writeHeaders,
+      },
     },
     409: problem("A write with a context or blind=true would exceed the sibling limit."),
     412: problem("In a consistent bucket, the condition is false or the context is outdated."),
@@ -172,6 +189,11 @@ export const responses = {
     200: { ...json("The new total.", { value: integer }), headers: writeHeaders },
     409: problem("The value is not a counter."),
     ...jsonBodyErrors,
+  },
+  expire: {
+    204: { description: "The key has the new TTL.", headers: writeHeaders },
+    404: problem("The key has no value."),
+    413: problem("The request has a large body."),
   },
   list: {
     200: json("Percent-encoded keys. Pass `next` as `cursor` until it is null.", {
@@ -195,19 +217,18 @@ export const responses = {
     ...jsonBodyErrors,
   },
   createBucket: {
-    200: json(
-      "The bucket.",
-      {
-        name: string,
-        r: integer,
-        w: integer,
-        resolver: string,
-        ttlMs: integer,
-      },
-      consistency,
-    ),
+    200: bucket,
     409: problem("The bucket exists with different settings, or cannot become consistent."),
     ...jsonBodyErrors,
+  },
+  setBucket: { 200: bucket, 404: problem("The bucket has not been created."), ...jsonBodyErrors },
+  dropBucket: {
+    200: json("The number of deleted keys. `complete` is false if a node was down.", {
+      deleted: integer,
+      existed: boolean,
+      complete: boolean,
+    }),
+    413: problem("The request has a large body."),
   },
   status: {
     200: json(
@@ -330,16 +351,17 @@ const keyHeadersByMethod = {
   PUT: [contextParameter, ifMatchParameter, ifNoneMatchParameter],
   DELETE: [contextParameter, ifMatchParameter],
   POST: [],
+  PATCH: [],
 };
 
 export function describeOperation(operation: Operation): object {
   const { method, path, operationId, summary } = operation;
   const parameters = operation.parameters.map(describeParameter);
-  const isKeyRoute = path.endsWith("{key}");
-  if (isKeyRoute) parameters.unshift(keyParameter, keyHeaderParameter);
-  if (isKeyRoute) parameters.push(...keyHeadersByMethod[method]);
+  const isValueRoute = path === "/v1/kv/{key}";
+  if (path.endsWith("{key}")) parameters.unshift(keyParameter, keyHeaderParameter);
+  if (isValueRoute) parameters.push(...keyHeadersByMethod[method]);
   if (path.endsWith("{name}")) parameters.unshift(nameParameter);
-  const rawBody = method === "PUT" ? { content: rawBytes } : undefined;
+  const rawBody = isValueRoute && method === "PUT" ? { content: rawBytes } : undefined;
   const requestBody = operation.body ? describeJsonBody(operation.body) : rawBody;
   return {
     operationId,

@@ -6,9 +6,9 @@ import {
   deadlineMsDefault,
   deadlineMsMax,
   deadlineMsMin,
+  expiresAtMax,
   keyBytesMax,
   nMax,
-  ttlMsMax,
 } from "../../core/base/limits.ts";
 import { validateBucketName } from "../../core/ring/buckets.ts";
 import { type ClusterCode, ClusterError, invalidArgument } from "../../errors.ts";
@@ -27,7 +27,7 @@ interface Parameter {
 
 export const listLimitDefault = 100;
 const listLimitMax = 1_000;
-export const ttlSchema = z.union([z.number().positive().max(ttlMsMax), z.literal("Infinity")]);
+export const ttlSchema = z.union([z.number().positive().max(expiresAtMax), z.literal("Infinity")]);
 
 /** Converts decimal numbers and booleans, and leaves other text as it is. */
 function decodeScalar(bytes: Buffer): unknown {
@@ -67,7 +67,7 @@ const parameters = {
     purpose: "The time to live in milliseconds, by default that of the bucket",
     decode: decodeScalar,
     schema: ttlSchema,
-    rule: "above 0 and at most ten years, or Infinity for no expiry",
+    rule: "above 0 and below 2^48, or Infinity for no expiry",
     code: "TTL_INVALID",
   },
   timeoutMs: {
@@ -101,7 +101,7 @@ const parameters = {
     purpose: "List each key as an object, with its type, size, expiry time and version",
   },
   as: {
-    purpose: "Return the number of a counter as JSON",
+    purpose: "Return the total of a counter as a JSON number",
     decode: String,
     schema: z.enum(["number"]),
     rule: "number",

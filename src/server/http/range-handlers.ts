@@ -3,9 +3,9 @@ import type { Key } from "../../core/base/key.ts";
 import { pageKeysMax } from "../../core/base/limits.ts";
 import { valueTypeOf } from "../../core/updates/value-type.ts";
 import type { Entry } from "../../core/versions/versions.ts";
-import { ClusterError, invalidArgument } from "../../errors.ts";
+import { ClusterError, invalidArgument, isClusterError } from "../../errors.ts";
 import type { Operations } from "../requests/operations.ts";
-import { encodeValue } from "./json-body.ts";
+import { checkNoBody, encodeValue, totalOf } from "./json-body.ts";
 import { listLimitDefault, type Query } from "./parameters.ts";
 import { percentEncode } from "./percent-encoding.ts";
 import { jsonResponse } from "./responses.ts";
@@ -16,7 +16,7 @@ export async function listKeys(
   query: Query,
 ): Promise<HttpResponse> {
   const { bucket = "", limit = listLimitDefault } = query;
-  const keysOnly = !query.values && !query.details;
+  const keysOnly = !query.values && !query.details && query.as === undefined;
   const { entries, next = null } = await operations.listPage({ ...query, bucket, limit, keysOnly });
   const keys = entries.map((entry) =>
     keysOnly ? percentEncode(entry.key.bytes) : describeEntry(operations, entry, query),
@@ -33,19 +33,33 @@ function describeEntry(operations: Operations, entry: Entry, query: Query): obje
     version,
     ...valueTypeOf(value === undefined ? values : [value]),
   };
-  const content =
-    query.values &&
-    (value === undefined
-      ? { values: values.map((one) => encodeValue(one, query)) }
-      : { value: encodeValue(value, query) });
-  return { key: percentEncode(entry.key.bytes), ...content, ...details };
+  return { key: percentEncode(entry.key.bytes), ...contentOf(value, values, query), ...details };
 }
 
-/** Deletes the keys with a prefix. Stops if the caller closes its connection. */
+function contentOf(
+  value: Uint8Array | undefined,
+  values: readonly Uint8Array[],
+  query: Query,
+): object {
+  if (query.as === "number") {
+    try {
+      return { value: totalOf(value, values) };
+    } catch (error) {
+      // One key that is not a counter must not hide the rest of the listing.
+      if (!isClusterError(error)) throw error;
+      return { code: error.code, detail: error.message };
+    }
+  }
+  if (!query.values) return {};
+  if (value !== undefined) return { value: encodeValue(value, query) };
+  return { values: values.map((one) => encodeValue(one, query)) };
+}
+
 export async function deletePrefix(
-  { operations, message, readBody }: AuthenticatedRequest,
+  request: AuthenticatedRequest,
   query: Query,
 ): Promise<HttpResponse> {
+  const { operations } = request;
   const { bucket = "", prefix } = query;
   // An unset variable must not delete the whole bucket.
   if (prefix === undefined || prefix.length === 0)
@@ -53,17 +67,21 @@ export async function deletePrefix(
       "prefix is missing or empty, and would match every key; give at least one byte",
     );
   operations.authorizeWrite(bucket, prefix, true);
-  if ((await readBody()).length > 0)
-    throw invalidArgument("this route takes no body; to delete listed keys, use /v1/batch/delete");
-  async function* scanKeys(): AsyncGenerator<Key> {
-    const listing = { ...query, bucket, limit: pageKeysMax, keysOnly: true };
-    let cursor: string | undefined;
-    do {
-      if (message.socket.destroyed) throw new ClusterError("ABORTED", "the connection was closed");
-      const page = await operations.listPage({ ...listing, cursor });
-      for (const { key } of page.entries) yield key;
-      cursor = page.next;
-    } while (cursor !== undefined);
-  }
-  return jsonResponse({ deleted: await operations.deleteAll(scanKeys(), query) });
+  await checkNoBody(request, "to delete listed keys, use /v1/batch/delete");
+  return jsonResponse({ deleted: await operations.deleteAll(scanKeys(request, query), query) });
+}
+
+/** Yields the keys that a request deletes. Stops if the caller closes its connection. */
+export async function* scanKeys(
+  { operations, message }: AuthenticatedRequest,
+  query: Query,
+): AsyncGenerator<Key> {
+  const listing = { ...query, bucket: query.bucket ?? "", limit: pageKeysMax, keysOnly: true };
+  let cursor: string | undefined;
+  do {
+    if (message.socket.destroyed) throw new ClusterError("ABORTED", "the connection was closed");
+    const page = await operations.listPage({ ...listing, cursor });
+    for (const { key } of page.entries) yield key;
+    cursor = page.next;
+  } while (cursor !== undefined);
 }

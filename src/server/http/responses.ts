@@ -22,6 +22,7 @@ const statusByCode: Partial<Record<ClusterCode, number>> = {
   ORIGIN_REFUSED: 403,
   NOT_FOUND: 404,
   ROUTE_UNKNOWN: 404,
+  BUCKET_UNKNOWN: 404,
   TOO_MANY_SIBLINGS: 409,
   BUCKET_EXISTS: 409,
   CONFLICT: 409,

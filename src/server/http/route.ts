@@ -30,7 +30,7 @@ export interface HttpResponse {
 
 interface RouteBase {
   /** A GET route also serves HEAD. */
-  readonly method: "GET" | "PUT" | "POST" | "DELETE";
+  readonly method: "GET" | "PUT" | "POST" | "PATCH" | "DELETE";
   /** An exact path, or a prefix and a placeholder for the rest, as in `/v1/kv/{key}`. */
   readonly path: string;
   /** The operation under which the request metrics count this route. Default: not counted. */

@@ -8,15 +8,22 @@ import { dateNow, performance, sleep } from "../../../native-free-engine/base/re
 import { checkedKey, toWireTtl } from "../../calls/arguments.ts";
 import { deleteScannedKeys } from "../../calls/clear.ts";
 import { Context } from "../../calls/context.ts";
+import { type DroppedBucket, dropBucket } from "../../calls/drop-bucket.ts";
 import { newOperation } from "../../calls/operation-ids.ts";
 import { retry } from "../../calls/retry.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../calls/siblings.ts";
 import { statusJson } from "../../calls/status-json.ts";
-import { chooseWrite, replacementOf } from "../../calls/writes.ts";
+import { chooseWrite, type Expiry, replacementOf, wireExpiryOf } from "../../calls/writes.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
 import { type Failed, isLateWriteRefusal } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
-import { deadlineMsDefault, deadlineMsMin, requestsPerBatchMax } from "../../core/base/limits.ts";
+import {
+  deadlineMsDefault,
+  deadlineMsMin,
+  expiresAtMax,
+  requestsPerBatchMax,
+  ttlMsMax,
+} from "../../core/base/limits.ts";
 import type {
   Command,
   CommandOf,
@@ -29,7 +36,7 @@ import type {
 } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { checkSupport } from "../../core/ring/features.ts";
+import { checkSupport, type Feature } from "../../core/ring/features.ts";
 import type { RedisUpdate } from "../../core/updates/redis-update.ts";
 import type { Condition, Update } from "../../core/updates/update.ts";
 import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
@@ -53,7 +60,7 @@ export interface Write {
   readonly key: Key;
   /** Undefined for a delete. */
   readonly value: Uint8Array | undefined;
-  /** Infinity for no expiry. Default: the bucket's TTL. */
+  /** Infinity for no expiry. May exceed ten years. Default: the bucket's TTL. */
   readonly ttlMs?: number | undefined;
   /** The signed context of a read, or empty for that of an unwritten key. */
   readonly context?: Uint8Array | undefined;
@@ -70,7 +77,9 @@ export interface BatchWrite extends Omit<Write, "key"> {
   readonly key: Uint8Array;
 }
 
-export interface Increment extends Pick<Write, "key" | "hasCallerClosed"> {
+type Target = Pick<Write, "key" | "hasCallerClosed">;
+
+export interface Increment extends Target {
   readonly by: number;
   /** Infinity for no expiry. Default: the key keeps its expiry time. */
   readonly ttlMs: number | undefined;
@@ -176,6 +185,7 @@ export class Operations {
    */
   async write(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
     const { key, value, ttlMs, context, condition } = write;
+    if (isLongTtl(ttlMs)) this.#requireFeature("explicitTimes", "a TTL over ten years");
     const choice = chooseWrite(this.#requests.node.ring(), {
       isDelete: value === undefined,
       hasCondition: condition !== undefined,
@@ -186,7 +196,11 @@ export class Operations {
     });
     if (choice === "update") {
       const absent = context && ({ kind: "absent" } as const);
-      return this.#update(write, replacementOf(value, { ttlMs }, condition ?? absent), options);
+      return this.#update(
+        write,
+        replacementOf(value, expiryAfter(ttlMs), condition ?? absent),
+        options,
+      );
     }
     if (choice !== "put") return this.#overwrite(write, options, choice === "queued-delete");
     const sent = this.#sendTimeOf(write, options);
@@ -199,20 +213,33 @@ export class Operations {
 
   /** The result's `count` is the new total. */
   async increment(increment: Increment, options: CallOptions): Promise<SignedResult<"stored">> {
-    const refusal = checkSupport(
-      this.#requests.node.ring(),
-      "ownerUpdates",
-      "an increment over HTTP",
-    );
-    if (refusal !== undefined) throw toError(refusal);
+    this.#requireFeature("ownerUpdates", "an increment over HTTP");
     const update: Update = {
       kind: "increment",
       by: increment.by,
-      ttlMs: toWireTtl(increment.ttlMs),
-      initialTtlMs: toWireTtl(increment.initialTtlMs),
-      expiresAt: undefined,
+      initialTtlMs: toWireTtl(increment.initialTtlMs, "initialTtlMs"),
+      ...wireExpiryOf(expiryAfter(increment.ttlMs)),
     };
     return this.#update(increment, update, options);
+  }
+
+  /** Sets the key's TTL; Infinity removes the expiry. The result's `count` is 0 if the key is absent. */
+  async expire(
+    target: Target,
+    ttlMs: number,
+    options: CallOptions,
+  ): Promise<SignedResult<"stored">> {
+    this.#requireFeature("ownerUpdates", "a change of TTL over HTTP");
+    return this.#update(target, { kind: "expire", ttlMs: toWireTtl(ttlMs)! }, options);
+  }
+
+  /** Deletes the keys that `listKeys` yields, then the bucket's settings. `name` must be valid. */
+  dropBucket(
+    name: string,
+    listKeys: () => AsyncIterable<Key>,
+    options: CallOptions,
+  ): Promise<DroppedBucket> {
+    return dropBucket(this, { name, clear: () => this.deleteAll(listKeys(), options) }, options);
   }
 
   listPage(listing: Omit<Listing, "timeoutMs"> & CallOptions): Promise<ListingPage> {
@@ -251,8 +278,9 @@ export class Operations {
   async admin<Name extends AdminCommandName>(
     name: Name,
     args: object = {},
+    options: CallOptions = {},
   ): Promise<AdminReply<Name>> {
-    const deadlineMs = deadlineMsDefault;
+    const deadlineMs = timeoutMsOf(options);
     const command = { kind: "admin", name, arguments: JSON.stringify(args), deadlineMs } as const;
     return JSON.parse((await this.#execute(command)).result.json);
   }
@@ -260,6 +288,11 @@ export class Operations {
   /** Returns what `kvctl status --json` prints. */
   async status(): Promise<object> {
     return statusJson(await this.admin("status"));
+  }
+
+  #requireFeature(feature: Feature, subject: string): void {
+    const refusal = checkSupport(this.#requests.node.ring(), feature, subject);
+    if (refusal !== undefined) throw toError(refusal);
   }
 
   /** Reads the key and supersedes the values that it finds. */
@@ -282,7 +315,7 @@ export class Operations {
           isQueued
             ? updateCommand(
                 key,
-                replacementOf(value, { ttlMs }, undefined),
+                replacementOf(value, expiryAfter(ttlMs), undefined),
                 options,
                 deadlineMs,
                 sent,
@@ -295,17 +328,13 @@ export class Operations {
   }
 
   /** Sends an update to the key's owner, once. */
-  #update(
-    write: Write | Increment,
-    update: Update,
-    options: CallOptions,
-  ): Promise<SignedResult<"stored">> {
+  #update(write: Target, update: Update, options: CallOptions): Promise<SignedResult<"stored">> {
     const sent = this.#sendTimeOf(write, options);
     const command = updateCommand(write.key, update, options, timeoutMsOf(options), sent);
     return this.#executeWrite(write, command);
   }
 
-  #sendTimeOf({ hasCallerClosed }: Write | Increment, options: CallOptions): SendTime {
+  #sendTimeOf({ hasCallerClosed }: Target, options: CallOptions): SendTime {
     return this.#requests.sendTimeOf(timeoutMsOf(options), hasCallerClosed?.() === true);
   }
 
@@ -339,7 +368,7 @@ export class Operations {
    * caller's connection is still open, this node repeats the write, as a client would.
    */
   async #executeWrite(
-    { hasCallerClosed }: Write | Increment,
+    { hasCallerClosed }: Target,
     first: WriteCommand,
     context?: Uint8Array,
   ): Promise<SignedResult<"stored">> {
@@ -397,6 +426,18 @@ function retryIfOverloaded<T>(attempt: () => Promise<T>, options: CallOptions): 
   });
 }
 
+function isLongTtl(ttlMs: number | undefined): boolean {
+  return Number.isFinite(ttlMs) && ttlMs! > ttlMsMax;
+}
+
+/**
+ * A command carries a TTL of at most ten years, but a read can report a longer one, which its caller
+ * passes back. Such a TTL becomes an expiry time.
+ */
+function expiryAfter(ttlMs: number | undefined): Expiry {
+  return isLongTtl(ttlMs) ? { expiresAt: Math.min(expiresAtMax, dateNow() + ttlMs!) } : { ttlMs };
+}
+
 function timeoutMsOf({ timeoutMs = deadlineMsDefault }: CallOptions): number {
   return Math.round(timeoutMs);
 }
@@ -408,12 +449,14 @@ function putCommand(
   sent?: SendTime,
   readFirst?: PutCommand["readFirst"],
 ): PutCommand {
+  const expiry = wireExpiryOf(expiryAfter(ttlMs));
   return {
     kind: "put",
     key,
     context: undefined,
     value,
-    ttlMs: toWireTtl(ttlMs),
+    ttlMs: expiry.ttlMs,
+    expiresAt: expiry.expiresAt,
     readFirst,
     sent,
     operation: newOperation(),

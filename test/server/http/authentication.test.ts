@@ -196,3 +196,40 @@ test("a token cannot read or delete outside its prefix through ranges and batche
   const { results } = (await send(node, "POST /v1/batch/get", { ...options, headers, body })).json;
   expect(results.map(({ status }) => status)).toEqual([404, 403]);
 });
+
+test("a writer may repeat the creation of a bucket, but not change or drop one", async () => {
+  const token = fixture.token("owner", "admin");
+  node.reload();
+  await using admin = await node.client({ token });
+  await admin.createBucket("names", { consistent: true });
+  await admin.createBucket("cache", { resolver: "lww", ttlMs: 60_000 });
+  // The token is as `token create --out` writes it.
+  await using client = await node.client({ token: `${writer}\n` });
+  await client.createBucket("names", { consistent: true });
+  await client.createBucket("cache", { resolver: "lww", ttlMs: 60_000 });
+  for (const [name, properties] of [
+    ["names", {}],
+    ["names", { consistent: true, ttlMs: 1 }],
+    ["cache", { resolver: "lww" }],
+    ["cache", { consistent: true }],
+    ["nmaes", { consistent: true }],
+    ["nmaes", {}],
+  ] as const)
+    await expect(client.createBucket(name, properties)).rejects.toMatchObject({
+      code: "FORBIDDEN",
+    });
+  await client.bucket("names", { consistent: true }).set("ada", "1");
+
+  for (const [as, line, outcome, body] of [
+    [writer, "PUT /v1/buckets/names", "200", '{"consistent": true}'],
+    [writer, "PATCH /v1/buckets/names", "403 FORBIDDEN", '{"ttlMs": 1}'],
+    [writer, "DELETE /v1/buckets/names", "403 FORBIDDEN"],
+    [reader, "PUT /v1/ttl/ada?bucket=names&ttlMs=1", "403 FORBIDDEN"],
+    [carts, "PUT /v1/ttl/ada?bucket=names&ttlMs=1", "403 FORBIDDEN"],
+    [writer, "PUT /v1/ttl/ada?bucket=names&ttlMs=Infinity", "204"],
+    [token, "DELETE /v1/buckets/cache", "200"],
+  ] as const) {
+    const headers = { ...withToken(as).headers, "content-type": "application/json" };
+    expect((await send(node, line, { ca, headers, body: body ?? "" })).outcome, line).toBe(outcome);
+  }
+});

@@ -170,3 +170,88 @@ test("an ordinary bucket has no ETag, and refuses conditions with a remedy", asy
   ])
     expect([status, json.detail]).toEqual([400, expect.stringContaining("--consistent")]);
 });
+
+describe.each(["ordinary", "c"])("in the bucket %s", (bucket) => {
+  const ttlOf = async (key: string) =>
+    Number((await call(`GET /v1/kv/${key}?bucket=${bucket}`)).headers["everwrite-ttl-ms"]);
+
+  test("a change of TTL keeps the value, and creates no key", async () => {
+    const expire = (query: string) => call(`PUT /v1/ttl/session?bucket=${bucket}${query}`);
+    expect((await expire("&ttlMs=600000")).outcome).toBe("404 NOT_FOUND");
+    await call(`PUT /v1/kv/session?bucket=${bucket}&ttlMs=600000`, {}, "ada");
+    expect((await expire("&ttlMs=9000000")).outcome).toBe("204");
+    expect(await ttlOf("session")).toBeGreaterThan(600_001);
+    expect((await expire("")).outcome).toBe("400 TTL_INVALID");
+    await expire("&ttlMs=Infinity");
+    expect(await ttlOf("session")).toBe(Infinity);
+    expect((await call(`GET /v1/kv/session?bucket=${bucket}`)).text).toBe("ada");
+  });
+
+  test("a write accepts a TTL of over ten years, as a read can report", async () => {
+    const ttlMs = 999_999_999_000;
+    const query = `bucket=${bucket}&ttlMs=${ttlMs}`;
+    const { context } = await call(`GET /v1/kv/far2?bucket=${bucket}`);
+    await call(`PUT /v1/kv/far1?${query}`);
+    await call(`PUT /v1/kv/far2?${query}`, context);
+    await callJson(`POST /v1/kv/far3?${query}`, { increment: 1 });
+    await callJson(`POST /v1/batch/put?bucket=${bucket}`, {
+      entries: [{ key: "far4", value: "", ttlMs }],
+    });
+    for (const key of ["far1", "far2", "far3", "far4"])
+      expect((await ttlOf(key)) / ttlMs, key).toBeCloseTo(1, 5);
+  });
+
+  test("a delete says whether the key existed", async () => {
+    await call(`PUT /v1/kv/once?bucket=${bucket}`);
+    await call(`PUT /v1/kv/twice?bucket=${bucket}`);
+    const remove = async () =>
+      (await call(`DELETE /v1/kv/once?bucket=${bucket}`)).headers["everwrite-existed"];
+    expect([await remove(), await remove()]).toEqual(["true", "false"]);
+    const { json } = await callJson(`POST /v1/batch/delete?bucket=${bucket}`, {
+      keys: ["twice", "once"],
+    });
+    expect(json.results).toMatchObject([{ existed: true }, { existed: false }]);
+  });
+
+  test("listings and batches return totals with as=number", async () => {
+    await callJson(`POST /v1/kv/n/a?bucket=${bucket}`, { increment: 5 });
+    await call(`PUT /v1/kv/n/b?bucket=${bucket}`, {}, "text");
+    const query = `bucket=${bucket}&as=number`;
+    const expected = [{ value: 5 }, { code: "WRONG_TYPE" }];
+    expect((await call(`GET /v1/kv?prefix=n/&${query}`)).json.keys).toMatchObject(expected);
+    const { json } = await callJson(`POST /v1/batch/get?${query}`, { keys: ["n/a", "n/b", "n/c"] });
+    expect(json).toMatchObject({ results: [...expected, { status: 404 }], failed: 1 });
+  });
+});
+
+test.each([{ w: 1 }, { consistent: true }])(
+  "a bucket with %j is changed and dropped",
+  async (settings) => {
+    const patch = () => callJson("PATCH /v1/buckets/a%2Fb", { ttlMs: 600_000 });
+    expect((await patch()).outcome).toBe("404 BUCKET_UNKNOWN");
+    await callJson("PUT /v1/buckets/a%2Fb", settings);
+    expect((await patch()).json).toMatchObject({ name: "a/b", ttlMs: 600_000, ...settings });
+    await call("PUT /v1/kv/k?bucket=a/b&w=3");
+    expect((await call("DELETE /v1/buckets/a%2Fb")).json).toEqual({
+      deleted: 1,
+      existed: true,
+      complete: true,
+    });
+    expect((await call("GET /v1/kv/k?bucket=a/b")).status).toBe(404);
+    expect((await call("DELETE /v1/buckets/a%2Fb")).json).toMatchObject({ existed: false });
+  },
+);
+
+test.each([
+  ["DELETE /v1/buckets/", {}, "400 INVALID_ARGUMENT"],
+  ["DELETE /v1/buckets/kept?prefix=a", {}, "400 INVALID_ARGUMENT"],
+  ["DELETE /v1/buckets/kept", { origin: "http://example.com" }, "403 ORIGIN_REFUSED"],
+  ["PATCH /v1/buckets/kept", { "sec-fetch-site": "cross-site" }, "403 ORIGIN_REFUSED"],
+  ["PUT /v1/ttl/k?ttlMs=1", { host: "example.com" }, "421 HOST_REFUSED"],
+  ["PUT /v1/ttl/k?ttlMs=1", { "if-match": "*" }, "400 INVALID_ARGUMENT"],
+])("%s with %j is refused", async (line, headers, outcome) => {
+  const urls = ["/v1/kv/k", "/v1/kv/k?bucket=kept"];
+  for (const url of urls) await call(`PUT ${url}`);
+  expect((await call(line, headers)).outcome).toBe(outcome);
+  for (const url of urls) expect((await call(`GET ${url}`)).status).toBe(200);
+});
