@@ -1,8 +1,8 @@
 /** Creates a backup by exporting all buckets from every owner of each partition. */
 
 import { resolve } from "node:path";
-import type { Client } from "../../src/client/api.ts";
 import { runAuditedJob } from "../../src/calls/audited-job.ts";
+import type { Client } from "../../src/client/api.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { CommandError } from "../cli/exit.ts";
 import { withBulkClient } from "../cluster/connection.ts";

@@ -1,8 +1,8 @@
 /** Restores a backup. The file and the target cluster are checked before the first write. */
 
 import { resolve } from "node:path";
-import type { Client, ExportOptions } from "../../src/client/api.ts";
 import { runAuditedJob } from "../../src/calls/audited-job.ts";
+import type { Client, ExportOptions } from "../../src/client/api.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { describeKey, quote } from "../cli/bytes.ts";
