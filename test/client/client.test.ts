@@ -268,13 +268,13 @@ describe("scan", () => {
     expect(seen.join("")).toBe("abababab");
   });
 
-  test("stops at the limit and requests no further pages", async () => {
+  test("stops at the limit, and requests only one more key", async () => {
     const { node, client } = await connectToFakeNode();
     node.answer = (command) => page("", ["a", "b", "c"].slice(0, command.limit));
     const seen: string[] = [];
     for await (const [key] of client.scan({ limit: 4 })) seen.push(text(key));
     expect(seen).toEqual(["a", "b", "c", "a"]);
-    expect(node.commands).toMatchObject([{ limit: 4 }, { limit: 1 }]);
+    expect(node.commands).toMatchObject([{ limit: 5 }, { limit: 2 }]);
     for await (const _ of client.scan({ limit: 0 })) expect.unreachable();
   });
 

@@ -86,7 +86,7 @@ function signedContext(context: Parameters<typeof signContext>[0]["context"]): C
 function openSession(replicas: FakeReplicas, token?: string): SessionBucket {
   const deps = { timeoutMs: 5000, ring: () => undefined, updateQueue: new UpdateQueue() };
   const session = new ClusterSession({ ...deps, bucket: replicas.bucket, n: () => 3 }, token);
-  return new SessionBucket("", deps, viewCodec, session);
+  return new SessionBucket("", deps, { codec: viewCodec, keyEncoding: "view" }, session);
 }
 
 describe("a session", () => {
