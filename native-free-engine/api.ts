@@ -321,8 +321,9 @@ export interface EngineStats {
 
 /**
  * An open database with values of type `V`, whose scans yield keys of type `K`. Reads fail with
- * CORRUPTION instead of returning damaged data.
- * A value that cannot be encoded or decoded causes VALUE_ENCODING.
+ * CORRUPTION instead of returning damaged data. Every call that reads or writes values also takes a
+ * `valueEncoding`, and a type argument that is not verified, as in `get<Todo>(key)`. A value that
+ * cannot be encoded or decoded causes VALUE_ENCODING.
  */
 export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable {
   /** Returns the value of `key`, or `undefined` if it is missing or expired. */
@@ -392,7 +393,7 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
     value: NoInfer<ValueInput<T>>,
     options?: SetOptions,
   ): Promise<void>;
-  /** Deletes a key. Succeeds if the key does not exist. */
+  /** Deletes a key. Succeeds if the key does not exist. `{ reportExisted: true }` returns `{ existed }`. */
   delete(
     key: BytesInput,
     options: DeleteOptions & { reportExisted: true },
@@ -449,7 +450,8 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
    * Rejects with DEADLOCK if nested updates would wait for each other.
    *
    * If `fn` returns `DELETE`, the key is deleted. If it returns undefined, a missing key stays
-   * missing; for a key with a value, the call rejects with INVALID_ARGUMENT.
+   * missing; for a key with a value, the call rejects with INVALID_ARGUMENT. The result has the type
+   * `V` if `fn` always returns a value.
    */
   modify<E extends ValueEncoding>(
     key: BytesInput,

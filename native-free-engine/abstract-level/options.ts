@@ -43,7 +43,7 @@ export interface OpenOptions extends AbstractOpenOptions {
   durability?: Durability | undefined;
   /** Values of at least this many bytes are stored in blob files; see `EngineOptions`. */
   blobValueBytesMin?: number | undefined;
-  /** The newest file format to write. Release 0.3.0 opens format 2, and earlier ones format 1. Default 3. */
+  /** The newest file format to write. Default 3. */
   formatVersion?: 1 | 2 | 3 | undefined;
   /** Not supported. If a second thread opens the database for writing, it gets LEVEL_LOCKED. */
   multithreading?: boolean | undefined;

@@ -58,8 +58,8 @@ export interface KeyEncodingOption<F = KeyEncoding> {
 /** An option of `get`, `getMany` and `scan`. */
 export interface NumberOption {
   /**
-   * Reads each key as `getNumber` does: `value` is the total of a counter, and any other value
-   * causes WRONG_TYPE. Not allowed with `valueEncoding` or `resolve`.
+   * Reads each key as `getNumber` does: `value` is the total of a counter, and the only element of
+   * `values`. Any other value causes WRONG_TYPE. Not allowed with `valueEncoding` or `resolve`.
    */
   readonly as: "number";
 }
@@ -441,7 +441,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
   ): Promise<Found<NoInfer<T>>>;
   /**
    * Reads a key. An absent key is not an error: its `values` are empty. Rejects with
-   * QUORUM_UNAVAILABLE or READ_TIMEOUT if too few replicas reply.
+   * QUORUM_UNAVAILABLE or READ_TIMEOUT if too few replicas reply. `as: "number"` reads a counter.
    */
   get(key: BytesInput, options?: GetOptions<V>): Promise<Found<V>>;
   put<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
@@ -649,7 +649,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
   /**
    * Yields every key once, in key order. A scan is not a snapshot. Each result has a context, as that
    * of `get` does, so any write can follow without another read. `as: "number"` yields the totals of
-   * counters.
+   * counters, and `values: false` undefined in place of each result.
    */
   scan(options?: EntryScanOptions<KeyEncodingFor<K>>): ResumableScan<[key: K, found: Found<V>]>;
 }

@@ -1,6 +1,7 @@
 /** Builds the API references from the declarations and doc comments of the entry points. */
 import { join } from "node:path";
 import ts from "typescript";
+import { clientTopics, firstMethods, otherClientExports } from "./client-topics.mjs";
 import { code, codeBlock, linksTo, page, table } from "./markdown.mjs";
 
 const root = join(import.meta.dirname, "../..");
@@ -33,8 +34,7 @@ export function apiPages() {
     "api-client.md": page(
       "Client and node API",
       "The exports of `everwrite`. See the [guide](client.md) and the [error codes](errors.md).",
-      `It also exports part of the [engine API](api-engine.md): ${reexported.map(code).join(", ")}.`,
-      reference(client),
+      clientReference(client, reexported),
     ),
     "api-level.md": page(
       "Level API",
@@ -89,7 +89,29 @@ function reference(exported) {
   const index = groups.map(([title, entries]) => [title, linksTo(entries.map(([name]) => name))]);
   return [
     table(["Kind", "Names"], index),
-    groups.map(([title, entries]) => [`## ${title}`, entries.map(section)]),
+    groups.map(([title, entries]) => [`## ${title}`, entries.map((entry) => section(entry))]),
+  ];
+}
+
+function clientReference(exported, engineNames) {
+  const others = [["Part of the [engine API](api-engine.md)", engineNames], ...otherClientExports];
+  const listed = [...clientTopics, ...others].flatMap(([, names]) => names);
+  const missing = [...exported.keys()].find((name) => !listed.includes(name));
+  if (missing) throw new Error(`add the export ${missing} to test/docs/client-topics.mjs`);
+  const symbols = new Map([...referencedTypes(exported), ...exported]);
+  const sectionOf = (name) =>
+    section([name, symbols.get(name)], name === "Bucket" ? firstMethods : []);
+  return [
+    table(
+      ["Topic", "Names"],
+      clientTopics.map(([title, names]) => [title, linksTo(names)]),
+    ),
+    clientTopics.map(([title, names]) => [`## ${title}`, names.map(sectionOf)]),
+    "## Other exports",
+    table(
+      ["Kind", "Names"],
+      others.map(([kind, names]) => [kind, names.map(code).join(", ")]),
+    ),
   ];
 }
 
@@ -125,7 +147,7 @@ function isPublic(node) {
   return !(isHidden || /^[#_]/.test(node.name?.getText() ?? ""));
 }
 
-function section([name, symbol]) {
+function section([name, symbol], firstMethodNames = []) {
   const declaration = symbol.valueDeclaration ?? symbol.declarations[0];
   const members = symbol.declarations.flatMap((node) => node.members ?? []).filter(isPublic);
   const isField = (node) => node.parameters === undefined || ts.isGetAccessor(node);
@@ -148,23 +170,38 @@ function section([name, symbol]) {
     declaration.typeParameters;
   return [
     `### ${name}`,
-    hasHeader && codeBlock("ts", documented.map(signatureOf).join("\n")),
+    hasHeader && codeBlock("ts", signaturesOf(documented)),
     overloadComments(documented),
     rows.length > 0 && table(["Field", "Type", "Description"], rows),
-    methodSections(name, methods),
+    methodSections(name, methods, firstMethodNames),
   ];
 }
 
-function methodSections(owner, methods) {
+function methodSections(owner, methods, firstNames) {
   const nameOf = (method) => method.name?.getText() ?? "constructor";
-  return [...new Set(methods.map(nameOf))].map((name) => {
+  return [...new Set([...firstNames, ...methods.map(nameOf)])].map((name) => {
     const overloads = methods.filter((method) => nameOf(method) === name);
     return [
       `#### ${owner}.${name}`,
-      codeBlock("ts", overloads.map(signatureOf).join("\n")),
+      codeBlock("ts", signaturesOf(overloads)),
       overloadComments(overloads),
     ];
   });
+}
+
+/**
+ * The earlier overloads of the client and the engine only derive types from the encodings, which the
+ * descriptions explain. Level's overloads take different arguments.
+ */
+function signaturesOf(overloads) {
+  const isLevel = /\/(level\.ts|abstract-level\/[^/]+)$/.test(
+    overloads[0].getSourceFile().fileName,
+  );
+  const shown = isLevel ? overloads : overloads.slice(-1);
+  return shown
+    .map(signatureOf)
+    .join("\n")
+    .replace(/NoInfer<((?:[^<>]|<[^<>]*>)*)>/g, "$1");
 }
 
 /** The last overload is the general one, so its comment, the description, comes first. */

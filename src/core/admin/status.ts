@@ -39,7 +39,7 @@ export interface NodeStatus extends CertificateExpiry {
   readonly diskFull: boolean;
   /**
    * How far the node's clock is ahead of the median clock of the live members; negative if it is
-   * behind. Absent if the node is down, and with older releases; see docs/upgrading.md.
+   * behind. Absent if the node is down.
    */
   readonly clockSkewMs?: Millis;
   /** Number of partitions that the node owns. */
@@ -87,13 +87,13 @@ export interface Status {
   readonly staged: number;
   /** Number of partitions with fewer than n live owners in some data centre. */
   readonly underReplicated: number;
-  /** True until the ring lists a moved member's address. May be absent; see docs/upgrading.md. */
+  /** True until the ring lists a moved member's address. */
   readonly addressChangePending?: boolean;
-  /** Running members where `from` cannot reach `to`. May be absent; see docs/upgrading.md. */
+  /** Running members where `from` cannot reach `to`. */
   readonly missingLinks?: readonly { readonly from: NodeId; readonly to: NodeId }[];
   /** Number of replicas in the cluster that are rebuilding. */
   readonly rebuilding: number;
-  /** Damaged tables that are not repaired yet. May be absent; see docs/upgrading.md. */
+  /** Damaged tables that are not repaired yet. */
   readonly damagedTables?: readonly (DamagedTable & { readonly node: NodeId })[];
   /**
    * True if every member answered and the replicas' Merkle roots match. If the request included an

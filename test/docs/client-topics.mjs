@@ -1,0 +1,53 @@
+/** The order of the client reference. Every export of `everwrite` must be in one of these lists. */
+
+const names = (text) => text.trim().split(/\s+/);
+
+export const clientTopics = [
+  [
+    "Connecting",
+    names("connect Endpoint ConnectOptions TlsOptions EncodingOption KeyEncodingOption"),
+  ],
+  ["Reading and writing", names("Bucket Found Stored Deleted WriteEntry WriteResult BytesInput")],
+  [
+    "Options of calls",
+    names(`CallOptions ReadOptions GetOptions NumberOption SetOptions PutOptions Conditions
+      ModifyOptions IncrementOptions DeleteOptions ReadWriteOptions ClearOptions`),
+  ],
+  [
+    "Scans",
+    names("ResumableScan ScanOptions KeyBounds OrderedScanOptions KeyScanOptions EntryScanOptions"),
+  ],
+  [
+    "Buckets and sessions",
+    names(`Client BucketOptions NamedBucket Session BucketProperties NewBucketProperties BucketRecord
+      DroppedBucket ExportOptions ExportedEntry ExportedSibling`),
+  ],
+  ["Errors", names("ClusterError isClusterError Applied")],
+  [
+    "Siblings and CRDTs",
+    names(`Context UpdateFunction Updated SiblingInput BuiltInResolver resolvers fromSiblings Crdt
+      pnCounter PnCounterType gSet GSetType orSet OrSetType`),
+  ],
+  ["Running a node", names("startNode RunningNode restoreNode RestoreOptions Restored")],
+];
+
+/** Exports that the reference only names, because another page or their declarations describe them. */
+export const otherClientExports = [
+  ["The [settings of a node](configuration.md)", names("NodeConfig")],
+  ["The [error codes](errors.md)", names("clusterCodes ClusterCode")],
+  [
+    "Replies of `Client.admin`",
+    names(
+      "Status NodeStatus NodeUsage KeyCount DamagedTable Plan RingState Member DescribedVersions",
+    ),
+  ],
+  ["States of CRDTs", names("PnCounter GSet OrSet")],
+  [
+    "Helper types",
+    names("EncodingFor ValueOf KeyOf PutSiblingsOptions Resolver ResolverName WrittenValue"),
+  ],
+];
+
+/** These methods come first, and the others follow in the order of their declarations. */
+export const firstMethods = names(`get set modify increment delete getNumber has ttl expire getMany
+  setMany deleteMany scan keys clear`);
