@@ -5,11 +5,21 @@ export class ReplyError extends Error {
   override readonly name = "ReplyError";
 }
 
+/**
+ * Reports a limit that Redis does not have. Applications do not expect the command to fail, so the
+ * whole transaction writes nothing, and a script cannot catch the error.
+ */
+export class LimitError extends ReplyError {}
+
 /** A command's reply may be this large. It must fit in one message between nodes. */
 export const replyBytesMax = 32 << 20;
 
 export function commandError(problem: string): ReplyError {
   return new ReplyError(`ERR ${problem}`);
+}
+
+export function limitError(problem: string): LimitError {
+  return new LimitError(`ERR ${problem}`);
 }
 
 export function syntaxError(): ReplyError {
@@ -22,12 +32,12 @@ export function arityError(name: string): ReplyError {
 
 export function valueTooLarge(what: string, bytes: number, bytesMax: number): ReplyError {
   const problem = `${what} is ${bytes} bytes, over the limit of ${bytesMax}`;
-  return commandError(`VALUE_TOO_LARGE applied=no ${problem}; split it across several keys`);
+  return limitError(`VALUE_TOO_LARGE applied=no ${problem}; split it across several keys`);
 }
 
 export function replyTooLarge(): ReplyError {
   const problem = `the reply is over the limit of ${replyBytesMax} bytes`;
-  return commandError(`VALUE_TOO_LARGE applied=no ${problem}; ask for less at a time`);
+  return limitError(`VALUE_TOO_LARGE applied=no ${problem}; ask for less at a time`);
 }
 
 /** Quotes a client's text for an error message, without the characters that a terminal acts on. */

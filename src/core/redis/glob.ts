@@ -1,5 +1,5 @@
 /** Redis's glob patterns: `*`, `?`, classes such as `[^a-c]`, and `\` to escape a character. */
-import { commandError } from "./errors.ts";
+import { limitError } from "./errors.ts";
 
 /** Limit on the comparisons of one matcher, because a match can take quadratic time. */
 const stepsMax = 1 << 22;
@@ -29,7 +29,7 @@ export function globMatcher(pattern: string): (text: string) => boolean {
   return (text) => {
     let [at, textAt, afterStar, starTextAt] = [0, 0, -1, 0];
     for (;;) {
-      if (++steps > stepsMax) throw commandError("the pattern is too slow to match; simplify it");
+      if (++steps > stepsMax) throw limitError("the pattern is too slow to match; simplify it");
       if (pattern[at] === "*") {
         afterStar = ++at;
         starTextAt = textAt;

@@ -15,7 +15,7 @@ import type {
 } from "../updates/redis-update.ts";
 import { checkArity, keysOf, optionName } from "./commands/command.ts";
 import { keyCommands, keylessCommands } from "./commands/table.ts";
-import { commandError, quote, ReplyError, replyBytesMax, replyTooLarge } from "./errors.ts";
+import { commandError, LimitError, quote, ReplyError, replyBytesMax, replyTooLarge } from "./errors.ts";
 import { type KeyEnvironment, RedisKey, type RedisState } from "./redis-key.ts";
 import { encodeError, encodeReply, type Reply } from "./reply.ts";
 import { parseScript, type ScriptEngine } from "./script.ts";
@@ -58,6 +58,7 @@ interface FinishedStep {
 const workBytesMax = 8 << 20;
 const inlineCommandsMax = 64;
 const inlineArgumentsMax = 4_096;
+const undeclaredKeyText = "unsupported key";
 
 /** Whether the job has a script or a transaction that could block the event loop. */
 export function needsThread({ updates, value }: RedisJob): boolean {
@@ -126,22 +127,25 @@ export class RedisRun {
     const update = this.#job.updates[index]!;
     const replies: string[] = [];
     let [replyBytes, workBytes] = [0, this.workBytes];
-    for (const argv of transaction.commands) {
-      const reply = encodeReply(this.#reply(key, update, argv, "client"), update.resp);
-      replies.push(reply);
-      replyBytes += reply.length;
-      workBytes += reply.length + key.state.bytes;
-      if (replyBytes <= replyBytesMax) continue;
-      this.fail(replyTooLarge().message);
-      return;
+    try {
+      for (const argv of transaction.commands) {
+        const reply = encodeReply(this.#reply(key, update, argv, "client"), update.resp);
+        replies.push(reply);
+        replyBytes += reply.length;
+        workBytes += reply.length + key.state.bytes;
+        if (replyBytes > replyBytesMax) throw replyTooLarge();
+      }
+      this.#finished.push({ replies, state: key.state, workBytes });
+    } catch (error) {
+      if (!(error instanceof LimitError)) throw error;
+      this.fail(error.message, workBytes + key.state.bytes);
     }
-    this.#finished.push({ replies, state: key.state, workBytes });
   }
 
-  /** Ends the run. Every command of the next transaction gets the error, and none is applied. */
-  fail(error: string): void {
+  /** Every command of the next transaction gets the error, and none is applied. By default, the run ends. */
+  fail(error: string, workBytes = workBytesMax): void {
     const replies = this.next?.commands.map(() => encodeError(error));
-    this.#finished.push({ replies, state: this.#state, workBytes: workBytesMax });
+    this.#finished.push({ replies, state: this.#state, workBytes });
   }
 
   outcome(): RedisOutcome {
@@ -168,13 +172,16 @@ export class RedisRun {
     return this.#finished.at(-1)?.workBytes ?? 0;
   }
 
-  /** A command that fails changes nothing. */
+  /** A command that fails changes nothing. Throws a `LimitError` to fail the whole transaction. */
   #reply(key: RedisKey, update: RedisUpdate, argv: Argv, caller: Caller): Reply {
     const { state } = key;
     try {
       return this.#execute(key, update, argv, caller);
     } catch (error) {
-      if (!(error instanceof ReplyError)) throw error;
+      if (!(error instanceof ReplyError) || error instanceof LimitError) throw error;
+      // A script may catch this refusal. If it does not, it has failed where Redis would succeed.
+      if (caller === "client" && error.message.startsWith(`ERR ${undeclaredKeyText}`))
+        throw new LimitError(error.message);
       key.state = state;
       return { type: "error", text: error.message };
     }
@@ -220,5 +227,5 @@ type Caller = "client" | "script" | "read-only script";
 function undeclaredKeyError(keys: Argv, { prefixes }: RedisUpdate): ReplyError {
   if (keys.some((key) => !prefixes.some((prefix) => key.startsWith(prefix))))
     return new ReplyError("NOPERM this user has no permissions to access one of the keys");
-  return commandError(`unsupported key ${quote(keys[0]!)}: a script can use only KEYS[1]`);
+  return commandError(`${undeclaredKeyText} ${quote(keys[0]!)}: a script can use only KEYS[1]`);
 }

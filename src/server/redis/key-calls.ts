@@ -4,6 +4,7 @@ import { keysOf, type RedisKeyCommand } from "../../core/redis/commands/command.
 import { sortAndAlgebraNames } from "../../core/redis/commands/table.ts";
 import {
   commandError,
+  LimitError,
   ReplyError,
   replyBytesMax,
   replyTooLarge,
@@ -139,6 +140,7 @@ export async function runKeyCalls(
         return combine(call, replies);
       };
     } catch (error) {
+      if (error instanceof LimitError) throw error;
       return () => errorReply(error);
     }
   });

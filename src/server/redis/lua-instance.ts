@@ -6,7 +6,7 @@
  */
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { commandError } from "../../core/redis/errors.ts";
+import { commandError, limitError } from "../../core/redis/errors.ts";
 
 export const memoryBytesMax = 64 << 20;
 
@@ -158,7 +158,7 @@ export class LuaInstance {
 
   #grow(bytes: number): number {
     if (bytes > memoryBytesMax)
-      throw commandError(`the script exceeded its memory limit of ${memoryBytesMax >> 20} MiB`);
+      throw limitError(`the script exceeded its memory limit of ${memoryBytesMax >> 20} MiB`);
     this.api.memory.grow(Math.ceil((bytes - this.#memory.length) / pageBytes));
     this.#memory = Buffer.from(this.api.memory.buffer);
     return 1;

@@ -1,5 +1,5 @@
 /** Converts between Redis replies and the values on a Lua stack, by Redis's rules. */
-import { commandError, replyBytesMax, replyTooLarge } from "../../core/redis/errors.ts";
+import { limitError, replyBytesMax, replyTooLarge } from "../../core/redis/errors.ts";
 import { formatDouble, int64Min, isInt64 } from "../../core/redis/numbers.ts";
 import { double, isArray, type Reply, status } from "../../core/redis/reply.ts";
 import type { Resp } from "../../core/updates/redis-update.ts";
@@ -70,7 +70,7 @@ export class LuaStack {
     const { api } = this.#lua;
     const state = this.#state;
     if (depth > depthMax || !api.lua_checkstack(state, 4))
-      throw commandError(`the script's reply is nested over ${depthMax} levels deep`);
+      throw limitError(`the script's reply is nested over ${depthMax} levels deep`);
     this.#count(elementBytes);
     const type = api.lua_type(state, -1);
     let reply: Reply = null;

@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { commandError, ReplyError } from "../../core/redis/errors.ts";
+import { commandError, limitError, ReplyError } from "../../core/redis/errors.ts";
 import { isArray, type Reply } from "../../core/redis/reply.ts";
 import type { ScriptCall, ScriptEngine } from "../../core/redis/script.ts";
 import type { Resp } from "../../core/updates/redis-update.ts";
@@ -80,7 +80,7 @@ export class Lua implements ScriptEngine {
       // V8 throws if a pattern overflows the native stack, or if the instance traps.
       throw error instanceof ReplyError
         ? error
-        : commandError(`the script failed: ${messageOf(error)}`);
+        : limitError(`the script failed: ${messageOf(error)}`);
     } finally {
       this.#script = undefined;
     }

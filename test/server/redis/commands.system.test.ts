@@ -231,6 +231,15 @@ describe("limits", () => {
     expect(replies).toEqual([1, tooLarge, ["a"]]);
   });
 
+  test("a transaction with an oversized value or script writes nothing", async () => {
+    await a.call("RPUSH", "replaced", "keep");
+    const pushed = await calls(a, `MULTI; DEL replaced; RPUSH replaced ${half} ${half}; EXEC`);
+    expect(pushed.at(-1)).toEqual([tooLarge, tooLarge]);
+    const evaluated = await calls(a, `MULTI; DEL replaced; EVAL --${half}${half} 1 replaced; EXEC`);
+    expect(evaluated.at(-1)).toEqual(tooLarge);
+    expect(await a.call("LRANGE", "replaced", 0, -1)).toEqual(["keep"]);
+  });
+
   test("a reply that repeats a large value is refused", async () => {
     await calls(a, `SADD repeated ${half}; HSET fields f ${half}`);
     expect(await a.call("SRANDMEMBER", "repeated", -1_000)).toEqual(tooLarge);
