@@ -51,8 +51,13 @@ export function encodeValue(value: string | Collection): string {
 
 export function encodedBytesOf(value: string | Collection): number {
   if (typeof value === "string") return encodeValue(value).length;
-  let bytes = headerBytes;
-  for (const { length } of value.items)
+  return headerBytes + itemBytesOf(value.items);
+}
+
+/** The encoded size of items, without the header of their collection. */
+export function itemBytesOf(items: readonly string[]): number {
+  let bytes = 0;
+  for (const { length } of items)
     bytes += length + (length < 0x80 ? 1 : encodeLength(length).length);
   return bytes;
 }

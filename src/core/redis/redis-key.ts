@@ -1,13 +1,14 @@
 /** A key as a Redis command sees it. */
-import { type Collection, type CollectionType, encodedBytesOf } from "../base/collections.ts";
+import { type CollectionType, encodedBytesOf } from "../base/collections.ts";
 import type { Millis } from "../base/ids.ts";
 import { valueBytesMax } from "../base/limits.ts";
 import type { Random } from "../base/random.ts";
 import { ReplyError, valueTooLarge } from "./errors.ts";
+import { Items } from "./items.ts";
 
 /** Immutable, so that a failed command or script is undone by restoring the earlier object. */
 export interface RedisState {
-  readonly value: string | Collection | undefined;
+  readonly value: string | Items | undefined;
   /** The encoded size of the value. */
   readonly bytes: number;
   /** 0 means never. */
@@ -20,8 +21,6 @@ export interface KeyEnvironment {
   readonly bucketTtlMs: Millis;
   readonly random: Random;
 }
-
-const noItems: readonly string[] = [];
 
 export class RedisKey {
   readonly environment: KeyEnvironment;
@@ -57,28 +56,28 @@ export class RedisKey {
   }
 
   /** Returns no items if the key is absent. Throws WRONGTYPE if it holds another type. */
-  items(type: CollectionType): readonly string[] {
+  items(type: CollectionType): Items {
     const { value } = this.state;
-    if (value === undefined) return noItems;
+    if (value === undefined) return Items.of(type, []);
     if (typeof value === "string" || value.type !== type) throw wrongTypeError();
-    return value.items;
+    return value;
   }
 
   /** By default, the key keeps its expiry. A time that has passed deletes the key. */
   set(
-    value: string | Collection,
+    value: string | Items,
     expiresAt = this.exists ? this.state.expiresAt : this.defaultExpiry,
   ): void {
-    const bytes = encodedBytesOf(value);
+    const bytes = typeof value === "string" ? encodedBytesOf(value) : value.bytes;
     checkValueSize(bytes);
     if (expiresAt !== 0 && expiresAt <= this.environment.now) this.delete();
     else this.state = { value, bytes, expiresAt };
   }
 
   /** Deletes the key if no item is left. */
-  setItems(type: CollectionType, items: readonly string[]): void {
+  setItems(items: Items): void {
     if (items.length === 0) this.delete();
-    else this.set({ type, items });
+    else this.set(items);
   }
 
   setExpiry(expiresAt: Millis): void {

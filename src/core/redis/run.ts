@@ -15,7 +15,15 @@ import type {
 } from "../updates/redis-update.ts";
 import { checkArity, keysOf, optionName } from "./commands/command.ts";
 import { keyCommands, keylessCommands } from "./commands/table.ts";
-import { commandError, LimitError, quote, ReplyError, replyBytesMax, replyTooLarge } from "./errors.ts";
+import {
+  commandError,
+  LimitError,
+  quote,
+  ReplyError,
+  replyBytesMax,
+  replyTooLarge,
+} from "./errors.ts";
+import { Items } from "./items.ts";
 import { type KeyEnvironment, RedisKey, type RedisState } from "./redis-key.ts";
 import { encodeError, encodeReply, type Reply } from "./reply.ts";
 import { parseScript, type ScriptEngine } from "./script.ts";
@@ -54,7 +62,7 @@ interface FinishedStep {
   readonly workBytes: number;
 }
 
-/** A run stops after this much work, because each command takes time in proportion to the value. */
+/** A run stops after this much work, because a command can take time in proportion to the value. */
 const workBytesMax = 8 << 20;
 const inlineCommandsMax = 64;
 const inlineArgumentsMax = 4_096;
@@ -100,7 +108,7 @@ export class RedisRun {
     this.#engine = engine;
     this.#environment = { now, bucketTtlMs, random: seededRandom(seed) };
     const bytes = value?.length ?? 0;
-    this.#initial = { value: value && decodeValue(toBinary(value)), bytes, expiresAt };
+    this.#initial = { value: value && decode(value), bytes, expiresAt };
     updates.forEach(({ transactions }, index) => {
       if (transactions.length === 0) this.#steps.push({ index, transaction: undefined });
       for (const transaction of transactions) this.#steps.push({ index, transaction });
@@ -159,7 +167,7 @@ export class RedisRun {
       before = state;
     });
     if (before === this.#initial) return { results, written: undefined };
-    const value = before.value === undefined ? undefined : toBytes(encodeValue(before.value));
+    const value = before.value === undefined ? undefined : encode(before.value);
     return { results, written: { value, expiresAt: before.expiresAt } };
   }
 
@@ -223,6 +231,16 @@ export class RedisRun {
 }
 
 type Caller = "client" | "script" | "read-only script";
+
+function decode(stored: Uint8Array): string | Items {
+  const value = decodeValue(toBinary(stored));
+  return typeof value === "string" ? value : Items.of(value.type, value.items, stored.length);
+}
+
+function encode(value: string | Items): Uint8Array {
+  const plain = typeof value === "string" ? value : { type: value.type, items: value.slice() };
+  return toBytes(encodeValue(plain));
+}
 
 function undeclaredKeyError(keys: Argv, { prefixes }: RedisUpdate): ReplyError {
   if (keys.some((key) => !prefixes.some((prefix) => key.startsWith(prefix))))

@@ -9,7 +9,7 @@ import { feedKvctl } from "../../cli/run-kvctl.ts";
 import { spawnSync } from "../../support/blocking-spawn.mjs";
 import { closedAddress } from "../../support/closed-address.ts";
 import { TestProcess } from "../../support/kvctl-process.mjs";
-import { randomFrom, seed } from "../../support/random.ts";
+import { pick, randomFrom, seed } from "../../support/random.ts";
 import { root } from "../../support/root.ts";
 import { sized } from "../../support/test-size.ts";
 import { RandomCommands, sampled, unordered } from "./random-commands.ts";
@@ -193,6 +193,43 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
       const unescaped = (word: string) => word.replace(/_(?!RO)/g, " ").replace("\\n", "\n");
       await compare(lines.split(";").map((line) => words(line).map(unescaped)));
     });
+  });
+
+  test.each([
+    ["hash", "HSET k $m $n; HINCRBY k $m 1; HSETNX k $m x; HDEL k $m $m; HGET k $m", "HLEN k"],
+    ["set", "SADD k $m $m; SADD k $m; SREM k $m; SISMEMBER k $m", "SMEMBERS k"],
+    [
+      "sorted set",
+      `ZADD k $n $m $n $m $n $m; ZINCRBY k $n $m; ZREM k $m; ZRANK k $m; ZPOPMIN k; ZCOUNT k $n $n;
+       ZADD k $n $m $n $m; ZRANGEBYSCORE k $n +inf LIMIT 1 2`,
+      "ZRANGE k 0 -1 WITHSCORES",
+    ],
+    [
+      "list",
+      `LPUSH k $m $m $m; RPUSH k $m $m $m; LPOP k; RPOP k 2; LSET k $n $m; LINDEX k -$n; LREM k -1 $m;
+       LINSERT k AFTER $m $m; LPOS k $m RANK -1 COUNT 2; RPOPLPUSH k k; LTRIM k 1 2500`,
+      "LRANGE k 0 -1",
+    ],
+  ])("a long transaction and a script on a large %s match", async (_, templates, readAll) => {
+    await start(2);
+    const random = randomFrom(seed);
+    const lines = templates.split(";").map((line) => line.trim());
+    const randomLines = () =>
+      Array.from({ length: 3_000 }, () =>
+        lines[pick(random, lines.length)]!.replace(/\$(.)/g, (_, kind) => {
+          return `${kind === "m" ? "m" : ""}${1 + pick(random, 2_000)}`;
+        }),
+      );
+    const script = `local replies = {}
+      for i, line in ipairs(ARGV) do
+        local argv = {}
+        for word in line:gmatch("%S+") do argv[#argv + 1] = word end
+        replies[i] = redis.pcall(unpack(argv))
+      end
+      return replies`;
+    const transaction = ["MULTI", ...randomLines(), "EXEC"].map((line) => line.split(" "));
+    const commands = [...transaction, ["EVAL", script, "1", "k", ...randomLines()]];
+    await compare([...commands, readAll.split(" ")], `SEED=${seed}`);
   });
 
   test("keys expire as in Redis", async () => {

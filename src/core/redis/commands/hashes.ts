@@ -7,16 +7,16 @@ import { addInt64, parseInt64 } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import { ok, type Reply } from "../reply.ts";
 import { type KeyCommands, mayBeSlow, read, write } from "./command.ts";
-import { lookUp, memberFinder, randomMembers, removeMembers, scanMembers } from "./members.ts";
+import { lookUp, randomMembers, removeMembers, scanMembers } from "./members.ts";
 
 const withValues = { option: "withvalues", toReply: (value: string): Reply => value };
 
 export const hashCommands: KeyCommands = {
   hget: read(3, (key, [field]) => fieldValue(key, field!) ?? null),
   hmget: read(-3, (key, fields) => lookUp(key, "hash", fields).map((value) => value ?? null)),
-  hgetall: read(2, (key) => ({ type: "map", items: key.items("hash") })),
-  hkeys: read(2, (key) => key.items("hash").filter((_, at) => at % 2 === 0)),
-  hvals: read(2, (key) => key.items("hash").filter((_, at) => at % 2 === 1)),
+  hgetall: read(2, (key) => ({ type: "map", items: key.items("hash").slice() })),
+  hkeys: read(2, (key) => column(key, 0)),
+  hvals: read(2, (key) => column(key, 1)),
   hlen: read(2, (key) => key.items("hash").length / 2),
   hexists: read(3, (key, [field]) => Number(fieldValue(key, field!) !== undefined)),
   hstrlen: read(3, (key, [field]) => fieldValue(key, field!)?.length ?? 0),
@@ -35,6 +35,12 @@ export const hashCommands: KeyCommands = {
   hincrbyfloat: write(4, incrementByFloat, { op: "increment" }),
 };
 
+/** Returns the fields for 0, and the values for 1. */
+function column(key: RedisKey, offset: 0 | 1): string[] {
+  const items = key.items("hash").slice();
+  return items.filter((_, at) => at % 2 === offset);
+}
+
 function fieldValue(key: RedisKey, field: string): string | undefined {
   return lookUp(key, "hash", [field])[0];
 }
@@ -42,16 +48,14 @@ function fieldValue(key: RedisKey, field: string): string | undefined {
 /** Returns the number of new fields. */
 function setFields(key: RedisKey, pairs: Argv, name = "hset"): number {
   if (pairs.length % 2 === 1) throw arityError(name);
-  const items = key.items("hash").slice();
-  const find = memberFinder(items, 2, pairs.length / 2);
+  let items = key.items("hash");
   const added = new Map<string, string>();
   for (let i = 0; i < pairs.length; i += 2) {
-    const at = find(pairs[i]!);
+    const at = items.positionOf(pairs[i]!);
     if (at === -1) added.set(pairs[i]!, pairs[i + 1]!);
-    else items[at + 1] = pairs[i + 1]!;
+    else items = items.toSpliced(at, 2, pairs.slice(i, i + 2));
   }
-  for (const [field, value] of added) items.push(field, value);
-  key.setItems("hash", items);
+  key.setItems(added.size === 0 ? items : items.toSpliced(items.length, 0, [...added].flat()));
   return added.size;
 }
 

@@ -2,6 +2,7 @@
 
 import type { Argv } from "../../updates/redis-update.ts";
 import { arityError, commandError, syntaxError } from "../errors.ts";
+import type { Items } from "../items.ts";
 import { parseAtLeast, parseCount, parseInteger } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import { nullArray, ok, type Reply } from "../reply.ts";
@@ -18,7 +19,10 @@ export const listCommands: KeyCommands = {
     const items = key.items("list");
     return key.exists ? (items.at(parseInteger(index!)) ?? null) : null;
   }),
-  lrange: read(4, range),
+  lrange: read(4, (key, args) => {
+    const [from, to] = range(key, args);
+    return key.items("list").slice(from, to);
+  }),
   lpos: read(-3, findPositions),
   lpush: write(-3, (key, elements) => push(key, "left", elements)),
   rpush: write(-3, (key, elements) => push(key, "right", elements)),
@@ -31,34 +35,39 @@ export const listCommands: KeyCommands = {
   linsert: write(5, insert),
   lrem: write(4, remove),
   ltrim: write(4, (key, args) => {
-    key.setItems("list", range(key, args));
+    const [from, to] = range(key, args);
+    const items = key.items("list");
+    key.setItems(items.toSpliced(to, items.length - to).toSpliced(0, from));
     return ok;
   }),
   lmove: write(5, (key, [, from, to]) => rotate(key, parseEnd(from), parseEnd(to)), twoKeys),
   rpoplpush: write(3, (key) => rotate(key, "right", "left"), twoKeys),
 };
 
-function range(key: RedisKey, args: Argv): readonly string[] {
+function range(key: RedisKey, args: Argv): [from: number, to: number] {
   const [start, stop] = [parseInteger(args[0]!), parseInteger(args[1]!)];
-  const items = key.items("list");
-  return items.slice(...sliceOf(items.length, start, stop));
+  return sliceOf(key.items("list").length, start, stop);
 }
 
-function withElements(items: readonly string[], end: End, elements: Argv): readonly string[] {
-  return end === "left" ? elements.toReversed().concat(items) : items.concat(elements);
+function withElements(items: Items, end: End, elements: Argv): Items {
+  if (end === "left") return items.toSpliced(0, 0, elements.toReversed());
+  return items.toSpliced(items.length, 0, elements);
 }
 
 function push(key: RedisKey, end: End, elements: Argv): number {
   const items = withElements(key.items("list"), end, elements);
-  key.setItems("list", items);
+  key.setItems(items);
   return items.length;
 }
 
-function pop(key: RedisKey, end: End, count: number): readonly string[] {
+function pop(key: RedisKey, end: End, wanted: number): readonly string[] {
   const items = key.items("list");
+  const count = Math.min(wanted, items.length);
   if (count === 0) return [];
-  key.setItems("list", end === "left" ? items.slice(count) : items.slice(0, -count));
-  return end === "left" ? items.slice(0, count) : items.slice(-count).reverse();
+  const from = end === "left" ? 0 : items.length - count;
+  key.setItems(items.toSpliced(from, count));
+  const elements = items.slice(from, from + count);
+  return end === "left" ? elements : elements.reverse();
 }
 
 function popCommand(end: End): RedisKeyCommand {
@@ -80,8 +89,8 @@ function rotate(key: RedisKey, from: End, to: End): Reply {
   const items = key.items("list");
   const element = items.at(from === "left" ? 0 : -1);
   if (element === undefined) return null;
-  const rest = from === "left" ? items.slice(1) : items.slice(0, -1);
-  key.setItems("list", withElements(rest, to, [element]));
+  const rest = items.toSpliced(from === "left" ? 0 : items.length - 1, 1);
+  key.setItems(withElements(rest, to, [element]));
   return element;
 }
 
@@ -96,7 +105,7 @@ function setElement(key: RedisKey, [indexText, element]: Argv): Reply {
   if (!key.exists) throw commandError("no such key");
   const index = parseInteger(indexText!);
   if (items.at(index) === undefined) throw commandError("index out of range");
-  key.setItems("list", items.with(index, element!));
+  key.setItems(items.toSpliced(index < 0 ? items.length + index : index, 1, [element!]));
   return ok;
 }
 
@@ -104,17 +113,17 @@ function insert(key: RedisKey, [where, pivot, element]: Argv): number {
   const offset = ["before", "after"].indexOf(optionName(where));
   if (offset === -1) throw syntaxError();
   const items = key.items("list");
-  const at = items.indexOf(pivot!);
-  if (at === -1) return key.exists ? -1 : 0;
-  key.setItems("list", items.toSpliced(at + offset, 0, element!));
+  const [at] = items.positionsOf(pivot!, false, 1);
+  if (at === undefined) return key.exists ? -1 : 0;
+  key.setItems(items.toSpliced(at + offset, 0, [element!]));
   return items.length + 1;
 }
 
 function remove(key: RedisKey, [countText, element]: Argv): number {
   const count = parseInteger(countText!);
   const items = key.items("list");
-  const positions = positionsOf(items, element!, count < 0).slice(0, Math.abs(count) || Infinity);
-  if (positions.length > 0) key.setItems("list", withoutPositions(items, 1, new Set(positions)));
+  const positions = items.positionsOf(element!, count < 0, Math.abs(count) || Infinity);
+  if (positions.length > 0) key.setItems(withoutPositions(items, new Set(positions)));
   return positions.length;
 }
 
@@ -131,14 +140,10 @@ function findPositions(key: RedisKey, args: Argv): Reply {
     if (rank === 0) throw commandError("RANK can't be zero; use 1 for the first match");
   }
   const items = key.items("list");
-  const found = positionsOf(items, args[0]!, rank < 0)
+  const skipped = Math.abs(rank) - 1;
+  const found = items
+    .positionsOf(args[0]!, rank < 0, skipped + ((count ?? 1) || Infinity))
     .filter((at) => lengthMax === 0 || (rank < 0 ? items.length - 1 - at : at) < lengthMax)
-    .slice(Math.abs(rank) - 1);
-  return count === undefined ? (found[0] ?? null) : found.slice(0, count || Infinity);
-}
-
-function positionsOf(items: readonly string[], element: string, isFromEnd: boolean): number[] {
-  const positions: number[] = [];
-  for (let at = 0; at < items.length; at++) if (items[at] === element) positions.push(at);
-  return isFromEnd ? positions.reverse() : positions;
+    .slice(skipped);
+  return count === undefined ? (found[0] ?? null) : found;
 }

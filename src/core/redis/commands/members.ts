@@ -1,66 +1,46 @@
 /** What the commands of the collection types share: lookups, removal, sampling, ranges and scans. */
-import { type CollectionType, hasPairs } from "../../base/collections.ts";
+import type { CollectionType } from "../../base/collections.ts";
 import type { Argv } from "../../updates/redis-update.ts";
 import { commandError, replyBytesMax, replyTooLarge, syntaxError } from "../errors.ts";
 import { globMatcher } from "../glob.ts";
+import { Items } from "../items.ts";
 import { int64Max, parseAtLeast, parseInt64, parseInteger } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import type { Reply } from "../reply.ts";
 import { optionName } from "./command.ts";
 
-/** Building a Map costs about as much as this many linear searches. */
-const linearLookupsMax = 16;
+/** Removing one member costs about as much as copying this many items. */
+const itemsPerRemoval = 64;
 /** Bounds the time that a sample with repetitions takes. */
 const sampleSizeMax = 1 << 20;
 
-/** The number of items per member: 2 with a hash's value or a sorted set's score. */
-export function widthOf(type: CollectionType): number {
-  return hasPairs(type) ? 2 : 1;
-}
-
-/** Returns a function that gives a member's position in `items`, or -1. */
-export function memberFinder(
-  items: readonly string[],
-  width: number,
-  lookups: number,
-): (member: string) => number {
-  if (lookups > linearLookupsMax) {
-    const positions = new Map<string, number>();
-    for (let at = 0; at < items.length; at += width) positions.set(items[at]!, at);
-    return (member) => positions.get(member) ?? -1;
-  }
-  return (member) => {
-    for (let at = 0; at < items.length; at += width) if (items[at] === member) return at;
-    return -1;
-  };
-}
-
 /** Returns each member's last item: a field's value, a score, or the member of a set itself. */
 export function lookUp(key: RedisKey, type: CollectionType, members: Argv): (string | undefined)[] {
-  const [items, width] = [key.items(type), widthOf(type)];
-  const find = memberFinder(items, width, members.length);
-  const found = members.map(find).map((at) => (at === -1 ? undefined : items[at + width - 1]));
+  const items = key.items(type);
+  const found = members.map((member) => {
+    const at = items.positionOf(member);
+    return at === -1 ? undefined : items.at(at + items.width - 1);
+  });
   checkReplySize(found);
   return found;
 }
 
-export function withoutPositions(
-  items: readonly string[],
-  width: number,
-  positions: ReadonlySet<number>,
-): readonly string[] {
-  if (positions.size > linearLookupsMax)
-    return items.filter((_, at) => !positions.has(at - (at % width)));
+export function withoutPositions(items: Items, positions: ReadonlySet<number>): Items {
+  const { type, width } = items;
+  if (positions.size > Math.max(1, items.length / itemsPerRemoval)) {
+    const kept = items.slice().filter((_, at) => !positions.has(at - (at % width)));
+    return Items.of(type, kept);
+  }
   const descending = [...positions].sort((a, b) => b - a);
   return descending.reduce((rest, at) => rest.toSpliced(at, width), items);
 }
 
 /** Returns the number of members removed. */
 export function removeMembers(key: RedisKey, type: CollectionType, members: Argv): number {
-  const [items, width] = [key.items(type), widthOf(type)];
-  const positions = new Set(members.map(memberFinder(items, width, members.length)));
+  const items = key.items(type);
+  const positions = new Set(members.map((member) => items.positionOf(member)));
   positions.delete(-1);
-  if (positions.size > 0) key.setItems(type, withoutPositions(items, width, positions));
+  if (positions.size > 0) key.setItems(withoutPositions(items, positions));
   return positions.size;
 }
 
@@ -73,8 +53,8 @@ export function sliceOf(length: number, start: number, stop: number): [from: num
 /** Returns the positions of `count` random members. A negative count allows repetitions. */
 export function samplePositions(key: RedisKey, type: CollectionType, count: number): number[] {
   const { random } = key.environment;
-  const width = widthOf(type);
-  const size = key.items(type).length / width;
+  const { length, width } = key.items(type);
+  const size = length / width;
   if (size > 0 && count < -sampleSizeMax) throw replyTooLarge();
   if (size > 0 && count < 0)
     return Array.from({ length: -count }, () => width * random.below(size));
@@ -147,7 +127,8 @@ export function scanMembers(
   formatValue = (item: string): string => item,
 ): Reply {
   parseCursor(args[0]!);
-  const [items, width] = [key.items(type), widthOf(type)];
+  const collection = key.items(type);
+  const [items, width] = [collection.slice(), collection.width];
   const found: string[] = [];
   const matches = globMatcher(key.exists ? parseScanOptions(args.slice(1), false).pattern : "*");
   for (let at = 0; at < items.length; at += width) {

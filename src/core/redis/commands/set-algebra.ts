@@ -43,7 +43,7 @@ export const sortedSetAlgebraCommands: KeyCommands = {
 
 function setCommand(operation: Operation): RedisKeyCommand {
   const run = (key: RedisKey, others: Argv): Reply => {
-    const items = key.items("set");
+    const items = key.items("set").slice();
     return { type: "set", items: operation === "diff" && others.length > 0 ? [] : items };
   };
   return read(-2, run, { keys: allKeys });
@@ -67,8 +67,8 @@ function sortedSetCommand(operation: Operation): RedisKeyCommand {
 
 /** A set counts as a sorted set whose scores are 1. */
 function scoredMembers(key: RedisKey): { member: string; score: number }[] {
-  if (key.type === "set") return key.items("set").map((member) => ({ member, score: 1 }));
-  const items = key.items("zset");
+  if (key.type === "set") return key.items("set").slice().map((member) => ({ member, score: 1 }));
+  const items = key.items("zset").slice();
   return Array.from({ length: items.length / 2 }, (_, i) => ({
     member: items[2 * i]!,
     score: Number(items[2 * i + 1]),

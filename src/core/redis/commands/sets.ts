@@ -7,7 +7,6 @@ import type { RedisKey } from "../redis-key.ts";
 import type { Reply } from "../reply.ts";
 import { type KeyCommands, mayBeSlow, read, write } from "./command.ts";
 import {
-  memberFinder,
   randomMembers,
   removeMembers,
   samplePositions,
@@ -17,11 +16,9 @@ import {
 
 export const setCommands: KeyCommands = {
   scard: read(2, (key) => key.items("set").length),
-  smembers: read(2, (key) => ({ type: "set", items: key.items("set") })),
-  sismember: read(3, (key, [member]) => Number(key.items("set").includes(member!))),
-  smismember: read(-3, (key, members) =>
-    members.map(memberFinder(key.items("set"), 1, members.length)).map((at) => Number(at !== -1)),
-  ),
+  smembers: read(2, (key) => ({ type: "set", items: key.items("set").slice() })),
+  sismember: read(3, (key, [member]) => isMember(key, member!)),
+  smismember: read(-3, (key, members) => members.map((member) => isMember(key, member))),
   srandmember: read(-2, (key, args) => randomMembers(key, "set", args), mayBeSlow),
   sscan: read(-3, (key, args) => scanMembers(key, "set", args), mayBeSlow),
   sadd: write(-3, add),
@@ -29,11 +26,14 @@ export const setCommands: KeyCommands = {
   spop: write(-2, pop),
 };
 
+function isMember(key: RedisKey, member: string): number {
+  return Number(key.items("set").positionOf(member) !== -1);
+}
+
 function add(key: RedisKey, members: Argv): number {
   const items = key.items("set");
-  const find = memberFinder(items, 1, members.length);
-  const added = [...new Set(members)].filter((member) => find(member) === -1);
-  if (added.length > 0) key.setItems("set", items.concat(added));
+  const added = [...new Set(members)].filter((member) => items.positionOf(member) === -1);
+  if (added.length > 0) key.setItems(items.toSpliced(items.length, 0, added));
   return added.length;
 }
 
@@ -41,7 +41,7 @@ function pop(key: RedisKey, args: Argv): Reply {
   if (args.length > 1) throw syntaxError();
   const positions = samplePositions(key, "set", parseCount(args[0] ?? "1"));
   const items = key.items("set");
-  if (positions.length > 0) key.setItems("set", withoutPositions(items, 1, new Set(positions)));
-  const members = positions.map((at) => items[at]!);
+  if (positions.length > 0) key.setItems(withoutPositions(items, new Set(positions)));
+  const members = positions.map((at) => items.at(at)!);
   return args.length === 0 ? (members[0] ?? null) : { type: "set", items: members };
 }

@@ -20,10 +20,8 @@ export const sortCommands: KeyCommands = {
 
 function sort(key: RedisKey, args: Argv): Reply {
   const { isAlpha, isDescending, isUnsorted, offset, count, gets } = parseOptions(args);
-  const members =
-    key.type === "zset"
-      ? key.items("zset").filter((_, i) => i % 2 === 0)
-      : key.items(key.type === "set" ? "set" : "list");
+  const items = key.items(key.type === "zset" || key.type === "set" ? key.type : "list");
+  const members = items.slice().filter((_, i) => i % items.width === 0);
   const sorted = isUnsorted ? [...members] : isAlpha ? members.toSorted() : sortByNumber(members);
   if (isDescending) sorted.reverse();
   const page = sorted.slice(offset, count < 0 ? undefined : offset + count);

@@ -1,20 +1,21 @@
 /** Parses the ranges of sorted-set commands, and finds the ranks that they cover. */
 import { commandError } from "../errors.ts";
+import type { Items } from "../items.ts";
 import { parseInteger, toDouble } from "../numbers.ts";
 import { sliceOf } from "./members.ts";
 
 export type RangeKind = "rank" | "score" | "lex";
 /** Returns the first rank in the range and the rank after its last member. */
-export type Range = (items: readonly string[]) => [from: number, to: number];
+export type Range = (items: Items) => [from: number, to: number];
 /** Whether the member at `rank` comes before a bound. */
-type IsBefore = (items: readonly string[], rank: number) => boolean;
+type IsBefore = (items: Items, rank: number) => boolean;
 
-export function scoreAt(items: readonly string[], rank: number): number {
-  return Number(items[2 * rank + 1]);
+export function scoreAt(items: Items, rank: number): number {
+  return Number(items.at(2 * rank + 1));
 }
 
 /** Returns the number of leading ranks for which `isBefore` holds, by binary search. */
-export function countBefore(items: readonly string[], isBefore: IsBefore): number {
+export function countBefore(items: Items, isBefore: IsBefore): number {
   let [low, high] = [0, items.length / 2];
   while (low < high) {
     const middle = (low + high) >>> 1;
@@ -53,6 +54,6 @@ function parseLexBound(text: string, isMax: boolean): IsBefore {
   if (!/^[([]/.test(text)) throw commandError("min or max not valid string range item");
   const bound = text.slice(1);
   return text.startsWith("(") === isMax
-    ? (items, rank) => items[2 * rank]! < bound
-    : (items, rank) => items[2 * rank]! <= bound;
+    ? (items, rank) => items.at(2 * rank)! < bound
+    : (items, rank) => items.at(2 * rank)! <= bound;
 }

@@ -2,6 +2,7 @@
 
 import type { Argv } from "../../updates/redis-update.ts";
 import { commandError, syntaxError } from "../errors.ts";
+import type { Items } from "../items.ts";
 import { formatDouble, parseCount, parseDouble, parseInteger } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import { double, nullArray, type Reply } from "../reply.ts";
@@ -15,7 +16,6 @@ import {
 } from "./command.ts";
 import {
   lookUp,
-  memberFinder,
   parseMultiPop,
   randomMembers,
   removeMembers,
@@ -75,14 +75,13 @@ function add(key: RedisKey, args: Argv): Reply {
     throw commandError("INCR option supports a single increment-element pair");
   const scores = pairs.filter((_, i) => i % 2 === 0).map(parseDouble);
   const items = key.items("zset");
-  const find = memberFinder(items, 2, scores.length);
   const changed = new Map<string, number>();
   const replaced = new Set<number>();
   let [addedCount, changedCount] = [0, 0];
   let result: number | undefined;
   scores.forEach((given, i) => {
     const member = pairs[2 * i + 1]!;
-    const at = find(member);
+    const at = items.positionOf(member);
     const current = changed.get(member) ?? (at === -1 ? undefined : scoreAt(items, at / 2));
     result = nextScore(current, given, flags);
     if (result === undefined || result === current) return;
@@ -91,7 +90,7 @@ function add(key: RedisKey, args: Argv): Reply {
     if (current === undefined) addedCount += 1;
     if (at !== -1) replaced.add(at);
   });
-  if (changed.size > 0) key.setItems("zset", insert(withoutPositions(items, 2, replaced), changed));
+  if (changed.size > 0) key.setItems(insert(withoutPositions(items, replaced), changed));
   if (flags.has("incr")) return result === undefined ? null : double(result);
   return flags.has("ch") ? changedCount : addedCount;
 }
@@ -107,25 +106,28 @@ function nextScore(current: number | undefined, given: number, flags: ReadonlySe
 }
 
 /** Merges new members into the sorted items. */
-function insert(items: readonly string[], scores: ReadonlyMap<string, number>): string[] {
+function insert(items: Items, scores: ReadonlyMap<string, number>): Items {
   const isLess = (a: string, aScore: number, b: string, bScore: number): boolean =>
     aScore === bScore ? a < b : aScore < bScore;
-  const merged: string[] = [];
-  let at = 0;
+  const addedByRank = new Map<number, string[]>();
   for (const [member, score] of [...scores].sort((a, b) => (isLess(...a, ...b) ? -1 : 1))) {
     const rank = countBefore(items, (_, i) =>
-      isLess(items[2 * i]!, scoreAt(items, i), member, score),
+      isLess(items.at(2 * i)!, scoreAt(items, i), member, score),
     );
-    while (at < 2 * rank) merged.push(items[at++]!);
-    merged.push(member, `${score}`);
+    if (!addedByRank.has(rank)) addedByRank.set(rank, []);
+    addedByRank.get(rank)!.push(member, `${score}`);
   }
-  return merged.concat(items.slice(at));
+  // Insert at the highest rank first, so that the lower ranks stay valid.
+  return [...addedByRank].reduceRight(
+    (all, [rank, added]) => all.toSpliced(2 * rank, 0, added),
+    items,
+  );
 }
 
 function rankCommand(isReverse: boolean): RedisKeyCommand {
   return read(3, (key, [member]) => {
     const items = key.items("zset");
-    const at = memberFinder(items, 2, 1)(member!);
+    const at = items.positionOf(member!);
     return at === -1 ? null : (isReverse ? items.length - 2 - at : at) / 2;
   });
 }
@@ -142,7 +144,7 @@ function removeRangeCommand(kind: RangeKind): RedisKeyCommand {
     const range = parseRange(kind, min!, max!);
     const items = key.items("zset");
     const [from, to] = range(items);
-    if (from < to) key.setItems("zset", items.toSpliced(2 * from, 2 * (to - from)));
+    if (from < to) key.setItems(items.toSpliced(2 * from, 2 * (to - from)));
     return to - from;
   });
 }
@@ -187,18 +189,17 @@ function parseRangeOptions(args: Argv, fixedKind?: RangeKind, fixedReverse?: boo
 }
 
 /** Returns the members and scores of a range of ranks, which count from the end if `isReverse`. */
-function pairsOf(items: readonly string[], from: number, to: number, isReverse: boolean) {
+function pairsOf(items: Items, from: number, to: number, isReverse: boolean) {
   return Array.from({ length: to - from }, (_, i): [string, Reply] => {
     const at = isReverse ? items.length - 2 * (from + i + 1) : 2 * (from + i);
-    return [items[at]!, scoreReply(items[at + 1])];
+    return [items.at(at)!, scoreReply(items.at(at + 1))];
   });
 }
 
 function pop(key: RedisKey, isFromEnd: boolean, wanted: number): [string, Reply][] {
   const items = key.items("zset");
   const count = Math.min(wanted, items.length / 2);
-  if (count > 0)
-    key.setItems("zset", isFromEnd ? items.slice(0, -2 * count) : items.slice(2 * count));
+  if (count > 0) key.setItems(items.toSpliced(isFromEnd ? items.length - 2 * count : 0, 2 * count));
   return pairsOf(items, 0, count, isFromEnd);
 }
 
