@@ -22,7 +22,7 @@ export interface Collection {
 const prefix = "\xff\0ewrt\0";
 /** A string that starts with `prefix` gets this header, so that it cannot pass for a collection. */
 const stringHeader = `${prefix}b`;
-const headerBytes = stringHeader.length;
+export const headerBytes = stringHeader.length;
 
 export function hasTypeHeader(bytes: Uint8Array): boolean {
   return bytes[0] === 0xff && String.fromCharCode(...bytes.subarray(0, prefix.length)) === prefix;

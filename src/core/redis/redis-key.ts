@@ -1,5 +1,5 @@
 /** A key as a Redis command sees it. */
-import { type CollectionType, encodedBytesOf } from "../base/collections.ts";
+import { type CollectionType, encodedBytesOf, headerBytes } from "../base/collections.ts";
 import type { Millis } from "../base/ids.ts";
 import { valueBytesMax } from "../base/limits.ts";
 import type { Random } from "../base/random.ts";
@@ -72,6 +72,19 @@ export class RedisKey {
     checkValueSize(bytes);
     if (expiresAt !== 0 && expiresAt <= this.environment.now) this.delete();
     else this.state = { value, bytes, expiresAt };
+  }
+
+  /** Returns the new length. */
+  append(suffix: string): number {
+    const start = this.string() ?? "";
+    // Only the first bytes decide on a header. Measuring the joined string would copy all of it.
+    if (start.length < headerBytes) this.set(start + suffix);
+    else {
+      const bytes = this.state.bytes + suffix.length;
+      checkValueSize(bytes);
+      this.state = { value: start + suffix, bytes, expiresAt: this.state.expiresAt };
+    }
+    return start.length + suffix.length;
   }
 
   /** Deletes the key if no item is left. */

@@ -67,7 +67,11 @@ function sortedSetCommand(operation: Operation): RedisKeyCommand {
 
 /** A set counts as a sorted set whose scores are 1. */
 function scoredMembers(key: RedisKey): { member: string; score: number }[] {
-  if (key.type === "set") return key.items("set").slice().map((member) => ({ member, score: 1 }));
+  if (key.type === "set")
+    return key
+      .items("set")
+      .slice()
+      .map((member) => ({ member, score: 1 }));
   const items = key.items("zset").slice();
   return Array.from({ length: items.length / 2 }, (_, i) => ({
     member: items[2 * i]!,

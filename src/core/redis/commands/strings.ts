@@ -44,7 +44,7 @@ export const stringCommands: KeyCommands = {
     combine: "ok",
   }),
   msetnx: write(-3, setIfAbsent, { keys: keyValuePairs }),
-  append: write(3, (key, [suffix]) => store(key, (key.string() ?? "") + suffix)),
+  append: write(3, (key, [suffix]) => key.append(suffix!)),
   setrange: write(4, setRange),
   incr: write(2, (key) => increment(key, 1n), isIncrement),
   decr: write(2, (key) => increment(key, -1n), isIncrement),
@@ -139,13 +139,8 @@ function setRange(key: RedisKey, [offsetText, patch = ""]: Argv): number {
   if (patch === "") return value.length;
   const end = offset + patch.length;
   checkValueSize(end);
-  return store(key, value.slice(0, offset).padEnd(offset, "\0") + patch + value.slice(end));
-}
-
-/** Returns the new length. */
-function store(key: RedisKey, value: string): number {
-  key.set(value);
-  return value.length;
+  key.set(value.slice(0, offset).padEnd(offset, "\0") + patch + value.slice(end));
+  return Math.max(value.length, end);
 }
 
 function increment(key: RedisKey, by: bigint): bigint {
