@@ -66,7 +66,6 @@ interface FinishedStep {
 const workBytesMax = 8 << 20;
 const inlineCommandsMax = 64;
 const inlineArgumentsMax = 4_096;
-const undeclaredKeyText = "unsupported key";
 
 /** Whether the job has a script or a transaction that could block the event loop. */
 export function needsThread({ updates, value }: RedisJob): boolean {
@@ -187,8 +186,8 @@ export class RedisRun {
       return this.#execute(key, update, argv, caller);
     } catch (error) {
       if (!(error instanceof ReplyError) || error instanceof LimitError) throw error;
-      // A script may catch this refusal. If it does not, it has failed where Redis would succeed.
-      if (caller === "client" && error.message.startsWith(`ERR ${undeclaredKeyText}`))
+      // A script may catch such a refusal. Otherwise the command has failed where Redis would succeed.
+      if (caller === "client" && error.message.startsWith("ERR unsupported "))
         throw new LimitError(error.message);
       key.state = state;
       return { type: "error", text: error.message };
@@ -212,6 +211,7 @@ export class RedisRun {
     const { body, isReadOnly } = parseScript(argv[1]!);
     const kind = isReadOnly || name === "eval_ro" ? "read-only script" : "script";
     return this.#engine.run({
+      source: argv[1]!,
       body,
       keys,
       args: argv.slice(3 + keys.length),
@@ -245,5 +245,5 @@ function encode(value: string | Items): Uint8Array {
 function undeclaredKeyError(keys: Argv, { prefixes }: RedisUpdate): ReplyError {
   if (keys.some((key) => !prefixes.some((prefix) => key.startsWith(prefix))))
     return new ReplyError("NOPERM this user has no permissions to access one of the keys");
-  return commandError(`${undeclaredKeyText} ${quote(keys[0]!)}: a script can use only KEYS[1]`);
+  return commandError(`unsupported key ${quote(keys[0]!)}: a script can use only KEYS[1]`);
 }

@@ -5,13 +5,15 @@ import { commandError, quote } from "./errors.ts";
 import type { Reply } from "./reply.ts";
 
 export interface ScriptCall {
-  /** Lua source text. */
+  /** The script as the client sent it. Errors name its SHA-1. */
+  readonly source: string;
+  /** The Lua text of `source`. */
   readonly body: string;
   readonly keys: Argv;
   readonly args: Argv;
   /** Seeds `math.random`. */
   readonly seed: number;
-  /** Runs a command for `redis.call`. `argv` is not empty. */
+  /** Runs a command for `redis.call`. `argv` is not empty. May throw a `LimitError`. */
   call(argv: Argv): Reply;
 }
 

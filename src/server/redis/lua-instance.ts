@@ -6,6 +6,7 @@
  */
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import { commandError, limitError } from "../../core/redis/errors.ts";
 
 export const memoryBytesMax = 64 << 20;
@@ -15,7 +16,8 @@ type LuaFunctionName =
   | `lua_${"checkstack" | "createtable" | "gettop" | "settop" | "type" | "next" | "pcall"}`
   | `lua_${"pushboolean" | "pushcclosure" | "pushlstring" | "pushnil" | "pushnumber" | "pushvalue"}`
   | `lua_${"rawget" | "rawgeti" | "rawset" | "rawseti" | "toboolean" | "tolstring" | "tonumber"}`
-  | `luaL_${"loadbuffer" | "newstate" | "openlibs"}`;
+  | `lua_${"call" | "error" | "getfield" | "insert" | "replace" | "setfield" | "tocfunction"}`
+  | `luaL_${"loadbuffer" | "newstate" | "openlibs" | "where"}`;
 type RuntimeFunctionName =
   | ("malloc" | "free" | "setThrew" | "stackSave" | "stackRestore" | "__wasm_call_ctors")
   | `emscripten_stack_${"init" | "get_base" | "get_end"}`;
@@ -39,13 +41,15 @@ declare const WebAssembly: {
   Instance: new (module: object, imports: object) => { exports: Record<string, unknown> };
 };
 
-/** The static data, and the heap up to its last byte in use. The C stack lies between them. */
+/** The static data, and the heap up to the program break. The C stack lies between them. */
 export interface MemorySnapshot {
   readonly data: Uint8Array;
   readonly heap: Uint8Array;
 }
 
 const pageBytes = 65_536;
+/** Longer than any frame on the C stack. */
+const zeros = new Uint8Array(16_384);
 /** Emscripten implements `longjmp`, and with it Lua's errors, by throwing through the C frames. */
 const longjmp = Symbol("longjmp");
 /** `(module (import "e" "f" (func (param i32) (result i32))) (export "f" (func 0)))` */
@@ -54,11 +58,14 @@ const functionWrapper = Buffer.from(
   "hex",
 );
 let luaModule: object | undefined;
+let wrapperModule: object | undefined;
 
 export class LuaInstance {
   readonly api: Exports;
   #memory: Buffer;
   readonly #initialBytes: number;
+  /** The address of the program break: the end of the heap, which `malloc` raises and never lowers. */
+  readonly #breakAddress: number;
 
   constructor() {
     const { resolve } = createRequire(import.meta.url);
@@ -75,6 +82,7 @@ export class LuaInstance {
     this.#memory = Buffer.from(this.api.memory.buffer);
     this.#initialBytes = this.#memory.length;
     this.api.emscripten_stack_init();
+    this.#breakAddress = this.#findBreakAddress();
     this.api.__wasm_call_ctors();
   }
 
@@ -85,13 +93,16 @@ export class LuaInstance {
 
   /** Returns a `lua_CFunction` pointer. */
   addFunction(run: (state: number) => number): number {
-    const wrapper = new WebAssembly.Instance(new WebAssembly.Module(functionWrapper), {
-      e: { f: run },
-    });
+    wrapperModule ??= new WebAssembly.Module(functionWrapper);
+    const wrapper = new WebAssembly.Instance(wrapperModule, { e: { f: run } });
     const table = this.api.__indirect_function_table;
     const pointer = table.grow(1);
     table.set(pointer, wrapper.exports["f"]);
     return pointer;
+  }
+
+  functionAt(pointer: number): CFunction {
+    return this.api.__indirect_function_table.get(pointer);
   }
 
   /** Calls `use` with the address of a copy of a binary string. */
@@ -116,20 +127,45 @@ export class LuaInstance {
   /** Call only while no C function runs. */
   snapshot(): MemorySnapshot {
     const heapAt = this.api.emscripten_stack_get_base();
-    const heap = this.#memory.subarray(heapAt, heapAt + (1 << 20));
     return {
       data: Uint8Array.from(this.#memory.subarray(0, this.api.emscripten_stack_get_end())),
-      heap: Uint8Array.from(heap.subarray(0, heap.findLastIndex((byte) => byte !== 0) + 1024)),
+      heap: Uint8Array.from(this.#memory.subarray(heapAt, this.#heapEnd)),
     };
   }
 
-  /** Restores the state of `snapshot`, even if a call was interrupted. */
+  /**
+   * Restores the state of `snapshot`, even if a call was interrupted. It clears the C stack and the
+   * rest of the heap, so that a memory-safety bug in Lua cannot reveal the data of earlier scripts.
+   */
   restore({ data, heap }: MemorySnapshot): void {
     const heapAt = this.api.emscripten_stack_get_base();
     if (this.#memory.length === 0) this.#memory = Buffer.from(this.api.memory.buffer);
+    this.#memory.fill(0, this.#findUsedStack(data.length, heapAt), heapAt);
+    // Clear the heap first, because `data` resets the program break.
+    this.#memory.fill(0, heapAt + heap.length, this.#heapEnd);
     this.#memory.set(data, 0);
     this.#memory.set(heap, heapAt);
     this.api.stackRestore(heapAt);
+  }
+
+  get #heapEnd(): number {
+    return Math.min(this.#memory.readUInt32LE(this.#breakAddress), this.#memory.length);
+  }
+
+  /** Returns the lowest address in use. The stack grows down, and a script uses little of its 4 MiB. */
+  #findUsedStack(end: number, base: number): number {
+    for (let at = base; at - zeros.length >= end; at -= zeros.length)
+      if (this.#memory.compare(zeros, 0, zeros.length, at - zeros.length, at) === 0) return at;
+    return end;
+  }
+
+  /** The module does not export it. Before the first `malloc`, only it holds the start of the heap. */
+  #findBreakAddress(): number {
+    const heapAt = this.api.emscripten_stack_get_base();
+    const words = new Uint32Array(this.#memory.buffer, 0, this.api.emscripten_stack_get_end() / 4);
+    const at = words.indexOf(heapAt);
+    assert(at !== -1 && at === words.lastIndexOf(heapAt), "the program break was not found");
+    return 4 * at;
   }
 
   #providedImports(): Readonly<Record<string, CFunction>> {
@@ -137,7 +173,7 @@ export class LuaInstance {
       invoke_vii: (pointer = 0, a = 0, b = 0) => {
         const stack = this.api.stackSave();
         try {
-          return this.api.__indirect_function_table.get(pointer)(a, b);
+          return this.functionAt(pointer)(a, b);
         } catch (error) {
           // Any other exception passes through Lua, so `pcall` cannot catch it.
           if (error !== longjmp) throw error;

@@ -81,6 +81,6 @@ function runWithin(timeout: number, work: () => void): boolean {
 function startLua(): Lua {
   const started = new Lua();
   const body = "return { tonumber(redis.call('ping', KEYS[1])), tostring(#ARGV) }";
-  started.run({ body, keys: ["key"], args: [], seed: 0, call: () => "1" });
+  started.run({ source: body, body, keys: ["key"], args: [], seed: 0, call: () => "1" });
   return started;
 }

@@ -195,6 +195,50 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     });
   });
 
+  /** Runs each line on line 3 of a script, and compares whole replies. */
+  async function compareScripts(lines: string, simplify = (reply: string) => reply): Promise<void> {
+    await start(2);
+    await compare([["SET", "k", "text"]]);
+    for (const line of lines.split(";").map((one) => one.trim())) {
+      const call = (client: RespClient) => client.call("EVAL", `\n\n${line}\n`, 1, "k", 5e9);
+      const replies = await Promise.all([ours, real].map(call));
+      const [got, want] = replies.map((reply) => simplify(JSON.stringify(reply)));
+      expect.soft(got, line).toBe(want);
+    }
+  }
+
+  test("library functions take large numbers as in Redis", () => {
+    const draw = "return {math.random(1e9), math.random(-5, 5), tostring(math.random())}";
+    const seeds = [0, 1, -1, 2.9, 2 ** 31, 1700000000123, 1700000999777, 1e300, "ARGV[1]"];
+    return compareScripts(`${seeds.map((one) => `math.randomseed(${one}) ${draw}`).join(";")};
+      return type(math.random(1, 5000000000)); return ("hello"):sub(2, ARGV[1]); return {("ab"):byte(1, ARGV[1])};
+      return {("aaa"):gsub("a", "b", 1e10)}; return ("a"):rep(2^32 + 2); return table.concat({1, 2}, ",", 1, 2^32 + 2);
+      return select(2^32 + 2, "a", "b"); return table.remove({1, 2}, 2^32 + 1); return math.ldexp(1, 2^32 + 3);
+      return {unpack({1, 2}, 2^32 + 2)}; return {unpack({1, 2, 3}, "2", 3.5)}; return #{unpack({}, 1, 7000)};
+      return string.format("%o %#o %o %u %u %x", 2^40, 1.7e12, -1, -1, -1.7e12, -2^40);
+      return tostring(tonumber("-ff", 16)); return {tonumber(" 777777777777 ", 8), tonumber(11, 2), tonumber("9", 8) or 0}`);
+  });
+
+  test("errors name the script's line and the function as in Redis", () =>
+    compareScripts(`return string.sub(nil, 1); local s = string.sub(nil, 1); return ("a"):sub({}); string.byte();
+      return string.format("%d", "x"); string.format("%d %d", 2^40); string.format(); string.format("%y", 1);
+      return string.find("a"); string.find("a", "[a"); return ("a"):match(nil); string.rep(); ("a"):gsub("a");
+      return tonumber(); tonumber("1", 99); tonumber({}, 16); tonumber("1", {}); local alias = string.sub alias();
+      return unpack(); unpack({}, "x"); unpack({}, 1, false); unpack({}, 1, 1e6); return select(0); table.concat({{}});
+      return math.random(0); math.random(2, 1); math.random("x"); math.random(1, nil); math.random(1, 2, 3);
+      return math.randomseed(); math.randomseed({}); return loadstring(); loadstring("", {});
+      return redis.call("lpush", KEYS[1], "a"); redis.call("incr", KEYS[1]); return redis.pcall("incr", KEYS[1]);
+      local function f()\n return redis.call("incr", KEYS[1])\n end\n f(); return {pcall(redis.call, "incr", KEYS[1])};
+      return {pcall(string.sub)}; return {pcall(function() return tonumber() end)};
+      error("boom"); error("boom", 0); error({err = "MINE boom"}); return nil + 1; return missing; assert(false, "no")`));
+
+  test("errors with their own wording have the script's line as in Redis", () =>
+    compareScripts(
+      `return redis.call(); return redis.call("nosuch"); return redis.call("get", {}); return redis.call("get");
+      return redis.sha1hex(); return redis.setresp(4); x = 1; error(); local function f() return 1 + f() end f()`,
+      (reply) => reply.replace(/ERR .* script: /, "ERR script: "),
+    ));
+
   test.each([
     ["hash", "HSET k $m $n; HINCRBY k $m 1; HSETNX k $m x; HDEL k $m $m; HGET k $m", "HLEN k"],
     ["set", "SADD k $m $m; SADD k $m; SREM k $m; SISMEMBER k $m", "SMEMBERS k"],

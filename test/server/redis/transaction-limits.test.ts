@@ -13,6 +13,14 @@ function keyWithList(): RedisKeyFixture {
 
 test.each([
   ["the value limit", [["rpush", "k", full, "b"]], /^-ERR VALUE_TOO_LARGE applied=no/],
+  [
+    "the value limit in APPEND",
+    [
+      ["append", "k", full],
+      ["append", "k", "x"],
+    ],
+    /is 1048577 bytes/,
+  ],
   ["the value limit in SETRANGE", [["setrange", "k", "2000000", "x"]], /VALUE_TOO_LARGE/],
   ["the value limit in a script", [script("redis.call('rpush', 'k', ARGV[1])")], /VALUE_TOO/],
   ["the value limit in redis.pcall", [script("redis.pcall('sadd', 'k', ARGV[1])")], /VALUE_TOO/],
@@ -36,6 +44,8 @@ test.each([
   ["the memory limit", [script("local s = ARGV[1] while true do s = s .. s end")], /memory limit/],
   ["the nesting limit", [script("local t = {} t[1] = t return t")], /nested/],
   ["a script's limit of one key", [script("redis.call('get', 'other')")], /unsupported key/],
+  ["an unsupported command", [script("redis.call('publish', 'c', 'm')")], /unsupported 'publish'/],
+  ["an unsupported option", [["sort", "k", "by", "weight*"]], /unsupported 'sort'/],
 ])("a transaction that reaches %s writes nothing", (_, commands, pattern) => {
   const key = keyWithList();
   const before = key.value;
