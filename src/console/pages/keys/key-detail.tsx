@@ -98,10 +98,7 @@ export function KeyDetail({
           )}
           {total !== undefined && (
             <p>
-              Counter: <strong>{formatNumber(total)}</strong>{" "}
-              <span class="muted">
-                Change it with <code>kvctl increment</code>.
-              </span>
+              Counter: <strong>{formatNumber(total)}</strong>
             </p>
           )}
         </div>

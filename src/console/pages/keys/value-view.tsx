@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { isPnCounter } from "../../../core/updates/counter.ts";
 import { decodeCollection, decodeText } from "../../../core/updates/value-type.ts";
 import { Button, FormatPicker } from "../../components/controls.tsx";
 import { StoredText } from "../../components/stored-text.tsx";
@@ -25,6 +26,7 @@ export function ValueView({
 }) {
   const text = useMemo(() => decodeText(value), [value]);
   const collection = useMemo(() => decodeCollection(value), [value]);
+  const isCounter = useMemo(() => isPnCounter(value), [value]);
   const json = useMemo(
     () => (collection ? formatCollection(collection) : indentJson(text ?? "")),
     [collection, text],
@@ -56,6 +58,11 @@ export function ValueView({
         {children}
         <Button onClick={() => download(value)}>Download</Button>
         {collection && <span class="muted">Change it with Redis commands.</span>}
+        {isCounter && (
+          <span class="muted">
+            Change it with <code>kvctl increment</code>.
+          </span>
+        )}
         {content.length > limit && (
           <>
             <Button onClick={() => setLimit(Infinity)}>Show all</Button>
