@@ -105,10 +105,10 @@ export function connect<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
   endpoints: Endpoint | readonly Endpoint[],
   options: ConnectOptions & EncodingOption<E> & Partial<KeyEncodingOption<"view">>,
 ): Promise<Client<ValueOf<T, E>>>;
-export function connect(
+export function connect<F extends KeyEncoding>(
   endpoints: Endpoint | readonly Endpoint[],
-  options: ConnectOptions & KeyEncodingOption<"utf8">,
-): Promise<Client<Uint8Array, string>>;
+  options: ConnectOptions & KeyEncodingOption<F>,
+): Promise<Client<Uint8Array, DecodedValue<F>>>;
 /**
  * Connects to a cluster. `endpoints` gives the address or URL of one or more nodes, as an array or a
  * comma-separated string. Rejects with a `ClusterError` if no endpoint accepts the connection.
@@ -116,7 +116,7 @@ export function connect(
  */
 export function connect(
   endpoints: Endpoint | readonly Endpoint[],
-  options?: ConnectOptions & Partial<KeyEncodingOption<"view">>,
+  options?: ConnectOptions,
 ): Promise<Client>;
 export async function connect(
   endpoints: Endpoint | readonly Endpoint[],

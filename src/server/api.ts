@@ -1,11 +1,12 @@
 /** The public interface of a started node. */
-import type { ValueEncoding } from "../../native-free-engine/base/value-encoding.ts";
+import type { KeyEncoding, ValueEncoding } from "../../native-free-engine/base/value-encoding.ts";
 import type {
   Client,
   ConnectOptions,
   EncodingFor,
   EncodingOption,
   KeyEncodingOption,
+  KeyOf,
   ValueOf,
 } from "../client/api.ts";
 import type { NodeId } from "../core/base/ids.ts";
@@ -44,12 +45,14 @@ export interface RunningNode extends AsyncDisposable {
   client<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     options: ConnectOptions & EncodingOption<E> & Partial<KeyEncodingOption<"view">>,
   ): Promise<Client<ValueOf<T, E>>>;
-  client(options: ConnectOptions & KeyEncodingOption<"utf8">): Promise<Client<Uint8Array, string>>;
+  client<F extends KeyEncoding>(
+    options: ConnectOptions & KeyEncodingOption<F>,
+  ): Promise<Client<Uint8Array, KeyOf<F>>>;
   /**
    * Connects a client through this node. The caller must close the client. If the node requires
    * authentication, `options` must include a token or certificate.
    */
-  client(options?: ConnectOptions & Partial<KeyEncodingOption<"view">>): Promise<Client>;
+  client(options?: ConnectOptions): Promise<Client>;
   /**
    * Waits up to 5 s for requests in flight, then releases all resources. Idempotent. Rejects if the
    * final disk writes fail.

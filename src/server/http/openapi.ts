@@ -164,9 +164,9 @@ export const responses = {
       headers: readHeaders,
     },
     304: { description: "The value matches If-None-Match.", headers: valueHeaders },
-    404: { ...problem("The key has no value."), headers: readHeaders },
+    404: { ...problem("The key has no value, whatever the condition."), headers: readHeaders },
     409: problem("With as=number, the value is not a counter."),
-    412: problem("The value does not match If-Match."),
+    412: problem("The value does not match If-Match. In an ordinary bucket, only * matches."),
   },
   write: {
     204: {
@@ -180,7 +180,9 @@ export const responses = {
         ...writeHeaders,
       },
     },
-    409: problem("A write with a context or blind=true would exceed the sibling limit."),
+    409: problem(
+      "A write with a context or blind=true would exceed the sibling limit. An lww bucket drops the losing siblings instead.",
+    ),
     412: problem("In a consistent bucket, the condition is false or the context is outdated."),
     413: problem(`The body exceeds ${valueBytesMax} bytes.`),
     415: problem("The body has a Content-Encoding."),
