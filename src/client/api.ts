@@ -237,9 +237,9 @@ export type WriteEntry<V = Uint8Array, O = PutOptions> =
   | readonly [key: BytesInput, value: ValueInput<V>, options?: O | undefined]
   | ({ readonly key: BytesInput; readonly value: ValueInput<V> } & O);
 
-/** The outcome of one write of a batch. `key` is the key as the caller passed it. */
-export type WriteResult<R = Stored> =
-  | ({ readonly key: BytesInput; readonly ok: true } & R)
+/** The outcome of one write of a batch. `key` is as the caller passed it. Only a delete has `existed`. */
+export type WriteResult =
+  | ({ readonly key: BytesInput; readonly ok: true } & Stored & Partial<Deleted>)
   | {
       readonly key: BytesInput;
       readonly ok: false;
@@ -503,10 +503,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
     options?: Omit<PutOptions, "context">,
   ): Promise<WriteResult[]>;
   /** Like `setMany`, but calls `delete`. */
-  deleteMany(
-    keys: Iterable<BytesInput>,
-    options?: ReadWriteOptions,
-  ): Promise<WriteResult<Deleted>[]>;
+  deleteMany(keys: Iterable<BytesInput>, options?: ReadWriteOptions): Promise<WriteResult[]>;
   modify<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     fn: ReplaceFunction<ValueOf<T, E>>,

@@ -16,10 +16,10 @@ interface BatchEntry {
 }
 
 /** A write whose key and value have been validated and copied. */
-export interface PreparedWrite<R = Stored> {
+export interface PreparedWrite {
   readonly valueBytes: number;
   /** Starts the write. May throw synchronously. */
-  send(): Promise<R>;
+  send(): Promise<Stored>;
 }
 
 export function* parseEntries(entries: Iterable<unknown>): Generator<BatchEntry> {
@@ -64,11 +64,11 @@ function checkedIterable<T>(input: Iterable<T>, label: string): Iterable<T> {
  * and the caller can reuse its buffers as soon as the call returns. Writes that start together
  * share one request per node.
  */
-export async function runBatch<R extends Stored>(
+export async function runBatch(
   entries: Iterable<BatchEntry>,
   concurrencyMax: number,
-  prepare: (entry: BatchEntry) => PreparedWrite<R>,
-): Promise<WriteResult<R>[]> {
+  prepare: (entry: BatchEntry) => PreparedWrite,
+): Promise<WriteResult[]> {
   const writes = Array.from(entries, (entry) => {
     try {
       const { valueBytes, send } = prepare(entry);
@@ -79,7 +79,7 @@ export async function runBatch<R extends Stored>(
   });
   const largest = writes.reduce((max, { valueBytes }) => Math.max(max, valueBytes), 1);
   const concurrency = Math.min(concurrencyMax, Math.ceil(inFlightBytesMax / largest));
-  const results: WriteResult<R>[] = new Array(writes.length);
+  const results: WriteResult[] = new Array(writes.length);
   let nextIndex = 0;
   const worker = async (): Promise<void> => {
     while (nextIndex < writes.length) {

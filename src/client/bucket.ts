@@ -281,7 +281,7 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "get" | "getMany" | 
   async deleteMany(
     keys: Iterable<BytesInput>,
     options: ReadWriteOptions = {},
-  ): Promise<WriteResult<Deleted>[]> {
+  ): Promise<WriteResult[]> {
     checkOptions("deleteMany", options);
     return runBatch(parseKeys(keys), this.#deps.calls.batchConcurrency, (entry) => {
       const key = this.#keyOf(entry.key);
