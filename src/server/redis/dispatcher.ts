@@ -7,7 +7,7 @@ import type { Argv } from "../../core/updates/redis-update.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
 import type { SessionCommand } from "./commands/session-command.ts";
 import { findCommand } from "./commands/table.ts";
-import { databaseBuckets } from "./databases.ts";
+import { databaseBuckets } from "../requests/redis-databases.ts";
 import { errorReply } from "./failures.ts";
 import {
   checkKeyCall,

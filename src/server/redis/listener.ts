@@ -10,7 +10,7 @@ import { type Log, throttleLog } from "../logging/log.ts";
 import type { NodeMonitor } from "../metrics/node-monitor.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import { RedisConnection } from "./connection.ts";
-import { Databases } from "./databases.ts";
+import { Databases } from "../requests/redis-databases.ts";
 import { type RedisServer, Session } from "./session.ts";
 import { SharedScripts } from "./shared-scripts.ts";
 import { withStandardError } from "./standard-errors.ts";

@@ -7,7 +7,7 @@ import type { Authenticator, ClientGrant, ConnectionSource } from "../auth/authe
 import { type Caller, callerOf, type Principal } from "../auth/authorization.ts";
 import type { NodeMonitor } from "../metrics/node-monitor.ts";
 import type { RequestService } from "../requests/request-service.ts";
-import { type Databases, databaseBuckets } from "./databases.ts";
+import { type Databases, databaseBuckets } from "../requests/redis-databases.ts";
 import { KeyPipeline } from "./key-pipeline.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { ScriptThreads } from "./script-threads.ts";

@@ -4,7 +4,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { ClusterError, isClusterCode } from "../../../src/errors.ts";
 import { callerOf } from "../../../src/server/auth/authorization.ts";
-import { Databases } from "../../../src/server/redis/databases.ts";
+import { Databases } from "../../../src/server/requests/redis-databases.ts";
 import { Dispatcher } from "../../../src/server/redis/dispatcher.ts";
 import { errorReply } from "../../../src/server/redis/failures.ts";
 import type { ScriptCache } from "../../../src/server/redis/script-cache.ts";

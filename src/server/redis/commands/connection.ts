@@ -7,7 +7,7 @@ import { commandError, quote, ReplyError, syntaxError } from "../../../core/redi
 import { parseAtLeast, parseInt64, parseInteger } from "../../../core/redis/numbers.ts";
 import { ok, type Reply, status } from "../../../core/redis/reply.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
-import { databaseBuckets } from "../databases.ts";
+import { databaseBuckets } from "../../requests/redis-databases.ts";
 import type { Session } from "../session.ts";
 import { info, redisVersion } from "./info.ts";
 import { connectionCommand, type SessionCommand, type SessionCommands } from "./session-command.ts";

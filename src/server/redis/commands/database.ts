@@ -9,7 +9,7 @@ import { ok, type Reply } from "../../../core/redis/reply.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
 import type { Entry } from "../../../core/versions/versions.ts";
 import { Operations } from "../../requests/operations.ts";
-import { databaseBuckets } from "../databases.ts";
+import { databaseBuckets } from "../../requests/redis-databases.ts";
 import type { Session } from "../session.ts";
 import { checkFlushMode } from "./scripting.ts";
 import type { SessionCommands } from "./session-command.ts";

@@ -3,7 +3,7 @@ import { releaseVersion } from "../../../core/base/protocol-version.ts";
 import { optionName } from "../../../core/redis/commands/command.ts";
 import type { Reply } from "../../../core/redis/reply.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
-import { databaseBuckets } from "../databases.ts";
+import { databaseBuckets } from "../../requests/redis-databases.ts";
 import type { Session } from "../session.ts";
 
 /** The release of Redis that the commands match. */

@@ -6,8 +6,8 @@ import { ordinaryBucketRefusal } from "../../core/owner/to-owner-command.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { isClusterError } from "../../errors.ts";
-import type { RequestService } from "../requests/request-service.ts";
-import { failureError } from "./failures.ts";
+import type { RequestService } from "./request-service.ts";
+import { failureError } from "../redis/failures.ts";
 
 /** The bucket of each database. */
 export const databaseBuckets = Array.from({ length: 16 }, (_, database) => `redis${database}`);
