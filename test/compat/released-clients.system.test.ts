@@ -33,6 +33,17 @@ describe.each(releasedVersions)("a client of %s", async (version) => {
     return client.bucket("locks");
   }
 
+  test("creates a Redis database with its first writes", async () => {
+    const client = await library.connect(address, options);
+    onTestFinished(() => client.close());
+    const [first, second] = [client.bucket("redis0"), client.bucket("redis1")];
+    await Promise.all([first.put("k", "put"), second.update("k", () => "updated")]);
+    expect([await read(first, "k"), await read(second, "k")]).toEqual(["put", "updated"]);
+    await using admin = await connect(address, options);
+    const consistent = (await admin.buckets()).filter((bucket) => bucket.consistent);
+    expect(consistent.map(({ name }) => name)).toEqual(["locks", "redis0", "redis1"]);
+  });
+
   test("reads its own and later writes in a session", async () => {
     const bucket = await connectReleased();
     const session = bucket.session();

@@ -50,7 +50,8 @@ export function toConsistentCommand(command: KeyCommand): OwnerCommand | Failed 
 
 export function ordinaryBucketRefusal(bucket: string): Failed {
   const problem = `bucket ${bucket} is an ordinary bucket, and Redis commands need a consistent one`;
-  return failed("INVALID_ARGUMENT", `${problem}; drop it, or select another database`);
+  const remedy = `export its keys, run "kvctl bucket drop ${bucket}" and import them, or select another database`;
+  return failed("INVALID_ARGUMENT", `${problem}; ${remedy}`);
 }
 
 function repeatRefusal(): Failed {

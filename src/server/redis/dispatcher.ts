@@ -5,10 +5,10 @@ import { commandError, ReplyError, valueTooLarge } from "../../core/redis/errors
 import { encodeError, encodeReply, nullArray, ok, status } from "../../core/redis/reply.ts";
 import type { Argv } from "../../core/updates/redis-update.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
+import { databaseBuckets } from "../requests/redis-databases.ts";
 import type { SessionCommand } from "./commands/session-command.ts";
 import { findCommand } from "./commands/table.ts";
-import { databaseBuckets } from "../requests/redis-databases.ts";
-import { errorReply } from "./failures.ts";
+import { errorReply, failureError } from "./failures.ts";
 import {
   checkKeyCall,
   hasManyKeys,
@@ -113,11 +113,15 @@ export class Dispatcher {
   /** Whether the call can run without creating its bucket. */
   #isOpen(call: Call): boolean {
     const needsBucket = "keys" in call ? call.keys.length > 0 : call.command.kind === "database";
-    return !needsBucket || this.#session.server.databases.isReady(call.bucket);
+    return !needsBucket || this.#session.server.requests.redisDatabases.isReady(call.bucket);
   }
 
-  #open(bucket: string): Promise<void> {
-    return this.#session.server.databases.open(bucket, this.#session.caller.by);
+  async #open(bucket: string): Promise<void> {
+    const session = this.#session;
+    const { redisDatabases } = session.server.requests;
+    const mayRetry = (): boolean => !session.hasClientClosed;
+    const failure = await redisDatabases.open(bucket, session.caller.by, mayRetry);
+    if (failure !== undefined) throw failureError(failure);
   }
 
   #fetchScripts(calls: readonly Call[]): Promise<void> {

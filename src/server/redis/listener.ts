@@ -10,7 +10,6 @@ import { type Log, throttleLog } from "../logging/log.ts";
 import type { NodeMonitor } from "../metrics/node-monitor.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import { RedisConnection } from "./connection.ts";
-import { Databases } from "../requests/redis-databases.ts";
 import { type RedisServer, Session } from "./session.ts";
 import { SharedScripts } from "./shared-scripts.ts";
 import { withStandardError } from "./standard-errors.ts";
@@ -48,10 +47,8 @@ export async function listenForRedis(
   const connections = new Set<RedisConnection>();
   const connectionCount = (): number => connections.size;
   const stats = deps.monitor.addProtocol("redis", connectionCount);
-  const databases = new Databases(requests);
   const shared: RedisServer = {
     ...deps,
-    databases,
     sharedScripts: new SharedScripts(deps.scriptCache, requests),
     totals: { connections: 0, commands: 0 },
     connectionCount,

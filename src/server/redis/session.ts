@@ -6,8 +6,8 @@ import type { Resp, Transaction, TransactionReplies } from "../../core/updates/r
 import type { Authenticator, ClientGrant, ConnectionSource } from "../auth/authenticator.ts";
 import { type Caller, callerOf, type Principal } from "../auth/authorization.ts";
 import type { NodeMonitor } from "../metrics/node-monitor.ts";
+import { databaseBuckets } from "../requests/redis-databases.ts";
 import type { RequestService } from "../requests/request-service.ts";
-import { type Databases, databaseBuckets } from "../requests/redis-databases.ts";
 import { KeyPipeline } from "./key-pipeline.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { ScriptThreads } from "./script-threads.ts";
@@ -20,7 +20,6 @@ export interface RedisServer {
     "requiresClientAuth" | "authenticateClient" | "revalidateClient"
   >;
   readonly requests: RequestService;
-  readonly databases: Databases;
   readonly scripts: ScriptThreads;
   readonly scriptCache: ScriptCache;
   readonly sharedScripts: SharedScripts;

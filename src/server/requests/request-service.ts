@@ -11,6 +11,7 @@ import {
 } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Millis, RequestId } from "../../core/base/ids.ts";
+import { deadlineMsMin } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import {
   type Command,
@@ -19,6 +20,8 @@ import {
   copyUpdate,
   isKeyCommand,
   isWrite,
+  type KeyCommand,
+  type PutCommand,
   type Result,
   type ResultCallback,
   type ResultOf,
@@ -43,6 +46,7 @@ import {
 import type { ContextKeys } from "../auth/context-keys.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import { OverwriteRetries } from "./overwrite-retries.ts";
+import { databaseBuckets, RedisDatabases } from "./redis-databases.ts";
 import { PauseDetector, sendTime, WriteAgeEstimator } from "./request-age.ts";
 import { scanWithinScope } from "./scoped-scan.ts";
 
@@ -88,6 +92,11 @@ const refusalLogIntervalMs = 1_000;
 
 export class RequestService {
   readonly overwriteRetries = new OverwriteRetries<SignedResult<"stored">>();
+  readonly redisDatabases = new RedisDatabases({
+    ring: () => (this.isReady ? this.node.ring() : undefined),
+    isStopping: () => this.isDraining,
+    submit: (command, by) => new Promise((resolve) => this.submit(command, by, resolve)),
+  });
   readonly #logRefusal: (fields: object) => void;
   readonly #wallTime: () => Millis;
   readonly #pauses = new PauseDetector();
@@ -162,11 +171,10 @@ export class RequestService {
 
   run(request: ClientRequest): void {
     const { by, principal } = request.caller;
-    const command =
-      this.#state === "closed"
-        ? failed("NOT_READY", "the node has stopped; use another node")
-        : this.#admit(request);
+    const command = this.#state === "closed" ? stoppedFailure() : this.#admit(request);
     if (command.kind === "failed") this.#answer(request, command);
+    else if (isKeyCommand(command) && this.redisDatabases.mustWait(command))
+      this.#submitWhenBucketIsOpen(command, request);
     else if (command.kind === "scan" && principal.scopes && !request.concealsNextKey) {
       scanWithinScope(
         command,
@@ -178,6 +186,28 @@ export class RequestService {
       !this.node.handleLocally(command, by, (result) => this.#answer(request, result))
     )
       this.submit(command, by, request);
+  }
+
+  #submitWhenBucketIsOpen(command: KeyCommand, request: ClientRequest): void {
+    const { by } = request.caller;
+    const deadlineAt = performance.now() + command.deadlineMs;
+    this.hold();
+    this.redisDatabases.defer(command, by, () => {
+      const deadlineMs = Math.max(deadlineMsMin, Math.floor(deadlineAt - performance.now()));
+      const rest = { ...command, deadlineMs };
+      // The bucket was created empty, so a context from an earlier read stands for an absent key.
+      if (rest.kind === "put" && request.context && this.#predatesDatabase(rest))
+        rest.context = contextFor(undefined);
+      if (this.#state === "closed") this.#answer(request, stoppedFailure());
+      else this.submit(rest, by, request);
+      this.release();
+    });
+  }
+
+  /** Whether the put goes to a Redis database, with a context from before that was consistent. */
+  #predatesDatabase({ key: { bucket }, context }: PutCommand): boolean {
+    const isReady = databaseBuckets.includes(bucket) && this.redisDatabases.isReady(bucket);
+    return isReady && (context === undefined || !isConsistentContext(context));
   }
 
   /** Passes a command to the core without checks. A callback receives the result unsigned. */
@@ -270,6 +300,7 @@ export class RequestService {
     // An empty context, as from a scan, covers no value. Without a condition it would replace any.
     if (context?.length === 0 && consistentBucketsOf(this.node.ring()).has(put.key.bucket))
       put.context = contextFor(undefined);
+    if (verified !== undefined && this.#predatesDatabase(put)) put.context = contextFor(undefined);
     return put;
   }
 
@@ -329,6 +360,10 @@ function withoutContext(result: ResultWithContext): Result {
 function withOlderCode(result: Result): Result {
   const isRefused = result.kind === "failed" && result.code === "PRECONDITION_FAILED";
   return isRefused ? { ...result, code: "CONFLICT" } : result;
+}
+
+function stoppedFailure(): Failed {
+  return failed("NOT_READY", "the node has stopped; use another node");
 }
 
 function startingError(): ClusterError {

@@ -123,3 +123,12 @@ test("INFO counts keys only for a caller that may read the whole database", asyn
   await expect.poll(() => writer.call("INFO", "keyspace")).toMatch(/^db0:keys=/m);
   expect(await scoped.call("INFO", "keyspace")).toBe("# Keyspace\r\n");
 });
+
+test("a write token creates a database through the client, and a refused write does not", async () => {
+  await using reader = await node.client({ token: tokenOf("reader") });
+  await expect(reader.bucket("redis8").put("k", "v")).rejects.toMatchObject({ code: "FORBIDDEN" });
+  await using writer = await node.client({ token: tokenOf("writer") });
+  await writer.bucket("redis9").put("k", "v");
+  const buckets = (await writer.buckets()).filter(({ name }) => /^redis[89]$/.test(name));
+  expect(buckets).toMatchObject([{ name: "redis9", consistent: true }]);
+});

@@ -39,20 +39,6 @@ describe("a database", () => {
     expect(await a.call("GET", "shared")).toBe("7");
   });
 
-  test.each([
-    ["settings", 14],
-    ["data", 15],
-  ])("is refused if an ordinary bucket has its name and %s", async (kind, number) => {
-    const client = await fixture.connect(fixture.nodes[0]!);
-    if (kind === "settings") await client.createBucket(`redis${number}`);
-    else await client.bucket(`redis${number}`).set("k", "v", { w: 3 });
-    const replies = await calls(await fixture.redis(), `SELECT ${number}; SET k other`);
-    expect(replies).toEqual([
-      ok,
-      error(/^ERR INVALID_ARGUMENT applied=no .* is an ordinary bucket/),
-    ]);
-  });
-
   test("gives new keys its bucket's TTL", async () => {
     const client = await fixture.connect(fixture.nodes[0]!);
     await client.createBucket("redis13", { consistent: true, ttlMs: 3_600_000 });

@@ -2,6 +2,7 @@
 import type { NewBucketProperties } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import { ClusterError } from "../../../src/errors.ts";
 import { type BucketKind, ModelBucket, type ModelKey } from "../model/history.ts";
 import type { Attempt } from "../model/progress.ts";
 import type { Caller } from "./caller.ts";
@@ -36,7 +37,14 @@ export async function createBucket(
   ) as NewBucketProperties;
   // The home may have left meanwhile, and a dropped bucket may still have a value.
   const answers = ["BUCKET_EXISTS", "INVALID_ARGUMENT"];
-  const create = () => client.createBucket(name, properties);
+  const create = async () => {
+    // The first write creates a Redis database.
+    if (kind === "redis" && caller.chance(50)) {
+      const { version } = await client.bucket(name).set("first", "");
+      if (version === undefined) throw new ClusterError("QUORUM_UNAVAILABLE", "it stayed ordinary");
+      await client.bucket(name).delete("first");
+    } else await client.createBucket(name, properties);
+  };
   const { outcome } = await model.attempt(adminAttempt(caller, operation), create, answers);
   if (outcome !== "ok") return undefined;
   await network.cluster.pause(ringDelayMs);

@@ -4,7 +4,6 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { ClusterError, isClusterCode } from "../../../src/errors.ts";
 import { callerOf } from "../../../src/server/auth/authorization.ts";
-import { Databases } from "../../../src/server/requests/redis-databases.ts";
 import { Dispatcher } from "../../../src/server/redis/dispatcher.ts";
 import { errorReply } from "../../../src/server/redis/failures.ts";
 import type { ScriptCache } from "../../../src/server/redis/script-cache.ts";
@@ -72,9 +71,8 @@ async function runRedis(
     authenticateClient: () => ({ kind: "pass", ...grant }),
   };
   const sharedScripts = new SharedScripts(scriptCache, requests);
-  const shared = { databases: new Databases(requests), scriptCache, sharedScripts };
   // Only scripts without a key use the server's other fields.
-  const server = { auth, requests, ...shared } as unknown as RedisServer;
+  const server = { auth, requests, scriptCache, sharedScripts } as unknown as RedisServer;
   const source = { remote: "client", markAuthenticated() {} } as Session["source"];
   const dispatcher = new Dispatcher(new Session(server, source, 1));
   let reply = "";

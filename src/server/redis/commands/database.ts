@@ -29,11 +29,11 @@ export const databaseCommands: SessionCommands = {
     kind: "database",
     access: "write",
     run: (session, args) => {
-      const { databases } = session.server;
+      const { redisDatabases } = session.server.requests;
       return flush(
         session,
         args,
-        databaseBuckets.filter((name) => databases.isReady(name)),
+        databaseBuckets.filter((name) => redisDatabases.isReady(name)),
       );
     },
   },
