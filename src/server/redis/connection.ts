@@ -80,14 +80,14 @@ export class RedisConnection {
       this.#advance();
     });
     socket.on("end", () => {
-      deps.session.hasClientClosed = true;
+      deps.session.closedAt ??= performance.now();
       if (this.#state === "open") this.#state = "input-ended";
       this.#advance();
     });
     socket.on("drain", () => this.#advance());
     socket.on("error", () => socket.destroy());
     socket.on("close", () => {
-      deps.session.hasClientClosed = true;
+      deps.session.closedAt ??= performance.now();
       this.#state = "closed";
       this.#account();
     });

@@ -119,7 +119,7 @@ export class Dispatcher {
   async #open(bucket: string): Promise<void> {
     const session = this.#session;
     const { redisDatabases } = session.server.requests;
-    const mayRetry = (): boolean => !session.hasClientClosed;
+    const mayRetry = (): boolean => session.closedAt === undefined;
     const failure = await redisDatabases.open(bucket, session.caller.by, mayRetry);
     if (failure !== undefined) throw failureError(failure);
   }

@@ -9,7 +9,12 @@ import {
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
 import { toBytes } from "../../core/base/binary.ts";
-import { type Failed, failed, retryableCodes } from "../../core/base/failure.ts";
+import {
+  type Failed,
+  failed,
+  isLateWriteRefusal,
+  retryableCodes,
+} from "../../core/base/failure.ts";
 import { type Key, keyOf } from "../../core/base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../../core/base/limits.ts";
 import type { Result, ResultOf } from "../../core/commands.ts";
@@ -26,7 +31,7 @@ import { failureError } from "./failures.ts";
 /** What an update needs to know about the connection. */
 export interface PipelineSession extends Pick<RedisUpdate, "resp"> {
   readonly caller: Caller;
-  readonly hasClientClosed: boolean;
+  readonly closedAt: number | undefined;
   /** Set to start no further command. */
   isEnding: boolean;
   prefixesIn(bucket: string): readonly string[];
@@ -52,6 +57,13 @@ interface PipelinedKey {
 const transactionsPerUpdateMax = 128;
 const updateBytesTarget = 256 << 10;
 const retryMs = 25;
+/**
+ * A leader refuses a write that has waited longer, as for an election or in the socket of a paused
+ * node. The write is then repeated only if its client is still connected.
+ */
+const startWithinMsMax = 500;
+/** A client that closes this soon after a command has not timed out. It may still read the reply. */
+const halfCloseMsMax = 100;
 
 export class KeyPipeline {
   readonly #requests: RequestService;
@@ -99,8 +111,7 @@ export class KeyPipeline {
   #send(queue: PipelinedKey): void {
     const { key, entries } = queue;
     const now = performance.now();
-    // A client that has timed out sends its commands again on a new connection.
-    if (queue.lastFailure !== undefined && this.#session.hasClientClosed) {
+    if (queue.lastFailure !== undefined && this.#hasGivenUp(entries[0]!, queue.lastFailure)) {
       this.#session.isEnding = true;
       for (const entry of entries.splice(0)) entry.reject(failureError(queue.lastFailure));
     }
@@ -119,10 +130,13 @@ export class KeyPipeline {
       isReadOnly: sent.every(({ isReadOnly }) => isReadOnly),
       prefixes: this.#session.prefixesIn(key.bucket),
     };
+    const timeoutMs = sent[0]!.deadlineAt - now;
+    // A repeat has no such limit, so that a write on a busy key does not starve.
+    const isRepeat = queue.lastFailure !== undefined && isLateWriteRefusal(queue.lastFailure);
     new Operations(this.#requests, caller).runRedis(
       key,
       update,
-      sent[0]!.deadlineAt - now,
+      { timeoutMs, startWithinMs: isRepeat ? timeoutMs : startWithinMsMax },
       (result) => this.#onResult(queue, sent, update, result),
     );
   }
@@ -148,6 +162,14 @@ export class KeyPipeline {
     }
     if (queue.entries.length === 0) this.#queues.delete(queue.name);
     else this.#schedule(queue);
+  }
+
+  /** A client that has timed out closes its connection, and sends the command again on a new one. */
+  #hasGivenUp({ deadlineAt }: Entry, failure: Failed): boolean {
+    const { closedAt } = this.#session;
+    if (closedAt === undefined) return false;
+    const receivedAt = deadlineAt - deadlineMsDefault;
+    return !isLateWriteRefusal(failure) || closedAt - receivedAt > halfCloseMsMax;
   }
 
   /** A command waits for a new leader until its deadline, but a write is never sent twice. */

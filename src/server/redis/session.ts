@@ -50,8 +50,8 @@ export class Session {
   name: string | undefined;
   /** Set by `QUIT`, and when the commands of a closed connection are abandoned. */
   isEnding = false;
-  /** The client has closed at least its sending side, so it may have given up on its commands. */
-  hasClientClosed = false;
+  /** When the client closed at least its sending side, on the `performance.now()` clock. */
+  closedAt: number | undefined;
 
   constructor(server: RedisServer, source: Session["source"], id: number) {
     this.server = server;

@@ -258,10 +258,20 @@ export class Operations {
     return readTokenPage(this.#requests.node.ring().owners.length, read, listing);
   }
 
-  /** Sends Redis commands to the key's leader, once. Passes a failure to `answer` too. */
-  runRedis(key: Key, update: RedisUpdate, timeoutMs: number, answer: ResultCallback): void {
+  /**
+   * Sends Redis commands to the key's leader, once. Passes a failure to `answer` too. The leader
+   * refuses a write as late if it cannot start it within `startWithinMs`.
+   */
+  runRedis(
+    key: Key,
+    update: RedisUpdate,
+    { timeoutMs, startWithinMs }: { timeoutMs: number; startWithinMs: number },
+    answer: ResultCallback,
+  ): void {
     const deadlineMs = Math.floor(timeoutMs);
-    const sent = update.isReadOnly ? undefined : this.#requests.sendTimeOf(deadlineMs, false);
+    let sent = update.isReadOnly ? undefined : this.#requests.sendTimeOf(deadlineMs, false);
+    if (sent !== undefined && startWithinMs < sent.deadlineAt)
+      sent = { ...sent, deadlineAt: startWithinMs };
     this.#run(updateCommand(key, update, {}, deadlineMs, sent), undefined, answer);
   }
 

@@ -1,7 +1,10 @@
 /** Tests a Redis connection with bad and slow clients, and with nodes that stop. */
+import { setTimeout } from "node:timers/promises";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { failed } from "../../../src/core/base/failure.ts";
+import { shiftSendTime } from "../../../src/core/commands.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
+import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { startSmallNode } from "../node-fixture.ts";
 import { error, ok, RedisFixture } from "./redis-fixture.ts";
 import { encodeCommand, type RespClient } from "./resp-client.mjs";
@@ -82,7 +85,7 @@ describe("one node", () => {
     const client = await fixture.redis();
     const spy = vi.spyOn(Operations.prototype, "runRedis");
     onTestFinished(() => spy.mockRestore());
-    spy.mockImplementation((_key, _update, _timeoutMs, answer) =>
+    spy.mockImplementation((_key, _update, _limits, answer) =>
       answer(failed("QUORUM_UNAVAILABLE", "no majority")),
     );
     client.write("INCR gone\r\nINCR gone\r\nPING\r\nINCR gone\r\n");
@@ -93,6 +96,27 @@ describe("one node", () => {
     await client.closed;
     expect(await client.read()).toEqual(error(/^ERR QUORUM_UNAVAILABLE applied=no/));
     expect(await other.call("GET", "gone")).toBeNull();
+  });
+
+  test("a write that reaches its leader late applies only if its client is still connected", async () => {
+    const [staying, leaving] = [await fixture.redis(), await fixture.redis()];
+    const { submit } = RequestService.prototype;
+    const spy = vi.spyOn(RequestService.prototype, "submit");
+    onTestFinished(() => spy.mockRestore());
+    const held: (() => void)[] = [];
+    spy.mockImplementation(function (this: RequestService, command, by, target) {
+      held.push(() => submit.call(this, shiftSendTime(command, -1_000, 0), by, target));
+    });
+    const replies = Promise.all([staying.call("INCR", "late"), leaving.call("INCR", "late")]);
+    await expect.poll(() => held.length).toBe(2);
+    spy.mockRestore();
+    // An earlier close would count as the half-close of a client that still waits.
+    await setTimeout(150);
+    await new Promise<void>((resolve) => leaving.socket.end(resolve));
+    await other.call("PING");
+    for (const release of held) release();
+    expect(await replies).toEqual([1, error(/^ERR NOT_READY applied=no the write was delayed/)]);
+    expect(await other.call("GET", "late")).toBe("1");
   });
 
   test("ignores commands after QUIT", async () => {

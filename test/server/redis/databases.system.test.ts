@@ -24,7 +24,13 @@ async function redisIn(database: number) {
 }
 
 async function kvctl(bucket: string, ...args: string[]): Promise<void> {
-  const result = await kvctlInProcess([...args, "-e", fixture.nodes[0]!.address, "--bucket", bucket]);
+  const result = await kvctlInProcess([
+    ...args,
+    "-e",
+    fixture.nodes[0]!.address,
+    "--bucket",
+    bucket,
+  ]);
   expect(result).toMatchObject({ code: 0 });
 }
 

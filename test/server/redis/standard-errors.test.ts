@@ -58,12 +58,12 @@ test("a failure is not CLUSTERDOWN if resending its pipeline or transaction woul
   let fail = (): void => {};
   const spy = vi.spyOn(Operations.prototype, "runRedis");
   onTestFinished(() => spy.mockRestore());
-  spy.mockImplementation(function (this: Operations, key, update, timeoutMs, answer) {
+  spy.mockImplementation(function (this: Operations, key, update, limits, answer) {
     const refuse = () => answer(failed("DISK_FULL", "no space"));
     if (toBinary(key.bytes) === "failing") refuse();
     else if (toBinary(key.bytes) === "slow") fail = refuse;
     else
-      runRedis.call(this, key, update, timeoutMs, (result) => {
+      runRedis.call(this, key, update, limits, (result) => {
         answer(result);
         setImmediate(fail);
       });
