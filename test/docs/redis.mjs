@@ -40,7 +40,7 @@ export async function redisPage() {
   );
   const blocks = [
     table(["Group", "Any role", "Role `write`"], supported),
-    "These commands get `ERR unsupported`:",
+    "These commands are refused as `unsupported`:",
     table(["Reason", "Commands"], refused),
   ];
   return `${prose}${marker}\n${blocks.join("\n\n")}\n`;
