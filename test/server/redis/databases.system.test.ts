@@ -52,6 +52,8 @@ const firstWrites: Record<string, (bucket: string) => Promise<unknown>> = {
   set: (bucket) => client.bucket(bucket).set("k", "1"),
   put: (bucket) => client.bucket(bucket).put("k", "1"),
   update: (bucket) => client.bucket(bucket).update("k", () => "1"),
+  modify: (bucket) => client.bucket(bucket).modify("k", () => "1"),
+  setMany: (bucket) => client.bucket(bucket).setMany(["k", "l"].map((key) => [key, "1"])),
   increment: (bucket) => client.bucket(bucket).increment("k"),
   "HTTP through every node": async (bucket) => {
     const put = ({ address }: { address: string }) =>
