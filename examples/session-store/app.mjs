@@ -7,8 +7,8 @@ import { EverwriteStore } from "./store.mjs";
 
 const [url = "everwrite://127.0.0.1:7400", port = 3000] = process.argv.slice(2);
 const cluster = await connect(url);
-// If concurrent requests save the same session, the last write wins.
-await cluster.createBucket("sessions", { resolver: "lww" });
+// In a consistent bucket, renewing a session cannot undo a logout on another server.
+await cluster.createBucket("sessions", { consistent: true });
 
 const app = express();
 app.use(

@@ -1,4 +1,4 @@
-/** An express-session store on an Everwrite bucket that has JSON values and the `lww` resolver. */
+/** An express-session store on a consistent or `lww` bucket that has JSON values. */
 import { callbackify } from "node:util";
 import session from "express-session";
 

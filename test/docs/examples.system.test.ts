@@ -1,10 +1,11 @@
 /** Runs the programs in examples/ against the built package. */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
+import { build } from "rolldown";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Client, type RunningNode, startNode } from "../../src/index.ts";
 import { root } from "../support/root.ts";
@@ -20,23 +21,90 @@ test.each(["job-queue", "shopping-cart"])("%s prints its documented output", asy
   expect(stdout.match(/.+/g)).toEqual(readFileSync(program, "utf8").match(/(?<=\/\/ => ).+/g));
 });
 
-describe("session-store", () => {
-  const servers: ChildProcess[] = [];
-  let urls: string[];
-  let data: string;
-  let node: RunningNode;
-  let client: Client;
+const servers: ChildProcess[] = [];
+let directory: string;
+let node: RunningNode;
+let client: Client;
 
-  async function startServer(): Promise<string> {
-    const args = [programOf("session-store"), `everwrite://${node.address}`, "0"];
-    const server = spawn(process.execPath, args, {
-      env: { SESSION_SECRET: "shared by both servers" },
-      stdio: ["ignore", "pipe", "inherit"],
+/** Starts an HTTP server and returns its URL. */
+async function startServer(args: string[], env: Record<string, string>): Promise<string> {
+  const server = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "inherit"] });
+  servers.push(server);
+  for await (const url of createInterface(server.stdout)) return url;
+  throw new Error("the server exited before it printed its URL");
+}
+
+beforeAll(async () => {
+  directory = mkdtempSync(join(tmpdir(), "everwrite-examples-"));
+  node = await startNode({ data: join(directory, "node"), listen: "127.0.0.1:0", partitions: 8 });
+  client = await node.client();
+});
+
+afterAll(async () => {
+  for (const server of servers) server.kill();
+  await client.close();
+  await node.close();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+describe("accounts", () => {
+  let urls: string[];
+  let count = 0;
+
+  /** Posts `form`, or gets without one. Requests alternate between the two servers. */
+  async function request(path: string, form?: Record<string, string>, token = "") {
+    const response = await fetch(`${urls[++count % 2]}${path}`, {
+      headers: { authorization: `Bearer ${token}` },
+      ...(form && { method: "POST", body: new URLSearchParams(form) }),
     });
-    servers.push(server);
-    for await (const url of createInterface(server.stdout)) return url;
-    throw new Error("the server exited before it printed its URL");
+    return { status: response.status, body: await response.json() };
   }
+
+  async function statusesOf(length: number, path: string, form: Record<string, string>) {
+    const replies = await Promise.all(Array.from({ length }, () => request(path, form)));
+    return replies.map(({ status }) => status).sort();
+  }
+
+  beforeAll(async () => {
+    // Node 20 cannot run TypeScript.
+    const file = join(directory, "accounts.mjs");
+    const input = join(root, "examples/accounts/app.ts");
+    await build({ input, platform: "node", external: ["everwrite"], output: { file } });
+    mkdirSync(join(directory, "node_modules"));
+    symlinkSync(root, join(directory, "node_modules/everwrite"), "junction");
+    const start = () => startServer([file, "0"], { CLUSTER_URL: node.address });
+    urls = await Promise.all([start(), start()]);
+  });
+
+  test("one sign-up gets a name, and two servers share its session until logout", async () => {
+    const ada = { name: "ada", password: "secret" };
+    expect(await statusesOf(4, "/signup", ada)).toEqual([201, 409, 409, 409]);
+    const { token } = (await request("/login", ada)).body;
+    await request("/topics", { topic: "maths" }, token);
+    expect((await request("/me", undefined, token)).body).toEqual({
+      name: "ada",
+      topics: ["maths"],
+    });
+    await request("/logout", {}, token);
+    expect((await request("/me", undefined, token)).status).toBe(401);
+  });
+
+  test("two servers together check five passwords a minute for one name", async () => {
+    await request("/signup", { name: "grace", password: "secret" });
+    const statuses = await statusesOf(8, "/login", { name: "grace", password: "wrong" });
+    expect(statuses).toEqual([401, 401, 401, 401, 401, 429, 429, 429]);
+  });
+
+  test("an invalid form or token is refused", async () => {
+    expect((await request("/signup", { name: "Ada", password: "x" })).status).toBe(400);
+    expect((await request("/signup", { name: "alan" })).status).toBe(400);
+    expect((await request("/signup", { name: "x".repeat(5000) })).status).toBe(413);
+    expect((await request("/me", undefined, "x".repeat(2000))).status).toBe(401);
+  });
+});
+
+describe("session-store", () => {
+  let urls: string[];
 
   /** Creates a session with one visit. Its requests alternate between the two servers. */
   async function newSession() {
@@ -53,17 +121,9 @@ describe("session-store", () => {
   }
 
   beforeAll(async () => {
-    data = mkdtempSync(join(tmpdir(), "everwrite-examples-"));
-    node = await startNode({ data, listen: "127.0.0.1:0", partitions: 8 });
-    client = await node.client();
-    urls = await Promise.all([startServer(), startServer()]);
-  });
-
-  afterAll(async () => {
-    for (const server of servers) server.kill();
-    await client.close();
-    await node.close();
-    rmSync(data, { recursive: true, force: true });
+    const args = [programOf("session-store"), `everwrite://${node.address}`, "0"];
+    const start = () => startServer(args, { SESSION_SECRET: "shared by both servers" });
+    urls = await Promise.all([start(), start()]);
   });
 
   test("two servers share a session until logout", async () => {

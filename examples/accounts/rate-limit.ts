@@ -1,0 +1,10 @@
+import { db, retry } from "./db.ts";
+
+await db.createBucket("rate-limits", { consistent: true });
+export const counters = db.bucket<number>("rate-limits");
+
+/** Allows `limit` calls for `key` in each window. */
+export async function isAllowed(key: string, limit: number, windowMs: number): Promise<boolean> {
+  // A repeated increment can count twice, but never admits an extra request.
+  return (await retry(() => counters.increment(key, 1, { initialTtlMs: windowMs }))) <= limit;
+}

@@ -1,0 +1,148 @@
+/** Runs the recipes of Getting started as two application servers, each with its own client. */
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
+import { connect } from "../../src/client/client.ts";
+import { ClusterError, isClusterError } from "../../src/errors.ts";
+import { startCluster } from "../server/cluster-fixture.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
+
+// The entry point loads the client lazily, so after `resetModules` it would mix two error classes.
+vi.doMock("everwrite", () => ({ connect, isClusterError }));
+
+const fixture = new NodeFixture();
+let a: Server;
+let b: Server;
+
+type Server = Awaited<ReturnType<typeof loadServer>>;
+
+async function loadServer(address: string) {
+  vi.resetModules();
+  vi.stubEnv("CLUSTER_URL", address);
+  return {
+    ...(await import("../../examples/accounts/db.ts")),
+    ...(await import("../../examples/accounts/users.ts")),
+    ...(await import("../../examples/accounts/sessions.ts")),
+    ...(await import("../../examples/accounts/rate-limit.ts")),
+  };
+}
+
+/** Starts `length` calls at once, alternating between the servers. */
+function compete<T>(length: number, call: (server: Server, index: number) => Promise<T>) {
+  return Promise.all(Array.from({ length }, (_, index) => call(index % 2 ? a : b, index)));
+}
+
+beforeAll(async () => {
+  const nodes = await startCluster(fixture);
+  a = await loadServer(nodes[0]!.address);
+  b = await loadServer(nodes[1]!.address);
+  expect(a.db).not.toBe(b.db);
+});
+
+afterEach(() => vi.restoreAllMocks());
+
+afterAll(async () => {
+  await Promise.all([a.db.close(), b.db.close()]);
+  await fixture.close();
+});
+
+test("exactly one of several sign-ups gets a name", async () => {
+  for (const name of ["ada", "alan", "grace"]) {
+    const results = await compete(10, (server, index) => server.signUp(name, `hash ${index}`));
+    expect(results.filter(Boolean)).toHaveLength(1);
+    expect((await b.users.get(name)).value?.passwordHash).toBe(`hash ${results.indexOf(true)}`);
+  }
+});
+
+test("concurrent changes of one user are all kept", async () => {
+  await a.signUp("edsger", "hash");
+  await compete(10, (server, index) => server.subscribe("edsger", `${index}`));
+  expect((await a.users.get("edsger")).value?.topics.toSorted()).toEqual([..."0123456789"]);
+});
+
+test("either server renews a session, and neither revives an expired one", async () => {
+  const token = await a.logIn("ada");
+  expect(await b.sessions.ttl(token)).toBeLessThanOrEqual(30 * 60_000);
+  await a.sessions.expire(token, 10 * 60_000);
+  expect(await b.authenticate(token)).toBe("ada");
+  expect(await a.sessions.ttl(token)).toBeGreaterThan(10 * 60_000);
+
+  await a.sessions.expire(token, 1);
+  await expect.poll(() => b.sessions.has(token)).toBe(false);
+  expect(await compete(2, (server) => server.authenticate(token))).toEqual([undefined, undefined]);
+});
+
+test("concurrent renewals do not undo a logout", async () => {
+  for (let logoutAt = 0; logoutAt < 6; logoutAt++) {
+    const token = await a.logIn("ada");
+    await compete<unknown>(6, (server, index) =>
+      index === logoutAt ? server.logOut(token) : server.authenticate(token),
+    );
+    expect(await b.authenticate(token)).toBeUndefined();
+  }
+});
+
+test("two servers together admit the limit in each window", async () => {
+  const countAllowed = async () =>
+    (await compete(40, (server) => server.isAllowed("ada", 10, 3_600_000))).filter(Boolean).length;
+  expect(await countAllowed()).toBe(10);
+
+  // A refused request does not extend the window.
+  await a.counters.expire("ada", 600_000);
+  expect(await countAllowed()).toBe(0);
+  expect(await a.counters.ttl("ada")).toBeLessThanOrEqual(600_000);
+
+  await a.counters.expire("ada", 1);
+  await expect.poll(() => b.counters.has("ada")).toBe(false);
+  expect(await countAllowed()).toBe(10);
+});
+
+describe('after applied: "maybe"', () => {
+  type Calls = Record<string, (...args: unknown[]) => Promise<unknown>>;
+
+  /** Fails the next call of `method`. `schedule` decides whether and when that call takes effect. */
+  function failOnce(
+    bucket: object,
+    method: string,
+    schedule: (apply: () => Promise<unknown>) => unknown,
+  ) {
+    const calls = bucket as Calls;
+    const original = calls[method]!.bind(bucket);
+    vi.spyOn(calls, method).mockImplementationOnce(async (...args) => {
+      await schedule(() => original(...args));
+      throw new ClusterError("WRITE_TIMEOUT", "no reply", { applied: "maybe" });
+    });
+  }
+
+  test("a sign-up recognizes its own write", async () => {
+    failOnce(a.users, "set", (apply) => apply());
+    expect(await a.signUp("barbara", "hash")).toBe(true);
+  });
+
+  test("a sign-up does not claim another server's write", async () => {
+    failOnce(a.users, "set", () => b.signUp("donald", "hash"));
+    expect(await a.signUp("donald", "hash")).toBe(false);
+  });
+
+  test("a repeated change applies once", async () => {
+    await a.signUp("leslie", "hash");
+    failOnce(a.users, "modify", (apply) => apply());
+    await a.subscribe("leslie", "clocks");
+    expect((await b.users.get("leslie")).value?.topics).toEqual(["clocks"]);
+  });
+
+  test("a lost logout is repeated, and a delayed login does not undo it", async () => {
+    const delayed: (() => Promise<unknown>)[] = [];
+    failOnce(a.sessions, "set", (apply) => delayed.push(apply));
+    const token = await a.logIn("ada");
+    failOnce(b.sessions, "delete", () => undefined);
+    await b.logOut(token);
+    await delayed[0]!();
+    expect(await a.authenticate(token)).toBeUndefined();
+  });
+
+  test("a request that counts twice admits no extra one", async () => {
+    failOnce(a.counters, "increment", (apply) => apply());
+    const answers = await compete(10, (server) => server.isAllowed("alan", 5, 3_600_000));
+    expect(await b.counters.getNumber("alan")).toBe(11);
+    expect(answers.filter(Boolean).length).toBeLessThanOrEqual(5);
+  });
+});
