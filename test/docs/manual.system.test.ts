@@ -1,6 +1,7 @@
-/** Checks the manual's links and paths, and runs its examples against the built package. */
+/** Checks the manual's links and paths, and compiles and runs its programs against the built package. */
 import { execFile } from "node:child_process";
 import {
+  cpSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
@@ -11,7 +12,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type NodeConfig, type RunningNode, startNode } from "../../src/index.ts";
@@ -53,16 +54,31 @@ test.each(pages)("repository paths in %s exist", (page) => {
   expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([]);
 });
 
-describe("JavaScript examples", () => {
-  // Skip the API reference pages, because their examples may be fragments that cannot run.
-  const guides = pages.filter((page) => !page.includes("api-"));
-  const examples = guides.flatMap((page) =>
-    (read(page).match(/(?<=^```js\n).*?(?=^```)/gms) ?? []).map((source, index) => ({
-      name: `${page} #${index + 1}`,
-      source,
-    })),
-  );
-  // Run the examples on the oldest supported Node if `npm run install-nodes` has installed it. In
+/** Returns a page's code blocks. One that starts with `// NAME.ts` is a module for its programs. */
+function codeOf(page: string) {
+  const blocks = [...read(page).matchAll(/^```(ts|js)\n(?:\/\/ ([\w-]+\.ts)\n)?(.*?)^```/gms)];
+  return blocks.map(([, language, moduleName, source], index) => ({
+    path: join(page.replace(/\.md$/, ""), moduleName ?? `program-${index + 1}.${language}`),
+    isModule: moduleName !== undefined,
+    source: source!,
+  }));
+}
+
+const gettingStarted = "docs/getting-started.md";
+
+test("the recipes of Getting started are the modules of the accounts example", () => {
+  const modules = codeOf(gettingStarted).filter(({ isModule }) => isModule);
+  expect(modules).toHaveLength(4);
+  for (const { path, source } of modules)
+    expect(source).toBe(read(join("examples/accounts", basename(path))));
+});
+
+describe("programs", () => {
+  // The API reference pages have declarations, not programs.
+  const blocks = pages.filter((page) => !page.includes("api-")).flatMap(codeOf);
+  const programs = blocks.filter(({ isModule }) => !isModule);
+  const address = /127\.0\.0\.1:740([0-2])/g;
+  // Run the programs on the oldest supported Node if `npm run install-nodes` has installed it. In
   // CI, that version must be installed.
   const oldest = cachedNode(oldestSupportedVersion);
   const binary = process.env["CI"] || existsSync(oldest) ? oldest : process.execPath;
@@ -70,6 +86,7 @@ describe("JavaScript examples", () => {
   const tlsNodes: RunningNode[] = [];
   let directory = "";
   let certs = "";
+  let compilerOutput = "";
 
   async function startCluster(nodes: RunningNode[], settings: Partial<NodeConfig>) {
     while (nodes.length < 3) {
@@ -81,10 +98,35 @@ describe("JavaScript examples", () => {
     }
   }
 
+  /** Compiles all programs with the options of Getting started, and returns tsc's errors. */
+  async function compile(): Promise<string> {
+    for (const { path, source } of blocks) {
+      const nodes = source.includes("tls:") ? tlsNodes : plainNodes;
+      const file = join(directory, "src", path);
+      mkdirSync(dirname(file), { recursive: true });
+      writeFileSync(
+        file,
+        source.replace(address, (_, index) => `${nodes[index]?.address}`),
+      );
+    }
+    cpSync(join(root, "examples/accounts"), join(directory, "src/accounts"), { recursive: true });
+    writeFileSync(join(directory, "package.json"), '{ "type": "module" }');
+    const config = read(gettingStarted).match(/(?<=^```json\n).*?(?=^```)/ms)![0];
+    writeFileSync(join(directory, "tsconfig.json"), config);
+    const tsc = join(root, "node_modules/typescript/bin/tsc");
+    const emit = "--noEmit false --rewriteRelativeImportExtensions --rootDir src --outDir out";
+    const args = [tsc, "--strict", "--checkJs", ...emit.split(" ")];
+    return promisify(execFile)(process.execPath, args, { cwd: directory, timeout: timeouts.testMs })
+      .then(({ stdout }) => stdout)
+      .catch((error) => error.stdout || error.message);
+  }
+
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "everwrite-docs-"));
     mkdirSync(join(directory, "node_modules"));
     symlinkSync(root, join(directory, "node_modules/everwrite"), "junction");
+    const types = "node_modules/@types";
+    symlinkSync(join(root, types), join(directory, types), "junction");
     certs = join(directory, "certs");
     kvctl("cert", "create-ca", "--dir", certs);
     kvctl("cert", "create-node", "127.0.0.1", "--dir", certs);
@@ -95,6 +137,7 @@ describe("JavaScript examples", () => {
       tlsKey: join(certs, "node.key"),
       tlsCa: join(certs, "ca.crt"),
     });
+    compilerOutput = await compile();
   });
 
   afterAll(async () => {
@@ -102,17 +145,16 @@ describe("JavaScript examples", () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  test.each(examples)("$name prints its documented output", async ({ source }) => {
-    const nodes = source.includes("tls:") ? tlsNodes : plainNodes;
-    const address = /127\.0\.0\.1:740([0-2])/g;
+  test("all compile with tsc --strict against the package's declarations", () => {
+    expect(compilerOutput).toBe("");
+  });
+
+  test.each(programs)("$path prints its documented output", async ({ path, source }) => {
     expect(source.replace(address, ""), "use 127.0.0.1:7400 to 7402").not.toMatch(/:\d{4,5}\b/);
     const cwd = mkdtempSync(join(directory, "example-"));
     symlinkSync(certs, join(cwd, "certs"), "junction");
-    writeFileSync(
-      join(cwd, "app.mjs"),
-      source.replace(address, (_, index) => `${nodes[index]?.address}`),
-    );
-    const { stdout } = await promisify(execFile)(binary, ["app.mjs"], {
+    const program = join(directory, "out", path.replace(/ts$/, "js"));
+    const { stdout } = await promisify(execFile)(binary, [program], {
       cwd,
       env: {},
       timeout: timeouts.waitMs,
