@@ -1,44 +1,22 @@
 /**
- * Runs redis-cli, redis-benchmark and Redis libraries from npm and PyPI against three node processes.
- * The libraries compete through nodes 1 and 2 while node 3 is killed. Only node 2 has
+ * Runs redis-cli, redis-benchmark and Redis libraries against three node processes. The arguments
+ * select languages; the default is all. Only node 1 has `--redis-errors standard`. Only node 2 has
  * `--redis-split-multi`, which the batch methods of some libraries need.
+ *
+ * A language's program gets a phase in `PHASE`, and the URLs of the running nodes as arguments. It
+ * prints a line that starts with "ok" or "FAILED" for each check. In a phase with a fault, it prints
+ * "competing" when it is ready, and its input ends when the fault has begun.
  */
 import { execFileSync } from "node:child_process";
-import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "../../../dist/src/index.js";
 import { serve, TestProcess } from "../../support/kvctl-process.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
+import { install, languages } from "./programs.mjs";
 
-const npmPackages = [
-  ...["redis@6", "ioredis@5", "express@5", "express-session@1", "connect-redis@9", "unstorage@1"],
-  ...["cache-manager@7", "keyv@5", "@keyv/redis@5", "express-rate-limit@8", "rate-limit-redis@6"],
-  ...["rate-limiter-flexible@11", "fastify@5", "@fastify/rate-limit@11", "redis-semaphore@5"],
-  "redlock@5.0.0-beta.2",
-];
-const pypiPackages = [
-  "redis",
-  "Flask-Session",
-  "cachelib",
-  "Django==5.2.*",
-  "django-redis",
-  "limits",
-];
-
-const cache = join(import.meta.dirname, "../../../.cache/redis-clients");
-const python = join(cache, "venv/bin/python");
-const run = (program, args, cwd) => execFileSync(program, args, { cwd, encoding: "utf8" });
-
-function install() {
-  if (existsSync(join(cache, "installed"))) return;
-  mkdirSync(cache, { recursive: true });
-  writeFileSync(join(cache, "package.json"), "{}");
-  run("npm", ["install", "--legacy-peer-deps", "--ignore-scripts", ...npmPackages], cache);
-  run("python3", ["-m", "venv", join(cache, "venv")]);
-  run(python, ["-m", "pip", "install", "--quiet", ...pypiPackages]);
-  writeFileSync(join(cache, "installed"), "");
-}
+const run = (program, args) => execFileSync(program, args, { encoding: "utf8" });
 
 async function startNodes(directory) {
   const nodes = [];
@@ -52,6 +30,7 @@ async function startNodes(directory) {
       "127.0.0.1:0",
     ];
     if (number > 1) flags.push("--join", nodes[0].address);
+    if (number === 1) flags.push("--redis-errors", "standard");
     if (number === 2) flags.push("--redis-split-multi");
     nodes.push(await serve(flags));
   }
@@ -80,26 +59,47 @@ function checkTools([first, second]) {
   ];
 }
 
-install();
+/** Runs the programs of the selected languages among `names` together, each in its own database. */
+async function runPhase(phase, names, urls, injectFault) {
+  const programs = names
+    .filter((name) => commands.has(name))
+    .map((name) => {
+      const args = urls.map((url) => `${url}/${1 + languages.indexOf(name)}`);
+      const env = { ...process.env, PHASE: phase };
+      return new TestProcess([...commands.get(name), ...args], { stdio: "pipe", env });
+    });
+  if (injectFault !== undefined) {
+    // A program that exits early is reported below.
+    await Promise.allSettled(programs.map((program) => program.prints("competing\n")));
+    await injectFault();
+    for (const { child } of programs) child.stdin.end();
+  }
+  for (const program of programs) {
+    const code = await program.exited;
+    report(program.stdout.split("\n").filter((line) => /^(ok|FAILED) /.test(line)));
+    if (code !== 0) report([`FAILED with exit code ${code}: ${program.stderr}`]);
+  }
+}
+
+function report(lines) {
+  for (const line of lines) console.log(line);
+  if (lines.some((line) => line.startsWith("FAILED"))) process.exitCode = 1;
+}
+
+const selected = process.argv.length > 2 ? process.argv.slice(2) : languages;
+if (!selected.every((name) => languages.includes(name))) {
+  console.error(`usage: npm run campaign -- redis-clients [${languages.join("|")}]…`);
+  process.exit(2);
+}
+const commands = new Map(selected.map((name) => [name, install(name)]));
 const directory = mkdtempSync(join(tmpdir(), "everwrite-redis-"));
 process.on("exit", () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
 const nodes = await startNodes(directory);
-const urls = nodes.slice(0, 2).map(({ announcement }) => announcement.redisUrl);
-const lines = checkTools(urls);
-// Run the script from the folder that has its packages.
-copyFileSync(join(import.meta.dirname, "npm-libraries.mjs"), join(cache, "npm-libraries.mjs"));
-const programs = [
-  [process.execPath, join(cache, "npm-libraries.mjs"), ...urls.map((url) => `${url}/1`)],
-  [python, "-u", join(import.meta.dirname, "pypi-libraries.py"), ...urls.map((url) => `${url}/2`)],
-].map((command) => new TestProcess(command, { stdio: "pipe" }));
-await Promise.all(programs.map((program) => program.prints("competing\n")));
-await nodes[2].end("SIGKILL");
-for (const { child } of programs) child.stdin.end();
-for (const program of programs) {
-  const code = await program.exited;
-  lines.push(...program.stdout.split("\n").filter((line) => /^(ok|FAILED) /.test(line)));
-  if (code !== 0) lines.push(`FAILED with exit code ${code}: ${program.stderr}`);
-}
-await Promise.all(nodes.map((node) => node.end()));
-console.log(lines.join("\n"));
-process.exitCode = lines.some((line) => line.startsWith("FAILED")) ? 1 : 0;
+const urls = nodes.map(({ announcement }) => announcement.redisUrl);
+report(checkTools(urls));
+// Run these one at a time, because a large pipeline uses a whole core.
+for (const name of ["php", "ruby", "java", "go"]) await runPhase("healthy", [name], urls);
+await runPhase("failover", languages, urls.slice(0, 2), () => nodes[2].end("SIGKILL"));
+// A frozen node keeps its connections, so node 1 cannot know whether a write reached it.
+await runPhase("outage", ["php", "go"], urls.slice(0, 1), () => nodes[1].child.kill("SIGSTOP"));
+await Promise.all(nodes.map((node) => node.end("SIGKILL")));
