@@ -66,8 +66,7 @@ function parseBy(text: string): number {
 }
 
 /** The engine's and the client's `increment` report a wrong type under older codes. */
-async function rethrowAsWrongType(error: Error & { code?: string }): Promise<never> {
-  const { notACounter } = await import("../../src/core/updates/counter.ts");
-  const isWrongType = error.code === "VALUE_ENCODING" || error.message === notACounter().message;
-  throw isWrongType ? wrongTypeError() : error;
+async function rethrowAsWrongType(error: unknown): Promise<never> {
+  const { isWrongTypeError } = await import("../../native-free-engine/base/wrong-type.ts");
+  throw isWrongTypeError(error) ? wrongTypeError() : error;
 }
