@@ -35,7 +35,7 @@ const entries = [
 const chunkPatterns = {
   // The only library code that kvctl loads at startup.
   shared:
-    /^src\/(errors|node-settings|(settings|terminal)-text|volumes|core\/base\/(binary|collections|limits))\.ts$/,
+    /^src\/(errors|node-settings|(settings|terminal)-text|volumes|core\/(base\/(binary|collections|limits)|updates\/counter))\.ts$/,
   base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,

@@ -3,6 +3,7 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { ResolverName } from "../../src/calls/resolvers.ts";
 import type { Found } from "../../src/client/api.ts";
+import { counterFailure, numberOf } from "../../src/core/updates/counter.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseKeyArgument } from "../cli/arguments.ts";
 import { escapeBytes, parseEncoding } from "../cli/bytes.ts";
@@ -194,7 +195,6 @@ function printJson({ options, output }: Invocation, fields: object, values: read
 }
 
 async function printNumber(output: Output, values: readonly Uint8Array[], version?: string) {
-  const { counterFailure, numberOf } = await import("../../src/core/updates/counter.ts");
   const value = numberOf(values);
   if (value === undefined) {
     const { code, message } = counterFailure(values);
