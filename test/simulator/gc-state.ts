@@ -23,15 +23,16 @@ export async function readGcStates(
   return (rounds ?? []).filter(({ partition }) => ring.replicas(partition).includes(node));
 }
 
-/** GC waits for a restarted node to catch up, which times out after ten minutes. */
-const collectionMsMax = 800_000;
+/** Below the ten minutes after which a restarted node stops waiting for `no-hints` messages. */
+const collectionMsMax = 450_000;
 
 /** Waits until GC has removed the tombstones of the buckets' keys. Returns the first that stays. */
 export async function awaitCollection(
   cluster: SimCluster,
   buckets: readonly ModelBucket[],
 ): Promise<string[]> {
-  await unblockGc(cluster);
+  // A wrong clock postpones GC.
+  for (const id of cluster.ids) cluster.clockOf(id).setOffset(0);
   const until = cluster.timeline.now + collectionMsMax;
   const ring = new Ring(cluster.ring, 0);
   const keys = buckets.flatMap(({ name, keys }) => keys.map((key) => `${name}/${key.name}`));
@@ -48,18 +49,4 @@ export async function awaitCollection(
     }
   }
   return [];
-}
-
-/**
- * Corrects the clocks and reopens the connections of a healed cluster. A wrong clock postpones
- * tombstone GC. So does a lost `no-hints` message, which a node sends again on a new connection.
- */
-async function unblockGc(cluster: SimCluster): Promise<void> {
-  for (const id of cluster.ids) cluster.clockOf(id).setOffset(0);
-  for (const up of [false, true]) {
-    for (const id of cluster.live)
-      for (const peer of cluster.live)
-        if (peer !== id) cluster.inject(id, { kind: "link", peer, up });
-    await cluster.run(up ? 2_000 : 100);
-  }
 }

@@ -43,3 +43,23 @@ test("two concurrent joins succeed, and all nodes agree on the ring", async () =
   expect(epochs.size).toBe(1);
   expect(cluster.ringOf(1).members).toHaveLength(5);
 });
+
+test.each(["no-hints", "rounds", "filled", "filled-ask", "transfer-ask", "transfer-close"])(
+  "a join completes although all %s messages of its first 10 s are lost",
+  async (kind) => {
+    const cluster = new SimCluster({ seed: 24, nodes: 3 });
+    await cluster.start();
+    const until = cluster.timeline.now + 10_000;
+    let lost = 0;
+    cluster.intercept = (_from, _to, message) => {
+      const isLost = message.kind === kind && cluster.timeline.now < until;
+      if (isLost) lost += 1;
+      return isLost;
+    };
+    const id = await cluster.join(1);
+    await cluster.run(60_000);
+    expect(lost).toBeGreaterThan(0);
+    expect(cluster.ring.moves).toEqual([]);
+    expect(cluster.ring.owners.flat()).toContain(id);
+  },
+);

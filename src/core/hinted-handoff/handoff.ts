@@ -40,9 +40,12 @@ const tuning = {
   inboundBatchesMax: 4,
 } as const;
 
-/** How many times a `no-hints` message is sent. It is repeated because it has no reply. */
-const noHintsSendsMax = 3;
-const noHintsIntervalMs = 1_000;
+/**
+ * `no-hints` has no reply, so it is repeated at intervals that double. The sends span the ten
+ * minutes for which the peer waits (rebalance/catch-up.ts).
+ */
+const noHintsSendsMax = 10;
+const noHintsIntervalMsMin = 1_000;
 const batchPauseMsMax = 2_000;
 /** The smallest batch for a remote data centre has this many pages, to offset the round trip. */
 const remoteBatchPages = 4;
@@ -72,6 +75,11 @@ class HintTargetState {
   batchInFlight: HintBatch | undefined;
   noHintsSendCount = 0;
   nextNoHintsAt: Millis = 0;
+
+  restartNoHints(now: Millis): void {
+    this.noHintsSendCount = 0;
+    this.nextNoHintsAt = now;
+  }
 }
 
 interface HintBatch {
@@ -149,8 +157,7 @@ export class HintedHandoff {
       target.reachableSince = now;
       target.failureCount = 0;
       target.batchPages = 1;
-      target.noHintsSendCount = 0;
-      target.nextNoHintsAt = now;
+      target.restartNoHints(now);
       target.nextSendAt = now + this.#deps.random.below(tuning.jitterMs + 1);
       this.#nextHintCountAt = now;
     }
@@ -179,7 +186,7 @@ export class HintedHandoff {
       for (const node of keys.keys()) this.#getOrAddTarget(node);
       for (const [node, target] of this.#targets) {
         target.hintCount = keys.get(node) ?? 0;
-        if (target.hintCount > 0) target.noHintsSendCount = 0;
+        if (target.hintCount > 0) target.restartNoHints(now);
         else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
         // Send `no-hints` only if the hint count started after the target became reachable. An
         // earlier count may have missed hints that were stored while the target was down.
@@ -193,7 +200,7 @@ export class HintedHandoff {
     if (!isLive || processStartedAt === undefined) return;
     if (noHintsSendCount >= noHintsSendsMax || now < nextNoHintsAt) return;
     target.noHintsSendCount += 1;
-    target.nextNoHintsAt = now + noHintsIntervalMs;
+    target.nextNoHintsAt = now + noHintsIntervalMsMin * 2 ** noHintsSendCount;
     this.#deps.effects.send(node, { kind: "no-hints", since: processStartedAt });
   }
 

@@ -359,15 +359,17 @@ describe("the no-hints message", () => {
       (each) => each.from === from && each.to === to && each.message.kind === "no-hints",
     );
 
-  test("is sent three times with the target's current incarnation", () => {
+  test("is repeated at doubling intervals with the target's current incarnation", () => {
     const cluster = createCluster();
     cluster.start();
     const since = cluster.now;
     cluster.run(60_000);
     const messages = noHintsMessages(cluster, 4, 2);
     expect(messages.map(({ message }) => message)).toEqual(
-      Array(3).fill({ kind: "no-hints", since }),
+      Array(6).fill({ kind: "no-hints", since }),
     );
+    cluster.run(1_200_000);
+    expect(noHintsMessages(cluster, 4, 2)).toHaveLength(10);
   });
 
   test("is sent again after the target restarts", () => {
@@ -392,7 +394,7 @@ describe("the no-hints message", () => {
       .filter(({ from, to }) => from === 4 && to === 2)
       .filter(({ message }) => message.kind === "hints" || message.kind === "no-hints")
       .map(({ message }) => message.kind);
-    expect(order.slice(-4)).toEqual(["hints", "no-hints", "no-hints", "no-hints"]);
-    expect(order.indexOf("no-hints")).toBe(order.length - 3);
+    expect(order[0]).toBe("hints");
+    expect(order.indexOf("no-hints")).toBe(order.lastIndexOf("hints") + 1);
   });
 });
