@@ -79,7 +79,7 @@ const kvctlImports = new RegExp(
   [
     "^bin/|^src/(client|calls)/|^src/(index|server/(serve|clock)|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
-    "^native-free-engine/(index|inspect|base/expiry-unit|base/make-directory|base/memory)\\.ts",
+    "^native-free-engine/(index|inspect|base/(expiry-unit|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
 );
 
