@@ -9,11 +9,11 @@ import { CommandError } from "../cli/exit.ts";
 export const exportDelimiters = [",", ";", "|", "\t"];
 
 /**
- * The byte order mark makes Excel read UTF-8. It also tells `import` that formulas are escaped, so
- * that the apostrophes of other files stay.
+ * The byte order mark makes Excel read UTF-8. Spreadsheets quote both names or neither, so quoting
+ * only one tells `import` that formulas are escaped, and the apostrophes of other files stay.
  */
 export function csvHeader(delimiter: string): string {
-  return `\ufeffkey${delimiter}value\r\n`;
+  return `\ufeffkey${delimiter}"value"\r\n`;
 }
 
 /** Returns the delimiter if `head` starts with the header of an export. */

@@ -64,7 +64,7 @@ test("export --format csv escapes formulas, and import removes the escapes", asy
   await source.feed(data, "import", "-");
   const exported = await source.run("export", "--format", "csv");
   expect(exported).toMatchObject({
-    stdout: `\ufeffkey,value\r\n'=A1,'+49 30\r\na,-5\r\nb,''=x\r\nc,"'tis ""so"",\nno"\r\n`,
+    stdout: `\ufeffkey,"value"\r\n'=A1,'+49 30\r\na,-5\r\nb,''=x\r\nc,"'tis ""so"",\nno"\r\n`,
     stderr: "",
   });
   await target.feed(exported.stdout, "import", "-");
@@ -76,6 +76,10 @@ test("import keeps the apostrophes of another CSV file, unless --unescape is set
   const file = "key,value\na,'=1+1\n";
   expect((await feed(file, "import", "-")).stderr).toContain("use --unescape");
   expect((await run("get", "a")).stdout).toBe("'=1+1");
+  for (const header of ["key,value", '"key","value"']) {
+    await feed(`\ufeff${header}\r\nb,'=2\r\n`, "import", "-");
+    expect((await run("get", "b")).stdout).toBe("'=2");
+  }
   await feed(file, "import", "-", "--unescape");
   expect((await run("get", "a")).stdout).toBe("=1+1");
 });
