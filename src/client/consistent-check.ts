@@ -6,6 +6,8 @@
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import { ClusterError } from "../errors.ts";
+import { AbortWatch } from "./abort-watch.ts";
+import { abortedError } from "./call.ts";
 import type { CallRunner, ClientDeps } from "./scan-pages.ts";
 
 /** Returns a runner that sends a request only if the bucket is consistent. */
@@ -32,11 +34,19 @@ export function requireConsistent(
       "check the name, or create a bucket with createBucket(name, { consistent: true })";
     throw new ClusterError("BUCKET_UNKNOWN", `${problem}; ${remedy}`);
   };
+  const aborts = new AbortWatch<() => void>((abort) => abort());
+  const untilAborted = (shared: Promise<void>, signal: AbortSignal): Promise<void> =>
+    new Promise((resolve, reject) => {
+      const abort = (): void => reject(abortedError(signal, "no"));
+      aborts.add(signal, abort);
+      shared.then(resolve, reject).finally(() => aborts.delete(signal, abort));
+    });
   return {
     run(request) {
-      if (isConsistentInRing()) return calls.run(request);
-      lookup ??= askNode(request.timeoutMs);
-      return lookup.then(() => calls.run(request));
+      const { signal, timeoutMs } = request;
+      if (isConsistentInRing() || signal?.aborted) return calls.run(request);
+      lookup ??= askNode(timeoutMs);
+      return (signal ? untilAborted(lookup, signal) : lookup).then(() => calls.run(request));
     },
     get hasSpareCapacity() {
       return calls.hasSpareCapacity;

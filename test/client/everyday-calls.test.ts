@@ -175,6 +175,15 @@ test.each([
   expect(await client.bucket(name).has("k")).toBe(false);
 });
 
+test("a call can be aborted while its handle looks the bucket up", async () => {
+  const deps = { calls: { run: async () => "sent" }, ring: () => undefined };
+  const { run } = requireConsistent(deps, "new", () => new Promise(() => {}));
+  const controller = new AbortController();
+  const call = run({ signal: controller.signal });
+  controller.abort();
+  await expect(call).rejects.toMatchObject({ code: "ABORTED", applied: "no" });
+});
+
 test("a handle asks a node once about a bucket that its ring lacks", async () => {
   let lookups = 0;
   const deps = { calls: { run: async () => "sent" }, ring: () => undefined };
