@@ -226,6 +226,7 @@ test("a writer may repeat the creation of a bucket, but not change or drop one",
     [writer, "DELETE /v1/buckets/names", "403 FORBIDDEN"],
     [reader, "PUT /v1/ttl/ada?bucket=names&ttlMs=1", "403 FORBIDDEN"],
     [carts, "PUT /v1/ttl/ada?bucket=names&ttlMs=1", "403 FORBIDDEN"],
+    [carts, "DELETE /v1/buckets/cache", "403 FORBIDDEN"],
     [writer, "PUT /v1/ttl/ada?bucket=names&ttlMs=Infinity", "204"],
     [token, "DELETE /v1/buckets/cache", "200"],
   ] as const) {

@@ -231,6 +231,8 @@ test.each([{ w: 1 }, { consistent: true }])(
     expect((await patch()).outcome).toBe("404 BUCKET_UNKNOWN");
     await callJson("PUT /v1/buckets/a%2Fb", settings);
     expect((await patch()).json).toMatchObject({ name: "a/b", ttlMs: 600_000, ...settings });
+    const mergePatch = { "content-type": "application/merge-patch+json" };
+    expect((await call("PATCH /v1/buckets/a%2Fb", mergePatch, '{"ttlMs": 1e6}')).status).toBe(200);
     await call("PUT /v1/kv/k?bucket=a/b&w=3");
     expect((await call("DELETE /v1/buckets/a%2Fb")).json).toEqual({
       deleted: 1,
