@@ -112,3 +112,22 @@ test("get and scan print a Redis collection as export does", async () => {
   const { bytes } = await run("get", "z", "--raw", "--bucket", "redis0");
   expect(bytes.toString("base64")).toBe(JSON.parse(json).valueBase64);
 });
+
+test("an exported Redis database serves Redis commands after an import into a new one", async () => {
+  const redis = await fixture.redis();
+  await redis.call("SELECT", 8);
+  await redis.call("HSET", "h", "field", "value");
+  const { stdout } = await run("export", "--bucket", "redis8");
+  expect(await load(stdout, "--bucket", "redis9")).toMatchObject({ code: 0 });
+  await redis.call("SELECT", 9);
+  expect(await redis.call("HGET", "h", "field")).toBe("value");
+});
+
+test("import --db keeps an expiry time without a process warning", async () => {
+  const warn = vi.spyOn(process, "emitWarning");
+  onTestFinished(() => warn.mockRestore());
+  const { feed, run } = newDatabase();
+  await feed(JSON.stringify({ key: "k", value: "v", expiresAt }), "import", "-");
+  expect(JSON.parse((await run("export")).stdout)).toMatchObject({ expiresAt });
+  expect(warn).not.toHaveBeenCalled();
+});
