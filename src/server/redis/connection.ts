@@ -4,6 +4,7 @@
  */
 import type { Socket } from "node:net";
 import {
+  clearTimeout,
   performance,
   setImmediate,
   setTimeout,
@@ -29,7 +30,10 @@ export interface RedisConnectionDeps {
 }
 
 interface PendingReply {
+  /** Increases with each command. */
+  readonly position: number;
   text: string | undefined;
+  endedAt: number;
 }
 
 const commandBytesMax = 16 << 20;
@@ -47,6 +51,8 @@ const waitingInputBytesMax = 64 << 10;
 const commandsPerTurn = 1_024;
 /** After the last reply, the client has this long to read it and close its side. */
 const lingerMs = 2_000;
+/** A cluster failure waits this long for the outcome of the writes that follow it. */
+const laterWritesMsMax = 250;
 const readOnlyOps: ReadonlySet<Task["op"]> = new Set(["get", "scan", "admin"]);
 
 export class RedisConnection {
@@ -59,6 +65,7 @@ export class RedisConnection {
   /** An exclusive task that waits for the earlier ones, or "running". */
   #exclusive: Task | "running" | undefined;
   #runningCount = 0;
+  #runningWriteCount = 0;
   /** The position of the last command that has, or may have, written a key. */
   #lastWriteAt = 0;
   /** The size of the running commands, and of the replies that wait for an earlier one. */
@@ -68,6 +75,7 @@ export class RedisConnection {
   #recentReplyBytes = pauseBytes / unansweredMin;
   #state: "open" | "input-ended" | "finishing" | "closed" = "open";
   #isScheduled = false;
+  #laterWritesTimer: NodeJS.Timeout | undefined;
   #isHoldingDrain = false;
 
   constructor(socket: Socket, deps: RedisConnectionDeps) {
@@ -106,7 +114,7 @@ export class RedisConnection {
     if (this.#state === "finishing" || this.#state === "closed") return;
     this.#state = "finishing";
     if (this.#exclusive !== "running") this.#exclusive = undefined;
-    if (error !== undefined) this.#replies.push({ text: encodeError(error) });
+    if (error !== undefined) this.#replies.push({ position: 0, text: encodeError(error), endedAt: 0 });
     this.#schedule();
   }
 
@@ -202,23 +210,26 @@ export class RedisConnection {
   }
 
   #start(task: Task, commandBytes: number): void {
-    const pending: PendingReply = { text: undefined };
-    const startedAt = performance.now();
     const position = ++this.session.server.totals.commands;
+    const pending: PendingReply = { position, text: undefined, endedAt: 0 };
+    const startedAt = performance.now();
+    const isWrite = !readOnlyOps.has(task.op);
     if (task.isExclusive) this.#exclusive = "running";
     this.#replies.push(pending);
     this.#runningCount += 1;
+    if (isWrite) this.#runningWriteCount += 1;
     this.#heldBytes += commandBytes + pendingReplyBytes;
-    const end = (reply: string): void => {
-      const text = this.session.server.hasStandardErrors
-        ? this.#toStandardReply(reply, task, position)
-        : reply;
+    const end = (text: string): void => {
       pending.text = text;
+      pending.endedAt = performance.now();
       if (task.isExclusive) this.#exclusive = undefined;
       this.#runningCount -= 1;
+      if (isWrite) this.#runningWriteCount -= 1;
+      if (isWrite && (!isEncodedError(text) || text.includes(" applied=maybe ")))
+        this.#lastWriteAt = Math.max(this.#lastWriteAt, position);
       this.#heldBytes += text.length - commandBytes;
       this.#recentReplyBytes = Math.max(text.length, 0.8 * this.#recentReplyBytes);
-      this.#deps.stats[task.op].record(metricCodeOf(reply), performance.now() - startedAt);
+      this.#deps.stats[task.op].record(metricCodeOf(text), pending.endedAt - startedAt);
     };
     const endLater = (text: string): void => {
       end(text);
@@ -233,11 +244,21 @@ export class RedisConnection {
     }
   }
 
-  #toStandardReply(reply: string, { op }: Task, position: number): string {
-    const mayHaveWritten =
-      !readOnlyOps.has(op) && (!isEncodedError(reply) || reply.includes(" applied=maybe "));
-    if (mayHaveWritten) this.#lastWriteAt = Math.max(this.#lastWriteAt, position);
-    return withStandardError(reply, { mayResend: this.#lastWriteAt < position });
+  /**
+   * go-redis resends a whole pipeline after `CLUSTERDOWN`, so a failure gets that word only if no
+   * later command writes. Returns undefined while that is unknown.
+   */
+  #toStandardReply({ position, text, endedAt }: PendingReply): string | undefined {
+    if (text === undefined || !isEncodedError(text)) return text;
+    const final = withStandardError(text, { mayResend: false });
+    const resendable = withStandardError(text, { mayResend: this.#lastWriteAt < position });
+    const hasUnstarted = this.#inputBytes > 0 || typeof this.#exclusive === "object";
+    if (resendable === final || (!hasUnstarted && this.#runningWriteCount === 0)) return resendable;
+    const leftMs = endedAt + laterWritesMsMax - performance.now();
+    if (leftMs <= 0) return final;
+    clearTimeout(this.#laterWritesTimer);
+    this.#laterWritesTimer = setTimeout(() => this.#advance(), leftMs);
+    return undefined;
   }
 
   #errorReply(error: unknown): string {
@@ -253,12 +274,17 @@ export class RedisConnection {
   }
 
   #sendReplies(): void {
-    const replies = this.#replies;
+    const { hasStandardErrors } = this.session.server;
     let [count, text] = [0, ""];
-    for (; replies[count]?.text !== undefined; count++) text += replies[count]!.text;
+    for (const pending of this.#replies) {
+      const reply = hasStandardErrors ? this.#toStandardReply(pending) : pending.text;
+      if (reply === undefined) break;
+      count += 1;
+      text += reply;
+      this.#heldBytes -= pending.text!.length + pendingReplyBytes;
+    }
     if (count === 0) return;
-    replies.splice(0, count);
-    this.#heldBytes -= text.length + count * pendingReplyBytes;
+    this.#replies.splice(0, count);
     if (this.#state !== "closed") this.#socket.write(text, "latin1");
   }
 

@@ -59,7 +59,10 @@ test("a failure is not CLUSTERDOWN if resending its pipeline or transaction woul
   const spy = vi.spyOn(Operations.prototype, "runRedis");
   onTestFinished(() => spy.mockRestore());
   spy.mockImplementation(function (this: Operations, key, update, limits, answer) {
-    const refuse = () => answer(failed("DISK_FULL", "no space"));
+    const refuse = () => {
+      fail = () => {};
+      answer(failed("DISK_FULL", "no space"));
+    };
     if (toBinary(key.bytes) === "failing") refuse();
     else if (toBinary(key.bytes) === "slow") fail = refuse;
     else
@@ -75,4 +78,20 @@ test("a failure is not CLUSTERDOWN if resending its pipeline or transaction woul
   expect(await client.call("EXEC")).toEqual([notResent, 1]);
   client.write("INCR slow\r\nINCR n\r\n");
   expect([await client.read(), await client.read()]).toEqual([notResent, 2]);
+  // The failure comes first, while the write is running or waits for `PING`.
+  client.write("INCR failing\r\nINCR n\r\n");
+  expect([await client.read(), await client.read()]).toEqual([notResent, 3]);
+  client.write("GET failing\r\nPING\r\nINCR n\r\n");
+  expect([await client.read(), await client.read(), await client.read()]).toEqual([
+    notResent,
+    { type: "+", text: "PONG" },
+    4,
+  ]);
+  client.write("GET failing\r\nINCR failing\r\nGET n\r\n");
+  const resent = error(/^CLUSTERDOWN /);
+  expect([await client.read(), await client.read(), await client.read()]).toEqual([
+    resent,
+    resent,
+    "4",
+  ]);
 });
