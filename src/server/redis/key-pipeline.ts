@@ -6,6 +6,7 @@
 import {
   performance,
   queueMicrotask,
+  setImmediate,
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
 import { toBytes } from "../../core/base/binary.ts";
@@ -42,6 +43,8 @@ interface Entry {
   readonly transaction: Transaction | undefined;
   readonly isReadOnly: boolean;
   readonly bytes: number;
+  /** The earliest time at which the command may have reached this node's socket. */
+  readonly arrivedAt: number;
   readonly deadlineAt: number;
   resolve(replies: TransactionReplies): void;
   reject(error: Error): void;
@@ -87,9 +90,10 @@ export class KeyPipeline {
     }
     const { entries } = queue;
     const bytes = transaction === undefined ? 0 : bytesOf(transaction.commands);
-    const deadlineAt = performance.now() + deadlineMsDefault;
+    const now = performance.now();
+    const [arrivedAt, deadlineAt] = [now - this.#requests.backlogAgeMs(), now + deadlineMsDefault];
     return new Promise<TransactionReplies>((resolve, reject) => {
-      entries.push({ transaction, isReadOnly, bytes, deadlineAt, resolve, reject });
+      entries.push({ transaction, isReadOnly, bytes, arrivedAt, deadlineAt, resolve, reject });
     });
   }
 
@@ -101,11 +105,14 @@ export class KeyPipeline {
   /** Waits for the rest of the input that has arrived, which may have more commands for the key. */
   #schedule(queue: PipelinedKey): void {
     if (this.#unsent.push(queue) > 1) return;
-    queueMicrotask(() => {
+    const sendAll = (): void => {
       const queues = this.#unsent;
       this.#unsent = [];
       for (const one of queues) this.#send(one);
-    });
+    };
+    // After a pause, a close may be queued behind the command. It is read one event-loop turn later.
+    if (this.#requests.backlogAgeMs() > 0) setImmediate(() => setImmediate(sendAll));
+    else queueMicrotask(sendAll);
   }
 
   #send(queue: PipelinedKey): void {
@@ -122,7 +129,7 @@ export class KeyPipeline {
       return;
     }
     const sent = entries.slice(0, countForUpdate(entries));
-    const { caller, resp } = this.#session;
+    const { caller, resp, closedAt } = this.#session;
     const update: RedisUpdate = {
       kind: "redis",
       transactions: sent[0]!.transaction ? sent.map(({ transaction }) => transaction!) : [],
@@ -136,7 +143,11 @@ export class KeyPipeline {
     new Operations(this.#requests, caller).runRedis(
       key,
       update,
-      { timeoutMs, startWithinMs: isRepeat ? timeoutMs : startWithinMsMax },
+      {
+        timeoutMs,
+        startWithinMs: isRepeat ? timeoutMs : startWithinMsMax,
+        hasCallerClosed: closedAt !== undefined,
+      },
       (result) => this.#onResult(queue, sent, update, result),
     );
   }
@@ -165,11 +176,10 @@ export class KeyPipeline {
   }
 
   /** A client that has timed out closes its connection, and sends the command again on a new one. */
-  #hasGivenUp({ deadlineAt }: Entry, failure: Failed): boolean {
+  #hasGivenUp({ arrivedAt }: Entry, failure: Failed): boolean {
     const { closedAt } = this.#session;
     if (closedAt === undefined) return false;
-    const receivedAt = deadlineAt - deadlineMsDefault;
-    return !isLateWriteRefusal(failure) || closedAt - receivedAt > halfCloseMsMax;
+    return !isLateWriteRefusal(failure) || closedAt - arrivedAt > halfCloseMsMax;
   }
 
   /** A command waits for a new leader until its deadline, but a write is never sent twice. */

@@ -265,11 +265,14 @@ export class Operations {
   runRedis(
     key: Key,
     update: RedisUpdate,
-    { timeoutMs, startWithinMs }: { timeoutMs: number; startWithinMs: number },
+    options: { timeoutMs: number; startWithinMs: number; hasCallerClosed: boolean },
     answer: ResultCallback,
   ): void {
+    const { timeoutMs, startWithinMs, hasCallerClosed } = options;
     const deadlineMs = Math.floor(timeoutMs);
-    let sent = update.isReadOnly ? undefined : this.#requests.sendTimeOf(deadlineMs, false);
+    let sent = update.isReadOnly
+      ? undefined
+      : this.#requests.sendTimeOf(deadlineMs, hasCallerClosed);
     if (sent !== undefined && startWithinMs < sent.deadlineAt)
       sent = { ...sent, deadlineAt: startWithinMs };
     this.#run(updateCommand(key, update, {}, deadlineMs, sent), undefined, answer);

@@ -248,9 +248,14 @@ export class RequestService {
     return new WriteAgeEstimator(this.#pauses, performance.now(), this.#wallTime());
   }
 
+  /** How long a request that is read now may have waited in its socket while this node was paused. */
+  backlogAgeMs(): Millis {
+    return this.#pauses.httpBacklogAgeMs(performance.now());
+  }
+
   /** Estimates when a write was sent by a caller whose requests carry no time. */
   sendTimeOf(timeoutMs: Millis, hasCallerClosed: boolean): SendTime {
-    const ageMs = this.#pauses.httpBacklogAgeMs(performance.now());
+    const ageMs = this.backlogAgeMs();
     // Without a pause, a close proves nothing: some callers half-close and still read the response.
     if (ageMs > (hasCallerClosed ? 0 : timeoutMs)) return sendTime(ageMs, 0, "unknown");
     return { at: 0, deadlineAt: timeoutMs, arrivedAt: 0, caller: "waiting", isAwaited: true };

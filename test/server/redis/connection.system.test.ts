@@ -119,6 +119,17 @@ describe("one node", () => {
     expect(await other.call("GET", "late")).toBe("1");
   });
 
+  test("after a pause of the node, a closed client's write does not undo a later write", async () => {
+    const [staying, leaving] = [await fixture.redis(), await fixture.redis()];
+    await other.call("SET", "paused", "new");
+    const spy = vi.spyOn(RequestService.prototype, "backlogAgeMs").mockReturnValue(3_000);
+    onTestFinished(() => spy.mockRestore());
+    leaving.socket.end("SET paused old\r\n");
+    expect(await leaving.read()).toEqual(error(/^ERR NOT_READY applied=no the write was delayed/));
+    expect(await staying.call("APPEND", "paused", "er")).toBe(5);
+    expect(await other.call("GET", "paused")).toBe("newer");
+  });
+
   test("ignores commands after QUIT", async () => {
     const client = await fixture.redis();
     client.write("QUIT\r\nSET bad 1\r\n");
