@@ -183,9 +183,12 @@ export class KeyPipeline {
   }
 
   /** A command waits for a new leader until its deadline, but a write is never sent twice. */
-  #mayRetry({ isReadOnly }: RedisUpdate, { code, applied }: Failed): boolean {
+  #mayRetry({ isReadOnly }: RedisUpdate, failure: Failed): boolean {
+    const { code, applied } = failure;
+    // A stopping node waits for no new leader, but a late refusal comes from one that works.
+    if (this.#requests.isDraining && !isLateWriteRefusal(failure)) return false;
     const isTransient = retryableCodes.get(code) === "later" || code === "QUORUM_UNAVAILABLE";
-    return isTransient && (isReadOnly || applied === "no") && !this.#requests.isDraining;
+    return isTransient && (isReadOnly || applied === "no");
   }
 }
 

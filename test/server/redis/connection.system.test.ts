@@ -210,6 +210,23 @@ describe("three nodes", () => {
     expect(totals.reduce((sum, total) => sum + Number(total), 0)).toBe(answered);
   });
 
+  test("a stopping node repeats a write that its leader refused as late", async () => {
+    const fixture = await startCluster();
+    const client = await fixture.redis();
+    await client.call("SET", "k", "1");
+    const draining = vi.spyOn(RequestService.prototype, "isDraining", "get");
+    const run = vi.spyOn(Operations.prototype, "runRedis");
+    onTestFinished(() => {
+      draining.mockRestore();
+      run.mockRestore();
+    });
+    run.mockImplementationOnce((_key, _update, _limits, answer) => {
+      draining.mockReturnValue(true);
+      answer(failed("NOT_READY", "the write was delayed", { retryAfterMs: 1 }));
+    });
+    expect(await client.call("INCR", "k")).toBe(2);
+  });
+
   test("without a majority, commands fail instead of returning nil or OK", async () => {
     const fixture = await startCluster();
     const client = await fixture.redis();
