@@ -23,7 +23,8 @@ export function withJsonBody<Schema extends z.ZodType>(
     const { "content-type": type = "", "content-encoding": encoding } = request.message.headers;
     const bytes = await request.readBody(jsonBodyBytesMax);
     const isJson =
-      /^application\/(merge-patch\+)?json\s*(;|$)/i.test(type) && (encoding ?? "identity") === "identity";
+      /^application\/(merge-patch\+)?json\s*(;|$)/i.test(type) &&
+      (encoding ?? "identity") === "identity";
     const isOmitted = bytes.length === 0 && schema.safeParse({}).success;
     if (!isOmitted && !isJson) {
       const message = "the body must be uncompressed JSON; send Content-Type: application/json";

@@ -114,7 +114,8 @@ export class RedisConnection {
     if (this.#state === "finishing" || this.#state === "closed") return;
     this.#state = "finishing";
     if (this.#exclusive !== "running") this.#exclusive = undefined;
-    if (error !== undefined) this.#replies.push({ position: 0, text: encodeError(error), endedAt: 0 });
+    if (error !== undefined)
+      this.#replies.push({ position: 0, text: encodeError(error), endedAt: 0 });
     this.#schedule();
   }
 
