@@ -213,6 +213,7 @@ export class SpaceReclaimer {
     scheduler.checkReadCost();
     const writtenBytes = tree.sequence - this.#lastCheckSequence;
     this.#lastCheckSequence = tree.sequence;
+    if (writtenBytes > 0) scheduler.retainWorkers();
     const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
     const isFull = this.#startFullCheckIfDue(isBusy);
     const isQuiet =

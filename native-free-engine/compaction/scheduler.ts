@@ -197,6 +197,11 @@ export class JobScheduler {
     if (picked !== undefined) this.scheduleCompaction();
   }
 
+  /** Slow writes cause a job every few checks, and a new thread would compile its code each time. */
+  retainWorkers(): void {
+    this.#deps.workers.retain?.();
+  }
+
   /** Starts flushing the immutable memtables, unless a flush is already running. */
   scheduleFlush(): void {
     if (this.#runningFlush !== undefined || this.#stopping) return;

@@ -32,6 +32,7 @@ export function withInlineFallback(threads: Workers, inline: Workers, clock: Clo
   const usesThreads = (): boolean => clock.elapsed() >= retryAtMs;
   return {
     isParallel: threads.isParallel,
+    retain: () => threads.retain?.(),
     prepare(): void {
       if (usesThreads()) threads.prepare();
     },

@@ -60,9 +60,14 @@ class SharedThread {
       return await work();
     } finally {
       this.#activeJobs -= 1;
-      if (this.#activeJobs === 0 && this.#pool !== undefined)
-        this.#idleTimer = setTimeout(() => void this.close(), this.#idleTimeoutMs).unref();
+      this.restartIdleTimer();
     }
+  }
+
+  restartIdleTimer(): void {
+    clearTimeout(this.#idleTimer);
+    if (this.#activeJobs === 0 && this.#pool !== undefined)
+      this.#idleTimer = setTimeout(() => void this.close(), this.#idleTimeoutMs).unref();
   }
 
   /** Returns the pool, starting the thread if necessary. */
@@ -117,6 +122,7 @@ export function threadWorkers(): Workers {
       // Ignore a failure to start the thread here; the next job reports it.
       primaryThread.pool().catch(() => {});
     },
+    retain: () => primaryThread.restartIdleTimer(),
     async run(job: Job): Promise<JobResult> {
       assert(open, "cannot run a job after the workers are closed");
       return job.kind === "flush" ? runOn(primaryThread, job) : runCompaction(job);

@@ -19,6 +19,8 @@ export interface Workers {
   readonly isParallel: boolean;
   /** Starts a worker thread early, so that the next job need not wait for it. Never throws. */
   prepare(): void;
+  /** Postpones the idle stop of a running thread. Starts none. */
+  retain?(): void;
   run(job: Job): Promise<JobResult>;
   /** Releases this engine's reference to the shared workers. Idempotent. */
   close(): Promise<void>;
@@ -89,6 +91,7 @@ export function withDirectorySyncs(disk: Disk, workers: Workers): Workers {
   return {
     isParallel: workers.isParallel,
     prepare: () => workers.prepare(),
+    retain: () => workers.retain?.(),
     close: () => workers.close(),
     async run(job) {
       if (job.kind === "flush") await disk.syncDirectory(job.directory);

@@ -302,6 +302,19 @@ describe("the pool", () => {
     expect((await workers.run(flushInto(2))).entriesOut).toBe(3000);
   });
 
+  test("keeps the first thread while writes continue", async () => {
+    const started = threads.length;
+    const workers = open();
+    useFakeTimers("setTimeout", "clearTimeout");
+    await workers.run(flushInto(1));
+    for (let check = 0; check < 5; check++) {
+      vi.advanceTimersByTime(9_000);
+      workers.retain();
+    }
+    await workers.run(flushInto(2));
+    expect(threads).toHaveLength(started + 1);
+  });
+
   test("is shared by all engines and keeps running when one closes", async () => {
     const started = threads.length;
     const [first, second] = [open(), open()];
