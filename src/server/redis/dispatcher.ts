@@ -208,12 +208,18 @@ export class Dispatcher {
     return immediate(encodeReply(status("QUEUED"), 2));
   }
 
-  #prepareExec({ calls, key, isAborted }: Multi): Task {
+  #prepareExec({ calls: queued, key, isAborted }: Multi): Task {
     const watch = this.#watch;
     const isRefused = isAborted || this.#hasWatchFailed;
     this.#discard();
     if (isRefused)
       throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
+    // A script without a key runs with the transaction's key, so that a limit undoes the other writes.
+    const calls = queued.map((call) =>
+      "keys" in call && call.keys.length === 0 && call.bucket === key?.bucket
+        ? { ...call, keys: [key.key] }
+        : call,
+    );
     const isOnKey = (call: Call): boolean =>
       hasKey(call) && call.keys.every((one) => isSameKey(key!, { bucket: call.bucket, key: one }));
     if (calls.some(({ argv }) => missingScriptOf(this.#session, argv) !== undefined)) {

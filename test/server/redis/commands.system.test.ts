@@ -226,6 +226,21 @@ describe("limits", () => {
     expect(await a.call("LRANGE", "replaced", 0, -1)).toEqual(["keep"]);
   });
 
+  test.each([
+    ["the memory limit", "return ('x'):rep(2^27)", /memory limit/],
+    ["an undeclared key", "redis.call('set', 'other', 1)", /unsupported key 'other'/],
+  ])("a script without a key that reaches %s undoes its transaction", async (_, body, pattern) => {
+    const client = await fixture.redis();
+    const deleteAndRun = async (script: string) => {
+      for (const argv of [["MULTI"], ["DEL", "undone"], ["EVAL", script, "0", "a"]])
+        await client.call(...argv);
+      return client.call("EXEC");
+    };
+    await client.call("SET", "undone", "keep");
+    expect(await deleteAndRun(body)).toEqual([error(pattern), error(pattern)]);
+    expect(await deleteAndRun("return { #KEYS, ARGV[1] }")).toEqual([1, [0, "a"]]);
+  });
+
   test("a reply that repeats a large value is refused", async () => {
     await calls(a, `SADD repeated ${half}; HSET fields f ${half}`);
     expect(await a.call("SRANDMEMBER", "repeated", -1_000)).toEqual(tooLarge);
