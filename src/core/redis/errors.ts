@@ -22,6 +22,11 @@ export function limitError(problem: string): LimitError {
   return new LimitError(`ERR ${problem}`);
 }
 
+/** Whether the error refuses something that Redis supports. A script's own error is not one. */
+export function isUnsupported(message: string): boolean {
+  return /^ERR unsupported ((command |key |library )?'|MULTI over |filter: )/.test(message);
+}
+
 export function syntaxError(): ReplyError {
   return commandError("syntax error");
 }

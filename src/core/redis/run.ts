@@ -17,6 +17,7 @@ import { checkArity, keysOf, optionName } from "./commands/command.ts";
 import { keyCommands, keylessCommands } from "./commands/table.ts";
 import {
   commandError,
+  isUnsupported,
   LimitError,
   quote,
   ReplyError,
@@ -187,8 +188,7 @@ export class RedisRun {
     } catch (error) {
       if (!(error instanceof ReplyError) || error instanceof LimitError) throw error;
       // A script may catch such a refusal. Otherwise the command has failed where Redis would succeed.
-      if (caller === "client" && error.message.startsWith("ERR unsupported "))
-        throw new LimitError(error.message);
+      if (caller === "client" && isUnsupported(error.message)) throw new LimitError(error.message);
       key.state = state;
       return { type: "error", text: error.message };
     }

@@ -166,8 +166,12 @@ for _, name in ipairs {
 } do _G[name] = nil end
 string.dump = nil
 
+local redis_libraries = { bit = true, cjson = true, cmsgpack = true, struct = true }
 setmetatable(_G, {
   __index = function(_, name)
+    if redis_libraries[name] then
+      error({ err = "ERR unsupported library '" .. name .. "': scripts have string, table, math and coroutine" })
+    end
     error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
   end,
   __newindex = function() error("Attempt to modify a readonly table", 2) end,

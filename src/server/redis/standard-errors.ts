@@ -4,11 +4,12 @@
  * throws for each of the words here.
  */
 import { retryableCodes } from "../../core/base/failure.ts";
+import { isUnsupported } from "../../core/redis/errors.ts";
 
 const codedError = /^([A-Z_]+) applied=(\w+) /;
 const severalKeys = /^unsupported (key |\S+ over several keys|command \S+ it must be atomic over)/;
-const otherRefusal =
-  /^(unsupported |the script (or transaction )?exceeded |a transaction can have |the command names )/;
+const limit =
+  /^(the script( or transaction)? exceeded |the script failed: |the script's reply is nested |the pattern is too slow |a transaction can have |the command names )/;
 
 /**
  * Returns any other reply unchanged. go-redis resends a command after `CLUSTERDOWN`, together with
@@ -17,13 +18,13 @@ const otherRefusal =
 export function withStandardError(reply: string, { mayResend }: { mayResend: boolean }): string {
   if (!reply.startsWith("-ERR ")) return reply;
   const text = reply.slice("-ERR ".length);
-  return `-${firstWordFor(text.replace(/^user_script:\d+: /, ""), mayResend)} ${text}`;
+  return `-${firstWordFor(text, mayResend)} ${text}`;
 }
 
 function firstWordFor(text: string, mayResend: boolean): string {
   const [, code, applied] = codedError.exec(text) ?? [];
-  if (code === undefined)
-    return severalKeys.test(text) ? "CROSSSLOT" : otherRefusal.test(text) ? "REFUSED" : "ERR";
+  if (isUnsupported(`ERR ${text}`)) return severalKeys.test(text) ? "CROSSSLOT" : "REFUSED";
+  if (code === undefined) return limit.test(text) ? "REFUSED" : "ERR";
   // Redis uses IOERR for a MIGRATE whose outcome is unknown. No client resends after it.
   if (applied !== "no") return "IOERR";
   if (!retryableCodes.has(code) && !/_TIMEOUT$|^CONNECTION_LOST$/.test(code)) return "REFUSED";

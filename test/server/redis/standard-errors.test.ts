@@ -20,6 +20,7 @@ test.each([
   ["QUORUM_UNAVAILABLE applied=maybe too few", "IOERR"],
   ["WRITE_TIMEOUT applied=maybe no answer", "IOERR"],
   ["INVALID_ARGUMENT applied=no bucket redis0 is an ordinary bucket", "REFUSED"],
+  ["the pattern is too slow to match; simplify it", "REFUSED"],
   ["syntax error", "ERR"],
   ["unknown command 'unsupported'", "ERR"],
 ])("ERR %s starts with %s", (text, word) =>
@@ -36,6 +37,10 @@ test("a refusal starts with a word that clients raise, and an error of Redis kee
     [["EVAL", "redis.call('publish', 'a', 'b')", "0"], /^REFUSED .*unsupported 'publish'/],
     [["EVAL", "while true do end", "0"], /^REFUSED .*time limit/],
     [["EVAL", "return ('x'):rep(2^27)", "0"], /^REFUSED .*memory limit/],
+    [["EVAL", "local t = {} t[1] = t return t", "0"], /^REFUSED .*nested/],
+    [["EVAL", "return cjson.encode({})", "0"], /^REFUSED unsupported library 'cjson'/],
+    [["EVAL", "error('unsupported currency')", "0"], /^ERR user_script:1: unsupported currency/],
+    [["EVAL", "return redis.error_reply('ERR unsupported unit')", "0"], /^ERR unsupported unit/],
     [["SUBSCRIBE", "a"], /^REFUSED unsupported command 'subscribe'/],
     [["SET", "a", "x".repeat(2 ** 20 + 1)], /^REFUSED VALUE_TOO_LARGE applied=no /],
     [["GET", ""], /^REFUSED KEY_EMPTY applied=no /],

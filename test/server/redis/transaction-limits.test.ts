@@ -45,6 +45,7 @@ test.each([
   ["the nesting limit", [script("local t = {} t[1] = t return t")], /nested/],
   ["a script's limit of one key", [script("redis.call('get', 'other')")], /unsupported key/],
   ["an unsupported command", [script("redis.call('publish', 'c', 'm')")], /unsupported 'publish'/],
+  ["a missing library", [script("return cjson.encode({})")], /library 'cjson'.*user_script:1/],
   ["an unsupported option", [["sort", "k", "by", "weight*"]], /unsupported 'sort'/],
 ])("a transaction that reaches %s writes nothing", (_, commands, pattern) => {
   const key = keyWithList();
@@ -74,7 +75,7 @@ test("an error that Redis also has does not undo the rest of a transaction", () 
   const [replies] = keyWithList().batch([
     ["rpush", "k", "a"],
     ["incr", "k"],
-    script("redis.call('rpush', 'k', 'undone') error('boom')"),
+    script("redis.call('rpush', 'k', 'undone') error('unsupported currency', 0)"),
     ["llen", "k"],
   ]);
   expect(replies!.map((reply) => reply.slice(0, 4))).toEqual([":2\r\n", "-WRO", "-ERR", ":2\r\n"]);
