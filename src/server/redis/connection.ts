@@ -27,6 +27,8 @@ export interface RedisConnectionDeps {
   readonly log: Log;
   /** Reports a change of `bufferedBytes`. */
   onBuffered(change: number): void;
+  /** Whether most of the listener's buffer budget is free. */
+  mayReadAhead(): boolean;
 }
 
 interface PendingReply {
@@ -45,7 +47,7 @@ const unansweredMin = 8;
 const pauseBytes = scaleToMemory(8 << 20);
 /** The memory of a reply apart from its text. */
 const pendingReplyBytes = 64;
-/** Input that may wait for a free slot before the socket is paused. */
+/** Input that may wait for a free slot before the socket is paused, without read-ahead. */
 const waitingInputBytesMax = 64 << 10;
 /** The commands that one connection may start before other connections get a turn. */
 const commandsPerTurn = 1_024;
@@ -147,10 +149,7 @@ export class RedisConnection {
       socket.end();
       setTimeout(() => socket.destroy(), lingerMs).unref();
     }
-    // Some clients write a whole pipeline before they read, so a pause would deadlock. The
-    // listener's buffer budget limits their input instead.
-    const waitsForClient = socket.writableNeedDrain && this.session.grant !== undefined;
-    const mustPause = !needsInput && !waitsForClient && this.#inputBytes > waitingInputBytesMax;
+    const mustPause = !needsInput && this.#inputBytes > this.#inputBytesMax;
     if (this.#state === "open" && mustPause) socket.pause();
     else if (socket.isPaused()) socket.resume();
     this.#account();
@@ -181,6 +180,16 @@ export class RedisConnection {
 
   get #inputBytes(): number {
     return this.#input.bytes + this.#parser.bufferedBytes;
+  }
+
+  /** The socket is paused while more input than this waits. */
+  get #inputBytesMax(): number {
+    if (this.session.grant === undefined) return waitingInputBytesMax;
+    // Some clients write a whole pipeline before they read, so a pause would deadlock. The
+    // listener's buffer budget limits their input instead.
+    if (this.#socket.writableNeedDrain) return Infinity;
+    // A paused socket does not report a close, so the node would keep retrying for a client that has gone.
+    return this.#deps.mayReadAhead() ? pauseBytes : waitingInputBytesMax;
   }
 
   get #isFull(): boolean {

@@ -67,6 +67,7 @@ export async function listenForRedis(
     logClosed({ by: largest.session.caller.by, bytes: largest.bufferedBytes, why });
     largest.destroy();
   };
+  const mayReadAhead = (): boolean => bufferedBytes < bufferedBytesMax / 4;
   const accept = (socket: Socket): void => {
     const refusal = port.connectionLimit.addLongLived(socket, "client");
     if (refusal !== undefined) {
@@ -77,7 +78,13 @@ export async function listenForRedis(
       return;
     }
     const session = new Session(shared, port.track(socket, 0), ++shared.totals.connections);
-    const connection = new RedisConnection(socket, { session, stats, log, onBuffered });
+    const connection = new RedisConnection(socket, {
+      session,
+      stats,
+      log,
+      onBuffered,
+      mayReadAhead,
+    });
     connections.add(connection);
     socket.on("close", () => connections.delete(connection));
   };

@@ -81,22 +81,25 @@ describe("one node", () => {
     ]);
   });
 
-  test("does not retry the commands of a client that has closed", async () => {
-    const client = await fixture.redis();
-    const spy = vi.spyOn(Operations.prototype, "runRedis");
-    onTestFinished(() => spy.mockRestore());
-    spy.mockImplementation((_key, _update, _limits, answer) =>
-      answer(failed("QUORUM_UNAVAILABLE", "no majority")),
-    );
-    client.write("INCR gone\r\nINCR gone\r\nPING\r\nINCR gone\r\n");
-    await expect.poll(() => spy.mock.calls.length).toBeGreaterThan(1);
-    await new Promise<void>((resolve) => client.socket.end(resolve));
-    await other.call("PING");
-    spy.mockRestore();
-    await client.closed;
-    expect(await client.read()).toEqual(error(/^ERR QUORUM_UNAVAILABLE applied=no/));
-    expect(await other.call("GET", "gone")).toBeNull();
-  });
+  test.each([0, 50_000])(
+    "stops retrying when a client closes after %d more commands",
+    async (count) => {
+      const client = await fixture.redis();
+      const spy = vi.spyOn(Operations.prototype, "runRedis");
+      onTestFinished(() => spy.mockRestore());
+      spy.mockImplementation((_key, _update, _limits, answer) =>
+        answer(failed("QUORUM_UNAVAILABLE", "no majority")),
+      );
+      client.write(`INCR gone\r\nINCR gone\r\nPING\r\n${"INCR gone\r\n".repeat(1 + count)}`);
+      await expect.poll(() => spy.mock.calls.length).toBeGreaterThan(1);
+      await new Promise<void>((resolve) => client.socket.end(resolve));
+      await other.call("PING");
+      spy.mockRestore();
+      await client.closed;
+      expect(await client.read()).toEqual(error(/^ERR QUORUM_UNAVAILABLE applied=no/));
+      expect(await other.call("GET", "gone")).toBeNull();
+    },
+  );
 
   test("a write that reaches its leader late applies only if its client is still connected", async () => {
     const [staying, leaving] = [await fixture.redis(), await fixture.redis()];
