@@ -160,7 +160,7 @@ export function checkConditionAllowed(
   context: Uint8Array | undefined,
   name: string,
 ): void {
-  if (!operations.isConsistent(bucket)) {
+  if (!operations.mayBeConsistent(bucket)) {
     const problem = `${name} is not supported here: only a consistent bucket has compare-and-set`;
     const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
     throw invalidArgument(`${problem}; ${remedy}, or send the context to keep concurrent writes`);

@@ -45,6 +45,7 @@ import type { Entry } from "../../core/versions/versions.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../../errors.ts";
 import type { Caller } from "../auth/authorization.ts";
 import { type Listing, type ListingPage, listPage } from "./key-listing.ts";
+import { databaseBuckets } from "./redis-databases.ts";
 import type { ClientRequest, RequestService, SignedResult } from "./request-service.ts";
 import { readTokenPage, type TokenListing, type TokenPage } from "./token-listing.ts";
 
@@ -177,6 +178,11 @@ export class Operations {
 
   isConsistent(bucket: string): boolean {
     return consistentBucketsOf(this.#requests.node.ring()).has(bucket);
+  }
+
+  /** True also for a Redis database, which its first write creates. The key's owner checks again. */
+  mayBeConsistent(bucket: string): boolean {
+    return this.isConsistent(bucket) || databaseBuckets.includes(bucket);
   }
 
   /**

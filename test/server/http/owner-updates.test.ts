@@ -257,3 +257,26 @@ test.each([
   expect((await call(line, headers)).outcome).toBe(outcome);
   for (const url of urls) expect((await call(`GET ${url}`)).status).toBe(200);
 });
+
+describe("a conditional write to an unused Redis database", () => {
+  const ifAbsent = { "if-none-match": "*" };
+
+  test("creates the bucket, and one of several callers wins", async () => {
+    const puts = await Promise.all(nodes.map(() => call("PUT /v1/kv/k?bucket=redis1", ifAbsent)));
+    expect(puts.map(({ status }) => status).sort()).toEqual([204, 412, 412]);
+  });
+
+  test("creates the bucket from a batch", async () => {
+    const entry = { key: "k", value: "v", ifAbsent: true };
+    const line = "POST /v1/batch/put?bucket=redis2&valueEncoding=utf8";
+    const { json } = await callJson(line, { entries: [entry, entry] });
+    expect(json.results).toMatchObject([{ status: 204 }, { status: 412 }]);
+  });
+
+  test("is refused if the bucket was created as an ordinary one", async () => {
+    await callJson("PUT /v1/buckets/redis3", {});
+    const put = await call("PUT /v1/kv/k?bucket=redis3", ifAbsent);
+    expect(put.outcome).toBe("400 INVALID_ARGUMENT");
+    expect((await call("GET /v1/kv/k?bucket=redis3")).status).toBe(404);
+  });
+});
