@@ -15,7 +15,7 @@ import {
 } from "../cluster/connection.ts";
 import { exitCodeIfDeclined } from "../cluster/membership.ts";
 import { formatKnown } from "../cluster/usage-text.ts";
-import { createBucketWithHint } from "../data/bucket-kinds.ts";
+import { createBucketWithHint, isRedisBucket } from "../data/bucket-kinds.ts";
 
 export const bucketCommand: CommandSpec = {
   name: "bucket",
@@ -75,6 +75,10 @@ async function bucket(invocation: Invocation): Promise<number> {
     return (await client.buckets(options)).filter((one) => one.name === name);
   });
   await invocation.output.result(records[0], formatTable(records, columnsFor(records)));
+  if (verb === "create" && !consistent && isRedisBucket(name)) {
+    const message = `Redis commands fail in the ordinary bucket "${name}"; to use them, drop it and create it with --consistent`;
+    warn(invocation.output, { code: "BUCKET_NOT_CONSISTENT", message, buckets: [name] });
+  }
   return exitCodes.ok;
 }
 

@@ -123,6 +123,14 @@ test("an exported Redis database serves Redis commands after an import into a ne
   expect(await redis.call("HGET", "h", "field")).toBe("value");
 });
 
+test("bucket create warns that an ordinary bucket cannot be a Redis database", async () => {
+  const ordinary = await run("bucket", "create", "redis14");
+  expect(ordinary.code).toBe(0);
+  expect(ordinary.stderr).toContain('Redis commands fail in the ordinary bucket "redis14"');
+  const consistent = await run("bucket", "create", "redis15", "--consistent");
+  expect(consistent).toMatchObject({ code: 0, stderr: "" });
+});
+
 test("import --db keeps an expiry time without a process warning", async () => {
   const warn = vi.spyOn(process, "emitWarning");
   onTestFinished(() => warn.mockRestore());
