@@ -180,7 +180,7 @@ export function valueTypeError(value: unknown): TypeError {
 /** Decodes a key for `keyEncoding: "utf8"`. Throws KEY_ENCODING if it is not valid UTF-8. */
 export function decodeUtf8Key(key: Uint8Array, errorClass: ErrorClass): string {
   if (isUtf8(key)) return asBuffer(key).toString();
-  const message = `key ${describeKey(key)} is not valid UTF-8; omit keyEncoding to read it as bytes`;
+  const message = `key ${describeKey(key)} is not valid UTF-8; pass keyEncoding: "view" to read it as bytes`;
   throw new errorClass("KEY_ENCODING", message);
 }
 

@@ -132,7 +132,10 @@ test("a bucket or a scan overrides the client's keyEncoding, and clear ignores i
   const key = Uint8Array.of(0xff);
   const db = client.bucket("binary");
   await db.set(key, 1);
-  await expect(db.keys().toArray()).rejects.toMatchObject({ code: "KEY_ENCODING" });
+  await expect(db.keys().toArray()).rejects.toMatchObject({
+    code: "KEY_ENCODING",
+    message: expect.stringContaining('keyEncoding: "view"'),
+  });
   expect(await db.keys({ keyEncoding: "view" }).toArray()).toEqual([key]);
   expect(await client.bucket("binary", { keyEncoding: "view" }).keys().toArray()).toEqual([key]);
   expect(await db.clear()).toBe(1);
