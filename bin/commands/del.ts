@@ -70,7 +70,8 @@ async function delOnCluster(
   const stored = await withClient(invocation, (client) =>
     selectBucket(client, invocation).delete(key, { context, r, w, strict, ...condition }),
   );
-  await printWriteResult(invocation.output, { deleted: true, keyBytes: key.length }, stored);
+  const fields = { deleted: true, existed: stored.existed, keyBytes: key.length };
+  await printWriteResult(invocation.output, fields, stored);
 }
 
 async function delPrefix(invocation: Invocation, prefix: Uint8Array): Promise<void> {

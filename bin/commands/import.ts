@@ -155,8 +155,8 @@ function checkTargetBucket(
   const what = "key" in line ? describeKey(line.key, bucket) : `bucket ${quote(bucket)}`;
   const reason =
     onlyBucket === ""
-      ? "an embedded database has no buckets; export one bucket at a time with --bucket"
-      : `--bucket is ${quote(onlyBucket)}; omit --bucket to restore every bucket`;
+      ? "an embedded database has no buckets; export one bucket at a time with --bucket and without --with-settings"
+      : `--bucket is ${quote(onlyBucket)}; omit --bucket to keep the bucket names, or export one bucket without --with-settings to rename it`;
   return { problem: `cannot import ${what}: ${reason}` };
 }
 

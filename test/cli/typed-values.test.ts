@@ -131,6 +131,22 @@ test("bucket create warns that an ordinary bucket cannot be a Redis database", a
   expect(consistent).toMatchObject({ code: 0, stderr: "" });
 });
 
+test("del --json says whether the key existed", async () => {
+  await run("put", "token", "1");
+  for (const existed of [true, false]) {
+    const { stdout } = await run("del", "token", "--json");
+    expect(JSON.parse(stdout)).toMatchObject({ deleted: true, existed });
+  }
+});
+
+test("an import that cannot keep the exported bucket name says to omit --with-settings", async () => {
+  const { stdout } = await run("export", "--bucket", "hits", "--with-settings");
+  const renamed = await load(stdout, "--bucket", "other");
+  const embedded = await newDatabase().feed(stdout, "import", "-");
+  for (const result of [renamed, embedded])
+    expect(result).toMatchObject({ code: 2, stderr: expect.stringContaining("--with-settings") });
+});
+
 test("import --db keeps an expiry time without a process warning", async () => {
   const warn = vi.spyOn(process, "emitWarning");
   onTestFinished(() => warn.mockRestore());
