@@ -117,6 +117,7 @@ export async function listenForRedis(
     drain: () => {
       // Stop listening at once, so that the TCP check of a load balancer fails.
       void port.close();
+      shared.sharedScripts.handOver();
       for (const connection of connections) connection.finish();
     },
     close: () => {

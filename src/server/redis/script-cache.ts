@@ -52,6 +52,11 @@ export class ScriptCache {
     this.#flushCount += 1;
   }
 
+  /** Returns the most recently used scripts that fit in one message, oldest first. */
+  newestForMessage(): string[] {
+    return this.takeForMessage([...this.#sources.keys()].reverse()).reverse();
+  }
+
   /** Removes leading digests from `queue`, and returns their scripts for one message. */
   takeForMessage(queue: string[]): string[] {
     const sources: string[] = [];

@@ -10,13 +10,13 @@ const noScript = error(/^NOSCRIPT/);
 beforeAll(() => fixture.startCluster());
 afterAll(() => fixture.close());
 
-/** Empties the cache of the third node, and connects to it. */
-async function restartThird() {
-  const { address } = fixture.nodes[2]!;
-  await fixture.nodes[2]!.close();
-  fixture.nodes[2] = await fixture.start("n3", { listen: address, redis: "127.0.0.1:0" });
+/** Empties the cache of a node, and connects to it. */
+async function restart(index: number) {
+  const settings = { listen: fixture.nodes[index]!.address, redis: "127.0.0.1:0" };
+  await fixture.nodes[index]!.close();
+  fixture.nodes[index] = await fixture.start(`n${index + 1}`, settings);
   await waitUntilSettled(fixture.nodes);
-  return fixture.redis(2);
+  return fixture.redis(index);
 }
 
 test("a restarted node fetches scripts, and keeps the order of a pipeline", async () => {
@@ -27,7 +27,7 @@ test("a restarted node fetches scripts, and keeps the order of a pipeline", asyn
   // Each of these fills a message.
   const large = [1, 2, 3].map((n) => `return ${n}`.padEnd(300_000));
   for (const source of large) await first.call("SCRIPT", "LOAD", source);
-  const third = await restartThird();
+  const third = await restart(2);
   const replies = await Promise.all([
     third.call("EVALSHA", sha1Of(push).toUpperCase(), 1, "list"),
     third.call("LRANGE", "list", 0, -1),
@@ -37,6 +37,12 @@ test("a restarted node fetches scripts, and keeps the order of a pipeline", asyn
     third.call("SCRIPT", "EXISTS", ...[...large, "unknown"].map(sha1Of)),
   ]);
   expect(replies).toEqual([1, ["\xff"], ok, expect.anything(), [7], [1, 1, 1, 0]]);
+});
+
+test("a script that is not used during a rolling restart survives it", async () => {
+  const sha1 = await (await fixture.redis()).call("SCRIPT", "LOAD", "return 'kept'");
+  for (const index of [0, 1]) await restart(index);
+  expect(await (await restart(2)).call("EVALSHA", sha1, 0)).toBe("kept");
 });
 
 test("SCRIPT FLUSH empties the cache of every node", async () => {
