@@ -99,6 +99,36 @@ export interface WithEncoding<V = unknown> {
 
 export type EncodingOptions = Partial<WithEncoding>;
 
+/** Selects the keys of a watch, with exactly one of `key`, `keys` and `prefix`. */
+export interface WatchOptions {
+  readonly key?: BytesInput | undefined;
+  /** 1 to 1,000 keys. */
+  readonly keys?: readonly BytesInput[] | undefined;
+  /** The keys that start with these bytes, or all keys for `""`. */
+  readonly prefix?: BytesInput | undefined;
+  /** Omits the current state after each `reset`. Default: false. */
+  readonly changesOnly?: boolean | undefined;
+  /** Aborting the signal ends the watch with ABORTED. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * After `reset`, forget all keys: the current state follows, and then `ready`. `delete` also reports
+ * an expiry. Only a watch of a cluster can be `stale`.
+ */
+export type WatchEvent<V = Uint8Array, K = Uint8Array> =
+  | { readonly type: "reset" | "ready" }
+  | { readonly type: "put"; readonly key: K; readonly value: V; readonly expiresAt?: number }
+  | { readonly type: "delete"; readonly key: K }
+  | { readonly type: "stale"; readonly code: string };
+
+/** A watch starts when it is first iterated. `break` or `return()` ends it. */
+export interface Watch<V = Uint8Array, K = Uint8Array> extends AsyncDisposable {
+  next(): Promise<IteratorResult<WatchEvent<V, K>, undefined>>;
+  return(): Promise<IteratorResult<WatchEvent<V, K>, undefined>>;
+  [Symbol.asyncIterator](): Watch<V, K>;
+}
+
 export interface ReadOptions {
   /** Reads from this snapshot. Default: the current state. */
   readonly snapshot?: Snapshot | undefined;
@@ -537,6 +567,22 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
   keys<F extends KeyEncoding = KeyEncodingFor<K>>(
     options?: KeysOptions & { keyEncoding?: F },
   ): Scan<DecodedValue<F>>;
+  watch<E extends ValueEncoding, F extends KeyEncoding = KeyEncodingFor<K>>(
+    options: WatchOptions & { valueEncoding: E; keyEncoding?: F },
+  ): Watch<DecodedValue<E>, DecodedValue<F>>;
+  watch<T = V>(
+    options: WatchOptions & Partial<WithEncoding<T>> & { keyEncoding: "utf8" },
+  ): Watch<T, string>;
+  watch<T = V>(
+    options: WatchOptions & Partial<WithEncoding<T>> & { keyEncoding: "view" },
+  ): Watch<T>;
+  watch<T>(options: WatchOptions & WithEncoding<T>): Watch<T, K>;
+  watch<T extends V = V>(options: WatchOptions): Watch<NoInfer<T>, K>;
+  /**
+   * Yields the current state of the selected keys, and then their changes. It delivers the latest
+   * state of each key, and may skip earlier writes. A `readOnly` engine throws INVALID_ARGUMENT.
+   */
+  watch(options: WatchOptions): Watch<V, K>;
   /** Captures the current state for use as the `snapshot` option. Close it after use. */
   snapshot(): Snapshot;
   /** Flushes all memtables to SSTables, and resolves when the tables are durable. */

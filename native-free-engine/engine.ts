@@ -25,6 +25,8 @@ import type {
   Snapshot,
   UpdateFunction,
   UpdateOptions,
+  Watch,
+  WatchOptions,
   WriteOptions,
 } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
@@ -61,11 +63,13 @@ import {
   resolveValueCodec,
   setOptionNames,
   updateOptionNames,
+  watchOptionNames,
   writeOptionNames,
 } from "./options.ts";
 import { decodeEntries, decodeKeys } from "./read/decoded-scan.ts";
 import { directGet, type HasDirectGet } from "./read/direct-get.ts";
 import { approximateBytes, openScan } from "./read/open-scan.ts";
+import { EngineWatches } from "./read/watches.ts";
 import { type HasSummaryFile, type SummaryFile, summaryFile } from "./recovery/summary-file.ts";
 import type { TableInfo } from "./sstable/table-info.ts";
 import { expiryOf, hasExpiryOption } from "./write/batch.ts";
@@ -93,6 +97,7 @@ export class LsmEngine
   readonly #syncByDefault: boolean;
   readonly #valueCodec: ValueCodec;
   readonly #updater: Updater;
+  readonly #watches: EngineWatches;
   /** Running flush, compact and checkpoint calls, which close() waits for. */
   readonly #runningCalls = new Set<Promise<void>>();
   #closePromise: Promise<void> | undefined;
@@ -102,6 +107,7 @@ export class LsmEngine
     this.#syncByDefault = components.settings.durability === "sync";
     this.#valueCodec = components.settings.valueCodec;
     this.#updater = new Updater(components);
+    this.#watches = new EngineWatches(components);
   }
 
   get<T = Uint8Array>(
@@ -369,6 +375,16 @@ export class LsmEngine
     return decodeKeys(scan, keyEncoding) as Scan<T>;
   }
 
+  watch<T = Uint8Array, K = Uint8Array>(
+    options: WatchOptions & EncodingOptions & { keyEncoding?: KeyEncoding },
+  ): Watch<NoInfer<T>, NoInfer<K>> {
+    this.#checkOpen();
+    checkOptions(options, watchOptionNames);
+    const { keyEncoding } = this.#components.settings;
+    const encoding = resolveKeyEncoding(options.keyEncoding, keyEncoding);
+    return this.#watches.open(options, encoding, this.#codecFor(options)) as Watch<T, K>;
+  }
+
   snapshot(): Snapshot {
     this.#checkOpen();
     const { snapshots, emptyRanges, tree, clock } = this.#components;
@@ -400,6 +416,7 @@ export class LsmEngine
   }
 
   close(): Promise<void> {
+    this.#watches.close();
     this.#closePromise ??= this.#components.shutDown([
       ...this.#runningCalls,
       this.#updater.close(),

@@ -39,6 +39,9 @@ export type {
   Snapshot,
   UpdateFunction,
   UpdateOptions,
+  Watch,
+  WatchEvent,
+  WatchOptions,
   WithEncoding,
   WriteOptions,
 } from "./api.ts";

@@ -16,6 +16,7 @@ import type {
   ScanOptions,
   SetOptions,
   UpdateOptions,
+  WatchOptions,
   WriteOptions,
 } from "./api.ts";
 import { type FormatVersion, formatVersionMax } from "./base/format-version.ts";
@@ -347,6 +348,17 @@ export const keysOptionNames: OptionNames<KeysOptions & { keyEncoding: KeyEncodi
   limit: true,
   lowPriority: true,
   keyEncoding: true,
+};
+export const watchOptionNames: OptionNames<
+  WatchOptions & EncodingOptions & { keyEncoding: never }
+> = {
+  key: true,
+  keys: true,
+  prefix: true,
+  changesOnly: true,
+  signal: true,
+  keyEncoding: true,
+  valueEncoding: true,
 };
 const scanOptionNames: OptionNames<ScanOptions & EncodingOptions> = {
   ...keysOptionNames,

@@ -2,6 +2,7 @@
 import { type EngineCode, EngineError } from "../errors.ts";
 
 const levelCodes = {
+  ABORTED: "LEVEL_ABORTED",
   CLOSED: "LEVEL_DATABASE_NOT_OPEN",
   CORRUPTION: "LEVEL_CORRUPTION",
   DATABASE_EXISTS: "LEVEL_DATABASE_EXISTS",
@@ -27,7 +28,7 @@ const levelCodes = {
   WORKER: "LEVEL_IO_ERROR",
 } as const satisfies Record<EngineCode, string>;
 
-export type LevelCode = (typeof levelCodes)[EngineCode] | "LEVEL_ABORTED";
+export type LevelCode = (typeof levelCodes)[EngineCode];
 
 /** An error with an abstract-level code. For engine failures, `cause` is the `EngineError`. */
 export class LevelError extends Error {

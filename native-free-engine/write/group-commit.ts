@@ -11,12 +11,15 @@
  */
 
 import type { BatchOperation, BytesInput } from "../api.ts";
+import { readU32 } from "../base/bytes.ts";
+import { type ChangeLog, toLatin1 } from "../base/change-log.ts";
 import { queueMicrotask } from "../base/real-timers.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
 import { type EngineError, resourceShortageError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
+import { forEachOperation, keyLengthMask, keyOffset } from "../wal/operation.ts";
 import { recordTypeGroup, recordTypeSeal } from "../wal/record.ts";
 import {
   checkBatchSize,
@@ -87,6 +90,8 @@ interface GroupCommitDeps {
 }
 
 export class GroupCommit {
+  /** Receives the key of each write once it is visible. Set while the engine has a watch. */
+  changeLog: ChangeLog | undefined;
   readonly #host: GroupCommitHost;
   readonly #clock: Clock;
   readonly #eventLoopBudget: EventLoopBudget;
@@ -461,6 +466,7 @@ export class GroupCommit {
     this.#pendingWalWrite = undefined;
     const sequence = group.segment.memtable.firstSequence + end;
     this.#host.publish(sequence);
+    if (this.changeLog !== undefined) logKeys(this.changeLog, group, end);
     this.#syncer.markUnsynced(group.segment);
     if (group.syncAck !== undefined) {
       this.#hasSeenSyncWrite = true;
@@ -496,6 +502,16 @@ export class GroupCommit {
     if (shouldYield) this.#eventLoopBudget.onNextTurn(deferred.resolve);
     else deferred.resolve();
   }
+}
+
+function logKeys(log: ChangeLog, { segment, recordOffset }: WriteGroup, end: number): void {
+  const { arena } = segment.memtable;
+  const visit = (at: number): void => {
+    const kindAndKey = readU32(arena, at + 4);
+    const keyAt = keyOffset(at, kindAndKey >>> 24);
+    log.append(toLatin1(arena.subarray(keyAt, keyAt + (kindAndKey & keyLengthMask))));
+  };
+  forEachOperation(arena, end, visit, recordOffset);
 }
 
 function ackPromise(group: WriteGroup, sync: boolean): Promise<void> {

@@ -1,0 +1,108 @@
+/**
+ * Remembers the last state that a watcher delivered for its most recent keys. Every replica reports
+ * a write, and only the first report may become an event. No replica reports an expiry.
+ */
+
+import { clearTimeout, setTimeout } from "./real-timers.ts";
+
+/** Memory that several watchers share. */
+export interface WatchBudget {
+  /** Left for remembered keys. */
+  keyBytes: number;
+  /** Left for values that were read before their consumer asked for them. */
+  aheadBytes: number;
+}
+
+interface Delivered {
+  readonly hash: string;
+  /** When to read the key again, or 0 if no value of it expires. */
+  checkAt: number;
+  retryMs: number;
+}
+
+interface DeliveredKeysDeps {
+  readonly budget: WatchBudget;
+  now(): number;
+  onExpired(key: string): void;
+}
+
+const keysMax = 10_000;
+/** A watcher keeps this many keys even if the budget is used up. */
+const keysMin = 16;
+const entryOverheadBytes = 200;
+/** A check visits every key, so checks are at least this far apart. */
+const checkDelayMsMin = 200;
+/** Limits the effect of a step of the wall clock, and the retries if the nodes' clocks are behind. */
+const checkDelayMsMax = 30_000;
+
+export class DeliveredKeys {
+  readonly #deps: DeliveredKeysDeps;
+  /** In order of delivery. */
+  readonly #keys = new Map<string, Delivered>();
+  /** Yields the oldest key. A new iterator would pass over all the deleted entries again. */
+  #oldest = this.#keys.keys();
+  #timer: NodeJS.Timeout | undefined;
+  #nextCheckAt = Number.POSITIVE_INFINITY;
+
+  constructor(deps: DeliveredKeysDeps) {
+    this.#deps = deps;
+  }
+
+  hashOf(key: string): string | undefined {
+    return this.#keys.get(key)?.hash;
+  }
+
+  /** `expiresAt` is the first time at which a value of the key expires, or 0 for never. */
+  remember(key: string, hash: string, expiresAt: number): void {
+    const { budget } = this.#deps;
+    if (!this.#keys.delete(key)) budget.keyBytes -= key.length + entryOverheadBytes;
+    this.#keys.set(key, { hash, checkAt: expiresAt, retryMs: checkDelayMsMin });
+    // An iterator that does not advance keeps every table that the Map has outgrown.
+    if (!this.#isFull) this.#oldest = this.#keys.keys();
+    while (this.#isFull) this.#forget(this.#oldest.next().value!);
+    if (expiresAt !== 0 && expiresAt < this.#nextCheckAt) this.#scheduleCheck(expiresAt);
+  }
+
+  clear(): void {
+    for (const key of this.#keys.keys()) this.#forget(key);
+    this.#oldest = this.#keys.keys();
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#nextCheckAt = Number.POSITIVE_INFINITY;
+  }
+
+  get #isFull(): boolean {
+    return this.#keys.size > (this.#deps.budget.keyBytes < 0 ? keysMin : keysMax);
+  }
+
+  #forget(key: string): void {
+    this.#keys.delete(key);
+    this.#deps.budget.keyBytes += key.length + entryOverheadBytes;
+  }
+
+  #scheduleCheck(at: number): void {
+    const now = this.#deps.now();
+    const delayMs = Math.min(checkDelayMsMax, Math.max(checkDelayMsMin, at - now));
+    if (now + delayMs >= this.#nextCheckAt) return;
+    clearTimeout(this.#timer);
+    this.#nextCheckAt = now + delayMs;
+    this.#timer = setTimeout(() => this.#check(), delayMs);
+  }
+
+  #check(): void {
+    const now = this.#deps.now();
+    let next = Number.POSITIVE_INFINITY;
+    this.#nextCheckAt = next;
+    for (const [key, delivered] of this.#keys) {
+      if (delivered.checkAt === 0) continue;
+      if (delivered.checkAt <= now) {
+        // The value stays if the nodes' clocks are behind.
+        delivered.checkAt = now + delivered.retryMs;
+        delivered.retryMs = Math.min(checkDelayMsMax, 1.5 * delivered.retryMs);
+        this.#deps.onExpired(key);
+      }
+      next = Math.min(next, delivered.checkAt);
+    }
+    if (Number.isFinite(next)) this.#scheduleCheck(next);
+  }
+}

@@ -1,0 +1,461 @@
+/**
+ * Turns reports of changed keys into the events of a watch, for the engine, the client and HTTP. A
+ * feed reports only keys, and the watcher reads each one. It reads a key once at a time, and again
+ * if the key was reported meanwhile, so the last event of a key follows its last report.
+ */
+
+import { createHash } from "node:crypto";
+import type { KeySelection } from "./change-log.ts";
+import { DeliveredKeys, type WatchBudget } from "./delivered-keys.ts";
+import { clearTimeout, performance, queueMicrotask, setTimeout } from "./real-timers.ts";
+
+/** The result of reading a key that has a value. */
+export interface KeyState<State> {
+  readonly state: State;
+  readonly values: readonly Uint8Array[];
+  /** Whatever else distinguishes this state from the key's others, such as its version. */
+  readonly metadata: string;
+  /** The first time at which one of the values expires, or 0 for never. */
+  readonly changesAt: number;
+}
+
+export type WatcherEvent<State> =
+  | { readonly type: "reset" | "ready" }
+  | { readonly type: "stale"; readonly code: string }
+  | { readonly type: "put"; readonly key: string; readonly state: State }
+  | { readonly type: "delete"; readonly key: string };
+
+/** What a feed tells its watcher. */
+export interface ChangeSink {
+  /** False while the feed must not report more keys. The watcher then calls `resume`. */
+  readonly hasRoom: boolean;
+  /** Changes may have been missed. `begin` must follow. */
+  reset(): void;
+  /** The feed reports every change from now on, so the current state can be listed. */
+  begin(): void;
+  /** Calls `commit` once these keys, and all that were reported earlier, are delivered. */
+  report(keys: readonly string[], commit?: () => void): void;
+  /** The feed has reported its backlog. */
+  caughtUp(): void;
+  /** The feed cannot report changes. `caughtUp` follows when it can. */
+  stale(code: string): void;
+  fail(error: unknown): void;
+}
+
+export interface ChangeFeed<State> {
+  /** The position of the last commit. */
+  readonly cursor?: string | undefined;
+  start(sink: ChangeSink): void;
+  resume(): void;
+  /** Lists the selected keys after `after`, including any that may have been deleted. */
+  list(after: string | undefined): Promise<{ keys: readonly string[]; next: string | undefined }>;
+  /** Resolves to undefined if the key is absent. */
+  read(key: string): Promise<KeyState<State> | undefined>;
+  /** Returns the code of an error after which a retry can succeed, and otherwise undefined. */
+  transientCodeOf(error: unknown): string | undefined;
+  /** Wall-clock time. */
+  now(): number;
+  close(): void;
+}
+
+export interface WatcherOptions<State, Event> {
+  readonly feed: ChangeFeed<State>;
+  readonly selection: KeySelection;
+  readonly changesOnly: boolean;
+  /** Default: a budget of its own. */
+  readonly budget?: WatchBudget | undefined;
+  /** Converts an event for the consumer. An error ends the watch. */
+  decode(event: WatcherEvent<State>): Event;
+  /** Called at the first `next`. Returns a function to call at the end. */
+  onStart(watcher: { fail(error: unknown): void }): () => void;
+}
+
+/** Keys that were reported together. Groups complete in order. */
+interface Group {
+  pendingCount: number;
+  commit: (() => void) | undefined;
+}
+
+interface PendingKey {
+  readonly key: string;
+  readonly group: Group;
+  /** True if only the listing has named the key, so that its absence is not an event. */
+  isOnlyListed: boolean;
+  isReading: boolean;
+  /** The group of a report that arrived during the read. */
+  nextGroup: Group | undefined;
+  firstReadAt: number | undefined;
+}
+
+interface ListingPage {
+  readonly after: string | undefined;
+  state: "due" | "running" | "failed";
+  firstTryAt?: number;
+}
+
+interface QueuedEvent<State> {
+  readonly event: WatcherEvent<State>;
+  readonly group: Group | undefined;
+  readonly bytes: number;
+}
+
+/** The feed pauses above this many keys and groups, and the consumer then falls behind in the log. */
+const pendingMax = 4_096;
+const readsMax = 256;
+/** Limit on the queued events and the expected results of running reads. */
+const aheadBytesMax = 4 << 20;
+const eventOverheadBytes = 1 << 10;
+const initialValueBytes = 256 << 10;
+const retryMs = 500;
+/** A watch is stale once a read or listing has failed for this long. */
+export const staleAfterMs = 4_000;
+const absentHash = "";
+
+export class Watcher<State, Event> implements AsyncIterableIterator<Event, undefined> {
+  readonly #options: WatcherOptions<State, Event>;
+  readonly #feed: ChangeFeed<State>;
+  readonly #budget: WatchBudget;
+  readonly #delivered: DeliveredKeys;
+  readonly #pending = new Map<string, PendingKey>();
+  #unread: PendingKey[] = [];
+  #failed: PendingKey[] = [];
+  #groups: Group[] = [];
+  #events: QueuedEvent<State>[] = [];
+  /** The `next` calls that wait for an event. */
+  readonly #consumers: ((result: IteratorResult<Event, undefined> | Promise<never>) => void)[] = [];
+  #listing: ListingPage | undefined;
+  #readCount = 0;
+  #aheadBytes = 0;
+  #expectedBytes = initialValueBytes;
+  /** Increases with each reset, so that the results of earlier reads are ignored. */
+  #generation = 0;
+  #isCaughtUp = false;
+  #isStale = false;
+  #owesReady = true;
+  /** The group at whose completion `ready` is due. */
+  #readyGroup: Group | undefined;
+  /** False from a `reset` until its `ready` is yielded. */
+  #hasCursor = true;
+  #isScheduled = false;
+  #retryTimer: NodeJS.Timeout | undefined;
+  #onEnd: (() => void) | undefined;
+  #hasEnded = false;
+  /** An error that no `next` call has received yet. */
+  #failure: { readonly error: unknown } | undefined;
+
+  constructor(options: WatcherOptions<State, Event>) {
+    this.#options = options;
+    this.#feed = options.feed;
+    this.#budget = options.budget ?? { keyBytes: 64 << 20, aheadBytes: aheadBytesMax };
+    this.#delivered = new DeliveredKeys({
+      budget: this.#budget,
+      now: () => this.#feed.now(),
+      onExpired: (key) => this.#pending.has(key) || this.#report([key], undefined, false),
+    });
+  }
+
+  get cursor(): string | undefined {
+    return this.#hasCursor ? this.#feed.cursor : undefined;
+  }
+
+  next(): Promise<IteratorResult<Event, undefined>> {
+    if (this.#onEnd === undefined && !this.#hasEnded) this.#start();
+    const failure = this.#failure;
+    this.#failure = undefined;
+    if (failure !== undefined) return Promise.reject(failure.error);
+    if (this.#hasEnded) return Promise.resolve({ done: true, value: undefined });
+    return new Promise((resolve) => {
+      this.#consumers.push(resolve);
+      this.#deliver();
+      this.#schedule();
+    });
+  }
+
+  /** Ends the watch. A waiting `next` resolves with `done`. */
+  async return(): Promise<IteratorResult<Event, undefined>> {
+    this.#failure = undefined;
+    this.#end();
+    return { done: true, value: undefined };
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.return();
+  }
+
+  #start(): void {
+    const fail = (error: unknown): void => this.#fail(error);
+    const hasRoom = (): boolean => this.#hasRoom;
+    try {
+      this.#onEnd = this.#options.onStart({ fail });
+      this.#feed.start({
+        get hasRoom() {
+          return hasRoom();
+        },
+        reset: () => this.#reset(),
+        begin: () => this.#begin(),
+        report: (keys, commit) => this.#report(keys, commit, false),
+        caughtUp: () => {
+          this.#isCaughtUp = true;
+          this.#schedule();
+        },
+        stale: (code) => {
+          this.#isCaughtUp = false;
+          this.#markStale(code);
+        },
+        fail,
+      });
+    } catch (error) {
+      fail(error);
+    }
+  }
+
+  #fail(error: unknown): void {
+    if (this.#hasEnded) return;
+    const consumer = this.#consumers.shift();
+    if (consumer === undefined) this.#failure = { error };
+    else consumer(Promise.reject(error));
+    this.#end();
+  }
+
+  #end(): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    this.#clear();
+    this.#feed.close();
+    this.#onEnd?.();
+    for (const consumer of this.#consumers.splice(0)) consumer({ done: true, value: undefined });
+  }
+
+  #clear(): void {
+    this.#generation += 1;
+    this.#pending.clear();
+    this.#delivered.clear();
+    [this.#unread, this.#failed, this.#groups, this.#events] = [[], [], [], []];
+    this.#listing = undefined;
+    this.#readyGroup = undefined;
+    this.#readCount = 0;
+    this.#addAheadBytes(-this.#aheadBytes);
+    clearTimeout(this.#retryTimer);
+    this.#retryTimer = undefined;
+  }
+
+  #reset(): void {
+    this.#clear();
+    this.#hasCursor = false;
+    this.#isCaughtUp = false;
+    this.#isStale = false;
+    this.#owesReady = true;
+    this.#emit({ type: "reset" });
+  }
+
+  #begin(): void {
+    const { selection, changesOnly } = this.#options;
+    if (changesOnly) return;
+    if (selection.keys === undefined) this.#listing = { after: undefined, state: "due" };
+    else this.#report([...selection.keys], undefined, false);
+    this.#schedule();
+  }
+
+  #markStale(code: string): void {
+    this.#owesReady = true;
+    this.#readyGroup = undefined;
+    if (!this.#isStale) this.#emit({ type: "stale", code });
+    this.#isStale = true;
+    this.#schedule();
+  }
+
+  get #hasRoom(): boolean {
+    return this.#pending.size + this.#groups.length < pendingMax;
+  }
+
+  #report(keys: readonly string[], commit: Group["commit"], isListed: boolean): void {
+    const group = { pendingCount: 0, commit };
+    this.#groups.push(group);
+    for (const key of keys) {
+      const pending = this.#pending.get(key);
+      if (pending === undefined) this.#enqueue(key, group, isListed);
+      else if (isListed) continue;
+      else {
+        pending.isOnlyListed = false;
+        // A read that has not started covers this report too, and its group completes first.
+        if (!pending.isReading || pending.nextGroup !== undefined) continue;
+        pending.nextGroup = group;
+      }
+      group.pendingCount += 1;
+    }
+    this.#schedule();
+  }
+
+  #enqueue(key: string, group: Group, isOnlyListed: boolean): void {
+    const pending: PendingKey = {
+      key,
+      group,
+      isOnlyListed,
+      isReading: false,
+      nextGroup: undefined,
+      firstReadAt: undefined,
+    };
+    this.#pending.set(key, pending);
+    this.#unread.push(pending);
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    queueMicrotask(() => {
+      this.#isScheduled = false;
+      if (!this.#hasEnded) this.#advance();
+    });
+  }
+
+  #advance(): void {
+    if (this.#owesReady && this.#isCaughtUp && this.#listing === undefined) {
+      this.#owesReady = false;
+      this.#readyGroup = { pendingCount: 0, commit: undefined };
+      this.#groups.push(this.#readyGroup);
+    }
+    this.#completeGroups();
+    let started = 0;
+    while (started < this.#unread.length && this.#mayRead)
+      void this.#read(this.#unread[started++]!);
+    if (started > 0) this.#unread = this.#unread.slice(started);
+    // The listing leaves room for reports, so that a long one does not outlast the log.
+    if (this.#listing?.state === "due" && this.#pending.size < pendingMax / 4) void this.#list();
+    if (this.#hasRoom) this.#feed.resume();
+  }
+
+  #completeGroups(): void {
+    while (this.#groups[0]?.pendingCount === 0) {
+      const group = this.#groups.shift()!;
+      group.commit?.();
+      if (group !== this.#readyGroup) continue;
+      this.#isStale = false;
+      this.#emit({ type: "ready" });
+    }
+  }
+
+  /** A waiting consumer always gets one read, so that it does not depend on other watchers. */
+  get #mayRead(): boolean {
+    if (this.#readCount === 0 && this.#consumers.length > 0) return true;
+    const hasBudget = this.#aheadBytes < aheadBytesMax && this.#budget.aheadBytes > 0;
+    return hasBudget && this.#readCount < readsMax;
+  }
+
+  #addAheadBytes(bytes: number): void {
+    this.#aheadBytes += bytes;
+    this.#budget.aheadBytes -= bytes;
+  }
+
+  async #read(pending: PendingKey): Promise<void> {
+    const [generation, reservedBytes] = [this.#generation, this.#expectedBytes];
+    pending.isReading = true;
+    pending.firstReadAt ??= performance.now();
+    this.#readCount += 1;
+    this.#addAheadBytes(reservedBytes);
+    let state: KeyState<State> | undefined;
+    let failure: { readonly error: unknown } | undefined;
+    try {
+      state = await this.#feed.read(pending.key);
+    } catch (error) {
+      failure = { error };
+    }
+    if (generation !== this.#generation) return;
+    pending.isReading = false;
+    this.#readCount -= 1;
+    this.#addAheadBytes(-reservedBytes);
+    if (failure === undefined) this.#onRead(pending, state);
+    else {
+      this.#failed.push(pending);
+      this.#retryLater(failure.error, pending.firstReadAt);
+    }
+    this.#schedule();
+  }
+
+  #onRead(pending: PendingKey, read: KeyState<State> | undefined): void {
+    const { key, group, nextGroup } = pending;
+    let bytes = eventOverheadBytes + key.length;
+    for (const value of read?.values ?? []) bytes += value.length;
+    this.#expectedBytes = Math.max(bytes, Math.floor(0.75 * this.#expectedBytes));
+    // The values were larger than expected. Read this one again when the consumer has caught up.
+    if (this.#events.length > 0 && this.#aheadBytes > 2 * aheadBytesMax) {
+      this.#unread.push(pending);
+      return;
+    }
+    if (nextGroup === undefined) this.#pending.delete(key);
+    else this.#enqueue(key, nextGroup, false);
+    const hash = read === undefined ? absentHash : hashOf(read);
+    const last = this.#delivered.hashOf(key) ?? (pending.isOnlyListed ? absentHash : undefined);
+    if (hash === last) {
+      group.pendingCount -= 1;
+      return;
+    }
+    this.#delivered.remember(key, hash, read?.changesAt ?? 0);
+    const event: WatcherEvent<State> =
+      read === undefined ? { type: "delete", key } : { type: "put", key, state: read.state };
+    this.#emit(event, group, bytes);
+  }
+
+  async #list(): Promise<void> {
+    const listing = this.#listing!;
+    listing.state = "running";
+    listing.firstTryAt ??= performance.now();
+    try {
+      const { keys, next } = await this.#feed.list(listing.after);
+      if (this.#listing !== listing) return;
+      this.#listing = next === undefined ? undefined : { after: next, state: "due" };
+      this.#report(keys, undefined, true);
+    } catch (error) {
+      if (this.#listing !== listing) return;
+      listing.state = "failed";
+      this.#retryLater(error, listing.firstTryAt);
+    }
+  }
+
+  #retryLater(error: unknown, failingSince: number): void {
+    const code = this.#feed.transientCodeOf(error);
+    if (code === undefined) {
+      this.#fail(error);
+      return;
+    }
+    if (performance.now() - failingSince >= staleAfterMs && !this.#isStale) this.#markStale(code);
+    this.#retryTimer ??= setTimeout(() => {
+      this.#retryTimer = undefined;
+      this.#unread = this.#unread.concat(this.#failed.splice(0));
+      if (this.#listing?.state === "failed") this.#listing.state = "due";
+      this.#schedule();
+    }, retryMs);
+  }
+
+  #emit(event: WatcherEvent<State>, group?: Group, bytes = 0): void {
+    this.#events.push({ event, group, bytes });
+    this.#addAheadBytes(bytes);
+    this.#deliver();
+  }
+
+  #deliver(): void {
+    while (this.#consumers.length > 0 && this.#events.length > 0) {
+      const { event, group, bytes } = this.#events.shift()!;
+      this.#addAheadBytes(-bytes);
+      let value: Event;
+      try {
+        value = this.#options.decode(event);
+      } catch (error) {
+        this.#fail(error);
+        return;
+      }
+      if (event.type === "ready") this.#hasCursor = true;
+      if (group !== undefined) group.pendingCount -= 1;
+      this.#consumers.shift()!({ done: false, value });
+    }
+  }
+}
+
+function hashOf({ values, metadata }: KeyState<unknown>): string {
+  const hash = createHash("sha256").update(`${metadata} ${values.map(({ length }) => length)} `);
+  for (const value of values) hash.update(value);
+  return hash.digest("binary");
+}
