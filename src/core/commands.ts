@@ -8,6 +8,7 @@ import type { RedisUpdate, TransactionReplies } from "./updates/redis-update.ts"
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, Entry } from "./versions/versions.ts";
+import type { Changes, Poll } from "./watch/poll.ts";
 
 /** A client request. The server verifies the context's signature before the core sees it. */
 export type Command =
@@ -25,6 +26,8 @@ export type Command =
       readonly watermark?: "wanted" | "unwanted" | "implied" | undefined;
       /** The owner that applies the key's updates coordinates the read. Older nodes ignore it. */
       readonly atOwner?: true | undefined;
+      /** Makes an ordinary read ask every reachable owner in this data centre, and need a majority. */
+      readonly watchDc?: string | undefined;
     }
   | {
       readonly kind: "put";
@@ -90,8 +93,12 @@ export type Command =
   | ({
       readonly kind: "range";
       readonly wantsContexts?: boolean | undefined;
+      /** Makes the listing ask a majority in this data centre, and include deleted keys. */
+      readonly watchDc?: string | undefined;
       readonly deadlineMs: number;
     } & RangeQuery)
+  /** Asks for the keys that have changed on one node. `deadlineMs` excludes the wait. Needs protocol 4. */
+  | ({ readonly kind: "changes"; readonly deadlineMs: number } & Poll)
   /** An admin command such as `status` or `repair`. Its arguments and result are JSON. */
   | {
       readonly kind: "admin";
@@ -189,6 +196,7 @@ export type Result =
       /** The next page starts after this key. Undefined at the end of the partition or range. */
       readonly next: Key | undefined;
     }
+  | ({ readonly kind: "changes" } & Changes)
   | { readonly kind: "answer"; readonly json: string }
   | Failed;
 
@@ -216,7 +224,12 @@ interface Traits<C extends Command> {
 }
 
 export const commandTraits = {
-  get: { access: "read", hedge: "if-slow", ops: ["get"], protocol: () => 1 },
+  get: {
+    access: "read",
+    hedge: "if-slow",
+    ops: ["get"],
+    protocol: ({ watchDc }) => (watchDc === undefined ? 1 : 4),
+  },
   put: {
     access: "write",
     hedge: "if-slow",
@@ -232,7 +245,14 @@ export const commandTraits = {
     protocol: ({ update }) => (conditionOf(update)?.kind === "unchanged" ? 4 : 3),
   },
   scan: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 1 },
-  range: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 3 },
+  range: {
+    access: "read",
+    hedge: "if-silent",
+    ops: ["scan"],
+    protocol: ({ watchDc }) => (watchDc === undefined ? 3 : 4),
+  },
+  // The request metrics omit polls, because their wait is not latency.
+  changes: { access: "read", hedge: "never", ops: [], protocol: () => 4 },
   // Admin commands can run for a long time and are not idempotent.
   admin: { access: "admin", hedge: "never", ops: ["admin"], protocol: () => 1 },
 } as const satisfies { [K in Command["kind"]]: Traits<CommandOf<K>> };
@@ -275,7 +295,7 @@ export function opOf(command: Command): (typeof commandTraits)[Command["kind"]][
     const { kind } = command.update;
     return isReadOnly(command) ? "get" : kind === "set" || kind === "redis" ? "put" : kind;
   }
-  if (command.kind === "range") return "scan";
+  if (command.kind === "range" || command.kind === "changes") return "scan";
   return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
 }
 

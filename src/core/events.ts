@@ -12,9 +12,11 @@ import type { ScanFilter } from "./base/scan-filter.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";
+import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
+import type { Changes, Poll } from "./watch/poll.ts";
 
 /** An input to a node. `now` is monotonic; `NodeContext.wallTime` converts it to wall-clock time. */
 export type Event = { readonly now: Millis } & EventBody;
@@ -203,6 +205,10 @@ export type StoreWork =
       readonly partitions: readonly Partition[];
       readonly bytes: number;
     }
+  /** Reads the change log. The outcome, `changes`, may wait for a change or for `end-poll`. */
+  | { readonly kind: "changes"; readonly poll: Poll; readonly ring: RingView }
+  /** Answers the watch's waiting poll. Outcome: `durable`. */
+  | { readonly kind: "end-poll"; readonly watch: string }
   /** Loads or saves node metadata, such as the ring. Outcome: `meta` or `durable`. */
   | { readonly kind: "load-meta"; readonly name: string }
   | { readonly kind: "save-meta"; readonly name: string; readonly bytes: Uint8Array }
@@ -357,6 +363,7 @@ export type StoreOutcome =
       readonly scannedTo?: Key | undefined;
       readonly round: number;
     }
+  | ({ readonly kind: "changes" } & Changes)
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionGcState[] }
   /** `events` has each actor's highest write counter. `ready` is false during the startup scan. */
   | {
@@ -427,6 +434,8 @@ export type Notice =
   /** This node became the leader of the partition's consistent keys. */
   | { readonly kind: "elected"; readonly partition: Partition }
   | { readonly kind: "condition-refused" }
+  /** The change log lacked the position of a poll. */
+  | { readonly kind: "watch-gap" }
   | { readonly kind: "hedged"; readonly node: NodeId }
   /** A result waits, because `node` is far behind with its acknowledgements. */
   | { readonly kind: "back-pressure"; readonly node: NodeId }

@@ -291,6 +291,11 @@ export class Node implements EffectSink {
     return this.#consistentKeys.leaderCount;
   }
 
+  /** The number of watches that follow this node's change log. */
+  get watchCount(): number {
+    return this.#coordinator.watches.watchCount;
+  }
+
   get pendingHintCount(): number {
     return this.#handoff.pendingHintCount();
   }
@@ -377,6 +382,7 @@ export class Node implements EffectSink {
         this.#antiEntropy.markActive();
         this.#liveness.linkChanged(event.peer, event.up, now);
         if (event.up) this.#tombstoneGc.watermarks.onPeerConnected(event.peer);
+        else this.#coordinator.watches.onLinkDown(event.peer);
         break;
       default:
         unreachable(event);
@@ -419,7 +425,8 @@ export class Node implements EffectSink {
     const answer = (result: Result): void => {
       this.#effects.push({ kind: "reply", id, result });
     };
-    if (command.kind !== "admin") this.#backgroundBudget.onClientRequest();
+    if (command.kind !== "admin" && command.kind !== "changes")
+      this.#backgroundBudget.onClientRequest();
     const state = this.#ring.selfState;
     if (state === undefined || state === "left") {
       answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));

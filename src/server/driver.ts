@@ -104,7 +104,7 @@ export class Driver {
 
   onRequest(id: RequestId, command: Command, by: string): void {
     this.#deps.counters.requests.increment(command.kind);
-    this.#ticker.markActive();
+    if (command.kind !== "changes") this.#ticker.markActive();
     this.#dispatchInBatch({ kind: "request", now: this.#now(), id, command, by });
   }
 
@@ -242,7 +242,7 @@ export class Driver {
 
   #send(to: NodeId, message: Message): void {
     this.#deps.counters.recordSent(message);
-    if (!backgroundMessageKinds.has(message.kind)) this.#ticker.markActive();
+    if (!backgroundMessageKinds.has(message.kind) && !isPoll(message)) this.#ticker.markActive();
     this.#deps.send(to, message);
   }
 
@@ -325,6 +325,12 @@ const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["ki
   "rounds",
   "filled",
 ] as const);
+
+/** Idle watches poll too. */
+function isPoll(message: Message): boolean {
+  if (message.kind === "forward") return message.command.kind === "changes";
+  return message.kind === "forward-reply" && message.result.kind === "changes";
+}
 
 class Ticker {
   readonly #tick: (everyMs: Millis) => void;

@@ -199,6 +199,7 @@ export class NodeServer implements RunningNode {
     const stats = deps.monitor.nativeStats;
     this.#clients = new Clients({ ...shared, requests, limits: clientLimits, stats });
     requests.attach({
+      id: this.id,
       contextKeys,
       isReady: () => deps.barrier.isOpen,
       ring: () => this.#ring,
@@ -289,6 +290,8 @@ export class NodeServer implements RunningNode {
         partitionsLed: core.leaderCount,
         leaderChanges: counters.notices.get("elected") ?? 0,
         conditionsRefused: counters.notices.get("condition-refused") ?? 0,
+        watches: core.watchCount,
+        watchGaps: counters.notices.get("watch-gap") ?? 0,
       }),
     });
   }

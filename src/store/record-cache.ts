@@ -28,6 +28,8 @@ export interface RecordWrite {
   previous: RecordWrite | undefined;
   /** True if a later write was built on this one. */
   hasSuccessor: boolean;
+  /** True until a write that a read can observe is in the change log. */
+  isUnreported: boolean;
 }
 
 /** Local data if `target` is `selfTarget`, else a hint for node `target`. */

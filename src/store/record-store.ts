@@ -105,7 +105,17 @@ export class RecordStore {
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(cached, { versions, digest, bytes: record.length });
     if (previous !== undefined) previous.hasSuccessor = true;
-    cached.lastWrite = { record: cached, commit, before, previous, hasSuccessor: false };
+    const keepsValues =
+      cause === "gc" && versions.siblings.length === before.versions.siblings.length;
+    const isUnreported = cached.target === selfTarget && !keepsValues;
+    cached.lastWrite = {
+      record: cached,
+      commit,
+      before,
+      previous,
+      hasSuccessor: false,
+      isUnreported,
+    };
     if (cached.target === selfTarget) return;
     const { hints } = this.#deps;
     hints.adjustPendingWrites(cached.target, 1);
@@ -116,6 +126,8 @@ export class RecordStore {
   finishWrite(write: RecordWrite): void {
     const { record } = write;
     if (!write.commit.hasFailed) {
+      if (write.isUnreported) this.#deps.changes.record(record.key);
+      write.isUnreported = false;
       write.previous = undefined;
       if (record.lastWrite === write) record.lastWrite = undefined;
       return;

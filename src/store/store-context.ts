@@ -3,6 +3,7 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
+import type { ChangeFeed } from "./change-feed.ts";
 import type { DotAllocator } from "./dot-allocator.ts";
 import type { GcStatistics } from "./gc-statistics.ts";
 import type { GcWatermarks } from "./gc-watermarks.ts";
@@ -32,6 +33,7 @@ export interface StoreContext {
   readonly pruner: VectorPruner;
   readonly hints: HintCounts;
   readonly index: KeyIndex;
+  readonly changes: ChangeFeed;
   /** Assigns each new write its dot: a unique pair of writer ID and counter. */
   readonly dotAllocator: DotAllocator;
   decode(record: Uint8Array): Versions;

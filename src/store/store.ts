@@ -7,6 +7,7 @@
  */
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
+import { changeLogBytesDefault } from "../../native-free-engine/base/change-log.ts";
 import { dateNow, performance, sleep } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isFileDamage } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
@@ -16,6 +17,7 @@ import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
 import { VectorPruner } from "../core/versions/vector-pruner.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
+import { ChangeFeed } from "./change-feed.ts";
 import { countKeys } from "./count-keys.ts";
 import { DotAllocator } from "./dot-allocator.ts";
 import { hasValue } from "./find-value.ts";
@@ -56,6 +58,8 @@ export interface StoreOptions {
   readonly summaryStoreBytesMin?: number;
   /** GC leaves the causal metadata on a record with more bytes of values. Default: 256. */
   readonly rewrittenValueBytesMax?: number;
+  /** The size of the log that watches follow. Default: 16 MiB. */
+  readonly changeLogBytes?: number | undefined;
   /** Called once if the engine can no longer write. The node must then restart. */
   readonly onFatal?: (error: unknown) => void;
   /** Called when the startup scan finds unreadable data. `partition` is undefined for hints. */
@@ -79,7 +83,8 @@ export interface StoreOptions {
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
   | ("read-batch" | "write-batch" | "merge" | "replicate")
-  | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark");
+  | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark")
+  | ("changes" | "end-poll");
 
 const defaultClock: StoreClock = { now: () => dateNow(), elapsed: () => performance.now() };
 const hintBytesMaxDefault = 1 << 30;
@@ -146,6 +151,11 @@ export class Store {
       gcStats: new GcStatistics(partitions),
       hints: new HintCounts(options.hintBytesMax ?? hintBytesMaxDefault, partitions),
       index: new KeyIndex(engine, (error) => this.#reportIfFatal(error)),
+      changes: new ChangeFeed({
+        partitions,
+        capacityBytes: options.changeLogBytes ?? changeLogBytesDefault,
+        newId: newActor,
+      }),
       decode: (record) => this.#records.decode(record),
     };
     this.#context = context;
@@ -221,6 +231,7 @@ export class Store {
   /** Rejects new work and waits for pending writes and GC. The engine stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#context.changes.endAllPolls();
     this.#startupScan?.stop();
     await this.#context.index.stop();
     await this.#startupScan?.done;
@@ -235,13 +246,15 @@ export class Store {
     await this.close();
     const { engine, trees, gcStats } = this.#context;
     const stats = engine.stats();
-    if (!wasOpen || storeBytesOf(stats) < this.#summaryStoreBytesMin) return;
+    if (!wasOpen) return;
+    const isLarge = storeBytesOf(stats) >= this.#summaryStoreBytesMin;
     // If the flush fails, as on a full disk, the data stays in the WAL.
-    if (stats.memtableBytes + stats.flushQueueBytes > unflushedBytesMax)
+    if (isLarge && stats.memtableBytes + stats.flushQueueBytes > unflushedBytesMax)
       await engine.flush().catch(() => {});
     const isComplete = trees.areAllComplete && this.#startupScan?.hasCountedAllHints !== false;
-    if (isComplete && !this.#hasFailedWrite && !gcStats.buckets.hasOverflowed)
-      saveSummary(this.#context);
+    const withTrees =
+      isLarge && isComplete && !this.#hasFailedWrite && !gcStats.buckets.hasOverflowed;
+    saveSummary(this.#context, withTrees);
   }
 
   #run(work: StoreWork, done: OutcomeCallback): void {
@@ -283,6 +296,13 @@ export class Store {
         return;
       case "read-watermark":
         this.#outcomes.deliver(done, this.#gc.readWatermark(work));
+        return;
+      case "changes":
+        this.#context.changes.poll(work, (outcome) => this.#outcomes.deliver(done, outcome));
+        return;
+      case "end-poll":
+        this.#context.changes.endPoll(work.watch);
+        this.#outcomes.deliver(done, { kind: "durable" });
         return;
       default:
         this.#runAsync(work).then(
@@ -404,6 +424,7 @@ export class Store {
   /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */
   async #dropPartition(partition: Partition): Promise<StoreOutcome> {
     this.#droppingPartitions.add(partition);
+    this.#context.changes.onDrop(partition);
     this.#context.dotAllocator.renewActor(partition, []);
     const isStillDropping = (): boolean => this.#droppingPartitions.has(partition);
     const range = rangeOfPartition(partition, this.#context.partitions);

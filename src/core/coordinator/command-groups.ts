@@ -61,10 +61,11 @@ export function groupCommands(
 /** Groups start in order, so a put must not join one before an earlier put of the same key. */
 function findGroup(
   groups: readonly OpenGroup[],
-  { kind, key, strict, deadlineMs }: GetOrPut,
+  command: GetOrPut,
   replicas: number,
   quorum: number,
 ): OpenGroup | undefined {
+  const { kind, key, strict, deadlineMs } = command;
   for (let index = groups.length - 1; index >= 0; index--) {
     const group = groups[index]!;
     const { commands } = group;
@@ -73,10 +74,15 @@ function findGroup(
     const hasSameOptions =
       group.quorum === quorum &&
       first.strict === strict &&
+      (!strict || isWatchRead(first) === isWatchRead(command)) &&
       Math.abs(first.deadlineMs - deadlineMs) <= deadlineTolerance * first.deadlineMs;
     if (hasSameOptions && !group.isAlone)
       return commands.length < commandsPerBatchMax ? group : undefined;
-    if (kind === "put" && commands.some(({ command }) => isSameKey(command.key, key))) break;
+    if (kind === "put" && commands.some((one) => isSameKey(one.command.key, key))) break;
   }
   return undefined;
+}
+
+function isWatchRead(command: GetOrPut): boolean {
+  return command.kind === "get" && command.watchDc !== undefined;
 }

@@ -48,6 +48,7 @@ import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import type { Consistency } from "../ring/ring-state.ts";
+import { WatchRequests } from "../watch/watch-requests.ts";
 import { type GetOrPut, groupCommands } from "./command-groups.ts";
 import { LoadShedder } from "./load-shedding.ts";
 import { TimerWheel } from "./timer-wheel.ts";
@@ -68,6 +69,7 @@ interface ReplicaReply {
 }
 
 export class Coordinator {
+  readonly watches: WatchRequests;
   readonly #deps: RequestDeps;
   readonly #pendingRequests = new NumberTable<PendingRequest>();
   /** Snapshot of the pending request IDs, oldest first. `#oldestAnswered` scans it. */
@@ -134,6 +136,7 @@ export class Coordinator {
         coordinate: (now, command, answer) => this.#coordinate(now, command, answer),
       },
     };
+    this.watches = new WatchRequests(deps, () => ++this.#lastRequestId);
     this.#ordinaryUpdates = new OrdinaryUpdates({
       now: () => this.#now,
       run: (command, answer) => this.#coordinate(this.#now, command, answer),
@@ -223,6 +226,8 @@ export class Coordinator {
     const pending = this.#pendingRequests.get(message.request);
     if (pending !== undefined) pending.receive(now, from, message);
     else if (message.kind === "read-reply") this.#recordLateReply(now, from, message.request);
+    else if (message.kind === "forward-reply")
+      this.watches.onReply(from, message.request, message.result);
   }
 
   /**
@@ -261,6 +266,7 @@ export class Coordinator {
     this.#loadShedder.tick(now);
     this.#advanceTimers(now);
     this.#deps.backlogs.tick(now);
+    this.watches.tick(now);
   }
 
   /** Rejects further forwarded and relayed writes, so that their senders try another owner. */
@@ -308,6 +314,7 @@ export class Coordinator {
       ? consistentBucketsOf(state).get(command.key.bucket)
       : undefined;
     if (error !== undefined) answer(error);
+    else if (command.kind === "changes") this.watches.poll(now, command, answer, mayForward);
     else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
     else if (command.kind === "update" || (consistency !== undefined && isKeyCommand(command)))
       this.#routeToOwner(now, command, consistency, answer, mayForward);
@@ -349,6 +356,9 @@ export class Coordinator {
     answer: ResultCallback,
     mayForward: boolean,
   ): void {
+    const isWatchRead =
+      (command.kind === "get" || command.kind === "range") && command.watchDc !== undefined;
+    if (isWatchRead && mayForward && this.watches.forwardRead(now, command, answer)) return;
     if (!mayForward || command.kind !== "put") this.#coordinate(now, command, answer);
     else if (!this.#mayCoordinate(command)) this.#forward(now, command, answer);
     else {

@@ -26,6 +26,8 @@ export interface MergePagesOptions {
   isWanted?(key: Key): boolean;
   readonly limit: number;
   readonly keysOnly?: boolean | undefined;
+  /** Also lists the keys that are deleted or have expired. Default: false. */
+  readonly withDeleted?: boolean;
   readonly now: Millis;
 }
 
@@ -64,7 +66,8 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const consistency = options.consistentBuckets?.get(key.bucket);
     if (consistency && !consistency.pending) versions = withOneValue(versions);
     const visible = withoutHidden(versions, { now, resolver });
-    if (visible.siblings.length > 0 && options.isWanted?.(key) !== false && hasOwnToken(key))
+    const isListed = visible.siblings.length > 0 || options.withDeleted === true;
+    if (isListed && options.isWanted?.(key) !== false && hasOwnToken(key))
       merged.push({ key, versions: options.keysOnly ? noVersions : visible });
   }
   return { entries: merged, next: endKey };

@@ -32,12 +32,12 @@ export interface ListingQuorum {
 export function listingQuorumOf(
   ring: RingView,
   partition: Partition,
-  r: number,
+  r: number | "majority",
   home: string | undefined,
 ): ListingQuorum {
   if (home === undefined) {
     const owners = ring.localOwners(partition);
-    return { owners, size: Math.min(r, owners.length) };
+    return { owners, size: r === "majority" ? majorityOf(owners) : Math.min(r, owners.length) };
   }
   const { owners, pending } = bucketQuorumsOf(ring, partition, home);
   return { owners, size: majorityOf(owners), pendingOwners: pending[0] ?? [] };

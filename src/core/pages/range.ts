@@ -29,7 +29,8 @@ const indexWaitMsMax = 1_000;
 export class PendingRange extends PendingPage<CommandOf<"range">> {
   protected plan(): PagePlan {
     const ring = this.deps.ring();
-    const { r } = requestDefaultsOf(this.deps, this.command.bucket);
+    const isForWatch = this.command.watchDc !== undefined;
+    const r = isForWatch ? "majority" : requestDefaultsOf(this.deps, this.command.bucket).r;
     const home = consistentBucketsOf(ring.state).get(this.command.bucket)?.home;
     const quorums = ring.state.owners.map((_, one) => listingQuorumOf(ring, one, r, home));
     const owned = groupBy(quorums.keys(), (partition) => quorums[partition]!.owners);
@@ -61,7 +62,17 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const order = (a: Key, b: Key): number => compare(a.bytes, b.bytes) * (reverse ? -1 : 1);
     const consistentBuckets = consistentBucketsOf(this.deps.ring().state);
     const resolverOf = () => resolver;
-    return mergePages(pages, { order, limit, keysOnly, now, resolverOf, consistentBuckets });
+    // A tombstone may be a minority's write, so a watcher reads the key.
+    const withDeleted = this.command.watchDc !== undefined;
+    return mergePages(pages, {
+      order,
+      limit,
+      keysOnly,
+      withDeleted,
+      now,
+      resolverOf,
+      consistentBuckets,
+    });
   }
 
   protected override earlyFailure(

@@ -8,9 +8,18 @@ import { readRangeQuery, writeRangeQuery } from "./range.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readOptional, readUpdate, writeOptional, writeUpdate } from "./update.ts";
 import { readContext, readOperation, writeContext } from "./versions.ts";
+import { pollCodec } from "./watch.ts";
 import type { WireWriter } from "./writer.ts";
 
-const commandCodes = { get: 1, put: 2, scan: 3, admin: 4, range: 5, update: 6 } as const;
+const commandCodes = {
+  get: 1,
+  put: 2,
+  scan: 3,
+  admin: 4,
+  range: 5,
+  update: 6,
+  changes: 7,
+} as const;
 const commandKinds = kindsByCode(commandCodes);
 
 const strictFlag = 1;
@@ -49,6 +58,10 @@ export function writeCommand(writer: WireWriter, command: Command): void {
       writeRangeQuery(writer, command);
       writer.millis(command.deadlineMs);
       break;
+    case "changes":
+      pollCodec.write(writer, command);
+      writer.millis(command.deadlineMs);
+      break;
     case "admin":
       writer.text(command.name);
       writer.text(command.arguments);
@@ -85,6 +98,8 @@ export function readCommand(reader: WireReader): Command {
     }
     case "range":
       return { kind: "range", ...readRangeQuery(reader), deadlineMs: reader.varint() };
+    case "changes":
+      return { kind: "changes", ...pollCodec.read(reader), deadlineMs: reader.varint() };
     case "admin": {
       const name = reader.text();
       return { kind: "admin", name, arguments: reader.text(), deadlineMs: reader.varint() };

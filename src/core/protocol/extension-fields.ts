@@ -129,6 +129,7 @@ export const extensionFields: readonly Field[] = [
   property(39, command("get"), "atOwner", flag),
   property(41, message("filled"), "syncing", varints),
   property(43, message("rounds"), "wantsReply", flag),
+  property(44, command("get", "range"), "watchDc", text),
   property(51, command("scan", "range"), "wantsContexts", flag),
   field(51, result("page"), ({ entries }) => entries[0]?.signedContext !== undefined, {
     write: (w, { entries }) => {

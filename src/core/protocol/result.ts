@@ -9,9 +9,10 @@ import { readKey, writeKey } from "./key.ts";
 import { kindsByCode } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
 import { readContext, readEntries, writeContext, writeEntries } from "./versions.ts";
+import { changesCodec } from "./watch.ts";
 import type { WireWriter } from "./writer.ts";
 
-const resultCodes = { found: 1, stored: 2, page: 3, answer: 4, failed: 5 } as const;
+const resultCodes = { found: 1, stored: 2, page: 3, answer: 4, failed: 5, changes: 6 } as const;
 const resultKinds = kindsByCode(resultCodes);
 const appliedStates: readonly Failed["applied"][] = ["no", "maybe", "yes"];
 
@@ -37,6 +38,9 @@ export function writeResult(writer: WireWriter, result: Result): void {
       writer.u8(result.next === undefined ? 0 : 1);
       writeEntries(writer, result.entries);
       if (result.next !== undefined) writeKey(writer, result.next);
+      break;
+    case "changes":
+      changesCodec.write(writer, result);
       break;
     case "answer":
       writer.text(result.json);
@@ -70,6 +74,8 @@ export function readResult(reader: WireReader): Result {
       const entries = readEntries(reader);
       return { kind: "page", entries, next: hasNext ? readKey(reader) : undefined };
     }
+    case "changes":
+      return { kind: "changes", ...changesCodec.read(reader) };
     case "answer":
       return { kind: "answer", json: reader.text() };
     case "failed": {

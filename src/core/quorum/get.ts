@@ -30,6 +30,7 @@ import {
 import { Trace } from "../requests/trace.ts";
 import { toFoundResult } from "../requests/visible.ts";
 import { unionOf } from "../ring/check-ring.ts";
+import { majorityOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
@@ -98,10 +99,11 @@ export class PendingGet extends PendingBatch {
   start(now: Millis): Millis {
     const { liveness, replicaState, tuning, hedgeBudget } = this.deps;
     const { key, strict, trace } = this.#command;
-    const { quorum: r, deadlineMs } = this.group;
+    const { deadlineMs } = this.group;
     const { ring } = this;
     const partition = ring.partitionOf(key);
     const owners = ring.localOwners(partition);
+    const r = this.#isForWatch ? majorityOf(owners) : this.group.quorum;
     this.owners = owners;
     this.quorumSize = Math.min(r, owners.length);
     this.needsPeerWatermark = readsPeerWatermark(this.deps, this.#command, partition);
@@ -123,7 +125,8 @@ export class PendingGet extends PendingBatch {
       return now + Math.min(deadlineMs, timeoutCheckIntervalMs);
     }
     let slowestMs = 0;
-    while (this.nextCandidateIndex < this.quorumSize) {
+    const queryCount = this.#isForWatch ? this.candidates.owners : this.quorumSize;
+    while (this.nextCandidateIndex < queryCount) {
       const node = this.candidates.nodes[this.nextCandidateIndex] ?? ring.self;
       slowestMs = Math.max(slowestMs, liveness.latencyMs(node));
       this.#queryNext(now, this.nextCandidateIndex === 0);
@@ -183,6 +186,11 @@ export class PendingGet extends PendingBatch {
 
   get #command(): GetCommand {
     return this.gets[0]!.command;
+  }
+
+  /** A watcher must see the write of whichever owner reported it, so it waits for all that reply. */
+  get #isForWatch(): boolean {
+    return this.#command.watchDc !== undefined;
   }
 
   get #deadlineAt(): Millis {
@@ -284,7 +292,7 @@ export class PendingGet extends PendingBatch {
     this.#fetchMismatches(now);
     let count = this.#countVotes();
     if (count.strong >= this.quorumSize && this.#hasPendingOwnerQuorum()) {
-      this.#succeed(now);
+      if (count.expected === 0 || !this.#isForWatch) this.#succeed(now);
       return;
     }
     while (count.strong + count.expected < this.quorumSize) {

@@ -17,7 +17,7 @@ import type { Command, CommandOf, ExpiringValue, UpdateCommand } from "../comman
 
 export type DataCommand = Exclude<Command, { readonly kind: "admin" }>;
 /** The commands that any node coordinates with a quorum. */
-export type QuorumCommand = Exclude<DataCommand, { readonly kind: "update" }>;
+export type QuorumCommand = Exclude<DataCommand, { readonly kind: "update" | "changes" }>;
 
 export interface RingLimits {
   /** The replication factor, which is the upper limit for r and w. */
@@ -56,12 +56,14 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
       return validateScan(command, limits.partitions);
     case "range":
       return validateBounds(command.range) ?? validateLimit(command.limit);
+    case "changes":
+      return validatePoll(command);
     default:
       return unreachable(command);
   }
 }
 
-function validateKey({ bucket, bytes }: Key): Failed | undefined {
+function validateKey({ bucket, bytes }: Pick<Key, "bucket" | "bytes">): Failed | undefined {
   const { length } = bytes;
   if (length === 0) return failed("KEY_EMPTY", `key must be 1..${keyBytesMax} bytes, got 0`);
   if (length > keyBytesMax) {
@@ -123,6 +125,11 @@ function validateBounds({ gte, lt }: KeyRange): Failed | undefined {
   const length = Math.max(gte.length, lt?.length ?? 0) - 1;
   if (length <= keyBytesMax) return undefined;
   return failed("KEY_TOO_LARGE", `a bound is ${length} bytes, limit ${keyBytesMax}`);
+}
+
+function validatePoll({ bucket, prefix, keys }: CommandOf<"changes">): Failed | undefined {
+  const selected = prefix === undefined || prefix.length === 0 ? keys : [prefix, ...keys];
+  return selected.map((bytes) => validateKey({ bucket, bytes })).find(Boolean);
 }
 
 function validateLimit(limit: number): Failed | undefined {

@@ -39,6 +39,7 @@ const protocolOfFeature = {
   redisSortAndAlgebra: 4,
   /** Nodes exchange the scripts of Redis clients. */
   sharedScripts: 4,
+  watches: 4,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

@@ -11,6 +11,7 @@ import { hasPrefix, isWithinPrefix } from "../../core/base/key-range.ts";
 import { type Command, type CommandOf, isReadOnly, opOf } from "../../core/commands.ts";
 import type { DataCommand } from "../../core/requests/validate.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
+import type { Poll } from "../../core/watch/poll.ts";
 
 export type Role = "read" | "write" | "admin";
 
@@ -51,9 +52,10 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
   if (principal.role === "read" && !isReadOnly(command))
     return forbidden(`${principal.name} is read-only and may not ${opOf(command)}`);
   if (principal.role === "newcomer") return forbidden("a joining node may not read or write data");
-  if (principal.scopes?.some((scope) => isWithinScope(command, scope)) !== false) return undefined;
+  if (principal.scopes === undefined || isWithinScopes(command, principal.scopes)) return undefined;
   // Name no command, because a put or delete is often refused at its preceding read.
-  const action = "key" in command ? "access to this key" : "a scan of this prefix";
+  const listing = command.kind === "changes" ? "this watch" : "a scan of this prefix";
+  const action = "key" in command ? "access to this key" : listing;
   return forbidden(`${principal.name} is limited to key prefixes that do not allow ${action}`);
 }
 
@@ -111,7 +113,23 @@ function reportLimits(command: string, scopes: readonly Scope[]): object | undef
   return { only: scopes.map(({ bucket }) => bucket), usageOnly: whole.map(({ bucket }) => bucket) };
 }
 
-function isWithinScope(command: DataCommand, scope: Scope): boolean {
+function isWithinScopes(command: DataCommand, scopes: readonly Scope[]): boolean {
+  if (command.kind !== "changes") return scopes.some((scope) => isWithinScope(command, scope));
+  return command.mode === "end" || authorizeSelection({ scopes }, command);
+}
+
+/** Whether the caller may watch the prefix, or else the keys. Every role may read. */
+export function authorizeSelection(
+  { scopes }: Pick<Principal, "scopes">,
+  { bucket, prefix, keys }: Pick<Poll, "bucket" | "prefix" | "keys">,
+): boolean {
+  if (scopes === undefined) return true;
+  const isAllowed = (bytes: Uint8Array): boolean =>
+    scopes.some((scope) => scopeContains(scope, bucket, bytes));
+  return prefix === undefined ? keys.length > 0 && keys.every(isAllowed) : isAllowed(prefix);
+}
+
+function isWithinScope(command: Exclude<DataCommand, { kind: "changes" }>, scope: Scope): boolean {
   if (command.kind === "scan") return scopeContains(scope, command.bucket, command.prefix);
   if (command.kind !== "range") return scopeContains(scope, command.key.bucket, command.key.bytes);
   return command.bucket === scope.bucket && isWithinPrefix(command.range, scope.prefix);

@@ -6,7 +6,7 @@
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
-import { type Command, isRead, opOf, type Result } from "../../core/commands.ts";
+import { type Command, type CommandOf, isRead, opOf, type Result } from "../../core/commands.ts";
 import type { Message, MessageOf } from "../../core/messages.ts";
 import { protocolSupports } from "../../core/ring/features.ts";
 import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
@@ -42,6 +42,8 @@ interface ConnectedClient {
   grant: ClientGrant;
   caller: Caller;
   readonly writeAges: WriteAgeEstimator;
+  /** The waiting polls, which end when the connection closes. */
+  readonly polls: Set<CommandOf<"changes">>;
 }
 
 const retryAfterMs = 50;
@@ -99,7 +101,8 @@ export class Clients {
   #accept({ remote }: IncomingConnection, grant: ClientGrant, headers: Headers): Admission {
     const { flusher, keepAlive, limits, requests } = this.#deps;
     const caller = callerOf(grant.principal, remote);
-    const client = { remote, grant, caller, writeAges: requests.newWriteAgeEstimator() };
+    const writeAges = requests.newWriteAgeEstimator();
+    const client: ConnectedClient = { remote, grant, caller, writeAges, polls: new Set() };
     return {
       kind: "admitted",
       headers,
@@ -120,6 +123,12 @@ export class Clients {
             keepAlive.delete(socket);
             connection.markClosed();
             this.#connections.delete(connection);
+            for (const poll of client.polls)
+              requests.poll(
+                client.caller,
+                { ...poll, mode: "end", prefix: undefined, keys: [] },
+                () => {},
+              );
           },
         };
       },
@@ -180,11 +189,29 @@ export class Clients {
     message: MessageOf<"request">,
     receivedAt: number,
   ): void {
+    if (message.command.kind === "changes") {
+      this.#poll(connection, client, message.request, message.command);
+      return;
+    }
     const request = new WebSocketRequest(connection, client, message, receivedAt, this.#deps.stats);
     const refusal = this.#admitRequest(connection, message.request);
     if (refusal !== undefined) request.refuse(refusal);
     else if (isRead(message.command)) request.queueRead(this.#deps.requests);
     else this.#deps.requests.run(request);
+  }
+
+  /** The core limits polls, so they count neither as requests in flight nor as running reads. */
+  #poll(
+    connection: ClientConnection,
+    { caller, polls }: ConnectedClient,
+    request: RequestId,
+    poll: CommandOf<"changes">,
+  ): void {
+    polls.add(poll);
+    this.#deps.requests.poll(caller, poll, (result) => {
+      polls.delete(poll);
+      connection.send({ kind: "result", request, result, signedContext: undefined });
+    });
   }
 
   #admitRequest(connection: ClientConnection, id: RequestId): Failed | undefined {

@@ -84,6 +84,6 @@ function valueBytesOf(result: Result): number {
   else if (result.kind === "page") {
     for (const { versions } of result.entries)
       for (const { value } of versions.siblings) bytes += value.length;
-  } else result.kind satisfies "stored" | "answer" | "failed";
+  } else result.kind satisfies "stored" | "changes" | "answer" | "failed";
   return bytes;
 }

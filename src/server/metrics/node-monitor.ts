@@ -28,6 +28,8 @@ interface NodeSnapshot extends LocalStatus {
   readonly partitionsLed: number;
   readonly leaderChanges: number;
   readonly conditionsRefused: number;
+  readonly watches: number;
+  readonly watchGaps: number;
   readonly damagedTables: number;
   readonly damageFound: number;
   readonly scrubbedBytes: number;
@@ -156,6 +158,14 @@ export class NodeMonitor {
         "everwrite_conditions_refused_total",
         "Writes that this node refused as leader, because their condition was false.",
         () => read("conditionsRefused"),
+      ),
+      gauge("everwrite_watches", "Watches that follow this node's change log.", () =>
+        read("watches"),
+      ),
+      counter(
+        "everwrite_watch_gaps_total",
+        "Times that a watch asked for changes that this node's log no longer had, or lost in a crash.",
+        () => read("watchGaps"),
       ),
       gauge(
         "everwrite_damaged_tables",

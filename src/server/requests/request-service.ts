@@ -10,7 +10,7 @@ import {
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
-import type { Millis, RequestId } from "../../core/base/ids.ts";
+import type { Millis, NodeId, RequestId } from "../../core/base/ids.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import {
@@ -52,6 +52,7 @@ import { scanWithinScope } from "./scoped-scan.ts";
 
 /** The parts of a started node that requests need. */
 export interface ServingNode {
+  readonly id: NodeId;
   readonly contextKeys: Pick<ContextKeys, "activeKeys" | "open" | "seal">;
   /** False while a new cluster waits for its initial members. */
   isReady(): boolean;
@@ -97,11 +98,15 @@ export class RequestService {
     isStopping: () => this.isDraining,
     submit: (command, by) => new Promise((resolve) => this.submit(command, by, resolve)),
   });
+  /** Called when a drain starts. */
+  readonly drainListeners: (() => void)[] = [];
   readonly #logRefusal: (fields: object) => void;
   readonly #wallTime: () => Millis;
   readonly #pauses = new PauseDetector();
   /** The commands that the core has not answered yet. */
   readonly #submitted = new NumberTable<ClientRequest | ResultCallback>();
+  /** The polls of watches, for which a drain does not wait. */
+  readonly #polls = new NumberTable<ResultCallback>();
   #node: ServingNode | undefined;
   #lastRequestId: RequestId = 0;
   /** Collects the single-key commands during `inBatch`. */
@@ -188,6 +193,17 @@ export class RequestService {
       this.submit(command, by, request);
   }
 
+  /** Runs the poll of a watch. May call `answer` synchronously. */
+  poll(caller: Caller, command: CommandOf<"changes">, answer: ResultCallback): void {
+    const refusal = this.#state === "closed" ? stoppedFailure() : this.authorize(caller, command);
+    if (refusal !== undefined) {
+      answer(refusal);
+      return;
+    }
+    this.#polls.add(++this.#lastRequestId, answer);
+    this.node.submit(this.#lastRequestId, command, caller.by);
+  }
+
   #submitWhenBucketIsOpen(command: KeyCommand, request: ClientRequest): void {
     const { by } = request.caller;
     const deadlineAt = performance.now() + command.deadlineMs;
@@ -237,8 +253,8 @@ export class RequestService {
 
   reply(id: RequestId, result: Result): void {
     const target = this.#submitted.take(id);
-    if (target === undefined) return;
-    if (typeof target === "function") target(result);
+    if (target === undefined) this.#polls.take(id)?.(result);
+    else if (typeof target === "function") target(result);
     else this.#answer(target, result);
     if (this.inFlightCount === 0) this.#onDrained?.();
   }
@@ -264,6 +280,7 @@ export class RequestService {
   /** Makes listeners refuse new requests, then waits up to `timeoutMs` for those in flight. */
   drain(timeoutMs: number): Promise<void> {
     this.#state = "draining";
+    for (const listener of this.drainListeners) listener();
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, timeoutMs);
       this.#onDrained = () => {
@@ -278,7 +295,7 @@ export class RequestService {
     this.#state = "closed";
     this.#pauses.stop();
     const message = "the node stopped before the request completed";
-    for (const id of this.#submitted.keys())
+    for (const id of [...this.#submitted.keys(), ...this.#polls.keys()])
       this.reply(id, failed("CLOSED", message, { applied: "maybe" }));
   }
 

@@ -1,0 +1,198 @@
+/**
+ * Serves the polls of watches from this node's change log, and forwards the requests of watches that
+ * belong to another node or data centre. A waiting poll is not load: it has no timer of its own, and
+ * neither the load shedder nor a drain counts it.
+ */
+
+import { failed } from "../base/failure.ts";
+import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { CommandOf, Result, ResultCallback } from "../commands.ts";
+import type { NodeContext } from "../node-context.ts";
+import { storesData } from "../ring/ring-state.ts";
+import { pollReplyMs, pollWaitMs, watchesMax } from "./poll.ts";
+
+interface Watch {
+  /** When the waiting poll ends. Without one, when the watch is forgotten. */
+  endsAt: Millis;
+  pollCount: number;
+  /** The size of the selection, which the store indexes while a poll waits. */
+  readonly bytes: number;
+}
+
+interface Forwarded {
+  readonly to: NodeId;
+  readonly receiver: Millis;
+  readonly deadlineAt: Millis;
+  readonly answer: ResultCallback;
+}
+
+/** One check ends all the polls that are due, so that their replies share frames. */
+const checkIntervalMs = 1_000;
+/** A watch counts towards the limit for this long after its last poll. */
+const lingerMs = 2_000;
+const selectionBytesMax = 128 << 20;
+const selectedKeyOverheadBytes = 256;
+const forwardedMax = 8 * watchesMax;
+
+export class WatchRequests {
+  readonly #deps: NodeContext;
+  readonly #nextRequestId: () => RequestId;
+  readonly #watches = new Map<string, Watch>();
+  readonly #forwarded = new Map<RequestId, Forwarded>();
+  #selectionBytes = 0;
+  #nextCheckAt: Millis = 0;
+  /** The owners of the partitions when the polls were last checked. */
+  #owners: string | undefined;
+  #epoch: number | undefined;
+
+  constructor(deps: NodeContext, nextRequestId: () => RequestId) {
+    this.#deps = deps;
+    this.#nextRequestId = nextRequestId;
+  }
+
+  get watchCount(): number {
+    return this.#watches.size;
+  }
+
+  poll(now: Millis, poll: CommandOf<"changes">, answer: ResultCallback, mayForward: boolean): void {
+    const { self, ring } = this.#deps;
+    if (poll.node === self) this.#serve(now, poll, answer);
+    else if (mayForward && ring().isMember(poll.node)) this.#forward(now, poll.node, poll, answer);
+    else answer(failed("NOT_READY", `node ${poll.node} is not in the ring of node ${self}`));
+  }
+
+  /** Forwards a read to the data centre that its watch follows. False if this node must run it. */
+  forwardRead(now: Millis, read: CommandOf<"get" | "range">, answer: ResultCallback): boolean {
+    const { self, liveness, random } = this.#deps;
+    const ring = this.#deps.ring();
+    const dc = read.watchDc;
+    if (dc === ring.dcOf(self)) return false;
+    const members = ring.state.members.filter((one) => one.dc === dc && storesData(one.state));
+    if (members.length === 0) return false;
+    const live = members.filter(({ id }) => liveness.isLive(id));
+    if (live.length > 0) this.#forward(now, live[random.below(live.length)]!.id, read, answer);
+    else answer(failed("QUORUM_UNAVAILABLE", `no node in data centre ${JSON.stringify(dc)} is up`));
+    return true;
+  }
+
+  onReply(from: NodeId, request: RequestId, result: Result): void {
+    const forwarded = this.#forwarded.get(request);
+    if (forwarded?.to !== from) return;
+    this.#forwarded.delete(request);
+    forwarded.answer(result);
+  }
+
+  /** A closed connection may have lost a poll or its reply. */
+  onLinkDown(peer: NodeId): void {
+    this.#failForwarded(({ to }) => to === peer);
+  }
+
+  tick(now: Millis): void {
+    if (now < this.#nextCheckAt) return;
+    this.#nextCheckAt = now + checkIntervalMs;
+    const { liveness, startedOf } = this.#deps;
+    this.#failForwarded(
+      ({ to, receiver, deadlineAt }) =>
+        now >= deadlineAt || !liveness.isLive(to) || startedOf(to) !== receiver,
+    );
+    if (this.#watches.size === 0) return;
+    // A watcher may have lost a source, or must follow a new owner.
+    const haveOwnersChanged = this.#noteOwners();
+    for (const [id, watch] of this.#watches) {
+      if (watch.pollCount > 0 && (haveOwnersChanged || now >= watch.endsAt)) this.#endPoll(id);
+      else if (now >= watch.endsAt) this.#forget(id);
+    }
+  }
+
+  /** Returns true if the owners have changed since the last call. */
+  #noteOwners(): boolean {
+    const { epoch, owners } = this.#deps.ring().state;
+    if (epoch === this.#epoch) return false;
+    const before = this.#owners;
+    [this.#epoch, this.#owners] = [epoch, owners.join(" ")];
+    return before !== this.#owners;
+  }
+
+  #serve(now: Millis, poll: CommandOf<"changes">, answer: ResultCallback): void {
+    const { effects, ring } = this.#deps;
+    if (poll.mode === "end") {
+      if (this.#watches.has(poll.watch)) this.#endPoll(poll.watch);
+      this.#forget(poll.watch);
+      answer({ kind: "answer", json: "{}" });
+      return;
+    }
+    // The log would lack the changes of a partition that this node gains in the watcher's epoch.
+    if (poll.position === undefined && ring().state.epoch < poll.epoch) {
+      answer(failed("NOT_READY", `node ${poll.node} does not have epoch ${poll.epoch} yet`));
+      return;
+    }
+    const watch = this.#admit(poll);
+    if (watch === undefined) {
+      const limits = `${watchesMax} watches, or ${selectionBytesMax >> 20} MiB of their keys`;
+      const remedy = "end some, or watch a prefix instead of many keys";
+      answer(failed("OVERLOADED", `node ${poll.node} is at its limit of ${limits}; ${remedy}`));
+      return;
+    }
+    watch.pollCount += 1;
+    watch.endsAt = now + pollWaitMs;
+    effects.store({ kind: "changes", poll, ring: ring() }, (outcome, at) => {
+      watch.pollCount -= 1;
+      if (watch.pollCount === 0) watch.endsAt = at + lingerMs;
+      if (outcome.kind === "changes" && outcome.isGap) effects.notice({ kind: "watch-gap" });
+      answer(outcome.kind === "changes" ? outcome : failed("NOT_READY", "the store is closed"));
+    });
+  }
+
+  #admit({ watch: id, keys }: CommandOf<"changes">): Watch | undefined {
+    const bytes = keys.reduce((sum, key) => sum + key.length + selectedKeyOverheadBytes, 0);
+    const known = this.#watches.get(id);
+    if (known?.bytes === bytes) return known;
+    if (known !== undefined) this.#endPoll(id);
+    this.#forget(id);
+    if (this.#watches.size === 0) this.#noteOwners();
+    if (this.#watches.size >= watchesMax || this.#selectionBytes + bytes > selectionBytesMax)
+      return undefined;
+    const watch = { endsAt: 0, pollCount: 0, bytes };
+    this.#watches.set(id, watch);
+    this.#selectionBytes += bytes;
+    return watch;
+  }
+
+  #forget(id: string): void {
+    this.#selectionBytes -= this.#watches.get(id)?.bytes ?? 0;
+    this.#watches.delete(id);
+  }
+
+  #endPoll(watch: string): void {
+    this.#deps.effects.store({ kind: "end-poll", watch }, () => {});
+  }
+
+  #forward(
+    now: Millis,
+    to: NodeId,
+    command: CommandOf<"changes" | "get" | "range">,
+    answer: ResultCallback,
+  ): void {
+    const { effects, liveness, started, startedOf } = this.#deps;
+    const receiver = startedOf(to);
+    if (receiver === undefined || !liveness.isLive(to)) answer(unreachableError(to));
+    else if (this.#forwarded.size >= forwardedMax)
+      answer(failed("OVERLOADED", `the node is forwarding ${forwardedMax} polls; use another`));
+    else {
+      const request = this.#nextRequestId();
+      const waitMs = command.kind === "changes" && command.mode === "wait" ? pollWaitMs : 0;
+      const deadlineAt = now + waitMs + Math.min(command.deadlineMs, pollReplyMs);
+      this.#forwarded.set(request, { to, receiver, deadlineAt, answer });
+      effects.send(to, { kind: "forward", request, started, receiver, command });
+    }
+  }
+
+  #failForwarded(hasFailed: (forwarded: Forwarded) => boolean): void {
+    for (const [request, forwarded] of this.#forwarded)
+      if (hasFailed(forwarded)) this.onReply(forwarded.to, request, unreachableError(forwarded.to));
+  }
+}
+
+function unreachableError(node: NodeId): Result {
+  return failed("QUORUM_UNAVAILABLE", `node ${node} does not answer`);
+}

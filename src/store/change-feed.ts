@@ -1,0 +1,215 @@
+/**
+ * A node's change log, and the polls that read it. The log has the changed keys of the partitions
+ * that the node owns, in the buckets that are being watched. A key is logged when its commit
+ * completes, so a write is either readable at the first poll of its bucket, or logged.
+ */
+
+import {
+  ChangeLog,
+  type ChangePage,
+  fromLatin1,
+  type KeySelection,
+  toLatin1,
+} from "../../native-free-engine/base/change-log.ts";
+import type { Partition } from "../core/base/ids.ts";
+import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
+import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
+import type { RingView } from "../core/ring/ring.ts";
+import type { LogPosition, Poll } from "../core/watch/poll.ts";
+
+interface WatchedBucket {
+  /** The log has every change of the bucket from this position on. */
+  readonly since: number;
+  /** The newest position that a poll has received. */
+  polledAt: number;
+  waitingCount: number;
+}
+
+export interface SavedChangeLog {
+  readonly first: number;
+  readonly keys: readonly string[];
+  readonly earlierLogs: readonly LogPosition[];
+  readonly buckets: readonly (readonly [string, WatchedBucket])[];
+  readonly ownedSince: readonly (readonly [Partition, number])[];
+}
+
+interface ChangeFeedDeps {
+  readonly partitions: number;
+  readonly capacityBytes: number;
+  newId(): string;
+}
+
+const earlierLogsMax = 64;
+const bucketsMax = 16_384;
+
+export class ChangeFeed {
+  readonly #deps: ChangeFeedDeps;
+  /** Undefined while no bucket is watched. */
+  #log: ChangeLog | undefined;
+  #id: string | undefined;
+  /**
+   * The IDs that the log had before clean restarts, each with its last position. If a data directory
+   * is replaced by an older copy, the positions after the copy are therefore not found.
+   */
+  #earlierLogs: readonly LogPosition[] = [];
+  /** In order of their last poll. */
+  #buckets = new Map<string, WatchedBucket>();
+  /** For each owned partition, the epoch from which its changes are logged. */
+  #ownedSince = new Map<Partition, number>();
+  #ring: RingView | undefined;
+  readonly #endWaitByWatch = new Map<string, () => void>();
+
+  constructor(deps: ChangeFeedDeps) {
+    this.#deps = deps;
+  }
+
+  record(key: Key): void {
+    const log = this.#log;
+    if (log === undefined) return;
+    const bucket = this.#buckets.get(key.bucket);
+    if (bucket === undefined) return;
+    if (bucket.waitingCount === 0 && bucket.polledAt < log.first) this.#stopAbandonedBuckets(log);
+    else if (this.#ownedSince.has(partitionOf(key, this.#deps.partitions)))
+      log.append(toLatin1Name(key));
+  }
+
+  /** Call before the partition's records are deleted, which is not a change of their keys. */
+  onDrop(partition: Partition): void {
+    this.#ownedSince.delete(partition);
+  }
+
+  poll({ poll, ring }: StoreWorkOf<"changes">, done: (outcome: StoreOutcome) => void): void {
+    this.endPoll(poll.watch);
+    this.#log ??= new ChangeLog(this.#deps.capacityBytes);
+    const log = this.#log;
+    this.#id ??= this.#deps.newId();
+    const id = this.#id;
+    this.#setRing(ring);
+    const bucket = this.#startLogging(log, poll.bucket);
+    const selection = selectionOf(poll);
+    const answer = (page: ChangePage | undefined): void => {
+      const keyAt = prefixOf(poll.bucket).length;
+      bucket.polledAt = log.head;
+      done({
+        kind: "changes",
+        keys: page?.keys.map((name) => fromLatin1(name.slice(keyAt))) ?? [],
+        position: { log: id, offset: page?.position ?? log.head },
+        isGap: page === undefined && poll.position !== undefined,
+        hasMore: page?.hasMore === true,
+        excluded: this.#gainedAfter(poll.epoch),
+        epoch: this.#ring!.state.epoch,
+      });
+    };
+    const from = this.#offsetOf(poll.position, bucket);
+    const page = from === undefined ? undefined : log.read(from, selection);
+    if (poll.mode !== "wait" || page === undefined || page.keys.length > 0 || page.hasMore)
+      answer(page);
+    else {
+      bucket.waitingCount += 1;
+      const endWait = log.wait(selection, (position) => {
+        bucket.waitingCount -= 1;
+        if (this.#endWaitByWatch.get(poll.watch) === endWait)
+          this.#endWaitByWatch.delete(poll.watch);
+        answer(log.read(position, selection));
+      });
+      this.#endWaitByWatch.set(poll.watch, endWait);
+    }
+  }
+
+  /** Answers the watch's waiting poll, if it has one. */
+  endPoll(watch: string): void {
+    this.#endWaitByWatch.get(watch)?.();
+  }
+
+  endAllPolls(): void {
+    for (const endWait of this.#endWaitByWatch.values()) endWait();
+  }
+
+  /** Returns undefined if no bucket is watched. No write may be pending or follow. */
+  save(): SavedChangeLog | undefined {
+    const log = this.#log;
+    if (log === undefined) return undefined;
+    const own = this.#id === undefined ? [] : [{ log: this.#id, offset: log.head }];
+    return {
+      first: log.first,
+      keys: Array.from({ length: log.head - log.first }, (_, i) => log.keyAt(log.first + i)),
+      earlierLogs: [...this.#earlierLogs, ...own].slice(-earlierLogsMax),
+      buckets: [...this.#buckets].map(([name, one]) => [name, { ...one, waitingCount: 0 }]),
+      ownedSince: [...this.#ownedSince],
+    };
+  }
+
+  load({ first, keys, earlierLogs, buckets, ownedSince }: SavedChangeLog): void {
+    this.#log = new ChangeLog(this.#deps.capacityBytes, first);
+    for (const key of keys) this.#log.append(key);
+    this.#earlierLogs = earlierLogs;
+    this.#buckets = new Map(buckets);
+    this.#ownedSince = new Map(ownedSince);
+  }
+
+  /** Returns undefined if the log does not continue from the position. */
+  #offsetOf(position: LogPosition | undefined, { since }: WatchedBucket): number | undefined {
+    if (position === undefined || position.offset < since) return undefined;
+    const { log, offset } = position;
+    const isKnown =
+      log === this.#id || this.#earlierLogs.some((one) => one.log === log && offset <= one.offset);
+    return isKnown ? offset : undefined;
+  }
+
+  #startLogging(log: ChangeLog, name: string): WatchedBucket {
+    let bucket = this.#buckets.get(name);
+    if (bucket === undefined) {
+      // This entry makes the positions from before an interruption lower than `since`.
+      log.append("");
+      bucket = { since: log.head, polledAt: log.head, waitingCount: 0 };
+    }
+    this.#buckets.delete(name);
+    this.#buckets.set(name, bucket);
+    for (const [oldest, { waitingCount }] of this.#buckets) {
+      if (this.#buckets.size <= bucketsMax) break;
+      if (waitingCount === 0) this.#buckets.delete(oldest);
+    }
+    return bucket;
+  }
+
+  /** Stops logging the buckets whose last position has left the log, and frees an unused log. */
+  #stopAbandonedBuckets(log: ChangeLog): void {
+    for (const [name, { waitingCount, polledAt }] of this.#buckets)
+      if (waitingCount === 0 && polledAt < log.first) this.#buckets.delete(name);
+    if (this.#buckets.size > 0) return;
+    [this.#log, this.#id, this.#ring, this.#earlierLogs] = [undefined, undefined, undefined, []];
+    this.#ownedSince.clear();
+  }
+
+  /** Only polls bring a new ring. Until then, the log continues for the earlier partitions. */
+  #setRing(ring: RingView): void {
+    if (ring === this.#ring) return;
+    this.#ring = ring;
+    for (const [partition, owners] of ring.state.owners.entries()) {
+      if (!owners.includes(ring.self)) this.#ownedSince.delete(partition);
+      else if (!this.#ownedSince.has(partition)) this.#ownedSince.set(partition, ring.state.epoch);
+    }
+  }
+
+  #gainedAfter(epoch: number): Partition[] {
+    const gained: Partition[] = [];
+    if (epoch >= this.#ring!.state.epoch) return gained;
+    for (const [partition, since] of this.#ownedSince) if (since > epoch) gained.push(partition);
+    return gained;
+  }
+}
+
+function prefixOf(bucket: string): string {
+  return `${Buffer.from(bucket).toString("latin1")}\0`;
+}
+
+function toLatin1Name(key: Key): string {
+  const isAscii = Buffer.byteLength(key.bucket) === key.bucket.length;
+  return isAscii ? toMapKey(key) : prefixOf(key.bucket) + toLatin1(key.bytes);
+}
+
+function selectionOf({ bucket, prefix, keys }: Poll): KeySelection {
+  const start = prefixOf(bucket);
+  if (prefix !== undefined) return { prefix: start + toLatin1(prefix) };
+  return { keys: new Set(keys.map((key) => start + toLatin1(key))) };
+}
