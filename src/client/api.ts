@@ -377,6 +377,45 @@ export type ResumableScan<T> = AsyncIterable<T> & {
   toArray(): Promise<T[]>;
 };
 
+/** Selects the keys of a watch, with exactly one of `key`, `keys` and `prefix`. */
+export interface WatchOptions {
+  readonly key?: BytesInput | undefined;
+  /** 1 to 1,000 keys. */
+  readonly keys?: readonly BytesInput[] | undefined;
+  /** The keys that start with these bytes, or all keys for `""`. */
+  readonly prefix?: BytesInput | undefined;
+  /** Omits the current state after each `reset`. Default: false. */
+  readonly changesOnly?: boolean | undefined;
+  /** Resumes from the `cursor` of an earlier watch of the same bucket and keys or prefix. */
+  readonly cursor?: string | undefined;
+  /** Aborting the signal ends the watch with ABORTED. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * After `reset`, forget all keys: the current state follows, and then `ready`. A `put` has the fields
+ * of a `get`. `delete` also reports an expiry. After `stale`, changes may be missing until `ready`.
+ */
+export type WatchEvent<V = Uint8Array, K = Uint8Array> =
+  | { readonly type: "reset" | "ready" }
+  | (Found<V> & {
+      readonly type: "put";
+      readonly key: K;
+      readonly value: V;
+      readonly expiresAt?: number;
+    })
+  | { readonly type: "delete"; readonly key: K }
+  | { readonly type: "stale"; readonly code: string };
+
+/** A watch starts when it is first iterated. `break` or `return()` ends it. */
+export interface Watch<V = Uint8Array, K = Uint8Array> extends AsyncDisposable {
+  /** Resumes after the yielded events. Undefined from a `reset` until `ready`. */
+  readonly cursor: string | undefined;
+  next(): Promise<IteratorResult<WatchEvent<V, K>, undefined>>;
+  return(): Promise<IteratorResult<WatchEvent<V, K>, undefined>>;
+  [Symbol.asyncIterator](): Watch<V, K>;
+}
+
 export interface ExportOptions extends OrderedScanOptions {
   /** The named bucket to read. Default: the default bucket. */
   readonly bucket?: string | undefined;
@@ -649,6 +688,25 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * counters, and `values: false` undefined in place of each result.
    */
   scan(options?: EntryScanOptions<KeyEncodingFor<K>>): ResumableScan<[key: K, found: Found<V>]>;
+  watch<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: WatchOptions & KeyEncodingOption<"utf8"> & EncodingOption<E>,
+  ): Watch<ValueOf<T, E>, string>;
+  watch<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: WatchOptions & KeyEncodingOption<"view"> & EncodingOption<E>,
+  ): Watch<ValueOf<T, E>>;
+  watch<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: WatchOptions & EncodingOption<E>,
+  ): Watch<ValueOf<T, E>, K>;
+  watch<T extends V = V>(
+    options: WatchOptions & KeyEncodingOption<"utf8">,
+  ): Watch<NoInfer<T>, string>;
+  watch<T extends V = V>(options: WatchOptions & KeyEncodingOption<"view">): Watch<NoInfer<T>>;
+  watch<T extends V = V>(options: WatchOptions): Watch<NoInfer<T>, K>;
+  /**
+   * Yields the current state of the selected keys, and then their changes. It delivers the latest
+   * state of each key, may skip earlier writes, and reconnects by itself.
+   */
+  watch(options: WatchOptions): Watch<V, K>;
 }
 
 /** Defaults for calls on a named bucket. The options of a call override them. */

@@ -32,6 +32,7 @@ import type {
   Found,
   GetOptions,
   IncrementOptions,
+  KeyEncodingOption,
   KeyScanOptions,
   ModifyOptions,
   NumberOption,
@@ -45,6 +46,8 @@ import type {
   Stored,
   Updated,
   UpdateFunction,
+  Watch,
+  WatchOptions,
   WriteResult,
 } from "./api.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
@@ -90,7 +93,9 @@ export interface Encodings {
   readonly keyEncoding: KeyEncoding;
 }
 
-export class ClusterBucket implements Omit<Bucket<unknown>, "get" | "getMany" | "scan" | "keys"> {
+export class ClusterBucket
+  implements Omit<Bucket<unknown>, "get" | "getMany" | "scan" | "keys" | "watch">
+{
   readonly #deps: UpdateDeps;
   readonly #name: string;
   readonly #encodings: Encodings;
@@ -343,6 +348,14 @@ export class ClusterBucket implements Omit<Bucket<unknown>, "get" | "getMany" | 
       "keys",
       (key) => key,
     );
+  }
+
+  watch(
+    options: WithEncoding<WatchOptions> & Partial<KeyEncodingOption>,
+  ): Watch<unknown, BytesInput> {
+    checkOptions("watch", options);
+    const encodings = { codec: this.#codecOf(options), keyEncoding: this.#keyEncodingOf(options) };
+    return this.#deps.watches.open(this.#deps, this.#name, options, encodings);
   }
 
   session(token?: string): SessionBucket {

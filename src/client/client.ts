@@ -55,6 +55,7 @@ import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
 import type { UpdateDeps } from "./update.ts";
 import { UpdateQueue } from "./update-queue.ts";
+import { ClientWatches } from "./watch.ts";
 
 type EncodingOptions = Partial<EncodingOption & KeyEncodingOption>;
 
@@ -144,6 +145,7 @@ class ClusterClient
       ring: () => pool.ring,
       updateQueue: new UpdateQueue(),
       incrementer: new Incrementer(),
+      watches: new ClientWatches(pool),
     };
     super("", deps, encodings);
     this.#encodings = encodings;
@@ -262,6 +264,7 @@ class ClusterClient
   }
 
   async close(): Promise<void> {
+    this.#deps.watches.close();
     this.#calls.close();
     this.#pool.close();
   }

@@ -11,6 +11,7 @@ import { deadlineMsMax } from "../core/base/limits.ts";
 import { NumberTable } from "../core/base/number-table.ts";
 import {
   type Command,
+  type CommandOf,
   isKeyCommand,
   type Result,
   versionRequiredByCommand,
@@ -63,6 +64,8 @@ export class Connection {
   readonly address: string;
   readonly #deps: ConnectionDeps;
   readonly #pendingRequests = new NumberTable<ReplyListener>();
+  /** The polls of watches. They wait for long, so they are neither load nor a reason to stay open. */
+  readonly #polls = new NumberTable<ReplyListener>();
   /** Buffers outgoing messages. It is recreated once the protocol version has been negotiated. */
   #frameWriter = new FrameWriter();
   readonly #batcher = new RequestBatcher((message) => this.#encode(message));
@@ -148,6 +151,19 @@ export class Connection {
 
   /** Sends a command and returns its request ID. */
   send(command: Command, signedContext: Uint8Array | undefined, listener: ReplyListener): number {
+    const request = this.#sendRequest(command, signedContext);
+    this.#pendingRequests.add(request, listener);
+    return request;
+  }
+
+  /** Sends the poll of a watch. Returns a function that drops its reply. */
+  poll(command: CommandOf<"changes">, listener: ReplyListener): () => void {
+    const request = this.#sendRequest(command, undefined);
+    this.#polls.add(request, listener);
+    return () => void this.#polls.take(request);
+  }
+
+  #sendRequest(command: Command, signedContext: Uint8Array | undefined): number {
     this.#lastRequestId = (this.#lastRequestId % 0xffffffff) + 1;
     const request = this.#lastRequestId;
     if (versionRequiredByCommand(command) <= this.#frameWriter.version) {
@@ -161,7 +177,6 @@ export class Connection {
         this.#onMessage({ kind: "result", request, result, signedContext: undefined });
       });
     }
-    this.#pendingRequests.add(request, listener);
     return request;
   }
 
@@ -258,7 +273,9 @@ export class Connection {
   #onMessage(message: Message): void {
     switch (message.kind) {
       case "result":
-        this.#pendingRequests.take(message.request)?.onReply(message);
+        (this.#pendingRequests.take(message.request) ?? this.#polls.take(message.request))?.onReply(
+          message,
+        );
         this.#closeWhenIdle();
         break;
       case "ring-news":
@@ -282,9 +299,9 @@ export class Connection {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#deps.keepAlive.delete(this.#socket);
-    const listeners = this.#pendingRequests
-      .keys()
-      .map((request) => this.#pendingRequests.take(request));
+    const listeners = [this.#pendingRequests, this.#polls].flatMap((table) =>
+      table.keys().map((request) => table.take(request)),
+    );
     this.#deps.onClose(reason, code);
     if (!this.#hasGoAway || !isNodeShutdown(reason)) {
       for (const listener of listeners) listener?.onDisconnect(reason);

@@ -102,6 +102,23 @@ export class ConnectionPool implements ConnectionSource {
     return this.#ring;
   }
 
+  /** Call once the pool has a ring. */
+  get localDc(): string {
+    return this.#dcSelector.selectedDc ?? this.#members[0]?.dc ?? "";
+  }
+
+  /** Returns the connection to the node, or else to one that can forward a poll. Ignores load. */
+  connectionForPoll(node: NodeId): Connection | undefined {
+    const direct = this.#endpointOf(node)?.connection;
+    if (direct?.isUp) return direct;
+    const up = [...this.#endpoints.values()].flatMap(({ connection }) =>
+      connection?.isUp ? [connection] : [],
+    );
+    if (up.length === 0) this.#dialMembers();
+    // A random choice keeps one faulty node from failing every retry.
+    return up[Math.floor(Math.random() * up.length)];
+  }
+
   choose(
     request: Pick<CallRequest, "position" | "preferred"> & Partial<CallRequest>,
     tried: readonly NodeConnection[],

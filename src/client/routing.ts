@@ -126,6 +126,10 @@ export class DataCentreSelector {
     this.#requestedDc = requested;
   }
 
+  get selectedDc(): string | undefined {
+    return this.#selectedDc;
+  }
+
   isLocal(node: NodeId): boolean {
     return !this.#remoteNodes.has(node);
   }

@@ -24,10 +24,12 @@ import {
 } from "./read-then-write.ts";
 import type { ClientDeps } from "./scan-pages.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
+import type { ClientWatches } from "./watch.ts";
 
 export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
   readonly incrementer: Incrementer;
+  readonly watches: ClientWatches;
 }
 
 /** Only the result of a delete has `existed`. */

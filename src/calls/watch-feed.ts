@@ -1,0 +1,403 @@
+/**
+ * Feeds a watcher from the change logs of a cluster. It follows every owner of the watched keys in
+ * one data centre. An owner is a source of a partition if it has owned it, and been followed without
+ * a gap, since before the listing. The watch resets unless a majority of the owners are sources.
+ *
+ * Every source eventually stores a key's final state. The last to do so reports it, or had it before
+ * the listing. The read or listing that follows asks a majority, which includes a source.
+ */
+
+import {
+  fromLatin1,
+  type KeySelection,
+  toLatin1,
+} from "../../native-free-engine/base/change-log.ts";
+import {
+  clearTimeout,
+  dateNow,
+  performance,
+  setTimeout,
+} from "../../native-free-engine/base/real-timers.ts";
+import {
+  type ChangeFeed,
+  type ChangeSink,
+  type KeyState,
+  staleAfterMs,
+} from "../../native-free-engine/base/watcher.ts";
+import type { Failed } from "../core/base/failure.ts";
+import type { NodeId, Partition } from "../core/base/ids.ts";
+import { keyOf, partitionOf } from "../core/base/key.ts";
+import { keyRangeOf } from "../core/base/key-range.ts";
+import { pageKeysMax } from "../core/base/limits.ts";
+import type { CommandOf, Result, ResultOf } from "../core/commands.ts";
+import { consistentBucketsOf, majorityOf } from "../core/ring/consistent-buckets.ts";
+import { checkSupport } from "../core/ring/features.ts";
+import type { RingState } from "../core/ring/ring-state.ts";
+import { ownersIn } from "../core/watch/owners.ts";
+import { type Changes, type LogPosition, pollReplyMs } from "../core/watch/poll.ts";
+import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
+import { WatchCursors, type WatchPosition } from "./watch-cursor.ts";
+import { Follower, type FollowerDeps } from "./watch-follower.ts";
+
+export interface WatchedRead {
+  readonly result: ResultOf<"found">;
+  /** The signed causal context. */
+  readonly context: Uint8Array | undefined;
+}
+
+/** The client or node through which a watch reaches the cluster. */
+export interface WatchHost {
+  ring(): RingState;
+  localDc(): string;
+  /** Calls `answer` once, and never synchronously. Returns a function that abandons the poll. */
+  poll(command: CommandOf<"changes">, answer: (result: Result) => void): () => void;
+  get(command: CommandOf<"get">): Promise<WatchedRead>;
+  list(command: CommandOf<"range">): Promise<ResultOf<"page">>;
+  readonly timeoutMs: number;
+}
+
+/** Errors that no retry can cure. */
+const permanentCodes: ReadonlySet<string> = new Set([
+  "AUTH_FAILED",
+  "AUTH_REQUIRED",
+  "BUCKET_UNKNOWN",
+  "FORBIDDEN",
+  "INVALID_ARGUMENT",
+  "KEY_EMPTY",
+  "KEY_TOO_LARGE",
+  "PROTOCOL_UNSUPPORTED",
+  "TLS_FAILED",
+]);
+/** How long a start waits for the remaining owners once a majority has replied. */
+const straggleMs = 1_000;
+/** The interval between retries while some key lacks a majority. */
+const outageRetryMs = 1_000;
+
+export class ClusterFeed implements ChangeFeed<WatchedRead> {
+  readonly #host: WatchHost;
+  readonly #bucket: string;
+  readonly #selection: KeySelection;
+  readonly #cursors: WatchCursors;
+  readonly #id = randomId();
+  readonly #followers = new Map<NodeId, Follower>();
+  readonly #followerDeps: FollowerDeps;
+  #sink!: ChangeSink;
+  #dc = "";
+  #epoch = 0;
+  /** The positions up to which the sources' changes are delivered. */
+  #sources = new Map<NodeId, LogPosition>();
+  #cursor: string | undefined;
+  /** `starting` takes the first positions. */
+  #phase: "starting" | "following" | "closed" = "starting";
+  #startedAt = 0;
+  /** True from a start until its `reset` event, which waits so that a refusal can come first. */
+  #owesReset = true;
+  /** False until the first event. Only until then does OVERLOADED end the watch. */
+  #hasBegun = false;
+  #isCaughtUp = false;
+  /** The ring of the last evaluation. */
+  #ring: RingState | undefined;
+  #partitions: readonly Partition[] | undefined;
+  /** Since when some key has lacked a majority of reachable owners. */
+  #outageSince: number | undefined;
+  #lastFailureCode = "QUORUM_UNAVAILABLE";
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(host: WatchHost, bucket: string, selection: KeySelection, cursor: unknown) {
+    this.#host = host;
+    this.#bucket = bucket;
+    this.#selection = selection;
+    this.#cursors = new WatchCursors(bucket, selection);
+    if (cursor !== undefined) this.#restore(this.#cursors.parse(cursor));
+    this.#followerDeps = {
+      poll: (follower, mode, answer) => host.poll(this.#pollOf(follower, mode), answer),
+      mayPoll: () => this.#sink.hasRoom,
+      epoch: () => host.ring().epoch,
+      onChanges: (follower, changes) => this.#onChanges(follower, changes),
+      onFailure: (_, failure) => this.#onFailure(failure),
+    };
+  }
+
+  get cursor(): string | undefined {
+    if (this.#sources.size === 0) return undefined;
+    this.#cursor ??= this.#cursors.format({
+      dc: this.#dc,
+      epoch: this.#epoch,
+      sources: Array.from(this.#sources, ([node, position]) => ({ node, position })),
+    });
+    return this.#cursor;
+  }
+
+  start(sink: ChangeSink): void {
+    const refusal = checkSupport(this.#host.ring(), "watches", "a watch");
+    if (refusal !== undefined) throw toError(refusal);
+    this.#sink = sink;
+    if (this.#phase === "starting") this.#takePositions();
+    else this.#evaluate();
+  }
+
+  resume(): void {
+    for (const follower of this.#followers.values()) follower.resume();
+  }
+
+  async list(after: string | undefined): ReturnType<ChangeFeed<WatchedRead>["list"]> {
+    const prefix = fromLatin1(this.#selection.prefix ?? "");
+    const range = keyRangeOf({ prefix, gt: after === undefined ? undefined : fromLatin1(after) });
+    const { entries, next } = await this.#host.list({
+      kind: "range",
+      bucket: this.#bucket,
+      range,
+      reverse: false,
+      keysOnly: true,
+      limit: pageKeysMax,
+      watchDc: this.#dc,
+      deadlineMs: this.#host.timeoutMs,
+    });
+    return {
+      keys: entries.map(({ key }) => toLatin1(key.bytes)),
+      next: next && toLatin1(next.bytes),
+    };
+  }
+
+  async read(key: string): Promise<KeyState<WatchedRead> | undefined> {
+    const state = await this.#host.get({
+      kind: "get",
+      key: keyOf(this.#bucket, fromLatin1(key)),
+      r: undefined,
+      strict: true,
+      deadlineMs: this.#host.timeoutMs,
+      trace: false,
+      watermark: "unwanted",
+      watchDc: this.#dc,
+    });
+    const { values, written, version, expiries = [] } = state.result;
+    if (values.length === 0) return undefined;
+    const metadata = `${version ?? written.map(({ time }) => time)} ${expiries}`;
+    const expiring = expiries.filter((time) => time > 0);
+    return { state, values, metadata, changesAt: expiring.length > 0 ? Math.min(...expiring) : 0 };
+  }
+
+  transientCodeOf(error: unknown): string | undefined {
+    return isClusterError(error) && !permanentCodes.has(error.code) ? error.code : undefined;
+  }
+
+  now(): number {
+    return dateNow();
+  }
+
+  close(): void {
+    this.#phase = "closed";
+    clearTimeout(this.#timer);
+    this.#stopFollowers(true);
+  }
+
+  #restore({ dc, epoch, sources }: WatchPosition): void {
+    [this.#dc, this.#epoch, this.#phase, this.#owesReset] = [dc, epoch, "following", false];
+    this.#sources = new Map(sources.map(({ node, position }) => [node, position]));
+  }
+
+  #takePositions(): void {
+    const ring = this.#host.ring();
+    this.#dc = consistentBucketsOf(ring).get(this.#bucket)?.home ?? this.#host.localDc();
+    this.#epoch = ring.epoch;
+    this.#phase = "starting";
+    this.#startedAt = performance.now();
+    this.#sources = new Map();
+    this.#cursor = undefined;
+    this.#isCaughtUp = false;
+    this.#stopFollowers(false);
+    this.#evaluate();
+  }
+
+  #stopFollowers(endsWatch: boolean): void {
+    for (const follower of this.#followers.values()) follower.stop(endsWatch);
+    this.#followers.clear();
+  }
+
+  #pollOf({ node, position }: Follower, mode: CommandOf<"changes">["mode"]): CommandOf<"changes"> {
+    const { keys = [], prefix } =
+      mode === "end" ? { keys: [], prefix: undefined } : this.#selection;
+    return {
+      kind: "changes",
+      node,
+      watch: this.#id,
+      mode,
+      bucket: this.#bucket,
+      prefix: prefix === undefined ? undefined : fromLatin1(prefix),
+      keys: Array.from(keys, fromLatin1),
+      position,
+      epoch: this.#epoch,
+      deadlineMs: pollReplyMs,
+    };
+  }
+
+  #onChanges(follower: Follower, changes: Changes): void {
+    const { node } = follower;
+    const { position, isGap, excluded, epoch } = changes;
+    const status = changes.hasMore ? "behind" : "current";
+    // Under load, a follower that has caught up is often a page behind. That needs no evaluation.
+    const isRoutine =
+      this.#isCaughtUp &&
+      follower.hasReplied &&
+      follower.status !== "failed" &&
+      !isGap &&
+      epoch === follower.epoch &&
+      this.#ring === this.#host.ring();
+    Object.assign(follower, { position, status, excluded, epoch, hasReplied: true });
+    if (isGap) this.#dropSource(node);
+    // The listing has not begun, so it covers the keys of this reply.
+    if (this.#phase === "starting") this.#sources.set(node, position);
+    else {
+      const sources = this.#sources;
+      this.#sink.report(changes.keys.map(toLatin1), () => {
+        if (sources.has(node)) sources.set(node, position);
+        this.#cursor = undefined;
+      });
+    }
+    if (!isRoutine) this.#evaluate();
+  }
+
+  #onFailure(failure: Failed): void {
+    const isRefused = failure.code === "OVERLOADED" && !this.#hasBegun;
+    if (isRefused || permanentCodes.has(failure.code)) this.#sink.fail(toError(failure));
+    else {
+      this.#lastFailureCode = failure.code === "NO_ENDPOINT" ? failure.code : "QUORUM_UNAVAILABLE";
+      this.#evaluate();
+    }
+  }
+
+  #dropSource(node: NodeId): void {
+    this.#sources.delete(node);
+    this.#cursor = undefined;
+  }
+
+  /** Follows the current owners, and decides whether the watch begins, resets, is ready or is stale. */
+  #evaluate(): void {
+    if (this.#phase === "closed") return;
+    const ring = this.#host.ring();
+    if (this.#phase === "starting" && ring.epoch !== this.#epoch) {
+      this.#takePositions();
+      return;
+    }
+    this.#ring = ring;
+    const coverage = this.#coverageIn(ring);
+    if (this.#phase === "starting") {
+      if (coverage.hasSources && this.#hasWaitedForAll()) this.#begin();
+    } else if (!coverage.hasSources) {
+      this.#owesReset = true;
+      this.#announceReset();
+      this.#takePositions();
+      return;
+    }
+    if (coverage.isReachable) this.#outageSince = undefined;
+    else this.#onOutage();
+    if (this.#phase !== "starting" && coverage.isCaughtUp && !this.#isCaughtUp) {
+      [this.#isCaughtUp, this.#hasBegun] = [true, true];
+      this.#sink.caughtUp();
+    }
+    if (this.#phase === "starting" || this.#outageSince !== undefined) this.#evaluateLater();
+    this.resume();
+  }
+
+  #coverageIn(ring: RingState): Record<"hasSources" | "isReachable" | "isCaughtUp", boolean> {
+    const ownersOf = ownersIn(ring, this.#dc);
+    const coverage = { hasSources: true, isReachable: true, isCaughtUp: true };
+    const followed = new Set<NodeId>();
+    for (const partition of this.#partitionsIn(ring)) {
+      const owners = ownersOf(partition);
+      let [sources, reachable, replied] = [0, 0, 0];
+      for (const node of owners) {
+        const { status, hasReplied, excluded } = this.#followerOf(node);
+        const isSource = this.#sources.has(node) && !excluded.includes(partition);
+        followed.add(node);
+        if (isSource) sources += 1;
+        if (status !== "failed") reachable += 1;
+        if (status !== "failed" && hasReplied) replied += 1;
+        if (isSource && status === "behind") coverage.isCaughtUp = false;
+      }
+      const majority = majorityOf(owners);
+      coverage.hasSources &&= sources >= majority;
+      coverage.isReachable &&= reachable >= majority;
+      coverage.isCaughtUp &&= replied >= majority;
+    }
+    for (const node of [...this.#followers.keys(), ...this.#sources.keys()]) {
+      if (followed.has(node)) continue;
+      this.#followers.get(node)?.stop(true);
+      this.#followers.delete(node);
+      this.#dropSource(node);
+    }
+    return coverage;
+  }
+
+  #partitionsIn({ owners }: RingState): Iterable<Partition> {
+    const { keys } = this.#selection;
+    if (keys === undefined) return owners.keys();
+    const partitionOfKey = (key: string): Partition =>
+      partitionOf(keyOf(this.#bucket, fromLatin1(key)), owners.length);
+    this.#partitions ??= [...new Set(Array.from(keys, partitionOfKey))];
+    return this.#partitions;
+  }
+
+  #followerOf(node: NodeId): Follower {
+    let follower = this.#followers.get(node);
+    if (follower === undefined) {
+      follower = new Follower(this.#followerDeps, node, this.#sources.get(node));
+      this.#followers.set(node, follower);
+    }
+    return follower;
+  }
+
+  /** Each owner that is missing at the start is one source fewer. */
+  #hasWaitedForAll(): boolean {
+    if (performance.now() - this.#startedAt >= straggleMs) return true;
+    const isSettled = ({ hasReplied, epoch }: Follower): boolean =>
+      hasReplied && epoch <= this.#epoch;
+    return [...this.#followers.values()].every(isSettled);
+  }
+
+  #begin(): void {
+    this.#phase = "following";
+    this.#announceReset();
+    this.#sink.begin();
+  }
+
+  #announceReset(): void {
+    if (!this.#owesReset) return;
+    this.#owesReset = false;
+    this.#hasBegun = true;
+    this.#sink.reset();
+  }
+
+  #onOutage(): void {
+    const isNew = this.#outageSince === undefined;
+    this.#outageSince ??= performance.now();
+    // An owner that failed earlier may be back, as in a rolling restart.
+    if (isNew) for (const follower of this.#followers.values()) follower.retryNow();
+    if (performance.now() - this.#outageSince < staleAfterMs) return;
+    this.#announceReset();
+    this.#isCaughtUp = false;
+    this.#hasBegun = true;
+    this.#sink.stale(this.#lastFailureCode);
+  }
+
+  #evaluateLater(): void {
+    this.#timer ??= setTimeout(() => {
+      this.#timer = undefined;
+      for (const follower of this.#followers.values()) follower.retryNow();
+      this.#evaluate();
+    }, outageRetryMs);
+  }
+}
+
+/** Math.random suffices: another caller who guessed the ID could only make the watch poll again. */
+function randomId(): string {
+  const half = (): string =>
+    Math.floor(Math.random() * 2 ** 32)
+      .toString(16)
+      .padStart(8, "0");
+  return half() + half();
+}
+
+function toError({ code, message }: Failed): ClusterError {
+  return new ClusterError(isClusterCode(code) ? code : "INTERNAL", message, { applied: "no" });
+}

@@ -1,0 +1,184 @@
+/** The watches of a client: their options, their polls, and the conversion of their events. */
+
+import { fromLatin1 } from "../../native-free-engine/base/change-log.ts";
+import {
+  clearTimeout,
+  setImmediate,
+  setTimeout,
+} from "../../native-free-engine/base/real-timers.ts";
+import {
+  decodeUtf8Key,
+  type KeyEncoding,
+  type ValueCodec,
+  viewCodec,
+} from "../../native-free-engine/base/value-encoding.ts";
+import { checkedSelection } from "../../native-free-engine/base/watch-selection.ts";
+import { Watcher, type WatcherEvent } from "../../native-free-engine/base/watcher.ts";
+import { checkedKeyBytes } from "../calls/arguments.ts";
+import { lww } from "../calls/resolvers.ts";
+import { expiryOf, findBucketResolver } from "../calls/siblings.ts";
+import { ClusterFeed, type WatchedRead, type WatchHost } from "../calls/watch-feed.ts";
+import { failed } from "../core/base/failure.ts";
+import type { CommandOf, Result } from "../core/commands.ts";
+import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
+import { pollReplyMs, pollWaitMs } from "../core/watch/poll.ts";
+import { ClusterError, invalidArgument } from "../errors.ts";
+import { AbortWatch } from "./abort-watch.ts";
+import type { BytesInput, Watch, WatchEvent, WatchOptions } from "./api.ts";
+import { abortedError } from "./call.ts";
+import { checkedBound, checkedSignal } from "./input.ts";
+import type { ConnectionPool } from "./pool.ts";
+import { applyResolver, decodeFound, foundFromReply, unexpectedReplyError } from "./results.ts";
+import type { ClientDeps } from "./scan-pages.ts";
+
+interface Encodings {
+  readonly codec: ValueCodec;
+  readonly keyEncoding: KeyEncoding;
+}
+
+interface RunningWatch {
+  fail(error: unknown): void;
+  readonly signal: AbortSignal | undefined;
+}
+
+const selectionRules = {
+  keyBytes: checkedKeyBytes,
+  prefixBytes: (prefix: BytesInput) => checkedBound(prefix, "prefix")!,
+  invalid: invalidArgument,
+};
+/** A node that forwards a poll reports its timeout first. */
+const pollMarginMs = 2_000;
+
+export class ClientWatches {
+  readonly #pool: ConnectionPool;
+  readonly #running = new Set<RunningWatch>();
+  readonly #aborts = new AbortWatch<RunningWatch>((watch) =>
+    watch.fail(abortedError(watch.signal, "no")),
+  );
+  #isClosed = false;
+
+  constructor(pool: ConnectionPool) {
+    this.#pool = pool;
+  }
+
+  open(
+    deps: ClientDeps,
+    bucket: string,
+    options: WatchOptions,
+    encodings: Encodings,
+  ): Watch<unknown, BytesInput> {
+    const selection = checkedSelection(options, selectionRules);
+    const signal = checkedSignal(options.signal);
+    return new Watcher({
+      feed: new ClusterFeed(this.#hostFor(deps, bucket), bucket, selection, options.cursor),
+      selection,
+      changesOnly: options.changesOnly === true,
+      decode: (event) => decodeEvent(deps, bucket, event, encodings),
+      onStart: ({ fail }) => this.#register({ fail, signal }),
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const { fail } of this.#running) fail(closedError());
+  }
+
+  #register(watch: RunningWatch): () => void {
+    const { signal } = watch;
+    if (this.#isClosed) throw closedError();
+    if (signal?.aborted) throw abortedError(signal, "no");
+    this.#running.add(watch);
+    if (signal !== undefined) this.#aborts.add(signal, watch);
+    return () => {
+      this.#running.delete(watch);
+      if (signal !== undefined) this.#aborts.delete(signal, watch);
+    };
+  }
+
+  #hostFor({ calls, timeoutMs }: ClientDeps, name: string): WatchHost {
+    const ring = () => this.#pool.ring!;
+    const bucket = {
+      get home() {
+        return consistentBucketsOf(ring()).get(name)?.home;
+      },
+    };
+    const run = (command: CommandOf<"get" | "range">) =>
+      calls.run({
+        command,
+        position: command.kind === "get" ? command.key : undefined,
+        bucket,
+        signedContext: undefined,
+        preferred: 0,
+        timeoutMs,
+        signal: undefined,
+      });
+    return {
+      ring,
+      timeoutMs,
+      localDc: () => this.#pool.localDc,
+      poll: (command, answer) => this.#poll(command, answer),
+      async get(command) {
+        const { result, signedContext } = await run(command);
+        if (result.kind !== "found") throw unexpectedReplyError(result);
+        return { result, context: signedContext };
+      },
+      async list(command) {
+        const { result } = await run(command);
+        if (result.kind !== "page") throw unexpectedReplyError(result);
+        return result;
+      },
+    };
+  }
+
+  /** A poll bypasses the call dispatcher, which checks each of its calls every 5 ms. */
+  #poll(command: CommandOf<"changes">, answer: (result: Result) => void): () => void {
+    const connection = this.#pool.connectionForPoll(command.node);
+    let isDone = false;
+    const finish = (result?: Result): void => {
+      if (isDone) return;
+      isDone = true;
+      clearTimeout(timer);
+      cancel?.();
+      if (result !== undefined) answer(result);
+    };
+    const waitMs = (command.mode === "wait" ? pollWaitMs : 0) + pollReplyMs + pollMarginMs;
+    const timer = setTimeout(() => finish(failed("READ_TIMEOUT", "a poll timed out")), waitMs);
+    const cancel = connection?.poll(command, {
+      onReply: ({ result }) => finish(result),
+      onDisconnect: (reason) => finish(failed("CONNECTION_LOST", reason)),
+    });
+    if (connection === undefined) {
+      const {
+        code = "NO_ENDPOINT",
+        reason = "",
+        isPermanent,
+      } = this.#pool.describeFailures() ?? {};
+      setImmediate(() => finish(failed(isPermanent ? code : "NO_ENDPOINT", reason)));
+    }
+    return () => finish();
+  }
+}
+
+function decodeEvent(
+  { ring }: ClientDeps,
+  bucket: string,
+  event: WatcherEvent<WatchedRead>,
+  { codec, keyEncoding }: Encodings,
+): WatchEvent<unknown, BytesInput> {
+  if (event.type !== "put" && event.type !== "delete") return event;
+  const bytes = fromLatin1(event.key);
+  const key = keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : bytes;
+  if (event.type === "delete") return { type: "delete", key };
+  const { result, context: signedContext } = event.state;
+  const resolver = findBucketResolver(ring(), bucket);
+  const stored = applyResolver(foundFromReply({ result, signedContext }, bytes), resolver);
+  const found = codec === viewCodec ? stored : decodeFound(stored, codec, bytes);
+  const expiresAt = expiryOf(stored, resolver === lww);
+  const fields = { type: "put", key, ...(Number.isFinite(expiresAt) && { expiresAt }) } as const;
+  // `value` of a key with siblings is a getter that throws, which a spread would lose.
+  return Object.assign(found, fields) as WatchEvent<unknown, BytesInput>;
+}
+
+function closedError(): ClusterError {
+  return new ClusterError("CLOSED", "the client was closed");
+}
