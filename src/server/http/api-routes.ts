@@ -16,6 +16,7 @@ import { hasPreconditions } from "./preconditions.ts";
 import { deletePrefix, listKeys } from "./range-handlers.ts";
 import { jsonResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
+import { watchKeys } from "./watch-handler.ts";
 
 interface ApiRoute extends Operation {
   readonly op: NonNullable<Route["op"]>;
@@ -130,6 +131,16 @@ const table: readonly ApiRoute[] = [
     body: deletesBody,
     responses: responses.batch,
     handle: deleteBatch,
+  },
+  {
+    method: "GET",
+    path: "/v1/watch",
+    op: "scan",
+    operationId: "watchKeys",
+    summary: "Watch keys or a prefix",
+    parameters: ["key", "prefix", "changesOnly", "cursor", "valueEncoding", "bucket"],
+    responses: responses.watch,
+    handle: watchKeys,
   },
   {
     method: "GET",

@@ -177,7 +177,7 @@ function decodeEach<Item, T>(items: readonly Item[], decode: (item: Item) => T):
   });
 }
 
-function describeRead({ result, context, value, ttlMs }: Read, query: Query) {
+export function describeRead({ result, context, value, ttlMs }: Read, query: Query) {
   const common = { context: formatContext(context), degraded: result.degraded || undefined };
   if (result.values.length === 0) return { status: 404, ...common };
   const found = {
@@ -190,7 +190,10 @@ function describeRead({ result, context, value, ttlMs }: Read, query: Query) {
   return { status: 300, values: result.values.map((one) => encodeValue(one, query)), ...found };
 }
 
-function settle<T>(outcome: PromiseSettledResult<T>, describe: (value: T) => KeyResult): KeyResult {
+export function settle<T>(
+  outcome: PromiseSettledResult<T>,
+  describe: (value: T) => KeyResult,
+): KeyResult {
   try {
     return outcome.status === "fulfilled" ? describe(outcome.value) : describeError(outcome.reason);
   } catch (error) {

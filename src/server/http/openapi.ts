@@ -150,6 +150,13 @@ const jsonBodyErrors = {
 };
 
 export const responses = {
+  watch: {
+    200: {
+      description:
+        "Server-sent events of the types reset, put, delete, ready and stale. Each ID is a cursor, which Last-Event-ID resumes from.",
+      content: { "text/event-stream": { schema: string } },
+    },
+  },
   read: {
     200: {
       description: "The value, or JSON for as=number.",

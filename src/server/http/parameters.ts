@@ -23,6 +23,7 @@ interface Parameter {
   /** Completes the sentence "NAME must be". */
   readonly rule: string;
   readonly code: ClusterCode;
+  readonly isRepeatable?: true;
 }
 
 export const listLimitDefault = 100;
@@ -90,6 +91,8 @@ const parameters = {
     code: "INVALID_ARGUMENT",
   },
   prefix: { ...bound, purpose: "Only the keys that start with these bytes" },
+  key: { ...bound, purpose: "A key to watch. Repeat it for up to 1,000 keys", isRepeatable: true },
+  changesOnly: { ...flag, purpose: "Omit the current state after each reset" },
   gt: { ...bound, purpose: "Only the keys above this one. Ignored with gte" },
   gte: { ...bound, purpose: "Only the keys from this one" },
   lt: { ...bound, purpose: "Only the keys below this one. Ignored with lte" },
@@ -129,16 +132,17 @@ const parameters = {
     code: "INVALID_ARGUMENT",
   },
   cursor: {
-    purpose: "Where to resume the listing",
+    purpose: "Where to resume",
     decode: String,
     schema: z.string().regex(/^[A-Za-z0-9_-]+$/),
-    rule: "the `next` field of the previous page",
+    rule: "the `next` field of the previous page, or the ID of a watch's event",
     code: "INVALID_ARGUMENT",
   },
 } as const satisfies Record<string, Parameter>;
 
 export type ParameterName = keyof typeof parameters;
-export type Query = { readonly [N in ParameterName]?: z.output<(typeof parameters)[N]["schema"]> };
+type ValueOf<N extends ParameterName> = z.output<(typeof parameters)[N]["schema"]>;
+export type Query = { readonly [N in ParameterName]?: N extends "key" ? ValueOf<N>[] : ValueOf<N> };
 
 /** Parses a query string. Rejects unknown names, so that a misspelt `ttlMs` is not ignored. */
 export function parseQuery(query: string, allowed: readonly ParameterName[]): Query {
@@ -153,13 +157,14 @@ export function parseQuery(query: string, allowed: readonly ParameterName[]): Qu
       const valid = allowed.join(", ") || "no parameters";
       throw invalidArgument(`unknown parameter ${quote(given)}; this route takes ${valid}`);
     }
-    if (name in values) throw invalidArgument(`parameter ${name} is repeated; pass it once`);
     const text = pair.slice(rawName.length + 1);
-    const { schema, decode, rule, code }: Parameter = parameters[name];
+    const { schema, decode, rule, code, isRepeatable }: Parameter = parameters[name];
+    if (name in values && !isRepeatable)
+      throw invalidArgument(`parameter ${name} is repeated; pass it once`);
     const parsed = schema.safeParse(decode(percentDecode(text)));
     if (!parsed.success)
       throw new ClusterError(code, `${name} must be ${rule}, got ${quote(text)}`);
-    values[name] = parsed.data;
+    values[name] = isRepeatable ? [values[name] ?? [], [parsed.data]].flat() : parsed.data;
   }
   // Each value has passed the schema of its name.
   return values as Query;
@@ -167,7 +172,8 @@ export function parseQuery(query: string, allowed: readonly ParameterName[]): Qu
 
 /** Returns the OpenAPI parameter object. */
 export function describeParameter(name: ParameterName): object {
-  const { purpose, rule, schema }: Parameter = parameters[name];
-  const { $schema: _dialect, ...json } = z.toJSONSchema(schema, { io: "input" });
+  const { purpose, rule, schema, isRepeatable }: Parameter = parameters[name];
+  const described = isRepeatable ? z.array(schema) : schema;
+  const { $schema: _dialect, ...json } = z.toJSONSchema(described, { io: "input" });
   return { name, in: "query", description: `${purpose}. Must be ${rule}.`, schema: json };
 }

@@ -1,5 +1,6 @@
 /** The entries of the HTTP route table, and the requests and responses of their handlers. */
-import type { IncomingMessage } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { WatchBudget } from "../../../native-free-engine/base/delivered-keys.ts";
 import type { Principal } from "../auth/authorization.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
 import type { Operations } from "../requests/operations.ts";
@@ -15,6 +16,9 @@ export interface HttpRequest {
 export interface AuthenticatedRequest extends HttpRequest {
   readonly principal: Principal;
   readonly operations: Operations;
+  /** Authenticates the same credential again. Undefined once it is revoked or has expired. */
+  currentPrincipal(): Principal | undefined;
+  readonly streams: EventStreamOpener;
   /** Reads the whole body. Rejects if it is truncated, or over `bytesMax` (default: a value's limit). */
   readBody(bytesMax?: number): Promise<Uint8Array>;
 }
@@ -24,8 +28,26 @@ export interface HttpResponse {
   /** The router adds Content-Length. */
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
+  /** Sends the body instead, after the request has stopped counting as in flight. */
+  readonly stream?: (response: ServerResponse) => void;
   /** The error code, if the response is an error. */
   readonly code?: string;
+}
+
+export interface ServerEvent {
+  readonly type: string;
+  readonly data: object;
+}
+
+export interface EventSource {
+  readonly cursor: string | undefined;
+  next(): Promise<IteratorResult<ServerEvent, undefined>>;
+  return(): Promise<unknown>;
+}
+
+interface EventStreamOpener {
+  readonly budget: WatchBudget;
+  open(source: EventSource, isAuthorized: () => boolean): Promise<HttpResponse>;
 }
 
 interface RouteBase {

@@ -19,12 +19,16 @@ import { Operations } from "../requests/operations.ts";
 import type { RequestService } from "../requests/request-service.ts";
 import { BodyReader } from "./body-reader.ts";
 import { checkHost, checkOrigin } from "./browser-guards.ts";
+import { EventStreams } from "./event-streams.ts";
 import { applyPreconditions } from "./preconditions.ts";
 import { problemResponse, quote } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
 
 interface RouterDeps {
-  readonly auth: Pick<Authenticator, "authenticateClient" | "requiresClientAuth">;
+  readonly auth: Pick<
+    Authenticator,
+    "authenticateClient" | "revalidateClient" | "requiresClientAuth"
+  >;
   readonly requests: RequestService;
   readonly stats: ProtocolStats;
   readonly insecure: boolean;
@@ -50,10 +54,12 @@ export class Router {
   readonly #byPath = new Map<string, Route[]>();
   readonly #byPrefix = new Map<string, Route[]>();
   readonly #bodies = new BodyReader();
+  readonly #streams = new EventStreams();
   #lastRequestId = 0;
 
   constructor(deps: RouterDeps) {
     this.#deps = deps;
+    deps.requests.drainListeners.push(() => this.#streams.endAll());
   }
 
   add(routes: readonly Route[]): void {
@@ -139,10 +145,26 @@ export class Router {
     if (route.op !== undefined) requests.checkServing();
     const { principal } = grant;
     const operations = new Operations(requests, callerOf(principal, connection.remote));
-    return route.handle({ message, rest, query, principal, operations, readBody });
+    const currentPrincipal = () => auth.revalidateClient(grant)?.principal;
+    const streams = this.#streams;
+    return route.handle({
+      message,
+      rest,
+      query,
+      principal,
+      operations,
+      readBody,
+      currentPrincipal,
+      streams,
+    });
   }
 
-  #send(response: ServerResponse, { status, headers, body = "" }: HttpResponse): void {
+  #send(response: ServerResponse, { status, headers, body = "", stream }: HttpResponse): void {
+    if (stream !== undefined) {
+      // A stream ends when its node stops, which an idle connection would then delay.
+      stream(response.writeHead(status, { ...headers, Connection: "close" }));
+      return;
+    }
     const all: Record<string, string> = Object.assign({}, headers);
     if (status !== 204 && status !== 304) all["Content-Length"] = `${Buffer.byteLength(body)}`;
     if (this.#deps.requests.isDraining) all["Connection"] = "close";

@@ -4,7 +4,12 @@
  * siblings. Each function rejects with a ClusterError.
  */
 
-import { dateNow, performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
+import {
+  dateNow,
+  performance,
+  queueMicrotask,
+  sleep,
+} from "../../../native-free-engine/base/real-timers.ts";
 import { checkedKey, toWireTtl } from "../../calls/arguments.ts";
 import { deleteScannedKeys } from "../../calls/clear.ts";
 import { Context } from "../../calls/context.ts";
@@ -13,6 +18,7 @@ import { newOperation } from "../../calls/operation-ids.ts";
 import { retry } from "../../calls/retry.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../calls/siblings.ts";
 import { statusJson } from "../../calls/status-json.ts";
+import type { WatchHost } from "../../calls/watch-feed.ts";
 import { chooseWrite, type Expiry, replacementOf, wireExpiryOf } from "../../calls/writes.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
 import { type Failed, isLateWriteRefusal } from "../../core/base/failure.ts";
@@ -93,6 +99,7 @@ export interface Read extends SignedResult<"found"> {
   readonly value: Uint8Array | undefined;
   /** Infinity for no expiry. Undefined if the key is absent or the replicas did not say. */
   readonly ttlMs: number | undefined;
+  readonly expiresAt: number | undefined;
 }
 
 interface SuccessKinds {
@@ -101,6 +108,7 @@ interface SuccessKinds {
   update: "stored";
   scan: "page";
   range: "page";
+  changes: "changes";
   admin: "answer";
 }
 
@@ -122,9 +130,34 @@ export class Operations {
     const key = checkedKey(bucket, keyBytes);
     const deadlineMs = timeoutMsOf(options);
     const get = { kind: "get", key, r, strict, deadlineMs, trace: false } as const;
-    const { result, context } = await this.#execute(get);
+    return this.resolveRead(bucket, await this.#execute(get));
+  }
+
+  resolveRead(bucket: string, { result, context }: SignedResult<"found">): Read {
     const { value, expiresAt } = this.#resolve(bucket, result);
-    return { result, context, value, ttlMs: expiresAt && Math.max(1, expiresAt - dateNow()) };
+    const ttlMs = expiresAt && Math.max(1, expiresAt - dateNow());
+    return { result, context, value, ttlMs, expiresAt };
+  }
+
+  /** Lets a watcher on this node follow the cluster. */
+  watchHost(): WatchHost {
+    const { node } = this.#requests;
+    return {
+      ring: () => node.ring(),
+      localDc: () => node.ring().members.find(({ id }) => id === node.id)?.dc ?? "",
+      poll: (command, answer) => {
+        let isAbandoned = false;
+        this.#requests.poll(this.#caller, command, (result) =>
+          queueMicrotask(() => isAbandoned || answer(result)),
+        );
+        return () => {
+          isAbandoned = true;
+        };
+      },
+      get: (command) => this.#execute(command),
+      list: async (command) => (await this.#execute(command)).result,
+      timeoutMs: deadlineMsDefault,
+    };
   }
 
   /** Reads the keys in batches. Returns a result for each, in input order, and never rejects. */

@@ -1,0 +1,161 @@
+/** Sends watches as server-sent events, and limits the streams of a node. */
+
+import type { ServerResponse } from "node:http";
+import type { WatchBudget } from "../../../native-free-engine/base/delivered-keys.ts";
+import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
+import { watchesMax } from "../../core/watch/poll.ts";
+import { ClusterError, isClusterError, messageOf } from "../../errors.ts";
+import { scaleToMemory } from "../resource-limits.ts";
+import { contentHeaders, problemResponse } from "./responses.ts";
+import type { EventSource, HttpResponse, ServerEvent } from "./route.ts";
+
+/** Also the longest time for which a stream outlives its token, after the token file is read. */
+const checkIntervalMs = 5_000;
+/** Every second check sends the cursor or a comment, so that proxies keep the connection. */
+const checksPerHeartbeat = 2;
+const reconnectMs = 1_000;
+const aheadBytesMax = scaleToMemory(64 << 20);
+
+export class EventStreams {
+  readonly budget: WatchBudget = { keyBytes: scaleToMemory(128 << 20), aheadBytes: aheadBytesMax };
+  readonly #streams = new Set<EventStream>();
+  #timer: NodeJS.Timeout | undefined;
+  #checkCount = 0;
+
+  /**
+   * Waits for the first event, so that a refusal gets an error status. `isAuthorized` is called
+   * periodically.
+   */
+  async open(source: EventSource, isAuthorized: () => boolean): Promise<HttpResponse> {
+    if (this.#streams.size >= watchesMax) {
+      const message = `the node is at its limit of ${watchesMax} watches; use another node`;
+      throw new ClusterError("OVERLOADED", message);
+    }
+    const stream = new EventStream(source, this.budget, isAuthorized, () => {
+      this.#streams.delete(stream);
+      if (this.#streams.size > 0) return;
+      clearInterval(this.#timer);
+      this.#timer = undefined;
+    });
+    this.#streams.add(stream);
+    this.#timer ??= setInterval(() => this.#check(), checkIntervalMs).unref();
+    const first = await source.next().catch((error: unknown) => {
+      stream.end();
+      throw error;
+    });
+    if (first.done)
+      throw new ClusterError("NOT_READY", "the watch ended before its first event; retry");
+    const headers = { ...contentHeaders("text/event-stream"), "X-Accel-Buffering": "no" };
+    return { status: 200, headers, stream: (response) => void stream.send(response, first.value) };
+  }
+
+  /** Ends every stream. A browser then reconnects with its cursor. */
+  endAll(): void {
+    for (const stream of this.#streams) stream.end();
+  }
+
+  #check(): void {
+    this.#checkCount += 1;
+    for (const stream of this.#streams) stream.check(this.#checkCount % checksPerHeartbeat === 0);
+  }
+}
+
+class EventStream {
+  readonly #source: EventSource;
+  readonly #budget: WatchBudget;
+  readonly #isAuthorized: () => boolean;
+  readonly #onEnd: () => void;
+  #response: ServerResponse | undefined;
+  #hasEnded = false;
+  /** Set while the consumer has not read the earlier events. */
+  #onDrain: (() => void) | undefined;
+  /** True while the source has no event. Only then does its cursor not cover an unsent one. */
+  #isIdle = false;
+  #sentCursor: string | undefined;
+
+  constructor(
+    source: EventSource,
+    budget: WatchBudget,
+    isAuthorized: () => boolean,
+    onEnd: () => void,
+  ) {
+    this.#source = source;
+    this.#budget = budget;
+    this.#isAuthorized = isAuthorized;
+    this.#onEnd = onEnd;
+  }
+
+  /** Never rejects. */
+  async send(response: ServerResponse, first: ServerEvent): Promise<void> {
+    const { socket, method } = response.req;
+    this.#response = response;
+    if (this.#hasEnded || method === "HEAD" || socket.destroyed || socket.readableEnded) {
+      this.end();
+      return;
+    }
+    // The listener keeps a half-closed connection open, so `close` alone would come late.
+    socket.once("end", this.end);
+    response.once("close", this.end).on("drain", () => this.#onDrain?.());
+    response.write(`retry: ${reconnectMs}\n`);
+    try {
+      for (let event: ServerEvent | undefined = first; event !== undefined && !this.#hasEnded; ) {
+        if (!response.write(this.#format(event))) await this.#waitForDrain(response);
+        this.#isIdle = true;
+        event = (await this.#source.next()).value;
+        this.#isIdle = false;
+      }
+      this.end();
+    } catch (cause) {
+      this.#fail(isClusterError(cause) ? cause : new ClusterError("INTERNAL", messageOf(cause)));
+    }
+  }
+
+  check(sendsHeartbeat: boolean): void {
+    if (!this.#isAuthorized()) {
+      const message = "the token or certificate no longer allows this watch";
+      this.#fail(new ClusterError("AUTH_FAILED", message));
+    } else if (sendsHeartbeat && this.#isIdle) {
+      const isNew = this.#source.cursor !== this.#sentCursor;
+      this.#response?.write(isNew ? `${this.#idLine()}\n` : ":\n\n");
+    }
+  }
+
+  readonly end = (): void => {
+    const response = this.#response;
+    response?.req.socket.off("end", this.end);
+    // A consumer that does not read would keep the unsent bytes, and delay a stop.
+    if (this.#onDrain === undefined) response?.end();
+    else response?.destroy();
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    this.#onDrain?.();
+    void this.#source.return();
+    this.#onEnd();
+  };
+
+  #fail(error: ClusterError): void {
+    if (!this.#hasEnded)
+      this.#response?.write(`event: error\ndata: ${problemResponse(error).body}\n`);
+    this.end();
+  }
+
+  #format({ type, data }: ServerEvent): string {
+    return `event: ${type}\ndata: ${JSON.stringify(data)}\n${this.#idLine()}\n`;
+  }
+
+  #idLine(): string {
+    this.#sentCursor = this.#source.cursor;
+    return this.#sentCursor === undefined ? "id:\n" : `id: ${this.#sentCursor}\n`;
+  }
+
+  /** Unsent events count towards the budget. Far beyond it, a stream that must wait is closed. */
+  async #waitForDrain({ writableLength: bytes }: ServerResponse): Promise<void> {
+    this.#budget.aheadBytes -= bytes;
+    await new Promise<void>((resolve) => {
+      this.#onDrain = resolve;
+      if (this.#budget.aheadBytes < -aheadBytesMax) this.end();
+    });
+    this.#onDrain = undefined;
+    this.#budget.aheadBytes += bytes;
+  }
+}
