@@ -34,6 +34,8 @@ export interface SimClusterOptions {
   readonly durability?: "sync" | "os";
   /** Runs the scrub, table repair and the engine's other periodic work. Default: false. */
   readonly selfHealing?: boolean;
+  /** The size of each node's change log. An entry counts as at least 64 bytes. Default: 64 KiB. */
+  readonly changeLogBytes?: number;
   /** Overrides the timing of tombstone GC. */
   readonly gcTuning?: Partial<GcTuning>;
   readonly quorumTuning?: Partial<QuorumTuning>;
@@ -51,6 +53,7 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
   const defaults = { n: 3, r: 2, w: 2, partitions: 16, conditions: healthyNetwork, diskMsMax: 0 };
   const engine = {
     memtableBytes: 256 << 10,
+    changeLogBytes: 64 << 10,
     tickMs: 50,
     selfHealing: false,
     durability: "sync" as const,

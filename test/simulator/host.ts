@@ -83,6 +83,7 @@ export interface IncarnationDeps {
   readonly incarnation: number;
   readonly partitions: number;
   readonly memtableBytes: number;
+  readonly changeLogBytes: number;
   readonly durability: "sync" | "os";
   readonly r: number;
   readonly w: number;
@@ -188,6 +189,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     onFatal,
     sleep: (ms: number) => engineClock.sleep(ms),
     summaryStoreBytesMin: 0,
+    changeLogBytes: deps.changeLogBytes,
     // Odd nodes treat every record as large, and keep its metadata on disk. Even nodes rewrite
     // every record, as release 0.3.0 does. Their Merkle trees must agree.
     rewrittenValueBytesMax: host.id % 2 === 1 ? 0 : Number.POSITIVE_INFINITY,

@@ -80,7 +80,8 @@ export class InvariantMonitor {
       const ring = this.#rings.get(node);
       return command.kind !== "put" || !ring || !consistentBucketsOf(ring).has(command.key.bucket);
     };
-    if (!isOrdinary()) return onReply;
+    // A poll waits by design. client/real-clients.ts checks that none outlasts its watch.
+    if (!isOrdinary() || command.kind === "changes") return onReply;
     if (command.kind === "put") this.sets.onRequest(command);
     const checkReply = this.replies.onRequest(node, command, isOrdinary);
     return (result) => {

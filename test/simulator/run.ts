@@ -17,6 +17,7 @@ import { checkHistory, type ObservedWrite } from "./history-checker.ts";
 import { idleForDays } from "./idle.ts";
 import { describeRing } from "./inspect.ts";
 import { Conditions } from "./model/conditions.ts";
+import type { ModelBucket, ModelKey } from "./model/history.ts";
 import { Model } from "./model/model.ts";
 import { Operator } from "./operator.ts";
 import { restoreCluster } from "./restored-cluster.ts";
@@ -146,6 +147,15 @@ class Run {
     return isConsistent || cluster.durability === "sync" || !hasLostPower;
   }
 
+  /** An ordinary read can see a write that is on one disk, or not synced yet. */
+  #mayHaveLostWrite({ isConsistent }: ModelBucket, { calls }: ModelKey): boolean {
+    if (!this.#keepsWrites(isConsistent)) return true;
+    const mayLoseCopy =
+      this.#operator.lossBudget.hasLostDisk ||
+      this.#injections.some(({ name }) => powerFaults.includes(name));
+    return !isConsistent && mayLoseCopy && calls.some(({ outcome }) => outcome === "unknown");
+  }
+
   async #start(): Promise<void> {
     const { network } = this.#cluster;
     const { seconds, faults, clientClockMs, operations, crossDcMsMax } = this.#situation;
@@ -239,6 +249,7 @@ class Run {
       cluster.coreOf(id).localStatus().unreachableMembers === 0;
     await cluster.pollUntil(() => cluster.serving.every(seesAllMembers), 10_000);
     this.#model.isFinal = true;
+    await this.#clients.verifyWatches((bucket, key) => this.#mayHaveLostWrite(bucket, key));
     await this.#clients.readAll();
     await this.#clients.verifyWorkloads();
     if (gc !== "eager" || this.#options.seed % 4 !== 0) return;

@@ -163,6 +163,7 @@ export function chooseSituation(options: RunOptions): Situation {
       durability: pick("durability", ["sync", "sync", "sync", "os"] as const),
       selfHealing: pick("healing", [true, false, false]),
       gcTuning: gcTunings[gc],
+      changeLogBytes: pick("change log", [4 * 64, 16 * 64, 64 << 10]),
       // A few callers cannot reach the default limit.
       quorumTuning: pick("backlog", [{}, {}, {}, { replicaBacklogMax: 2 }]),
     },

@@ -202,6 +202,7 @@ export class ClientNetwork {
     const wallTime = () => incarnation.clock.wall();
     const requests = this.globals.withGate(gate, () => new RequestService(silentLog, wallTime));
     requests.attach({
+      id: host.id,
       contextKeys: {
         activeKeys: macKeys,
         seal: (payload, key) => signContext(payload, { clusterId, key }, macKeys),

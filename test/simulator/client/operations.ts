@@ -3,6 +3,7 @@ import { adminOperations } from "./admin-operations.ts";
 import { keyOperations, type Operation } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
 import { rangeOperations } from "./range-operations.ts";
+import { watchOperations } from "./watchers.ts";
 import { workloads } from "./workloads.ts";
 
 export const operations: Record<string, Operation> = {
@@ -10,6 +11,7 @@ export const operations: Record<string, Operation> = {
   ...rangeOperations,
   ...listenerOperations,
   ...adminOperations,
+  ...watchOperations,
 };
 
 /** `contexts` stands for the clients of ../workload.ts, which send single attempts to any node. */
@@ -18,5 +20,5 @@ export const operationNames = [...Object.keys(operations), ...Object.keys(worklo
 /** How often an operation is chosen. The others leave time for the calls that observe their effect. */
 export function weightOf(name: string): number {
   if (name in adminOperations || name === "clear" || name === "backup") return 1;
-  return name in rangeOperations || name.startsWith("redis-") ? 4 : 16;
+  return name in rangeOperations || name === "watch" || name.startsWith("redis-") ? 4 : 16;
 }

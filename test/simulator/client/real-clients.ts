@@ -2,7 +2,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { currentMemberIds } from "../../../src/core/ring/ring-state.ts";
 import { randomStream } from "../faults/schedule.ts";
-import type { Model } from "../model/model.ts";
+import type { Model, ModelWatcher } from "../model/model.ts";
 import type { Situation } from "../situation.ts";
 import { adminOperations, createBucket } from "./admin-operations.ts";
 import { Caller, type CallerDeps } from "./caller.ts";
@@ -53,6 +53,8 @@ export class RealClients {
     const { clients, buckets, operations: enabled, cluster } = this.#situation;
     for (let i = 0; i < clients; i++)
       this.#callers.push(await network.settle(this.#connect(this.#depsOf(`caller ${i}`))));
+    this.#model.clients.push(...this.#callers.map(({ client }) => client));
+    this.#model.mayLoseDisks = this.#situation.allowsDataLoss;
     const reader = await network.settle(network.open({}, network.cluster.serving));
     this.#moveReader = new Caller(this.#depsOf("reads after moves"), reader);
     for (const kind of buckets)
@@ -131,6 +133,18 @@ export class RealClients {
       if (bucket.keys.length > 0)
         await this.#network.settle(readKeys(caller, "final get", bucket, bucket.keys));
     }
+  }
+
+  /** Checks the views of the watches, ends them, and checks that the nodes forget them. */
+  async verifyWatches(mayLose: Parameters<ModelWatcher["verify"]>[1]): Promise<void> {
+    const { cluster } = this.#network;
+    if (this.#model.watchers.length === 0) return;
+    const { client } = await this.#newReader();
+    for (const watcher of this.#model.watchers) await watcher.verify(client, mayLose);
+    const hasNoWatches = (): boolean =>
+      cluster.live.every((id) => cluster.coreOf(id).watchCount === 0);
+    await cluster.pollUntil(hasNoWatches, 35_000);
+    if (!hasNoWatches()) this.#model.violations.push("a poll remains after its watch has ended");
   }
 
   async clearAll(): Promise<void> {

@@ -2,6 +2,7 @@
  * The reference model of the public API. It records what callers observe, and checks that against
  * the guarantees for each key (key-rules.ts) and for progress (progress.ts).
  */
+import type { Client } from "../../../src/client/api.ts";
 import { isClusterError } from "../../../src/errors.ts";
 import type { Timeline } from "../timeline.ts";
 import type { Conditions } from "./conditions.ts";
@@ -28,6 +29,11 @@ export interface Checkpoint {
   readonly buckets: readonly ModelBucket[];
 }
 
+export interface ModelWatcher {
+  /** `mayLose` tells whether a write that the watch has shown may have been lost since. */
+  verify(reader: Client, mayLose: (bucket: ModelBucket, key: ModelKey) => boolean): Promise<void>;
+}
+
 export class Model {
   /** Every bucket so far. One that is dropped and created again appears twice. */
   readonly buckets: ModelBucket[] = [];
@@ -37,6 +43,11 @@ export class Model {
   readonly attempts: { operation: string; start: number; end: number; isOk: boolean }[] = [];
   /** The checkpoints that every node took. */
   readonly checkpoints: Checkpoint[] = [];
+  readonly watchers: ModelWatcher[] = [];
+  /** The clients on which a watch may resume. */
+  readonly clients: Client[] = [];
+  /** Whether faults may destroy every copy of an acknowledged write. */
+  mayLoseDisks = false;
   /** Set once the replicas have converged. Every later call must succeed. */
   isFinal = false;
   readonly #timeline: Timeline;

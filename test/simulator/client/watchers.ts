@@ -1,0 +1,212 @@
+/** The watches of a random run. Each keeps a view of its keys, which must end equal to the cluster's. */
+import type { Client, Found, Watch, WatchEvent } from "../../../src/client/api.ts";
+import type { ModelBucket, ModelKey } from "../model/history.ts";
+import type { ModelWatcher } from "../model/model.ts";
+import type { Caller } from "./caller.ts";
+import { type Operation, observeFound } from "./key-operations.ts";
+
+const utf8 = { keyEncoding: "utf8", valueEncoding: "utf8" } as const;
+const watchersMax = 4;
+/** A lost poll is noticed after its wait of 28 s. */
+const catchUpMsMax = 45_000;
+
+export const watchOperations: Record<string, Operation> = {
+  watch: (caller) => {
+    const bucket = caller.pickBucket();
+    const { watchers } = caller.model;
+    if (bucket === undefined || watchers.length >= watchersMax) return undefined;
+    watchers.push(new SimWatcher(caller, bucket));
+    const { now } = caller.network.cluster.timeline;
+    caller.model.attempts.push({ operation: "watch", start: now, end: Infinity, isOk: true });
+    return undefined;
+  },
+};
+
+class SimWatcher implements ModelWatcher {
+  readonly #caller: Caller;
+  readonly #bucket: ModelBucket;
+  readonly #selection: { readonly keys: string[] } | { readonly prefix: string };
+  readonly #changesOnly: boolean;
+  readonly #view = new Map<string, Found<string> | undefined>();
+  /** Each key's states since the last reset or resume. */
+  readonly #states = new Map<string, string[]>();
+  readonly #log: string[] = [];
+  readonly #startedAt: number;
+  #client: Client;
+  #watch!: Watch<string, string>;
+  #readyAt: number | undefined;
+  #isReady = false;
+  #hasResumed = false;
+  #isFinal = false;
+
+  constructor(caller: Caller, bucket: ModelBucket) {
+    this.#caller = caller;
+    this.#bucket = bucket;
+    this.#client = caller.client;
+    this.#selection = caller.chance(35)
+      ? { keys: caller.pickKeys(bucket, 4).map(({ name }) => name) }
+      : { prefix: caller.pick(["", "", "k", `k${caller.random.below(10)}`])! };
+    this.#changesOnly = caller.chance(20);
+    this.#startedAt = this.#now;
+    this.#open(undefined);
+  }
+
+  /** Call on a converged cluster. */
+  async verify(reader: Client, mayLose: (bucket: ModelBucket, key: ModelKey) => boolean) {
+    const { network, model } = this.#caller;
+    this.#isFinal = true;
+    // All the nodes that the client knows may have left.
+    await network.settle(this.#client.has("probe")).catch(() => this.#resume(reader));
+    const until = this.#now + catchUpMsMax;
+    let problem = await network.settle(this.#findDifference(reader, mayLose));
+    while (problem !== undefined && this.#now < until) {
+      await network.cluster.run(2_000);
+      problem = await network.settle(this.#findDifference(reader, mayLose));
+    }
+    if (problem !== undefined) model.violations.push(this.#describe(problem));
+    await this.#watch.return();
+  }
+
+  get #now(): number {
+    return this.#caller.network.cluster.timeline.now;
+  }
+
+  #open(cursor: string | undefined): void {
+    const options = { ...this.#selection, changesOnly: this.#changesOnly, cursor, ...utf8 };
+    const watch = this.#client.bucket(this.#bucket.name).watch(options);
+    this.#watch = watch;
+    this.#isReady = false;
+    this.#consume(watch, cursor === undefined).catch((error: Error) => {
+      if (this.#watch === watch && !error.message.includes("the client was closed"))
+        this.#caller.model.violations.push(this.#describe(`it failed: ${error.stack}`));
+    });
+  }
+
+  #resume(client: Client): void {
+    const { cursor } = this.#watch;
+    this.#log.push(
+      `${this.#now % 1e8}: resumed ${cursor === undefined ? "without" : "with"} a cursor`,
+    );
+    void this.#watch.return();
+    this.#client = client;
+    this.#hasResumed = true;
+    this.#states.clear();
+    this.#open(cursor);
+  }
+
+  async #consume(watch: Watch<string, string>, needsReset: boolean): Promise<void> {
+    const caller = this.#caller;
+    const { cluster } = caller.network;
+    let isFirst = true;
+    for await (const event of watch) {
+      if (this.#watch !== watch) return;
+      if (isFirst && needsReset && event.type !== "reset") this.#fail("it began without a reset");
+      isFirst = false;
+      this.#apply(event);
+      if (this.#isFinal) continue;
+      if (caller.chance(4)) await cluster.pause(caller.random.below(2_000));
+      if (caller.chance(3) && !this.#isFinal) this.#resume(caller.pick(caller.model.clients)!);
+    }
+  }
+
+  #apply(event: WatchEvent<string, string>): void {
+    const state = event.type === "put" ? describeState(event) : "absent";
+    const subject = "key" in event ? ` ${event.key} ${state}` : "";
+    this.#log.push(`${this.#now % 1e8}: ${event.type}${subject}`);
+    if (event.type === "reset") {
+      this.#view.clear();
+      this.#states.clear();
+      this.#readyAt = undefined;
+    }
+    if (!("key" in event)) {
+      this.#isReady = event.type === "ready";
+      if (this.#isReady) this.#readyAt ??= this.#now;
+      return;
+    }
+    if (!this.#selects(event.key)) this.#fail(`${event.key} is not selected`);
+    const found = event.type === "put" ? event : undefined;
+    this.#view.set(event.key, found);
+    this.#checkOrder(event.key, state);
+    this.#recordRead(event.key, found);
+  }
+
+  #checkOrder(key: string, state: string): void {
+    const { conditions } = this.#caller.model;
+    const earlier = this.#states.get(key) ?? [];
+    this.#states.set(key, [...earlier, state]);
+    if (earlier.at(-1) === state) this.#fail(`the event of ${key} was repeated`);
+    const isOrdered =
+      conditions.clockErrorMs === 0 &&
+      ((this.#bucket.isConsistent && this.#bucket.isOpen && !this.#caller.model.mayLoseDisks) ||
+        conditions.isHealthy(this.#startedAt, this.#now));
+    if (isOrdered && state !== "absent" && earlier.includes(state)) this.#fail(`${key} went back`);
+  }
+
+  /** The read of an event is somewhere between the start of the watch and the event. */
+  #recordRead(name: string, found: Found<string> | undefined): void {
+    const bucket = this.#bucket;
+    const key = bucket.keys.find((one) => one.name === name);
+    if (!bucket.isConsistent || !bucket.isOpen || key === undefined) return;
+    const observed = found === undefined ? { values: [] } : observeFound(bucket, found);
+    const call = { start: this.#startedAt, end: this.#now, outcome: "ok", isFinal: false } as const;
+    const attempt = { operation: "watch", access: "read", timeoutMs: 0, via: undefined } as const;
+    this.#caller.model.record(key, attempt, { kind: "get", ...call, ...observed });
+  }
+
+  #selects(key: string): boolean {
+    const selection = this.#selection;
+    return "keys" in selection ? selection.keys.includes(key) : key.startsWith(selection.prefix);
+  }
+
+  async #findDifference(
+    reader: Client,
+    mayLose: (bucket: ModelBucket, key: ModelKey) => boolean,
+  ): Promise<string | undefined> {
+    if (!this.#isReady) return "it is not ready";
+    // A bucket that was dropped and created again has the same name.
+    const buckets = this.#caller.model.buckets.filter(({ name }) => name === this.#bucket.name);
+    const keys = buckets.flatMap((bucket) => bucket.keys.map((key) => ({ bucket, key })));
+    const exempt = keys.filter(
+      ({ bucket, key }) => mayLose(bucket, key) || this.#mayMissExpiry(key),
+    );
+    for (const { key } of keys) {
+      const { name } = key;
+      if (!this.#selects(name) || !this.#covers(key) || exempt.some((one) => one.key.name === name))
+        continue;
+      const stored = await reader.bucket(this.#bucket.name, utf8).get(name);
+      const [seen, expected] = [describeState(this.#view.get(name)), describeState(stored)];
+      if (seen !== expected) return `${name} ended as ${seen} instead of ${expected}`;
+    }
+    return undefined;
+  }
+
+  #covers({ name, calls }: ModelKey): boolean {
+    if (!this.#changesOnly || this.#view.has(name)) return true;
+    return calls.some(
+      ({ kind, outcome, start }) => kind === "set" && outcome === "ok" && start > this.#readyAt!,
+    );
+  }
+
+  /** A resumed watch has no timers for earlier keys, and a corrected clock can bring a value back. */
+  #mayMissExpiry({ calls }: ModelKey): boolean {
+    const hasTtl = calls.some(({ ttlMs = 0 }) => ttlMs > 0);
+    return hasTtl && (this.#hasResumed || this.#caller.model.conditions.clockErrorMs > 0);
+  }
+
+  #fail(problem: string): void {
+    this.#caller.model.violations.push(this.#describe(problem));
+  }
+
+  #describe(problem: string): string {
+    const selection = JSON.stringify({ ...this.#selection, changesOnly: this.#changesOnly });
+    const log = this.#log.slice(-40).map((line) => `\n  ${line}`);
+    return `a watch of ${this.#bucket.name} ${selection}: ${problem}${log.join("")}`;
+  }
+}
+
+function describeState(found: Found<string> | undefined): string {
+  if (found === undefined || found.values.length === 0) return "absent";
+  const { values, version, written, expiries } = found;
+  const identity = version ?? written.map(({ time }) => time % 1e8);
+  return `[${values.map((value) => value.trim()).join(" ")}] ${identity} ${expiries}`;
+}
