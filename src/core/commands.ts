@@ -242,7 +242,11 @@ export const commandTraits = {
     // Only if it is deduplicated.
     hedge: "if-silent",
     ops: ["put", "delete", "increment", "expire"],
-    protocol: ({ update }) => (conditionOf(update)?.kind === "unchanged" ? 4 : 3),
+    protocol: ({ update }) =>
+      conditionOf(update)?.kind === "unchanged" ||
+      (update.kind === "redis" && update.channelPrefixes)
+        ? 4
+        : 3,
   },
   scan: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 1 },
   range: {

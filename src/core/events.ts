@@ -11,6 +11,7 @@ import type { KeyCounts } from "./base/key-counts.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
+import type { PubSubCall } from "./pubsub/pubsub.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";
@@ -42,6 +43,7 @@ type EventBody =
   | { readonly kind: "request-batch"; readonly requests: readonly BatchedRequest[] }
   | { readonly kind: "stored"; readonly ticket: Ticket; readonly outcome: StoreOutcome }
   | { readonly kind: "evaluated"; readonly ticket: Ticket; readonly outcome: RedisOutcome }
+  | { readonly kind: "pubsub"; readonly call: PubSubCall }
   /** The event-loop turn is ending. Follows a `schedule-flush` effect. */
   | { readonly kind: "flush" }
   /** The store found unreadable data in the partition. */

@@ -45,6 +45,8 @@ import type {
 } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
 import { isInGroup } from "./protocol/kinds.ts";
+import { PubSub } from "./pubsub/pubsub.ts";
+import type { Subscriptions } from "./pubsub/subscriptions.ts";
 import { ReplicaHandler } from "./quorum/replica.ts";
 import { storedReply } from "./quorum/write-replies.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
@@ -125,6 +127,7 @@ export class Node implements EffectSink {
   readonly #consistentKeys: ConsistentKeys;
   readonly #coordinator: Coordinator;
   readonly #replicaHandler: ReplicaHandler;
+  readonly #pubsub: PubSub;
   readonly #admin: Admin;
   readonly #tombstoneGc: TombstoneGc;
   readonly #backgroundBudget = new BackgroundBudget();
@@ -246,6 +249,7 @@ export class Node implements EffectSink {
       ...context,
     });
     this.#replicaHandler = new ReplicaHandler({ watermarks, replicaState, ...context });
+    this.#pubsub = new PubSub({ scheduleFlush, ...context });
     this.#admin = new Admin({
       r,
       w,
@@ -294,6 +298,11 @@ export class Node implements EffectSink {
   /** The number of watches that follow this node's change log. */
   get watchCount(): number {
     return this.#coordinator.watches.watchCount;
+  }
+
+  /** The subscriptions of Redis connections. The server adds and removes them. */
+  get subscriptions(): Subscriptions {
+    return this.#pubsub.subscriptions;
   }
 
   get pendingHintCount(): number {
@@ -351,7 +360,11 @@ export class Node implements EffectSink {
       case "request-batch":
         for (const { id, command } of event.requests) this.#onRequest(now, id, command);
         break;
+      case "pubsub":
+        this.#pubsub.call(now, event.call);
+        break;
       case "flush":
+        this.#pubsub.flush(now);
         this.#consistentKeys.onFlush(now);
         this.#coordinator.flush(now);
         break;
@@ -528,6 +541,7 @@ export class Node implements EffectSink {
     else if (isInGroup(message, "transfer")) this.#rebalancer.receive(now, from, message);
     else if (isInGroup(message, "gc")) this.#tombstoneGc.receive(now, from, message);
     else if (isInGroup(message, "admin")) this.#admin.receive(now, from, message);
+    else if (isInGroup(message, "pubsub")) this.#pubsub.receive(now, from, message);
     else if (isInGroup(message, "client")) {
       this.notice({ kind: "refused", what: message.kind, why: "client message from a peer" });
     } else unreachable(message);
@@ -562,6 +576,7 @@ export class Node implements EffectSink {
     this.#coordinator.tick(now);
     this.#probes.tick(now);
     this.#consistentKeys.tick(now);
+    this.#pubsub.tick(now);
     this.#admin.tick(now);
   }
 

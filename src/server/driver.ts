@@ -22,6 +22,7 @@ import type {
   StoreWork,
 } from "../core/events.ts";
 import type { Message } from "../core/messages.ts";
+import type { PubSubCall } from "../core/pubsub/pubsub.ts";
 import type { RedisJob, RedisOutcome } from "../core/redis/run.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { isError } from "../errors.ts";
@@ -114,6 +115,10 @@ export class Driver {
     for (const { command } of requests) counters.requests.increment(command.kind);
     this.#ticker.markActive();
     this.#dispatchInBatch({ kind: "request-batch", now: this.#now(), requests });
+  }
+
+  onPubSubCall(call: PubSubCall): void {
+    this.#dispatchInBatch({ kind: "pubsub", now: this.#now(), call });
   }
 
   /** Reports that the local store found unreadable data in `partition`. */

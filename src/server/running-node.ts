@@ -201,6 +201,11 @@ export class NodeServer implements RunningNode {
     requests.attach({
       id: this.id,
       contextKeys,
+      pubsub: {
+        subscriptions: () => this.#core.subscriptions,
+        now: () => clock.now(),
+        call: (call) => this.#driver.onPubSubCall(call),
+      },
       isReady: () => deps.barrier.isOpen,
       ring: () => this.#ring,
       submit: (id, command, by) => this.#driver.onRequest(id, command, by),

@@ -32,6 +32,8 @@ const value = fc.oneof(
   fc.uint8Array({ maxLength: 40 }),
   fc.nat({ max: 9000 }).map((length) => new Uint8Array(length).fill(length)),
 );
+const binary = fc.uint8Array({ maxLength: 20 }).map((bytes) => String.fromCharCode(...bytes));
+const pubsubHeader = { started: safeInteger, request: safeInteger };
 const bucket = fc.constantFrom("", "", "carts", "Körbe");
 export const anyKey = fc
   .tuple(bucket, fc.uint8Array({ minLength: 1, maxLength: 60 }))
@@ -494,6 +496,23 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
   "probe-reply": probeFields,
   "ballot-requests": { requests: fc.array(ballotRequest, { maxLength: 3 }) },
   "ballot-replies": { epoch: safeInteger, replies: fc.array(ballotReply, { maxLength: 3 }) },
+  publish: {
+    ...pubsubHeader,
+    sequence: safeInteger,
+    idleMs: safeInteger,
+    publications: fc.array(fc.record({ channel: binary, message: binary }), { maxLength: 3 }),
+  },
+  "pubsub-query": {
+    ...pubsubHeader,
+    subject: fc.constantFrom("channels", "patterns", "subscribers"),
+    names: fc.array(binary, { maxLength: 3 }),
+  },
+  "pubsub-reply": {
+    ...pubsubHeader,
+    isOverLimit: fc.boolean(),
+    counts: fc.array(safeInteger, { maxLength: 3 }),
+    names: fc.array(binary, { maxLength: 3 }),
+  },
   "request-batch": {
     requests: fc.array(
       fc.record({

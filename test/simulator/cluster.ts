@@ -10,6 +10,7 @@ import { seededRandom } from "../../src/core/base/random.ts";
 import type { Command, KeyCommand, Result } from "../../src/core/commands.ts";
 import type { Effect, Notice } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
+import type { PubSubCall } from "../../src/core/pubsub/pubsub.ts";
 import {
   currentMemberIds,
   type JoinCandidate,
@@ -390,6 +391,19 @@ export class SimCluster {
     const request = ++this.#requests;
     host.incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
     this.#driver.step(host, host.incarnation, { kind: "request", id: request, command });
+  }
+
+  callPubSub(id: NodeId, call: PubSubCall): void {
+    const host = this.#hosts.get(id);
+    if (host?.incarnation === undefined) return;
+    const done = (result: never): void => {
+      this.timeline.markAsyncWork();
+      call.done(result);
+    };
+    this.#driver.step(host, host.incarnation, {
+      kind: "pubsub",
+      call: { ...call, done } as PubSubCall,
+    });
   }
 
   /** Like `submit`, but passes the commands as one event. */

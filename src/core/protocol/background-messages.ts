@@ -2,6 +2,7 @@
 import type { NodeId } from "../base/ids.ts";
 import { membersMax, ownIncarnationsMax } from "../base/limits.ts";
 import type { Heartbeat, Incarnation, Message, MessageOf } from "../messages.ts";
+import { querySubjects } from "../pubsub/messages.ts";
 import { readCursor, readHash, writeCursor, writeHash } from "./key.ts";
 import type { MessagesByGroup } from "./kinds.ts";
 import {
@@ -17,11 +18,12 @@ import {
   varint,
 } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
+import { counts, publications, strings } from "./redis.ts";
 import { readRing, writeRing } from "./ring.ts";
 import { readEntries, watermarkCounters, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
-type Group = "hint" | "tree" | "epoch" | "gossip" | "admin" | "transfer" | "gc";
+type Group = "hint" | "tree" | "epoch" | "gossip" | "admin" | "transfer" | "gc" | "pubsub";
 type Kind = MessagesByGroup[Group]["kind"];
 
 const macKeyBytes = 16;
@@ -81,6 +83,7 @@ const treeHeader = { exchange: varint, partition: varint };
 const paxosHeader = { epoch: varint, ballot };
 const transferHeader = { transfer: varint, partition: varint };
 const gcHeader = { partition: varint, attempt: varint };
+const pubsubHeader = { started: varint, request: varint };
 
 /** Optional properties are extension fields (extension-fields.ts). */
 const layouts: { readonly [K in Kind]: Layout<Omit<MessageOf<K>, "kind">> } = {
@@ -151,6 +154,10 @@ const layouts: { readonly [K in Kind]: Layout<Omit<MessageOf<K>, "kind">> } = {
     watermark: struct({ round: varint, expiredBefore: varint, events: watermarkCounters }),
   },
   rounds: { rounds: list(struct({ partition: varint, round: varint }), 2) },
+
+  publish: { ...pubsubHeader, sequence: varint, idleMs: varint, publications },
+  "pubsub-query": { ...pubsubHeader, subject: oneOf(querySubjects, "subject"), names: strings },
+  "pubsub-reply": { ...pubsubHeader, isOverLimit: flag("limit flag"), counts, names: strings },
 };
 
 const codecs = new Map(Object.entries(layouts).map(([kind, one]) => [kind, struct<object>(one)]));

@@ -230,6 +230,7 @@ const codecs: readonly MessageGroupCodec[] = [
   { write: writeBatchMessage, read: readBatchMessage },
   { write: encodeReadBatch, read: decodeReadBatch },
   { write: writeOwnerMessage, read: readOwnerMessage },
+  backgroundCodec, // pubsub
 ];
 
 function writeMessage(writer: WireWriter, message: Message): void {

@@ -1,6 +1,7 @@
 /** The wire code of each message kind, and the connection (lane) that carries it. */
 import type * as messages from "../messages.ts";
 import type { Lane, Message } from "../messages.ts";
+import type { PubSubMessage } from "../pubsub/messages.ts";
 
 export type MessageKind = Message["kind"];
 
@@ -70,6 +71,9 @@ export const kinds = {
   "probe-reply": 0xb1,
   "ballot-requests": 0xb2,
   "ballot-replies": 0xb3,
+  publish: 0xc0,
+  "pubsub-query": 0xc1,
+  "pubsub-reply": 0xc2,
 } as const satisfies Record<MessageKind, number>;
 
 /** Inverts a table of wire codes. A decoder that switches on the kind is checked for missing cases. */
@@ -91,6 +95,7 @@ const groups = [
   { name: "batch", lane: "data" },
   { name: "reads", lane: "data" },
   { name: "owner", lane: "data" },
+  { name: "pubsub", lane: "data" },
 ] as const;
 
 export interface MessagesByGroup {
@@ -106,6 +111,7 @@ export interface MessagesByGroup {
   batch: messages.WriteBatchMessage;
   reads: messages.ReadBatchMessage;
   owner: messages.OwnerMessage;
+  pubsub: PubSubMessage;
 }
 
 export function isInGroup<G extends keyof MessagesByGroup>(

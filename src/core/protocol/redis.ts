@@ -1,17 +1,49 @@
-/** Encodes and decodes Redis updates and their replies. */
+/** Encodes and decodes Redis updates, their replies, and the fields of pub/sub messages. */
 import { toBinary, toBytes } from "../base/binary.ts";
+import type { Publication } from "../pubsub/messages.ts";
 import type { RedisUpdate, Transaction, TransactionReplies } from "../updates/redis-update.ts";
+import type { Codec } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import type { WireWriter } from "./writer.ts";
 
 const resp3Flag = 1;
 const readOnlyFlag = 2;
+const channelsFlag = 4;
 /** A command can have more arguments than other lists have elements. */
 const stringsMax = 1 << 20;
 
+export const strings: Codec<readonly string[]> = { write: writeStrings, read: readStrings };
+
+export const counts: Codec<readonly number[]> = {
+  write: (writer, all) => {
+    writer.varint(all.length);
+    for (const count of all) writer.varint(count);
+  },
+  read: (reader) => reader.varints(stringsMax),
+};
+
+export const publications: Codec<readonly Publication[]> = {
+  write: (writer, all) =>
+    writeStrings(
+      writer,
+      all.flatMap(({ channel, message }) => [channel, message]),
+    ),
+  read: (reader) => {
+    const all = readStrings(reader);
+    if (all.length % 2 === 1) reader.fail("a channel has no message");
+    return Array.from({ length: all.length / 2 }, (_, i) => ({
+      channel: all[2 * i]!,
+      message: all[2 * i + 1]!,
+    }));
+  },
+};
+
 export function writeRedisUpdate(writer: WireWriter, update: RedisUpdate): void {
-  writer.u8((update.resp === 3 ? resp3Flag : 0) | (update.isReadOnly ? readOnlyFlag : 0));
+  const { channelPrefixes } = update;
+  const flags = (update.resp === 3 ? resp3Flag : 0) | (update.isReadOnly ? readOnlyFlag : 0);
+  writer.u8(flags | (channelPrefixes ? channelsFlag : 0));
   writeStrings(writer, update.prefixes);
+  if (channelPrefixes) writeStrings(writer, channelPrefixes);
   writer.count(update.transactions.length);
   for (const { revision, commands } of update.transactions) {
     writer.u8(Number(revision !== undefined));
@@ -22,12 +54,13 @@ export function writeRedisUpdate(writer: WireWriter, update: RedisUpdate): void 
 }
 
 export function readRedisUpdate(reader: WireReader): RedisUpdate {
-  const flags = reader.u8Below(2 * readOnlyFlag, "Redis update flags");
+  const flags = reader.u8Below(2 * channelsFlag, "Redis update flags");
   return {
     kind: "redis",
     resp: (flags & resp3Flag) === 0 ? 2 : 3,
     isReadOnly: (flags & readOnlyFlag) !== 0,
     prefixes: readStrings(reader),
+    ...((flags & channelsFlag) !== 0 && { channelPrefixes: readStrings(reader) }),
     transactions: reader.list(readTransaction, 2),
   };
 }
@@ -50,20 +83,20 @@ function readTransaction(reader: WireReader): Transaction {
 }
 
 /** Writes the lengths and then one block, which saves a conversion for each string. */
-function writeStrings(writer: WireWriter, strings: readonly string[]): void {
-  writer.varint(strings.length);
-  for (const { length } of strings) writer.varint(length);
-  writer.block(toBytes(strings.join("")));
+function writeStrings(writer: WireWriter, all: readonly string[]): void {
+  writer.varint(all.length);
+  for (const { length } of all) writer.varint(length);
+  writer.block(toBytes(all.join("")));
 }
 
 function readStrings(reader: WireReader): string[] {
   const lengths = reader.varints(stringsMax);
   const joined = toBinary(reader.block());
   let at = 0;
-  const strings = lengths.map((length) => {
+  const all = lengths.map((length) => {
     at += length;
     return joined.slice(at - length, at);
   });
   if (at !== joined.length) reader.fail("the lengths of the strings do not match their bytes");
-  return strings;
+  return all;
 }

@@ -15,6 +15,8 @@ export type Reply =
   | { readonly type: "double"; readonly value: number }
   /** RESP2 has a flat array for each. In RESP3, `pairs` is an array of arrays of two items. */
   | { readonly type: "map" | "set" | "pairs"; readonly items: readonly Reply[] }
+  /** Several replies, as to `SUBSCRIBE`. Each is a push in RESP3, and an array in RESP2. */
+  | { readonly type: "pushes"; readonly items: readonly (readonly Reply[])[] }
   | { readonly type: "null-array" };
 
 export const ok: Reply = status("OK");
@@ -53,11 +55,17 @@ export function encodeReply(reply: Reply, resp: Resp): string {
       const text = formatDouble(reply.value);
       return resp === 2 ? encodeReply(text, resp) : `,${text}\r\n`;
     }
+    case "pushes":
+      return reply.items.map((items) => encodePush(items, resp)).join("");
     case "null-array":
       return resp === 2 ? "*-1\r\n" : "_\r\n";
     default:
       return resp === 2 ? encodeReply(reply.items, resp) : encodeAggregate(reply.type, reply.items);
   }
+}
+
+export function encodePush(items: readonly Reply[], resp: Resp): string {
+  return `${resp === 2 ? "*" : ">"}${items.length}\r\n${encodeAll(items, resp)}`;
 }
 
 export function encodeError(text: string): string {

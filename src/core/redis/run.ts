@@ -7,6 +7,7 @@ import { toBinary, toBytes } from "../base/binary.ts";
 import { decodeValue, encodeValue } from "../base/collections.ts";
 import type { Millis } from "../base/ids.ts";
 import { seededRandom } from "../base/random.ts";
+import { checkSupport } from "../ring/features.ts";
 import type {
   Argv,
   RedisUpdate,
@@ -19,12 +20,14 @@ import {
   commandError,
   isUnsupported,
   LimitError,
+  limitError,
   quote,
   ReplyError,
   replyBytesMax,
   replyTooLarge,
 } from "./errors.ts";
 import { Items } from "./items.ts";
+import { checkPublicationSize, encodePublications, type ScriptPublication } from "./publish.ts";
 import { type KeyEnvironment, RedisKey, type RedisState } from "./redis-key.ts";
 import { encodeError, encodeReply, type Reply } from "./reply.ts";
 import { parseScript, type ScriptEngine } from "./script.ts";
@@ -56,6 +59,12 @@ interface Step {
   readonly transaction: Transaction | undefined;
 }
 
+interface Output {
+  readonly replies: string[];
+  readonly publications: ScriptPublication[];
+  bytes: number;
+}
+
 interface FinishedStep {
   readonly replies: TransactionReplies;
   readonly state: RedisState;
@@ -65,6 +74,8 @@ interface FinishedStep {
 
 /** A run stops after this much work, because a command can take time in proportion to the value. */
 const workBytesMax = 8 << 20;
+/** Counts towards the size of the replies, which limits a transaction to 262,144 publications. */
+const publicationOverheadBytes = 128;
 const inlineCommandsMax = 64;
 const inlineArgumentsMax = 4_096;
 
@@ -101,6 +112,8 @@ export class RedisRun {
   readonly #steps: Step[] = [];
   /** One push finishes a step, so a thread can interrupt `step` at any point. */
   readonly #finished: FinishedStep[] = [];
+  /** The replies and publications of the running transaction. */
+  #output: Output = { replies: [], publications: [], bytes: 0 };
 
   constructor(job: RedisJob, engine?: ScriptEngine) {
     const { value, expiresAt, now, bucketTtlMs, seed, updates } = job;
@@ -133,20 +146,22 @@ export class RedisRun {
       return;
     }
     const update = this.#job.updates[index]!;
-    const replies: string[] = [];
-    let [replyBytes, workBytes] = [0, this.workBytes];
+    const output: Output = { replies: [], publications: [], bytes: 0 };
+    this.#output = output;
+    let { workBytes } = this;
     try {
       for (const argv of transaction.commands) {
         const reply = encodeReply(this.#reply(key, update, argv, "client"), update.resp);
-        replies.push(reply);
-        replyBytes += reply.length;
-        workBytes += reply.length + key.state.bytes;
-        if (replyBytes > replyBytesMax) throw replyTooLarge();
+        output.replies.push(reply);
+        output.bytes += reply.length;
+        workBytes += key.state.bytes;
+        if (output.bytes > replyBytesMax) throw replyTooLarge();
       }
-      this.#finished.push({ replies, state: key.state, workBytes });
+      const replies = output.replies.concat(encodePublications(output.publications));
+      this.#finished.push({ replies, state: key.state, workBytes: workBytes + output.bytes });
     } catch (error) {
       if (!(error instanceof LimitError)) throw error;
-      this.fail(error.message, workBytes + key.state.bytes);
+      this.fail(error.message, workBytes + output.bytes + key.state.bytes);
     }
   }
 
@@ -183,6 +198,8 @@ export class RedisRun {
   /** A command that fails changes nothing. Throws a `LimitError` to fail the whole transaction. */
   #reply(key: RedisKey, update: RedisUpdate, argv: Argv, caller: Caller): Reply {
     const { state } = key;
+    const { publications } = this.#output;
+    const publicationCount = publications.length;
     try {
       return this.#execute(key, update, argv, caller);
     } catch (error) {
@@ -190,6 +207,7 @@ export class RedisRun {
       // A script may catch such a refusal. Otherwise the command has failed where Redis would succeed.
       if (caller === "client" && isUnsupported(error.message)) throw new LimitError(error.message);
       key.state = state;
+      publications.length = publicationCount;
       return { type: "error", text: error.message };
     }
   }
@@ -197,13 +215,11 @@ export class RedisRun {
   #execute(key: RedisKey, update: RedisUpdate, argv: Argv, caller: Caller): Reply {
     const [name = ""] = argv;
     const command = keyCommands.get(name);
+    if (name === "publish" && caller !== "client") return this.#publish(update, argv, caller);
     if (command === undefined) return this.#executeKeyless(argv);
     checkArity(name, command.arity, argv);
     const keys = keysOf(command, argv);
-    if (command.access === "write" && caller === "read-only script")
-      throw commandError("Write commands are not allowed from read-only scripts");
-    if (command.access === "write" && update.isReadOnly)
-      throw new ReplyError(`NOPERM this user has no permissions to run the '${name}' command`);
+    if (command.access === "write") checkWriteAccess(name, update, caller);
     const others = keys.filter((one) => one !== this.#job.key);
     if (others.length > 0) throw undeclaredKeyError(others, update);
     if (!isScript(argv) || caller !== "client") return command.run(key, argv.slice(2), argv);
@@ -220,6 +236,25 @@ export class RedisRun {
     });
   }
 
+  /** The caller's node publishes once the writes have succeeded, so the count is not known yet. */
+  #publish(update: RedisUpdate, argv: Argv, caller: Caller): Reply {
+    const [name = "", channel = "", message = ""] = argv;
+    checkArity(name, 3, argv);
+    checkWriteAccess(name, update, caller);
+    if (update.channelPrefixes === undefined) {
+      const { code, message: problem } = checkSupport(undefined, "redisPubSub", "pub/sub")!;
+      throw limitError(`${code} applied=no ${problem}`);
+    }
+    if (!update.channelPrefixes.some((prefix) => channel.startsWith(prefix)))
+      throw new ReplyError("NOPERM this user has no permissions to access the channel");
+    checkPublicationSize({ channel, message });
+    const output = this.#output;
+    output.bytes += channel.length + message.length + publicationOverheadBytes;
+    if (output.bytes > replyBytesMax) throw replyTooLarge();
+    output.publications.push({ command: output.replies.length, channel, message });
+    return 0;
+  }
+
   #executeKeyless(argv: Argv): Reply {
     const [name = ""] = argv;
     const command = keylessCommands.get(name);
@@ -231,6 +266,13 @@ export class RedisRun {
 }
 
 type Caller = "client" | "script" | "read-only script";
+
+function checkWriteAccess(name: string, { isReadOnly }: RedisUpdate, caller: Caller): void {
+  if (caller === "read-only script")
+    throw commandError("Write commands are not allowed from read-only scripts");
+  if (isReadOnly)
+    throw new ReplyError(`NOPERM this user has no permissions to run the '${name}' command`);
+}
 
 function decode(stored: Uint8Array): string | Items {
   const value = decodeValue(toBinary(stored));

@@ -40,6 +40,7 @@ const protocolOfFeature = {
   /** Nodes exchange the scripts of Redis clients. */
   sharedScripts: 4,
   watches: 4,
+  redisPubSub: 4,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

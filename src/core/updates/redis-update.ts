@@ -16,6 +16,8 @@ export interface RedisUpdate {
   readonly isReadOnly: boolean;
   /** The caller's key prefixes in this bucket. A script that names another key gets NOPERM. */
   readonly prefixes: readonly string[];
+  /** The prefixes of the channels to which a script may publish. Needs protocol 4. */
+  readonly channelPrefixes?: readonly string[] | undefined;
 }
 
 export type Resp = 2 | 3;
@@ -27,5 +29,8 @@ export interface Transaction {
   readonly revision: string | undefined;
 }
 
-/** The encoded reply to each command. Undefined if the key's revision had changed. */
+/**
+ * The encoded reply to each command, and then the publications of its scripts (redis/publish.ts).
+ * Undefined if the key's revision had changed.
+ */
 export type TransactionReplies = readonly string[] | undefined;

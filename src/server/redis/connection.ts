@@ -1,6 +1,7 @@
 /**
  * One Redis connection. It runs several commands at once, and sends their replies in order. It starts no
  * further command while too many are unanswered, or while the client does not read its replies.
+ * Pub/sub messages go out between the replies.
  */
 import type { Socket } from "node:net";
 import {
@@ -25,6 +26,8 @@ export interface RedisConnectionDeps {
   readonly session: Session;
   readonly stats: ProtocolStats;
   readonly log: Log;
+  /** Logs a warning, at a limited rate, that says why the node closed the connection. */
+  logClosed(fields: object): void;
   /** Reports a change of `bufferedBytes`. */
   onBuffered(change: number): void;
   /** Whether most of the listener's buffer budget is free. */
@@ -36,6 +39,8 @@ interface PendingReply {
   readonly position: number;
   text: string | undefined;
   endedAt: number;
+  /** Called when all earlier commands have ended. */
+  onEarlierEnded?: () => void;
 }
 
 const commandBytesMax = 16 << 20;
@@ -45,6 +50,8 @@ const unansweredMax = 256;
 const unansweredMin = 8;
 /** No further command starts while the commands in flight, or the unsent replies, are this large. */
 const pauseBytes = scaleToMemory(8 << 20);
+/** A subscriber with this many bytes of unsent messages is disconnected. */
+const unreadMessageBytesMax = 8 << 20;
 /** The memory of a reply apart from its text. */
 const pendingReplyBytes = 64;
 /** Input that may wait for a free slot before the socket is paused, without read-ahead. */
@@ -64,10 +71,18 @@ export class RedisConnection {
   readonly #parser = new RespParser();
   readonly #dispatcher: Dispatcher;
   readonly #replies: PendingReply[] = [];
-  /** An exclusive task that waits for the earlier ones, or "running". */
+  /** A task that waits for earlier ones, or "running" while an exclusive task runs. */
   #exclusive: Task | "running" | undefined;
   #runningCount = 0;
   #runningWriteCount = 0;
+  #runningPublishCount = 0;
+  /** Replies and messages for the next write. */
+  #output = "";
+  /** Messages that must follow the reply of the running exclusive task, such as `SUBSCRIBE`. */
+  #heldMessages = "";
+  /** The size of the messages in `#output`, and of those that the socket has not sent. */
+  #outputMessageBytes = 0;
+  #unsentMessageBytes = 0;
   /** The position of the last command that has, or may have, written a key. */
   #lastWriteAt = 0;
   /** The size of the running commands, and of the replies that wait for an earlier one. */
@@ -84,6 +99,13 @@ export class RedisConnection {
     this.#socket = socket;
     this.#deps = deps;
     this.#dispatcher = new Dispatcher(deps.session);
+    deps.session.subscriber.sink = {
+      push: (encoded) => this.#pushMessage(encoded),
+      disconnect: (why) => {
+        this.#logDisconnect(why);
+        this.finish();
+      },
+    };
     socket.on("data", (chunk: Buffer) => {
       if (this.#state !== "open") return;
       this.#input.push(chunk);
@@ -115,6 +137,7 @@ export class RedisConnection {
   finish(error?: string): void {
     if (this.#state === "finishing" || this.#state === "closed") return;
     this.#state = "finishing";
+    this.session.subscriber.close();
     if (this.#exclusive !== "running") this.#exclusive = undefined;
     if (error !== undefined)
       this.#replies.push({ position: 0, text: encodeError(error), endedAt: 0 });
@@ -125,6 +148,23 @@ export class RedisConnection {
     this.#state = "closed";
     this.#socket.destroy();
     this.#account();
+  }
+
+  #pushMessage(encoded: string): void {
+    const queuedBytes = this.#heldMessages.length + this.#outputMessageBytes;
+    if (queuedBytes + this.#unsentMessageBytes >= unreadMessageBytesMax) {
+      this.#logDisconnect(`it has ${unreadMessageBytesMax} bytes of unread messages; read faster`);
+      this.destroy();
+      return;
+    }
+    this.#heldMessages += encoded;
+    this.#collectOutput();
+    this.#schedule();
+  }
+
+  #logDisconnect(problem: string): void {
+    const why = `a Redis subscriber was disconnected: ${problem}`;
+    this.#deps.logClosed({ by: this.session.caller.by, why });
   }
 
   /** Replies that arise in one turn of the event loop share a write. */
@@ -142,6 +182,7 @@ export class RedisConnection {
     this.#sendReplies();
     const needsInput = this.#startCommands();
     this.#sendReplies();
+    this.#replies.find(({ text }) => text === undefined)?.onEarlierEnded?.();
     if (needsInput && this.#state === "input-ended") this.#state = "finishing";
     if (this.#state === "finishing" && this.#replies.length === 0) {
       this.#state = "closed";
@@ -163,19 +204,26 @@ export class RedisConnection {
       if (this.#state === "finishing" || this.#state === "closed") return false;
       if (this.#exclusive === "running" || this.#isFull) return false;
       if (this.#exclusive !== undefined) {
-        if (this.#runningCount > 0) return false;
-        this.#start(this.#exclusive, 0);
+        const task = this.#exclusive;
+        if (!this.#mayStart(task)) return false;
+        this.#exclusive = undefined;
+        this.#start(task, 0);
         continue;
       }
       const before = this.#inputBytes;
       const argv = this.#parse();
       if (argv === undefined) return this.#state === "open" || this.#state === "input-ended";
       const task = this.#dispatcher.prepare(argv);
-      if (task.isExclusive) this.#exclusive = task;
+      if (task.isExclusive || !this.#mayStart(task)) this.#exclusive = task;
       else this.#start(task, before - this.#inputBytes);
     }
     this.#schedule();
     return false;
+  }
+
+  #mayStart({ isExclusive, isPublish }: Task): boolean {
+    if (isExclusive) return this.#runningCount === 0;
+    return !isPublish || this.#runningCount === this.#runningPublishCount;
   }
 
   get #inputBytes(): number {
@@ -228,6 +276,7 @@ export class RedisConnection {
     this.#replies.push(pending);
     this.#runningCount += 1;
     if (isWrite) this.#runningWriteCount += 1;
+    if (task.isPublish) this.#runningPublishCount += 1;
     this.#heldBytes += commandBytes + pendingReplyBytes;
     const end = (text: string): void => {
       pending.text = text;
@@ -235,6 +284,7 @@ export class RedisConnection {
       if (task.isExclusive) this.#exclusive = undefined;
       this.#runningCount -= 1;
       if (isWrite) this.#runningWriteCount -= 1;
+      if (task.isPublish) this.#runningPublishCount -= 1;
       if (isWrite && (!isEncodedError(text) || text.includes(" applied=maybe ")))
         this.#lastWriteAt = Math.max(this.#lastWriteAt, position);
       this.#heldBytes += text.length - commandBytes;
@@ -245,8 +295,13 @@ export class RedisConnection {
       end(text);
       this.#schedule();
     };
+    const waitForEarlier = (): Promise<void> =>
+      new Promise((resolve) => {
+        pending.onEarlierEnded = resolve;
+        this.#schedule();
+      });
     try {
-      const reply = task.run();
+      const reply = task.run(waitForEarlier);
       if (typeof reply === "string") end(reply);
       else reply.then(endLater, (error: unknown) => endLater(this.#errorReply(error)));
     } catch (error) {
@@ -283,33 +338,53 @@ export class RedisConnection {
     }
   }
 
-  #sendReplies(): void {
+  /** Moves the leading replies that are ready to `#output`, and then the messages that may follow. */
+  #collectOutput(): void {
     const { hasStandardErrors } = this.session.server;
-    let [count, text] = [0, ""];
+    let count = 0;
     for (const pending of this.#replies) {
       const reply = hasStandardErrors ? this.#toStandardReply(pending) : pending.text;
       if (reply === undefined) break;
       count += 1;
-      text += reply;
+      this.#output += reply;
       this.#heldBytes -= pending.text!.length + pendingReplyBytes;
     }
-    if (count === 0) return;
-    this.#replies.splice(0, count);
-    if (this.#state !== "closed") this.#socket.write(text, "latin1");
+    if (count > 0) this.#replies.splice(0, count);
+    if (this.#heldMessages === "") return;
+    const isAwaitingReply = this.#exclusive === "running" && this.#runningPublishCount === 0;
+    if (isAwaitingReply || this.#replies[0]?.text !== undefined) return;
+    this.#output += this.#heldMessages;
+    this.#outputMessageBytes += this.#heldMessages.length;
+    this.#heldMessages = "";
+  }
+
+  #sendReplies(): void {
+    this.#collectOutput();
+    const [text, messageBytes] = [this.#output, this.#outputMessageBytes];
+    this.#output = "";
+    this.#outputMessageBytes = 0;
+    if (text === "" || this.#state === "closed") return;
+    this.#unsentMessageBytes += messageBytes;
+    const onSent = (): void => {
+      this.#unsentMessageBytes -= messageBytes;
+    };
+    this.#socket.write(text, "latin1", messageBytes > 0 ? onSent : undefined);
   }
 
   /** Reports the connection's memory, and makes a shutdown wait for its replies. */
   #account(): void {
     const { session, onBuffered } = this.#deps;
     const isOpen = this.#state !== "closed";
+    if (!isOpen) session.subscriber.close();
     const isHolding = isOpen && this.#replies.length > 0;
     if (isHolding !== this.#isHoldingDrain) {
       this.#isHoldingDrain = isHolding;
       if (isHolding) session.server.requests.hold();
       else session.server.requests.release();
     }
-    const input = this.#inputBytes + this.#dispatcher.queuedBytes;
-    const bytes = isOpen ? input + this.#heldBytes + this.#socket.writableLength : 0;
+    const input = this.#inputBytes + this.#dispatcher.queuedBytes + session.subscriber.bytes;
+    const output = this.#heldBytes + this.#heldMessages.length + this.#socket.writableLength;
+    const bytes = isOpen ? input + output : 0;
     const change = bytes - this.#reportedBytes;
     this.#reportedBytes = bytes;
     if (change !== 0) onBuffered(change);

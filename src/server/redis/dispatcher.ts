@@ -6,6 +6,7 @@ import { encodeError, encodeReply, nullArray, ok, status } from "../../core/redi
 import type { Argv } from "../../core/updates/redis-update.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
 import { databaseBuckets } from "../requests/redis-databases.ts";
+import { publish } from "./commands/pubsub.ts";
 import type { SessionCommand } from "./commands/session-command.ts";
 import { findCommand } from "./commands/table.ts";
 import { errorReply, failureError } from "./failures.ts";
@@ -21,16 +22,21 @@ import {
 } from "./key-calls.ts";
 import { bytesOf } from "./key-pipeline.ts";
 import type { Session } from "./session.ts";
-import { withStandardError } from "./standard-errors.ts";
+import { isFailure, withStandardError } from "./standard-errors.ts";
 
 export interface Task {
   /** The label in the request metrics. */
   readonly op: RequestOp;
   /** An exclusive task starts after the connection's earlier tasks, and ends before later ones. */
   readonly isExclusive: boolean;
+  /** A `PUBLISH` starts when every earlier task has ended or is a `PUBLISH` too. */
+  readonly isPublish?: boolean;
   /** Returns the encoded reply. May throw, or reject with, an error for `errorReply`. */
-  run(): string | Promise<string>;
+  run(waitForEarlier?: WaitForEarlier): string | Promise<string>;
 }
+
+/** Resolves when the connection's earlier tasks have ended. An exclusive task does not need it. */
+type WaitForEarlier = () => Promise<void>;
 
 interface SessionCall {
   readonly command: SessionCommand;
@@ -55,6 +61,7 @@ interface Multi {
 
 const queuedCommandsMax = 50_000;
 const queuedBytesMax = 16 << 20;
+const subscriberModeCommands = /^(p?(un)?subscribe|ping|quit|reset)$/;
 
 export class Dispatcher {
   readonly #session: Session;
@@ -77,9 +84,14 @@ export class Dispatcher {
     try {
       const { command, argv, args } = findCommand(given, this.#session.grant !== undefined);
       const name = argv[0]!;
+      if (this.#session.subscriber.isInSubscriberMode && !subscriberModeCommands.test(name)) {
+        const allowed = "(P)SUBSCRIBE, (P)UNSUBSCRIBE, PING, QUIT and RESET";
+        throw commandError(`Can't execute '${name}': a RESP2 subscriber may send only ${allowed}`);
+      }
       if ("keys" in command) op = command.op ?? (command.access === "read" ? "get" : "put");
       else if (command.kind === "transaction") return this.#control(name, args);
       else if (command.kind === "database") op = command.access === "read" ? "scan" : "delete";
+      else if (command.kind === "publish") op = "put";
       const bucket = this.#multi?.bucket ?? this.#session.bucket;
       const call =
         "keys" in command
@@ -91,8 +103,13 @@ export class Dispatcher {
         const run = () => this.#fetchScripts([call]).then(() => this.#run(call));
         return { op, isExclusive: true, run };
       }
+      if (name === "publish") {
+        // A subscriber gets each of its own messages just before the reply, as in Redis 7.0.
+        const isExclusive = this.#session.subscriber.count > 0;
+        return { op, isExclusive, isPublish: true, run: () => this.#run(call) };
+      }
       const isExclusive = !("keys" in call) || hasManyKeys(call) || !this.#isOpen(call);
-      return { op, isExclusive, run: () => this.#run(call) };
+      return { op, isExclusive, run: (waitForEarlier) => this.#run(call, waitForEarlier) };
     } catch (error) {
       if (this.#multi !== undefined) this.#multi.isAborted = true;
       if (given.length > 1 && optionName(given[0]) === "exec") {
@@ -104,9 +121,10 @@ export class Dispatcher {
   }
 
   #checkSessionCall(call: SessionCall): SessionCall {
-    const { command, argv, bucket } = call;
+    const { command, argv, args, bucket } = call;
     if (command.access === "write") this.#session.checkWriteAccess(argv[0]!);
     if (command.kind === "database") this.#session.checkKeyAccess(argv[0]!, bucket, "");
+    command.check?.(this.#session, args);
     return call;
   }
 
@@ -129,9 +147,21 @@ export class Dispatcher {
     return this.#session.server.sharedScripts.fetch(digests);
   }
 
-  #run(call: Call): Promise<string> {
+  #run(call: Call, waitForEarlier?: WaitForEarlier): Promise<string> {
     if (!this.#isOpen(call)) return this.#open(call.bucket).then(() => this.#run(call));
-    return "keys" in call ? runKeyCall(this.#session, call) : this.#runSessionCall(call);
+    if (!("keys" in call)) return this.#runSessionCall(call);
+    const reply = runKeyCall(this.#session, call);
+    if (call.command.access !== "script") return reply;
+    return reply.then(async (text) => {
+      if (call.publications !== undefined) await waitForEarlier?.();
+      return this.#publishFor(call, text);
+    });
+  }
+
+  /** Sends the publications of a call that has run, and then returns its reply. */
+  #publishFor({ publications }: KeyCall, reply: string): string | Promise<string> {
+    if (publications === undefined) return reply;
+    return Promise.all(publications.map((one) => publish(this.#session, one))).then(() => reply);
   }
 
   async #runSessionCall({ command, args }: SessionCall): Promise<string> {
@@ -227,19 +257,28 @@ export class Dispatcher {
       return { op: "put", isExclusive: true, run };
     }
     const isExclusive = !calls.every((call) => isOnKey(call) && this.#isOpen(call));
-    return { op: "put", isExclusive, run: () => this.#exec(calls, watch) };
+    return {
+      op: "put",
+      isExclusive,
+      run: (waitForEarlier) => this.#exec(calls, watch, waitForEarlier),
+    };
   }
 
   /**
    * Runs the commands with keys first, and then the others. A database command, which needs
    * `--redis-split-multi`, must see the earlier writes, so it ends such a segment.
    */
-  async #exec(calls: readonly Call[], watch: Watch | undefined): Promise<string> {
+  async #exec(
+    calls: readonly Call[],
+    watch: Watch | undefined,
+    waitForEarlier?: WaitForEarlier,
+  ): Promise<string> {
     for (const call of calls) if (!this.#isOpen(call)) await this.#open(call.bucket);
     // An EVALSHA with a key runs before a SCRIPT LOAD that precedes it, so load those scripts first.
     for (const call of calls)
       if (call.argv[0] === "script|load") await this.#run(call).catch(errorReply);
-    const replies: string[] = [];
+    const replies: (string | Promise<string>)[] = [];
+    let failure: string | undefined;
     do {
       const from = replies.length;
       const last = calls.findIndex((call, i) => i >= from && isDatabaseCall(call));
@@ -254,13 +293,25 @@ export class Dispatcher {
         return keyCalls.map(() => errorReply(error));
       });
       if (keyReplies === undefined) return encodeReply(nullArray, this.#session.resp);
+      failure ??= keyReplies.find(isFailure);
+      if (keyCalls.some(({ publications }) => publications !== undefined)) await waitForEarlier?.();
       let next = 0;
-      for (const call of segment)
-        replies.push(hasKey(call) ? keyReplies[next++]! : await this.#run(call).catch(errorReply));
+      for (const call of segment) {
+        // Publications do not wait for each other. None announces a write that has failed.
+        if (hasKey(call)) replies.push(this.#publishFor(call, keyReplies[next++]!));
+        else if (call.argv[0] === "publish")
+          replies.push(failure ?? this.#run(call).catch(errorReply));
+        else {
+          const previous = replies.at(-1);
+          if (typeof previous === "object") await previous;
+          replies.push(await this.#run(call).catch(errorReply));
+        }
+      }
     } while (replies.length < calls.length);
+    const texts = await Promise.all(replies);
     const items = this.#session.server.hasStandardErrors
-      ? replies.map((reply) => withStandardError(reply, { mayResend: false }))
-      : replies;
+      ? texts.map((reply) => withStandardError(reply, { mayResend: false }))
+      : texts;
     return `*${items.length}\r\n${items.join("")}`;
   }
 }

@@ -1,5 +1,6 @@
 /** Runs commands that name keys: groups them into one transaction per key, and combines the replies. */
 import { keyBytesMax } from "../../core/base/limits.ts";
+import type { Publication } from "../../core/pubsub/messages.ts";
 import { keysOf, type RedisKeyCommand } from "../../core/redis/commands/command.ts";
 import { sortAndAlgebraNames } from "../../core/redis/commands/table.ts";
 import {
@@ -10,6 +11,7 @@ import {
   replyTooLarge,
   valueTooLarge,
 } from "../../core/redis/errors.ts";
+import { decodePublications } from "../../core/redis/publish.ts";
 import { checkValueSize } from "../../core/redis/redis-key.ts";
 import { isEncodedError } from "../../core/redis/reply.ts";
 import { isScript } from "../../core/redis/run.ts";
@@ -26,6 +28,8 @@ export interface KeyCall {
   readonly bucket: string;
   /** Empty for a script without a key. */
   readonly keys: Argv;
+  /** What the script has published. The dispatcher sends these after the call has run. */
+  publications?: Publication[];
 }
 
 export interface Watch {
@@ -39,6 +43,8 @@ interface Group {
   readonly bucket: string;
   readonly key: string;
   readonly commands: Argv[];
+  /** The call of each command. */
+  readonly calls: KeyCall[];
   isReadOnly: boolean;
   replies: TransactionReplies;
 }
@@ -105,6 +111,7 @@ export async function runKeyCall(session: Session, call: KeyCall): Promise<strin
     ? session.evaluate(transaction)
     : session.pipeline.run(bucket, keys[0], transaction, isReadOnly(session, call)));
   const reply = replies![0]!;
+  if (replies!.length > 1) call.publications = decodePublications(replies!, 1);
   onReply?.(reply);
   return reply;
 }
@@ -122,7 +129,14 @@ export async function runKeyCalls(
   const groupOf = (bucket: string, key: string): Group => {
     const name = `${bucket} ${key}`;
     if (!groups.has(name))
-      groups.set(name, { bucket, key, commands: [], isReadOnly: true, replies: undefined });
+      groups.set(name, {
+        bucket,
+        key,
+        commands: [],
+        calls: [],
+        isReadOnly: true,
+        replies: undefined,
+      });
     return groups.get(name)!;
   };
   const watched = watch && groupOf(watch.bucket, watch.key);
@@ -132,6 +146,7 @@ export async function runKeyCalls(
       const parts = partsOf(session, call).map(([key, argv]) => {
         const group = groupOf(call.bucket, key);
         group.isReadOnly &&= isReadOnly(session, call);
+        group.calls.push(call);
         return { group, index: group.commands.push(argv) - 1 };
       });
       return () => {
@@ -169,6 +184,12 @@ export async function runKeyCalls(
     });
     await Promise.all(runs);
   }
+  for (const { replies, calls: grouped } of groups.values())
+    for (const publication of decodePublications(replies!, grouped.length)) {
+      const call = grouped[publication.command]!;
+      call.publications ??= [];
+      call.publications.push(publication);
+    }
   return readers.map((read) => read());
 }
 

@@ -19,6 +19,7 @@ import {
 import { type Key, keyOf } from "../../core/base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../../core/base/limits.ts";
 import type { Result, ResultOf } from "../../core/commands.ts";
+import { isScript } from "../../core/redis/run.ts";
 import type {
   RedisUpdate,
   Transaction,
@@ -30,7 +31,7 @@ import type { RequestService } from "../requests/request-service.ts";
 import { failureError } from "./failures.ts";
 
 /** What an update needs to know about the connection. */
-export interface PipelineSession extends Pick<RedisUpdate, "resp"> {
+export interface PipelineSession extends Pick<RedisUpdate, "resp" | "channelPrefixes"> {
   readonly caller: Caller;
   readonly closedAt: number | undefined;
   /** Set to start no further command. */
@@ -130,12 +131,14 @@ export class KeyPipeline {
     }
     const sent = entries.slice(0, countForUpdate(entries));
     const { caller, resp, closedAt } = this.#session;
+    const hasScript = sent.some(({ transaction }) => transaction?.commands.some(isScript));
     const update: RedisUpdate = {
       kind: "redis",
       transactions: sent[0]!.transaction ? sent.map(({ transaction }) => transaction!) : [],
       resp,
       isReadOnly: sent.every(({ isReadOnly }) => isReadOnly),
       prefixes: this.#session.prefixesIn(key.bucket),
+      channelPrefixes: hasScript ? this.#session.channelPrefixes : undefined,
     };
     const timeoutMs = sent[0]!.deadlineAt - now;
     // A repeat has no such limit, so that a write on a busy key does not starve.

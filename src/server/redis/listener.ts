@@ -82,6 +82,7 @@ export async function listenForRedis(
       session,
       stats,
       log,
+      logClosed,
       onBuffered,
       mayReadAhead,
     });

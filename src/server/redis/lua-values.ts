@@ -48,7 +48,7 @@ export class LuaStack {
     else if ("value" in reply) {
       if (resp === 2) this.pushString(formatDouble(reply.value));
       else this.#pushTable(["double", reply.value]);
-    } else if (resp === 2) this.push(reply.items, resp);
+    } else if (resp === 2 || reply.type === "pushes") this.push(reply.items, resp);
     else this.#pushAggregate(reply.type, reply.items);
   }
 

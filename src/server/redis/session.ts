@@ -1,7 +1,10 @@
-/** The state of one Redis connection: its caller, protocol, database and transaction. */
+/** The state of one Redis connection: its caller, protocol, database and subscriptions. */
 import { dateNow } from "../../../native-free-engine/base/real-timers.ts";
 import { toBinary, utf8 } from "../../core/base/binary.ts";
+import type { SubscriptionKind } from "../../core/pubsub/subscriptions.ts";
 import { ReplyError } from "../../core/redis/errors.ts";
+import { literalPrefixOf } from "../../core/redis/glob.ts";
+import { supports } from "../../core/ring/features.ts";
 import type { Resp, Transaction, TransactionReplies } from "../../core/updates/redis-update.ts";
 import type { Authenticator, ClientGrant, ConnectionSource } from "../auth/authenticator.ts";
 import { type Caller, callerOf, type Principal } from "../auth/authorization.ts";
@@ -12,6 +15,7 @@ import { KeyPipeline } from "./key-pipeline.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { ScriptThreads } from "./script-threads.ts";
 import type { SharedScripts } from "./shared-scripts.ts";
+import { SessionSubscriber } from "./subscriber.ts";
 
 /** What the connections of a listener share. */
 export interface RedisServer {
@@ -36,12 +40,15 @@ export interface RedisServer {
 /** Stands for a caller that has not authenticated. It has access to nothing. */
 const nobody: Principal = { name: "nobody", role: "read", scopes: [] };
 const allKeys: readonly string[] = [""];
+/** A channel is authorized as a key of this bucket. */
+const channelBucket = databaseBuckets[0]!;
 
 export class Session {
   readonly server: RedisServer;
   readonly source: ConnectionSource & { markAuthenticated(): void };
   readonly id: number;
   readonly pipeline: KeyPipeline;
+  readonly subscriber: SessionSubscriber = new SessionSubscriber(this);
   /** Undefined while `AUTH` is due. */
   grant: ClientGrant | undefined;
   caller: Caller;
@@ -69,6 +76,7 @@ export class Session {
   /** Returns to the state of a new connection. A client certificate authenticates it at once. */
   reset(): void {
     const { auth } = this.server;
+    this.subscriber.clear();
     this.resp = 2;
     this.bucket = databaseBuckets[0]!;
     this.name = undefined;
@@ -81,6 +89,10 @@ export class Session {
     this.grant = grant;
     this.caller = callerOf(grant?.principal ?? nobody, this.source.remote);
     if (grant !== undefined) this.source.markAuthenticated();
+    for (const kind of ["channel", "pattern"] as const)
+      for (const name of this.subscriber.names[kind])
+        if (!this.mayAccessChannel(kind, name))
+          this.subscriber.disconnect("its token no longer allows one of its subscriptions");
   }
 
   /** Returns the prefixes of the keys in `bucket` that the caller may access. */
@@ -100,10 +112,35 @@ export class Session {
     this.#refuse(command, `is limited to key prefixes that do not allow access to ${what}`);
   }
 
+  /** The prefixes of the channels to which a script may publish. Undefined before protocol 4. */
+  get channelPrefixes(): readonly string[] | undefined {
+    const { requests } = this.server;
+    const isSupported = requests.isReady && supports(requests.node.ring(), "redisPubSub");
+    return isSupported ? this.prefixesIn(channelBucket) : undefined;
+  }
+
+  mayAccessChannel(kind: SubscriptionKind, name: string): boolean {
+    const literal = kind === "pattern" ? literalPrefixOf(name) : name;
+    return this.prefixesIn(channelBucket).some((prefix) => literal.startsWith(prefix));
+  }
+
+  checkChannelAccess(command: string, kind: SubscriptionKind, name: string): void {
+    if (this.mayAccessChannel(kind, name)) return;
+    this.#refuse(
+      command,
+      `is limited to key prefixes, and none in ${channelBucket} covers this ${kind}`,
+    );
+  }
+
   /** Runs scripts without a key on this node. */
   async evaluate(transaction: Transaction): Promise<TransactionReplies> {
-    const { resp, mayWrite, bucket } = this;
-    const update = { resp, isReadOnly: !mayWrite, prefixes: this.prefixesIn(bucket) };
+    const { resp, mayWrite, bucket, channelPrefixes } = this;
+    const update = {
+      resp,
+      isReadOnly: !mayWrite,
+      prefixes: this.prefixesIn(bucket),
+      channelPrefixes,
+    };
     const { results } = await this.server.scripts.evaluate({
       key: undefined,
       value: undefined,

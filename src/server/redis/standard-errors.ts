@@ -21,6 +21,11 @@ export function withStandardError(reply: string, { mayResend }: { mayResend: boo
   return `-${firstWordFor(text, mayResend)} ${text}`;
 }
 
+/** Whether the reply is a cluster failure or a refusal, rather than a reply that Redis would give. */
+export function isFailure(reply: string): boolean {
+  return withStandardError(reply, { mayResend: false }) !== reply;
+}
+
 function firstWordFor(text: string, mayResend: boolean): string {
   const [, code, applied] = codedError.exec(text) ?? [];
   if (isUnsupported(`ERR ${text}`)) return severalKeys.test(text) ? "CROSSSLOT" : "REFUSED";

@@ -30,6 +30,8 @@ import {
 import { contextFor } from "../../core/consistent/register.ts";
 import type { BatchedRequest } from "../../core/events.ts";
 import type { ContextPayload } from "../../core/protocol/signed-context.ts";
+import type { PubSubCall } from "../../core/pubsub/pubsub.ts";
+import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { supports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
@@ -54,6 +56,12 @@ import { scanWithinScope } from "./scoped-scan.ts";
 export interface ServingNode {
   readonly id: NodeId;
   readonly contextKeys: Pick<ContextKeys, "activeKeys" | "open" | "seal">;
+  readonly pubsub: {
+    subscriptions(): Subscriptions;
+    /** Reads the core's monotonic clock. */
+    now(): Millis;
+    call(call: PubSubCall): void;
+  };
   /** False while a new cluster waits for its initial members. */
   isReady(): boolean;
   ring(): RingState;

@@ -10,7 +10,7 @@ const npmPackages = [
   ...["redis@6", "ioredis@5", "express@5", "express-session@1", "connect-redis@9", "unstorage@1"],
   ...["cache-manager@7", "keyv@5", "@keyv/redis@5", "express-rate-limit@8", "rate-limit-redis@6"],
   ...["rate-limiter-flexible@11", "fastify@5", "@fastify/rate-limit@11", "redis-semaphore@5"],
-  "redlock@5.0.0-beta.2",
+  ...["redlock@5.0.0-beta.2", "socket.io@4", "socket.io-client@4", "@socket.io/redis-adapter@8"],
 ];
 const pypiPackages = [
   "redis",
@@ -19,6 +19,7 @@ const pypiPackages = [
   "Django==5.2.*",
   "django-redis",
   "limits",
+  "channels-redis",
 ];
 
 const cache = join(import.meta.dirname, "../../../.cache/redis-clients");

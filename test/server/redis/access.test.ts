@@ -102,6 +102,37 @@ test("a token with key prefixes is checked for all keys before anything is writt
   expect(await client.call("GET", "mine/a")).toEqual(noPermission);
 });
 
+test("a channel, or a pattern's literal prefix, is authorized as a key of redis0", async () => {
+  const [reader, scoped] = [await connect("reader"), await connect("scoped")];
+  const script = "redis.call('publish', ARGV[1], 'm')";
+  expect(await reader.call("PUBLISH", "mine/a", "m")).toEqual(noPermission);
+  expect(await reader.call("EVAL", script, 0, "mine/a")).toEqual(noPermission);
+  for (const name of ["mine/a", "theirs"]) await reader.call("SUBSCRIBE", name);
+  for (const name of ["mine/b*", "*b"]) await reader.call("PSUBSCRIBE", name);
+  for (const argv of [
+    ["PUBLISH", "theirs", "m"],
+    ["EVAL", script, 1, "mine/a", "theirs"],
+    ["SUBSCRIBE", "mine/a", "theirs"],
+    ["PSUBSCRIBE", "mine?*"],
+    ["PUBSUB", "NUMSUB", "theirs"],
+  ])
+    expect(await scoped.call(...argv), argv.join(" ")).toEqual(noPermission);
+  await scoped.call("SELECT", 1);
+  expect(await scoped.call("PUBSUB", "CHANNELS")).toEqual(["mine/a"]);
+  expect(await scoped.call("PUBSUB", "NUMPAT")).toBe(1);
+  expect(await scoped.call("EVAL", script, 0, "mine/a")).toBeNull();
+  expect(await reader.read()).toEqual(["message", "mine/a", "m"]);
+  expect(await scoped.call("PSUBSCRIBE", "mine/*")).toEqual(["psubscribe", "mine/*", 1]);
+});
+
+test("a subscriber that changes to a token without its channel is disconnected", async () => {
+  const client = await connect("writer");
+  await client.call("HELLO", 3);
+  await client.call("SUBSCRIBE", "theirs");
+  expect(await client.call("AUTH", tokenOf("scoped"))).toEqual(ok);
+  await client.closed;
+});
+
 test("a client certificate authenticates a connection with its role", async () => {
   const { certificate: cert, key } = await cluster.clientCertificate("ada", "read");
   const client = await connect(undefined, { cert, key });

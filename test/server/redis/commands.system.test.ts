@@ -150,7 +150,7 @@ describe("several keys", () => {
     "MSETNX a 1 b 2",
     "EVAL return 2 a b",
     "BLPOP a 0",
-    "SUBSCRIBE a",
+    "SSUBSCRIBE a",
     "CONFIG SET a b",
   ])("%s is unsupported even with the flag", async (line) =>
     expect(await calls(split, line)).toEqual([error(/^ERR unsupported .*: \w/)]),

@@ -14,7 +14,7 @@ import { root } from "../../support/root.ts";
 import { sized } from "../../support/test-size.ts";
 import { RandomCommands, sampled, unordered } from "./random-commands.ts";
 import { RedisFixture } from "./redis-fixture.ts";
-import { RespClient } from "./resp-client.mjs";
+import { encodeCommand, RespClient } from "./resp-client.mjs";
 
 const version = spawnSync("redis-server", ["--version"], { encoding: "utf8" }).stdout ?? "";
 const skipRedis = process.env["CI"] !== "true" && !version.includes("v=7.0.");
@@ -126,7 +126,63 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     await compare([["SELECT", "0"], ["FLUSHALL"], ["SCRIPT", "FLUSH"]]);
   }
 
+  /**
+   * Runs steps of the form "CLIENT: COMMAND; COMMAND", each as one pipeline, and returns what each of
+   * three clients received. A `PING` after each step marks the end of its replies and messages.
+   */
+  async function converse(urlOf: (client: number) => string, resp: number, steps: string[]) {
+    const clients = await Promise.all([0, 1, 2].map((i) => RespClient.connect(urlOf(i))));
+    const received: unknown[] = [];
+    for (const client of clients) await client.call("HELLO", resp);
+    for (const step of steps) {
+      const [sender, lines] = [clients[Number(step[0])]!, step.slice(3).split("; ")];
+      const commands = lines.map((line) => line.split(" ").map((word) => word.replace(/^''$/, "")));
+      sender.write(commands.map(encodeCommand).join(""));
+      for (const client of new Set([sender, ...clients])) {
+        const replies: unknown[] = [];
+        const name = step.includes("PUBSUB CHANNELS") ? "smembers" : "";
+        let reply = await client.call("PING", "end");
+        for (; reply !== "end" && reply?.[1] !== "end"; reply = await client.read())
+          replies.push(
+            reply?.type === "%" || reply?.[0] === "server" ? "hello" : comparable(reply, name),
+          );
+        received.push({ step, client: clients.indexOf(client), replies, reply });
+      }
+    }
+    for (const client of clients) await client.call("RESET").then(() => client.close());
+    return received;
+  }
+
   describe.each([2, 3])("in RESP%i", (resp) => {
+    test("pub/sub clients on three nodes get the same replies and messages", async () => {
+      const publish = "redis.call('publish','a','script')";
+      const steps = [
+        "0: UNSUBSCRIBE; PUNSUBSCRIBE; UNSUBSCRIBE a b; SUBSCRIBE; PUBLISH a; PUBLISH a nobody",
+        "0: PUBSUB; PUBSUB NOPE; PUBSUB NUMPAT x; PUBSUB CHANNELS a b; PUBSUB NUMSUB; PUBSUB NUMPAT",
+        "1: SELECT 3; SUBSCRIBE a b a \xff\r\n ''; PSUBSCRIBE a*",
+        "2: PSUBSCRIBE a* [b-c]?; PSUBSCRIBE a*; SUBSCRIBE b; PUNSUBSCRIBE missing",
+        "0: PUBLISH a 1; PUBLISH b ''; PUBLISH bb 3; PUBLISH \xff\r\n \0\r\n; PUBLISH A 5",
+        "0: PUBSUB NUMSUB a b b missing a*; PUBSUB NUMPAT",
+        "0: PUBSUB CHANNELS; PUBSUB CHANNELS *; PUBSUB CHANNELS [a-b]; PUBSUB CHANNELS x",
+        "1: PING; PING text; PING a b; GET k; GET; NOPE; ECHO x; PUBSUB NUMPAT; MULTI; DISCARD",
+        "1: PUBLISH a own; PUBLISH b own",
+        "0: MULTI; SET k v; PUBLISH a 1; PUBSUB NUMSUB b; LPUSH k x; PUBLISH b 2; EXEC",
+        "0: MULTI; PUBLISH a discarded; DISCARD; MULTI; PUBLISH a aborted; PUBLISH a; EXEC",
+        `0: EVAL ${publish} 0; EVAL ${publish} 1 k; MULTI; EVAL ${publish} 1 k; PUBLISH a 2; EXEC`,
+        `0: EVAL_RO ${publish} 0; EVAL redis.call('publish','a') 0; EVAL redis.call('subscribe','a') 0`,
+        "2: UNSUBSCRIBE; UNSUBSCRIBE; PUNSUBSCRIBE a*; PUNSUBSCRIBE; PING; GET k",
+        "2: MULTI; SUBSCRIBE c; PSUBSCRIBE *; PING; EXEC; GET k",
+        "0: PUBLISH c 1; PUBLISH '' empty",
+        "2: HELLO 2; PING; GET k",
+        "0: PUBLISH c 2",
+        "1: RESET; PING; UNSUBSCRIBE",
+        "0: PUBLISH a 1; PUBSUB NUMSUB a c; PUBSUB NUMPAT; DEL k",
+      ];
+      await start(resp);
+      const expected = await converse(() => `redis://${address}`, resp, steps);
+      expect(await converse((i) => fixture.urlOf(i), resp, steps)).toEqual(expected);
+    });
+
     test(`${commandCount} random commands get the same replies`, async () => {
       await start(resp);
       const generator = new RandomCommands(randomFrom(seed + resp));

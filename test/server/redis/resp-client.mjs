@@ -8,8 +8,8 @@ export function encodeCommand(argv) {
 }
 
 /**
- * A bulk string is a string, a safe integer is a number, an array is an array and `$-1` is null. A map
- * or a set is `{ type, items }`, and any other reply is `{ type, text }` with RESP's type byte.
+ * A bulk string is a string, a safe integer is a number, an array is an array and `$-1` is null. A map,
+ * a set or a push is `{ type, items }`, and any other reply is `{ type, text }` with RESP's type byte.
  */
 export class RespClient {
   #input = "";
@@ -86,7 +86,7 @@ export class RespClient {
       const bulk = this.#input.slice(end + 2, this.#at - 2);
       return type === "$" ? bulk : { type, text: bulk };
     }
-    if (!"*%~".includes(type) || number === -1) return { type, text };
+    if (!"*%~>".includes(type) || number === -1) return { type, text };
     const items = [];
     while (items.length < (type === "%" ? 2 * number : number)) {
       const item = this.#parse();

@@ -44,7 +44,11 @@ test.each([
   ["the memory limit", [script("local s = ARGV[1] while true do s = s .. s end")], /memory limit/],
   ["the nesting limit", [script("local t = {} t[1] = t return t")], /nested/],
   ["a script's limit of one key", [script("redis.call('get', 'other')")], /unsupported key/],
-  ["an unsupported command", [script("redis.call('publish', 'c', 'm')")], /unsupported 'publish'/],
+  [
+    "an unsupported command",
+    [script("redis.call('spublish', 'c', 'm')")],
+    /unsupported 'spublish'/,
+  ],
   ["a missing library", [script("return cjson.encode({})")], /library 'cjson'.*user_script:1/],
   ["an unsupported option", [["sort", "k", "by", "weight*"]], /unsupported 'sort'/],
 ])("a transaction that reaches %s writes nothing", (_, commands, pattern) => {

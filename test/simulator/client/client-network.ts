@@ -208,6 +208,13 @@ export class ClientNetwork {
         seal: (payload, key) => signContext(payload, { clusterId, key }, macKeys),
         open: (signed, key) => verifyContext(signed, { clusterId, key }, macKeys),
       },
+      pubsub: {
+        subscriptions: () => incarnation.node.subscriptions,
+        now: () => incarnation.clock.now(),
+        call: (call) => {
+          if (host.incarnation === incarnation) this.cluster.callPubSub(host.id, call);
+        },
+      },
       isReady: () => true,
       ring: () => incarnation.node.ring.state,
       submit: (id, command) => {

@@ -35,6 +35,10 @@ export const connectionCommands: SessionCommands = {
       connectionCommand(arity, (_, args) => run(args, dateNow())),
     ]),
   ),
+  ping: connectionCommand(-1, ({ subscriber }, args) => {
+    const reply = keylessCommands.get("ping")!.run(args, 0);
+    return subscriber.isInSubscriberMode ? ["pong", args[0] ?? ""] : reply;
+  }),
   // These select replica reads in Redis Cluster. Here every node serves every key.
   readonly: connectionCommand(1, () => ok),
   readwrite: connectionCommand(1, () => ok),

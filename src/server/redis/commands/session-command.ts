@@ -8,10 +8,13 @@ export interface SessionCommand {
   readonly arity: number;
   /**
    * A `database` command needs access to the whole bucket. A `login` command is allowed while `AUTH`
-   * is due. The dispatcher implements the `transaction` commands.
+   * is due. The dispatcher implements the `transaction` commands. A `publish` command does not wait
+   * for the replies to earlier ones of its kind.
    */
-  readonly kind: "connection" | "database" | "login" | "transaction";
+  readonly kind: "connection" | "database" | "login" | "publish" | "transaction";
   readonly access?: "read" | "write";
+  /** Throws before the command runs or is queued, so that a refusal aborts a transaction. */
+  check?(session: Session, args: Argv): void;
   /** `args` follow the name and subcommand. */
   run(session: Session, args: Argv): Reply | Promise<Reply>;
 }

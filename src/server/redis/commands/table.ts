@@ -12,6 +12,7 @@ import { ok, type Reply, status } from "../../../core/redis/reply.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
 import { connectionCommands, noAuthError } from "./connection.ts";
 import { databaseCommands } from "./database.ts";
+import { pubsubCommands } from "./pubsub.ts";
 import { scriptCommands } from "./scripting.ts";
 import { connectionCommand, type SessionCommand } from "./session-command.ts";
 import { unsupportedCommands } from "./unsupported.ts";
@@ -28,6 +29,7 @@ export const commandGroups: Readonly<Record<string, Readonly<Record<string, Redi
   ...keyCommandGroups,
   Scripts: { ...keyCommandGroups["Scripts"], ...scriptCommands },
   Database: databaseCommands,
+  "Pub/sub": pubsubCommands,
   Transactions: {
     multi: transaction(1),
     exec: transaction(1),

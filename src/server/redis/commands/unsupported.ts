@@ -2,8 +2,8 @@
 const namesByReason: Readonly<Record<string, string>> = {
   "blocking commands are not offered; poll with the non-blocking form": `
     blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin`,
-  "there is no pub/sub": `
-    psubscribe publish pubsub punsubscribe spublish ssubscribe subscribe sunsubscribe unsubscribe`,
+  "there is no sharded pub/sub; use PUBLISH and SUBSCRIBE": `
+    pubsub|shardchannels pubsub|shardnumsub spublish ssubscribe sunsubscribe`,
   "there are no streams": `
     xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange
     xsetid xtrim`,
@@ -20,7 +20,7 @@ const namesByReason: Readonly<Record<string, string>> = {
     function|load function|restore function|stats`,
   "it depends on the internals of Redis": `
     debug dump latency lolwut memory migrate module monitor object randomkey restore restore-asking
-    slowlog script|debug script|help script|kill command|getkeysandflags command|help
+    slowlog script|debug script|help script|kill command|getkeysandflags command|help pubsub|help
     client|caching client|getredir client|help client|info client|kill client|list client|no-evict
     client|pause client|reply client|tracking client|trackinginfo client|unblock client|unpause`,
   "each node serves every key, and kvctl manages the cluster": `

@@ -1,0 +1,38 @@
+/** The messages of Redis pub/sub, which need protocol 4. Their strings are binary strings. */
+import type { Millis } from "../base/ids.ts";
+
+export interface Publication {
+  readonly channel: string;
+  readonly message: string;
+}
+
+export const querySubjects = ["channels", "patterns", "subscribers"] as const;
+
+export interface SubscriptionQuery {
+  readonly subject: (typeof querySubjects)[number];
+  /** For `channels`, at most one pattern to match. For `subscribers`, the channels to count. */
+  readonly names: readonly string[];
+}
+
+/** One node's answer to a query, or its numbers of receivers for a batch of publications. */
+export interface PubSubAnswer {
+  readonly names: readonly string[];
+  readonly counts: readonly number[];
+  /** The names are omitted, because they are too many or the pattern is too slow. */
+  readonly isOverLimit: boolean;
+}
+
+/** `started` is the start time of the requester's process. A reply repeats it, and `request`. */
+export type PubSubMessage = { readonly started: Millis; readonly request: number } & (
+  | {
+      readonly kind: "publish";
+      /** The number of batches that the process has published before this one. */
+      readonly sequence: number;
+      /** The time since the last of those batches. */
+      readonly idleMs: Millis;
+      /** An empty batch only announces `sequence`, and is not counted in it. */
+      readonly publications: readonly Publication[];
+    }
+  | ({ readonly kind: "pubsub-query" } & SubscriptionQuery)
+  | ({ readonly kind: "pubsub-reply" } & PubSubAnswer)
+);

@@ -1,0 +1,180 @@
+/**
+ * Redis pub/sub across nodes. Subscriptions stay on their node, and each publication and query goes
+ * to every member, so a subscription is in effect everywhere as soon as it is added. Batches are
+ * numbered and never resent: a node that misses one disconnects its subscribers.
+ */
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { MessageOf } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
+import type { Publication, PubSubAnswer, PubSubMessage, SubscriptionQuery } from "./messages.ts";
+import { PubSubReceiver } from "./receiver.ts";
+import type { Subscriptions } from "./subscriptions.ts";
+
+/** A request of a local Redis connection. `done` covers the nodes that replied in time. */
+export type PubSubCall =
+  | PublishCall
+  | ({ readonly kind: "query"; done(answers: readonly PubSubAnswer[]): void } & SubscriptionQuery);
+
+interface PublishCall extends Publication {
+  readonly kind: "publish";
+  done(receivers: number): void;
+}
+
+export interface PubSubDeps extends NodeContext {
+  scheduleFlush(): void;
+}
+
+type Request = MessageOf<"publish" | "pubsub-query">;
+
+interface PendingBroadcast {
+  readonly deadlineAt: Millis;
+  readonly awaited: Set<NodeId>;
+  readonly answers: PubSubAnswer[];
+  done(answers: readonly PubSubAnswer[]): void;
+}
+
+/** With the delay of a tick, a caller waits at most 1 s for a silent node. */
+const replyTimeoutMs = 900;
+const announceIntervalMs = 250;
+const batchBytesTarget = 256 << 10;
+const publicationsPerBatchMax = 1_024;
+
+export class PubSub {
+  readonly #deps: PubSubDeps;
+  readonly #receiver = new PubSubReceiver();
+  /** By request number, oldest first. */
+  readonly #pending = new Map<number, PendingBroadcast>();
+  /** The peers that missed a deadline. No caller waits for them until they reply again. */
+  readonly #silentPeers = new Set<NodeId>();
+  /** The peers that are known to have seen the current `#sequence`. */
+  readonly #currentPeers = new Set<NodeId>();
+  #batch: PublishCall[] = [];
+  #batchBytes = 0;
+  #sequence = 0;
+  #publishedAt: Millis = 0;
+  #announcedAt: Millis = Number.NEGATIVE_INFINITY;
+  #lastRequest = 0;
+  /** The last request that carried `#sequence`. */
+  #lastPublishRequest = 0;
+
+  constructor(deps: PubSubDeps) {
+    this.#deps = deps;
+  }
+
+  get subscriptions(): Subscriptions {
+    return this.#receiver.subscriptions;
+  }
+
+  call(now: Millis, call: PubSubCall): void {
+    if (call.kind === "query") {
+      const { subject, names, done } = call;
+      this.#broadcast(now, { kind: "pubsub-query", subject, names, ...this.#newHeader() }, done);
+      return;
+    }
+    if (this.#batch.push(call) === 1) this.#deps.scheduleFlush();
+    this.#batchBytes += call.channel.length + call.message.length;
+    if (this.#batchBytes >= batchBytesTarget || this.#batch.length === publicationsPerBatchMax)
+      this.flush(now);
+  }
+
+  /** Sends the publications of this event-loop turn as one batch. */
+  flush(now: Millis): void {
+    const calls = this.#batch;
+    if (calls.length === 0) return;
+    this.#batch = [];
+    this.#batchBytes = 0;
+    const publications = calls.map(({ channel, message }) => ({ channel, message }));
+    const message = this.#newBatch(now, publications);
+    this.#sequence += 1;
+    this.#publishedAt = now;
+    this.#currentPeers.clear();
+    this.#broadcast(now, message, (answers) => {
+      for (const [i, call] of calls.entries()) call.done(sumCounts(answers, i));
+    });
+  }
+
+  receive(now: Millis, from: NodeId, message: PubSubMessage): void {
+    const { started, request } = message;
+    if (message.kind !== "pubsub-reply") {
+      const answer = this.#serve(now, from, message);
+      if (answer !== undefined)
+        this.#deps.effects.send(from, { kind: "pubsub-reply", started, request, ...answer });
+    } else if (started === this.#deps.started) {
+      this.#silentPeers.delete(from);
+      if (request === this.#lastPublishRequest) this.#currentPeers.add(from);
+      const pending = this.#pending.get(request);
+      if (!pending?.awaited.delete(from)) return;
+      pending.answers.push(message);
+      if (pending.awaited.size === 0) this.#finish(request, pending);
+    }
+  }
+
+  tick(now: Millis): void {
+    const { liveness, ring } = this.#deps;
+    for (const [request, pending] of this.#pending) {
+      const { awaited, deadlineAt } = pending;
+      if (now >= deadlineAt) for (const peer of awaited) this.#silentPeers.add(peer);
+      if (![...awaited].some((peer) => this.#isAwaited(peer))) this.#finish(request, pending);
+    }
+    if (now - this.#announcedAt < announceIntervalMs) return;
+    this.#announcedAt = now;
+    const { selfState = "left" } = ring();
+    if (selfState === "left") this.subscriptions.disconnect(now, "this node has left the cluster");
+    if (this.#lastRequest === 0 || selfState === "left") return;
+    // Without an announcement, a peer would notice a lost batch only at the next one.
+    const isBehind = (peer: NodeId): boolean =>
+      this.#silentPeers.has(peer) || (this.#sequence > 0 && !this.#currentPeers.has(peer));
+    const behind = this.#peers().filter((peer) => liveness.isLive(peer) && isBehind(peer));
+    if (behind.length === 0 || now - this.#publishedAt < announceIntervalMs) return;
+    const announcement = this.#newBatch(now, []);
+    for (const peer of behind) this.#deps.effects.send(peer, announcement);
+  }
+
+  #newHeader(): Pick<Request, "started" | "request"> {
+    return { started: this.#deps.started, request: ++this.#lastRequest };
+  }
+
+  /** Announcements repeat the request number of the last batch, so that a late reply counts too. */
+  #newBatch(now: Millis, publications: readonly Publication[]): Request {
+    if (publications.length > 0) this.#lastPublishRequest = ++this.#lastRequest;
+    const [{ started }, request] = [this.#deps, this.#lastPublishRequest];
+    const idleMs = this.#sequence === 0 ? 0 : Math.max(0, Math.floor(now - this.#publishedAt));
+    return { kind: "publish", started, request, sequence: this.#sequence, idleMs, publications };
+  }
+
+  /** Also sends to suspected peers, so that a node that was only paused misses nothing. */
+  #broadcast(now: Millis, message: Request, done: PendingBroadcast["done"]): void {
+    const { effects, self } = this.#deps;
+    const peers = this.#peers();
+    for (const peer of peers) effects.send(peer, message);
+    const answers = [this.#serve(now, self, message)!];
+    const awaited = new Set(peers.filter((peer) => this.#isAwaited(peer)));
+    const deadlineAt = now + replyTimeoutMs;
+    if (awaited.size === 0) done(answers);
+    else this.#pending.set(message.request, { deadlineAt, awaited, answers, done });
+  }
+
+  #serve(now: Millis, from: NodeId, message: Request): PubSubAnswer | undefined {
+    if (message.kind === "pubsub-query") return this.#receiver.query(message);
+    return this.#receiver.deliver(now, from, message);
+  }
+
+  #finish(request: number, { answers, done }: PendingBroadcast): void {
+    this.#pending.delete(request);
+    done(answers);
+  }
+
+  #isAwaited(peer: NodeId): boolean {
+    return this.#deps.liveness.isLive(peer) && !this.#silentPeers.has(peer);
+  }
+
+  #peers(): NodeId[] {
+    const { ring, self } = this.#deps;
+    const members = ring().state.members.filter(({ id, state }) => id !== self && state !== "left");
+    return members.map(({ id }) => id);
+  }
+}
+
+export function sumCounts(answers: readonly PubSubAnswer[], index: number): number {
+  return answers.reduce((sum, { counts }) => sum + (counts[index] ?? 0), 0);
+}

@@ -1,0 +1,82 @@
+/** The channels and patterns to which one connection is subscribed. */
+import { toBinary, toBytes } from "../../core/base/binary.ts";
+import type { Millis } from "../../core/base/ids.ts";
+import type { Subscriber, SubscriptionKind } from "../../core/pubsub/subscriptions.ts";
+import { encodePush } from "../../core/redis/reply.ts";
+import type { Session } from "./session.ts";
+
+/** The connection that receives a subscriber's messages. */
+export interface MessageSink {
+  push(encoded: string): void;
+  disconnect(why: string): void;
+}
+
+/** The memory of a subscription apart from its name. */
+const subscriptionBytes = 384;
+
+export class SessionSubscriber implements Subscriber {
+  readonly names: Readonly<Record<SubscriptionKind, Set<string>>> = {
+    channel: new Set(),
+    pattern: new Set(),
+  };
+  /** Undefined once the connection takes no more messages. */
+  sink: MessageSink | undefined;
+  subscribedAt: Millis = 0;
+  /** Counts towards the listener's buffer budget. */
+  bytes = 0;
+  readonly #session: Pick<Session, "server" | "resp">;
+
+  constructor(session: Pick<Session, "server" | "resp">) {
+    this.#session = session;
+  }
+
+  get count(): number {
+    return this.names.channel.size + this.names.pattern.size;
+  }
+
+  /** In RESP2, replies and messages look alike, so a subscriber may send only a few commands. */
+  get isInSubscriberMode(): boolean {
+    return this.#session.resp === 2 && this.count > 0;
+  }
+
+  add(kind: SubscriptionKind, given: string): void {
+    if (this.sink === undefined || this.names[kind].has(given)) return;
+    const { pubsub } = this.#session.server.requests.node;
+    // A slice of the input would keep all of that input in memory.
+    const name = toBinary(toBytes(given));
+    if (this.count === 0) this.subscribedAt = pubsub.now();
+    this.names[kind].add(name);
+    this.bytes += name.length + subscriptionBytes;
+    pubsub.subscriptions().add(kind, name, this);
+  }
+
+  remove(kind: SubscriptionKind, name: string): void {
+    if (!this.names[kind].delete(name)) return;
+    this.bytes -= name.length + subscriptionBytes;
+    this.#session.server.requests.node.pubsub.subscriptions().remove(kind, name, this);
+  }
+
+  clear(): void {
+    for (const kind of ["channel", "pattern"] as const)
+      for (const name of this.names[kind]) this.remove(kind, name);
+  }
+
+  close(): void {
+    this.sink = undefined;
+    this.clear();
+  }
+
+  deliver(channel: string, message: string, pattern: string | undefined): void {
+    const items =
+      pattern === undefined
+        ? ["message", channel, message]
+        : ["pmessage", pattern, channel, message];
+    this.sink?.push(encodePush(items, this.#session.resp));
+  }
+
+  disconnect(why: string): void {
+    const { sink } = this;
+    this.close();
+    sink?.disconnect(why);
+  }
+}
