@@ -8,7 +8,8 @@ import {
   type CachePolicy,
 } from "../../native-free-engine/base/memory.ts";
 
-const connectionsMax = 10_000;
+/** Leaves room for other clients beside 10,000 watches over HTTP. */
+const connectionsMax = 12_000;
 /** The engine gets this many descriptors, or a quarter of a lower limit, before connections do. */
 const engineFilesBase = 1_000;
 /** Enough for 512 GiB in blob files of 16 MiB. */

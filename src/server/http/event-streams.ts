@@ -46,7 +46,8 @@ export class EventStreams {
     if (first.done)
       throw new ClusterError("NOT_READY", "the watch ended before its first event; retry");
     const headers = { ...contentHeaders("text/event-stream"), "X-Accel-Buffering": "no" };
-    return { status: 200, headers, stream: (response) => void stream.send(response, first.value) };
+    const send = (response: ServerResponse): void => void stream.send(response, first.value);
+    return { status: 200, headers, stream: { send, cancel: stream.end } };
   }
 
   /** Ends every stream. A browser then reconnects with its cursor. */

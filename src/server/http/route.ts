@@ -29,7 +29,7 @@ export interface HttpResponse {
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
   /** Sends the body instead, after the request has stopped counting as in flight. */
-  readonly stream?: (response: ServerResponse) => void;
+  readonly stream?: { send(response: ServerResponse): void; cancel(): void };
   /** The error code, if the response is an error. */
   readonly code?: string;
 }

@@ -86,6 +86,12 @@ export class Router {
     let result: HttpResponse;
     try {
       result = await this.#dispatch(match, message, readBody, connection);
+      // Streams must not use up the connections that are reserved for probes and peers.
+      const refusal = result.stream && connection.keepOpen();
+      if (refusal !== undefined) {
+        result.stream?.cancel();
+        result = problemResponse({ code: "OVERLOADED", message: refusal.message });
+      }
       if (match.route?.method === "GET") result = applyPreconditions(message.headers, result);
     } catch (error) {
       result = problemResponse(
@@ -162,7 +168,7 @@ export class Router {
   #send(response: ServerResponse, { status, headers, body = "", stream }: HttpResponse): void {
     if (stream !== undefined) {
       // A stream ends when its node stops, which an idle connection would then delay.
-      stream(response.writeHead(status, { ...headers, Connection: "close" }));
+      stream.send(response.writeHead(status, { ...headers, Connection: "close" }));
       return;
     }
     const all: Record<string, string> = Object.assign({}, headers);

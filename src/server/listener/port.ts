@@ -8,6 +8,7 @@ import { TLSSocket, type TlsOptions, type Server as TlsServer } from "node:tls";
 import { ClusterError } from "../../errors.ts";
 import { type Address, formatAddress } from "../../transport/address.ts";
 import { rateLimitKey } from "../../transport/rate-limit-key.ts";
+import type { Refusal } from "../../transport/refusal.ts";
 import { handshakeMsMax } from "../../transport/sockets.ts";
 import type { ConnectionSource } from "../auth/authenticator.ts";
 import { describeVerifyError, type PresentedCertificate } from "../auth/certificates.ts";
@@ -28,6 +29,8 @@ export interface TrackedConnection extends ConnectionSource {
   markServed(): void;
   /** Like `markServed`, and also lifts the limits on unauthenticated connections. */
   markAuthenticated(): void;
+  /** Counts the connection as a client that stays open, or returns the reason to refuse that. */
+  keepOpen(): Refusal | undefined;
 }
 
 /** At most 500 plaintext or 100 TLS handshakes start per second. */
@@ -94,6 +97,7 @@ export class Port {
       ...sourceOf(socket),
       markServed: () => advanceTo("served"),
       markAuthenticated: () => advanceTo("authenticated"),
+      keepOpen: () => this.connectionLimit.addLongLived(socket, "client"),
     };
   }
 

@@ -72,8 +72,8 @@ test.each([
   [1024, 256, 512],
   [4096, 1000, 2840],
   [10_240, 1000, 8984],
-  [20_256, 5000, 10_000],
-  [Number.POSITIVE_INFINITY, 32_768, 10_000],
+  [22_256, 5000, 12_000],
+  [Number.POSITIVE_INFINITY, 32_768, 12_000],
 ])(
   "%d open files allow %d engine files and %d connections",
   (limit, engineFiles, connectionsMax) => {
