@@ -73,6 +73,17 @@ const straggleMs = 1_000;
 /** The interval between retries while some key lacks a majority. */
 const outageRetryMs = 1_000;
 
+/** What a majority of the owners of every watched partition are. */
+interface Coverage {
+  hasSources: boolean;
+  isReachable: boolean;
+  /** Owners that have replied, and have not failed since. */
+  hasReplies: boolean;
+  hasSourceReplies: boolean;
+  /** True if any source has more changes. */
+  hasBacklog: boolean;
+}
+
 export class ClusterFeed implements ChangeFeed<WatchedRead> {
   readonly #host: WatchHost;
   readonly #bucket: string;
@@ -100,6 +111,8 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   #partitions: readonly Partition[] | undefined;
   /** Since when some key has lacked a majority of reachable owners. */
   #outageSince: number | undefined;
+  /** Since when `ready` has waited for a source, although a majority of the owners have replied. */
+  #sourceMissingSince: number | undefined;
   #lastFailureCode = "QUORUM_UNAVAILABLE";
   #timer: NodeJS.Timeout | undefined;
 
@@ -205,6 +218,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     this.#sources = new Map();
     this.#cursor = undefined;
     this.#isCaughtUp = false;
+    this.#sourceMissingSince = undefined;
     this.#stopFollowers(false);
     this.#evaluate();
   }
@@ -283,7 +297,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     const coverage = this.#coverageIn(ring);
     if (this.#phase === "starting") {
       if (coverage.hasSources && this.#hasWaitedForAll()) this.#begin();
-    } else if (!coverage.hasSources) {
+    } else if (!coverage.hasSources || this.#hasWaitedForSource(coverage)) {
       this.#owesReset = true;
       this.#announceReset();
       this.#takePositions();
@@ -291,34 +305,43 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     }
     if (coverage.isReachable) this.#outageSince = undefined;
     else this.#onOutage();
-    if (this.#phase !== "starting" && coverage.isCaughtUp && !this.#isCaughtUp) {
+    const isCaughtUp = coverage.hasSourceReplies && !coverage.hasBacklog;
+    if (this.#phase !== "starting" && isCaughtUp && !this.#isCaughtUp) {
       [this.#isCaughtUp, this.#hasBegun] = [true, true];
       this.#sink.caughtUp();
     }
-    if (this.#phase === "starting" || this.#outageSince !== undefined) this.#evaluateLater();
+    if (!this.#isCaughtUp || this.#outageSince !== undefined) this.#evaluateLater();
     this.resume();
   }
 
-  #coverageIn(ring: RingState): Record<"hasSources" | "isReachable" | "isCaughtUp", boolean> {
+  #coverageIn(ring: RingState): Coverage {
     const ownersOf = ownersIn(ring, this.#dc);
-    const coverage = { hasSources: true, isReachable: true, isCaughtUp: true };
+    const coverage = {
+      hasSources: true,
+      isReachable: true,
+      hasReplies: true,
+      hasSourceReplies: true,
+      hasBacklog: false,
+    };
     const followed = new Set<NodeId>();
     for (const partition of this.#partitionsIn(ring)) {
       const owners = ownersOf(partition);
-      let [sources, reachable, replied] = [0, 0, 0];
+      let [sources, reachable, replies, sourceReplies] = [0, 0, 0, 0];
       for (const node of owners) {
         const { status, hasReplied, excluded } = this.#followerOf(node);
         const isSource = this.#sources.has(node) && !excluded.includes(partition);
         followed.add(node);
         if (isSource) sources += 1;
         if (status !== "failed") reachable += 1;
-        if (status !== "failed" && hasReplied) replied += 1;
-        if (isSource && status === "behind") coverage.isCaughtUp = false;
+        if (status !== "failed" && hasReplied) replies += 1;
+        if (status !== "failed" && hasReplied && isSource) sourceReplies += 1;
+        if (isSource && status === "behind") coverage.hasBacklog = true;
       }
       const majority = majorityOf(owners);
       coverage.hasSources &&= sources >= majority;
       coverage.isReachable &&= reachable >= majority;
-      coverage.isCaughtUp &&= replied >= majority;
+      coverage.hasReplies &&= replies >= majority;
+      coverage.hasSourceReplies &&= sourceReplies >= majority;
     }
     for (const node of [...this.#followers.keys(), ...this.#sources.keys()]) {
       if (followed.has(node)) continue;
@@ -353,6 +376,14 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     const isSettled = ({ hasReplied, epoch }: Follower): boolean =>
       hasReplied && epoch <= this.#epoch;
     return [...this.#followers.values()].every(isSettled);
+  }
+
+  /** The backlog may be only in the log of a source that is down. That source may never return. */
+  #hasWaitedForSource({ hasReplies, hasSourceReplies }: Coverage): boolean {
+    const isMissing = !this.#isCaughtUp && hasReplies && !hasSourceReplies;
+    const now = performance.now();
+    this.#sourceMissingSince = isMissing ? (this.#sourceMissingSince ?? now) : undefined;
+    return now - (this.#sourceMissingSince ?? now) >= staleAfterMs;
   }
 
   #begin(): void {
