@@ -199,7 +199,20 @@ export const anyUpdateCommand: fc.Arbitrary<Command> = fc.record({
   ...requestOptions,
 });
 
+const logPosition = fc.record({ log: actor, offset: safeInteger });
 const command: fc.Arbitrary<Command> = fc.oneof(
+  fc.record({
+    kind: fc.constant("changes" as const),
+    node: small,
+    watch: actor,
+    mode: fc.constantFrom("now", "wait", "end"),
+    bucket,
+    prefix: fc.option(bound, { nil: undefined }),
+    keys: fc.array(bound, { maxLength: 3 }),
+    position: fc.option(logPosition, { nil: undefined }),
+    epoch: safeInteger,
+    deadlineMs: safeInteger,
+  }),
   anyUpdateCommand,
   fc.record({ kind: fc.constant("range" as const), ...rangeQuery, deadlineMs: safeInteger }),
   fc.record({ kind: fc.constant("get" as const), key: anyKey, r: quorum, ...requestOptions }),
@@ -254,6 +267,15 @@ const result: fc.Arbitrary<Result> = fc.oneof(
     kind: fc.constant("page" as const),
     entries,
     next: fc.option(anyKey, { nil: undefined }),
+  }),
+  fc.record({
+    kind: fc.constant("changes" as const),
+    keys: fc.array(bound, { maxLength: 3 }),
+    position: logPosition,
+    isGap: fc.boolean(),
+    hasMore: fc.boolean(),
+    excluded: fc.array(small, { maxLength: 3 }),
+    epoch: safeInteger,
   }),
   fc.record({ kind: fc.constant("answer" as const), json: text }),
   fc.record({

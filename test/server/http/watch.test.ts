@@ -1,0 +1,126 @@
+/** `GET /v1/watch`, and the access rules of watches. */
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import type { Client, RunningNode } from "../../../src/index.ts";
+import { eventsUntil } from "../../support/watch-events.ts";
+import { AuthFixture } from "../auth-fixture.ts";
+import { send } from "./http-client.ts";
+
+const fixture = new AuthFixture();
+const admin = fixture.token("admin", "admin");
+const carts = fixture.token("carts", "read", { prefixes: [":cart/", ":user/"] });
+const revoked = fixture.token("revoked", "read");
+const bearer = (token: string) => ({ authorization: `Bearer ${token}` });
+const settings = () => ({ n: 1, tokenFile: fixture.writeTokens() });
+let node: RunningNode;
+let client: Client;
+
+beforeAll(async () => {
+  node = await fixture.start("node", settings());
+  client = await node.client({ token: admin });
+});
+afterAll(async () => {
+  await client.close();
+  await fixture.close();
+});
+
+/** Returns a function that reads the next event, or undefined at the end of the stream. */
+async function open(query: string, headers: object = {}, target = node) {
+  const url = `http://${target.address}/v1/watch?${query}`;
+  const response = await fetch(url, { headers: { ...bearer(admin), ...headers } });
+  expect(Object.fromEntries(response.headers)).toMatchObject({
+    "content-type": "text/event-stream",
+    "x-accel-buffering": "no",
+  });
+  const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
+  onTestFinished(() => reader.cancel());
+  let text = "";
+  return async () => {
+    for (;;) {
+      const match = /event: (\w+)\ndata: (.*)\n(?:id: ?(.*)\n)?\n/.exec(text);
+      if (match !== null) {
+        text = text.slice(match.index + match[0].length);
+        return { event: match[1], id: match[3], ...JSON.parse(match[2]!) };
+      }
+      const { done, value } = await reader.read();
+      if (done) return undefined;
+      text += value;
+    }
+  };
+}
+
+test("events have the fields of a batch get, and an ID from ready on", async () => {
+  await client.set("a/é\n", "one\n\nevent: x");
+  const next = await open("prefix=a/&valueEncoding=utf8");
+  expect(await next()).toEqual({ event: "reset", type: "reset", id: "" });
+  const put = { event: "put", key: "a%2F%C3%A9%0A", value: "one\n\nevent: x", status: 200, id: "" };
+  expect(await next()).toMatchObject(put);
+  expect(await next()).toMatchObject({ event: "ready", id: expect.stringMatching(/^[\w-]+$/) });
+  await client.set("a/binary", Uint8Array.of(0xff));
+  expect(await next()).toMatchObject({ event: "put", key: "a%2Fbinary", code: "VALUE_ENCODING" });
+  await client.delete("a/binary");
+  expect(await next()).toMatchObject({ event: "delete", key: "a%2Fbinary" });
+});
+
+test("Last-Event-ID overrides cursor, and the client accepts the same cursor", async () => {
+  const first = await open("key=b&key=c&changesOnly=true");
+  await first();
+  const { id } = await first();
+  await client.set("c", "1");
+  const second = await open("key=c&key=b&cursor=outdated", { "last-event-id": id });
+  expect(await second()).toMatchObject({ event: "put", key: "c", value: "MQ==" });
+  const encodings = { keyEncoding: "utf8", valueEncoding: "json" } as const;
+  await using watch = client.watch({ keys: ["b", "c"], cursor: id, ...encodings });
+  expect(await eventsUntil(watch)).toEqual(["put c 1", "ready"]);
+});
+
+test.each([
+  ["", admin, "400 INVALID_ARGUMENT"],
+  ["key=a&prefix=a", admin, "400 INVALID_ARGUMENT"],
+  ["key=", admin, "400 KEY_EMPTY"],
+  ["key=a&cursor=abc", admin, "400 INVALID_ARGUMENT"],
+  ["prefix=cart", carts, "403 FORBIDDEN"],
+  ["prefix=cart/&bucket=other", carts, "403 FORBIDDEN"],
+  ["key=cart/1&key=secret&changesOnly=true", carts, "403 FORBIDDEN"],
+])("the query %j is refused", async (query, token, outcome) => {
+  const response = await send(node, `GET /v1/watch?${query}`, { headers: bearer(token) });
+  expect(response.outcome).toBe(outcome);
+});
+
+test("a token watches keys under several of its prefixes, and no others", async () => {
+  const next = await open("key=cart/1&key=user/1", bearer(carts));
+  expect(await next()).toMatchObject({ event: "reset" });
+  await using limited = await node.client({ token: carts });
+  await expect(limited.watch({ prefix: "" }).next()).rejects.toMatchObject({ code: "FORBIDDEN" });
+});
+
+test("HEAD returns the headers and leaves no watch", async () => {
+  const response = await send(node, "HEAD /v1/watch?prefix=", { headers: bearer(admin) });
+  expect(response).toMatchObject({ status: 200, text: "" });
+  const metrics = async () => (await send(node, "GET /metrics", { headers: bearer(admin) })).text;
+  await expect.poll(metrics).toContain("\neverwrite_watches 0\n");
+});
+
+test("revoking a token ends its watches", async () => {
+  const next = await open("prefix=r&changesOnly=true", bearer(revoked));
+  await using other = await node.client({ token: revoked });
+  const watch = other.watch({ prefix: "r" });
+  await Promise.all([eventsUntil(watch), next().then(next)]);
+  fixture.revoke("revoked");
+  node.reload();
+  await expect(eventsUntil(watch, "done")).rejects.toMatchObject({ code: "AUTH_FAILED" });
+  expect(await next()).toMatchObject({ event: "error", code: "AUTH_FAILED" });
+  expect(await next()).toBeUndefined();
+});
+
+test("a stop ends the stream, and its cursor continues after the restart", async () => {
+  const stopping = await fixture.start("restarted", settings());
+  const first = await open("prefix=", {}, stopping);
+  await first();
+  const { id } = await first();
+  await stopping.close();
+  expect(await first()).toBeUndefined();
+  const restarted = await fixture.start("restarted", settings());
+  await send(restarted, "PUT /v1/kv/later", { headers: bearer(admin), body: "1" });
+  const second = await open("prefix=", { "last-event-id": id }, restarted);
+  expect(await second()).toMatchObject({ event: "put", key: "later" });
+});

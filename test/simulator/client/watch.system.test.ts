@@ -1,0 +1,277 @@
+/** Scripted faults that meet a watch at the moment that matters. */
+import { describe, expect, test } from "vitest";
+import type { Bucket, WatchOptions } from "../../../src/client/api.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import { watchesMax } from "../../../src/core/watch/poll.ts";
+import { nextEvent } from "../../support/watch-events.ts";
+import { type BucketScenario, runInBucket } from "./scenario.ts";
+
+/** Starts a watch whose events collect in an array, and waits for `ready`. */
+async function follow({ cluster }: BucketScenario, db: Bucket<number>, options: WatchOptions) {
+  const watch = db.watch({ ...options, keyEncoding: "utf8" });
+  const events: string[] = [];
+  const consume = async (): Promise<void> => {
+    while (events.at(-1) !== "done") events.push(await nextEvent(watch));
+  };
+  consume().catch(({ code }) => events.push(code));
+  await cluster.pollUntil(() => events.includes("ready"), 20_000);
+  return { watch, events };
+}
+
+async function restartCleanly({ cluster, network }: BucketScenario, node: NodeId): Promise<void> {
+  await network.drain(node);
+  await cluster.stop(node);
+  await cluster.restart(node);
+  await cluster.run(5_000);
+}
+
+const isCopy = ({ kind }: Message): boolean => /^(write|hints$|tree-|ballot-requests)/.test(kind);
+
+describe.each(["lww", "consistent"] as const)("in a bucket of kind %s", (kind) => {
+  test("a chat misses no message through a kill, a pause and a join", () =>
+    runInBucket(kind, {}, async (scenario) => {
+      const { cluster } = scenario;
+      const db = await scenario.via([1, 2, 3]);
+      const { events } = await follow(scenario, db, { prefix: "chat/" });
+      const sent: string[] = [];
+      const chat = async (count: number): Promise<void> => {
+        for (let i = 0; i < count; i++) {
+          const key = `chat/${cluster.timeline.now}`;
+          db.set(key, 1).then(
+            () => sent.push(`put ${key} 1`),
+            () => {},
+          );
+          await cluster.run(250);
+        }
+      };
+      cluster.crash(1);
+      await chat(20);
+      await cluster.restart(1);
+      await chat(20);
+      cluster.freeze(2);
+      await chat(40);
+      cluster.thaw(2);
+      await cluster.run(5_000);
+      await cluster.join(2);
+      await chat(60);
+      await cluster.run(10_000);
+      expect(sent.length).toBeGreaterThan(100);
+      expect(sent.filter((event) => !events.includes(event))).toEqual([]);
+    }));
+
+  test("a rolling restart and one crash cause no reset, also for a cursor", () =>
+    runInBucket(kind, {}, async (scenario) => {
+      const { cluster } = scenario;
+      const db = await scenario.via([1, 2, 3]);
+      const running = await follow(scenario, db, { prefix: "" });
+      const { cursor } = running.watch;
+      for (const node of [1, 2, 3]) {
+        await scenario.settle(db.set(`k${node}`, node));
+        await restartCleanly(scenario, node);
+      }
+      cluster.crash(2);
+      await cluster.restart(2);
+      await cluster.run(5_000);
+      const puts = ["put k1 1", "put k2 2", "put k3 3"];
+      expect(running.events).toEqual(["reset", "ready", ...puts]);
+      const resumed = await follow(scenario, await scenario.via([3]), { prefix: "", cursor });
+      expect(resumed.events.pop()).toBe("ready");
+      expect(resumed.events.sort()).toEqual(puts);
+    }));
+
+  test("a second crash causes a reset, which shows what the lost logs had", () =>
+    runInBucket(kind, {}, async (scenario) => {
+      const { cluster } = scenario;
+      const db = await scenario.via([1, 2, 3]);
+      const { watch } = await follow(scenario, db, { prefix: "" });
+      await watch.return();
+      cluster.intercept = (from, to, message) => (from === 3 || to === 3) && isCopy(message);
+      await scenario.settle((await scenario.via([1])).set(keyLedBy(scenario, 1), 1));
+      for (const node of [1, 2]) {
+        cluster.crash(node, 1);
+        await cluster.restart(node);
+      }
+      const { events } = await follow(scenario, db, { prefix: "", cursor: watch.cursor });
+      expect(events).toEqual(["reset", `put ${keyLedBy(scenario, 1)} 1`, "ready"]);
+    }));
+
+  test.each(["crash", "freeze"] as const)(
+    "a %s of a majority gives stale, and then ready",
+    (fault) =>
+      runInBucket(kind, {}, async (scenario) => {
+        const { cluster } = scenario;
+        const { events } = await follow(scenario, await scenario.via([3]), { key: "k" });
+        for (const node of [1, 2]) cluster[fault](node);
+        await cluster.run(15_000);
+        expect(events).toEqual(["reset", "delete k", "ready", "stale"]);
+        for (const node of [1, 2])
+          await (fault === "crash" ? cluster.restart(node) : cluster.thaw(node));
+        await cluster.run(10_000);
+        expect(events.slice(4)).toEqual(
+          fault === "crash" ? ["reset", "delete k", "ready"] : ["ready"],
+        );
+      }),
+  );
+});
+
+function keyLedBy(scenario: BucketScenario, node: NodeId): string {
+  return Array.from({ length: 50 }, (_, i) => `k${i}`).find(
+    (key) => scenario.ownersOf(key)[0] === node,
+  )!;
+}
+
+test("a resumed watch resets if one source has crashed and another stays down", () =>
+  runInBucket("lww", {}, async (scenario) => {
+    const { cluster } = scenario;
+    const db = await scenario.via([3]);
+    const { watch } = await follow(scenario, db, { prefix: "" });
+    await watch.return();
+    cluster.intercept = (from, to, message) => (from === 3 || to === 3) && isCopy(message);
+    await scenario.settle((await scenario.via([1])).put("k", 1));
+    cluster.crash(1, 1);
+    await cluster.restart(1);
+    await cluster.run(3_000);
+    cluster.crash(2);
+    const { events } = await follow(scenario, db, { prefix: "", cursor: watch.cursor });
+    expect(events).toEqual(["reset", "put k 1", "ready"]);
+  }));
+
+test("an isolated watcher gets stale", () =>
+  runInBucket("lww", {}, async (scenario) => {
+    const { events } = await follow(scenario, await scenario.via([1]), { prefix: "" });
+    for (const node of [1, 2, 3]) scenario.network.holdRequests(node, 20_000);
+    await scenario.cluster.run(15_000);
+    expect(events).toEqual(["reset", "ready", "stale"]);
+    await scenario.cluster.run(25_000);
+    expect(events.slice(3)).toEqual(["ready"]);
+  }));
+
+test.each([1, 2, 3])("a write that only node %d has is listed or reported", (owner) =>
+  runInBucket("lww", {}, async (scenario) => {
+    const { cluster } = scenario;
+    const db = await scenario.via([(owner % 3) + 1]);
+    const { events } = await follow(scenario, db, { key: "k" });
+    cluster.intercept = (_from, _to, message) => isCopy(message);
+    await scenario.settle((await scenario.via([owner])).put("k", 1, { w: 1 }));
+    await cluster.run(1_000);
+    expect(events.slice(3)).toEqual(["put k 1"]);
+  }),
+);
+
+test("a listing asks a majority although the bucket reads from one owner", () =>
+  runInBucket("lww", { r: 1 }, async (scenario) => {
+    const { cluster } = scenario;
+    cluster.intercept = (from, to, message) => (from === 3 || to === 3) && isCopy(message);
+    await scenario.settle((await scenario.via([1])).put("k", 1));
+    const { events } = await follow(scenario, await scenario.via([3]), { prefix: "" });
+    expect(events).toEqual(["reset", "put k 1", "ready"]);
+  }));
+
+test("a write that reaches its owners as a hint is reported", () =>
+  runInBucket("lww", { nodes: 3, n: 1, r: 1, w: 1 }, async (scenario) => {
+    const { cluster } = scenario;
+    const db = await scenario.via([2]);
+    const key = keyLedBy(scenario, 1);
+    const { events } = await follow(scenario, db, { key, changesOnly: true });
+    await scenario.network.drain(1);
+    await cluster.stop(1);
+    await cluster.run(2_000);
+    await scenario.settle(db.put(key, 1));
+    await cluster.restart(1);
+    await cluster.run(15_000);
+    expect(events.filter((event) => /^(put|reset)/.test(event))).toEqual(["reset", `put ${key} 1`]);
+  }));
+
+test("a write is reported if it arrives during the listing, or during the key's read", () =>
+  runInBucket("lww", {}, async (scenario) => {
+    const { cluster } = scenario;
+    const [db, writer] = [await scenario.via([1]), await scenario.via([2])];
+    await scenario.settle(writer.put("a", 1, { w: 3 }));
+    const held: (() => void)[] = [];
+    let heldKind = "range-reply";
+    cluster.intercept = (_from, to, { kind }, send) =>
+      to === 1 && kind === heldKind && held.push(send) > 0;
+    const watch = db.watch({ prefix: "", keyEncoding: "utf8" });
+    const events: string[] = [];
+    void (async () => {
+      while (!events.includes("put a 2")) events.push(await nextEvent(watch));
+    })().catch(() => {});
+    await cluster.run(100);
+    await scenario.settle(writer.put("b", 1, { w: 3 }));
+    await cluster.run(100);
+    heldKind = "read-reply";
+    for (const send of held.splice(0)) send();
+    await cluster.run(100);
+    await scenario.settle(writer.put("a", 2, { w: 3 }));
+    await cluster.run(100);
+    heldKind = "";
+    for (const send of held.splice(0)) send();
+    await cluster.run(1_000);
+    expect(events).toEqual(expect.arrayContaining(["put b 1", "put a 2"]));
+  }));
+
+test("an owner that gained a partition after the listing is not its source", () =>
+  runInBucket("lww", { nodes: 2, n: 1, r: 1, w: 1 }, async (scenario) => {
+    const { cluster } = scenario;
+    const db = await scenario.via([1]);
+    const { watch } = await follow(scenario, db, { prefix: "" });
+    await watch.return();
+    const key = keyLedBy(scenario, 2);
+    await scenario.settle(db.put(key, 1));
+    await cluster.admin(1, "leave", { node: 2 });
+    await cluster.pollUntil(() => cluster.isStable, 60_000);
+    const { events } = await follow(scenario, db, { prefix: "", cursor: watch.cursor });
+    expect(events).toEqual(["reset", `put ${key} 1`, "ready"]);
+  }));
+
+test("a cursor from after a copy of the data directory is a gap for that copy", () =>
+  runInBucket("lww", { nodes: 1, n: 1, r: 1, w: 1 }, async (scenario) => {
+    const { cluster, network } = scenario;
+    const db = await scenario.via([1]);
+    const { watch } = await follow(scenario, db, { prefix: "" });
+    await network.drain(1);
+    await cluster.stop(1);
+    const copy = cluster.imageOf(1);
+    await cluster.restart(1);
+    await cluster.run(3_000);
+    await scenario.settle(db.put("lost", 1));
+    await cluster.run(10_000);
+    await watch.return();
+    cluster.crash(1);
+    cluster.restore(1, copy);
+    await cluster.restart(1);
+    await cluster.run(3_000);
+    for (const key of ["a", "b"]) await scenario.settle(db.put(key, 1));
+    const { events } = await follow(scenario, db, { prefix: "", cursor: watch.cursor });
+    expect(events).toEqual(["reset", "put a 1", "put b 1", "ready"]);
+  }));
+
+test("a cursor continues in another data centre", () =>
+  runInBucket("lww", { nodes: 2, n: 1, r: 1, w: 1, dcOf: (id) => `dc${id}` }, async (scenario) => {
+    const db = await scenario.via([1], { dc: "dc1" });
+    const { watch } = await follow(scenario, db, { prefix: "" });
+    await watch.return();
+    scenario.cluster.intercept = (_from, _to, message) => isCopy(message);
+    await scenario.settle(db.put("k", 1));
+    const remote = await scenario.via([2], { dc: "dc2" });
+    const { events } = await follow(scenario, remote, { prefix: "", cursor: watch.cursor });
+    expect(events).toEqual(["put k 1", "ready"]);
+  }));
+
+test("a node refuses a watch above its limit, and admits one after another has ended", () =>
+  runInBucket("lww", { nodes: 1, n: 1, r: 1, w: 1 }, async (scenario) => {
+    const db = await scenario.via([1]);
+    const start = () => db.watch({ key: "k", changesOnly: true });
+    const watches = Array.from({ length: watchesMax }, start);
+    await scenario.settle(Promise.all(watches.map((watch) => watch.next())));
+    await expect(scenario.settle(start().next())).rejects.toMatchObject({ code: "OVERLOADED" });
+    await watches[0]!.return();
+    expect(await scenario.settle(nextEvent(start()))).toBe("reset");
+  }));
+
+test("an older cluster refuses a watch", () =>
+  runInBucket("lww", { protocol: 3 }, async (scenario) => {
+    const watch = (await scenario.via([1])).watch({ prefix: "" });
+    await expect(watch.next()).rejects.toMatchObject({ code: "PROTOCOL_UNSUPPORTED" });
+  }));
