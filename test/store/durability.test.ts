@@ -28,11 +28,40 @@ test("a duplicate merge is not acknowledged before the first merge is durable", 
   await engine.close();
 });
 
+test("a write that is being committed at a watch's first poll is reported", async () => {
+  const { engine, store: idle } = await openStore();
+  await idle.close();
+  const gate = { open: (): void => {}, isShut: true };
+  const store = await Store.open({ engine: withBlockedWrites(engine, gate), partitions, newActor });
+  const key = keyFrom("cart");
+  const ring = { self: 1, state: { epoch: 1, owners: Array(partitions).fill([1]) } };
+  const poll = (position) =>
+    runWork(store, {
+      kind: "changes",
+      poll: { watch: "w", mode: "now", bucket: "", keys: [key.bytes], position, epoch: 1 },
+      ring,
+    });
+  const entries = [{ key, versions: remoteWrite("theirs") }];
+  const merged = runWork(store, { kind: "merge", entries, round: 0 });
+  await gate.reached;
+  const { position } = await poll(undefined);
+  expect(await poll(position)).toMatchObject({ keys: [] });
+  gate.open();
+  await merged;
+  expect(await poll(position)).toMatchObject({ keys: [Uint8Array.from(key.bytes)] });
+  await store.close();
+  await engine.close();
+});
+
 /** Wraps an engine so that writes wait for `gate.open()`. */
 function withBlockedWrites(
   engine: Engine,
-  gate: { open: () => void; readonly isShut: boolean },
+  gate: { open: () => void; readonly isShut: boolean; reached?: Promise<void> },
 ): Engine {
+  let onReached = (): void => {};
+  gate.reached = new Promise((resolve) => {
+    onReached = resolve;
+  });
   const opened = new Promise<void>((resolve) => {
     gate.open = resolve;
   });
@@ -42,7 +71,10 @@ function withBlockedWrites(
       if (typeof value !== "function") return value;
       const isWrite = gate.isShut && (name === "put" || name === "batch");
       if (!isWrite) return value.bind(target);
-      return (...args: unknown[]) => opened.then(() => value.apply(target, args));
+      return (...args: unknown[]) => {
+        onReached();
+        return opened.then(() => value.apply(target, args));
+      };
     },
   });
 }

@@ -168,6 +168,22 @@ test("a listing asks a majority although the bucket reads from one owner", () =>
     expect(events).toEqual(["reset", "put k 1", "ready"]);
   }));
 
+test("a write that precedes a delayed first poll is listed", () =>
+  runInBucket("lww", {}, async (scenario) => {
+    const { cluster } = scenario;
+    const [db, writer] = [await scenario.via([3]), await scenario.via([1])];
+    const polls: (() => void)[] = [];
+    cluster.intercept = (_from, to, message, send) =>
+      message.kind === "forward" ? polls.push(send) > 0 : to === 3 && isCopy(message);
+    const following = follow(scenario, db, { prefix: "" });
+    cluster.timeline.after(100, () => writer.put("k", 1));
+    cluster.timeline.after(300, () => {
+      cluster.intercept = (_from, to, message) => to === 3 && isCopy(message);
+      for (const send of polls) send();
+    });
+    expect((await following).events).toEqual(["reset", "put k 1", "ready"]);
+  }));
+
 test("a write that reaches its owners as a hint is reported", () =>
   runInBucket("lww", { nodes: 3, n: 1, r: 1, w: 1 }, async (scenario) => {
     const { cluster } = scenario;
