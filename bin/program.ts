@@ -58,6 +58,7 @@ import { traceCommand } from "./commands/trace.ts";
 import { transfersCommand } from "./commands/transfers.ts";
 import { verifyCommand } from "./commands/verify.ts";
 import { versionsCommand } from "./commands/versions.ts";
+import { watchCommand } from "./commands/watch.ts";
 import { weightCommand } from "./commands/weight.ts";
 
 /** All commands, in the order shown by --help. */
@@ -67,6 +68,7 @@ export const commands: readonly CommandSpec[] = [
   delCommand,
   incrementCommand,
   scanCommand,
+  watchCommand,
   importCommand,
   exportCommand,
   statsCommand,

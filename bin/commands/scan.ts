@@ -2,18 +2,16 @@
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
-import { counterFailure, numberOf } from "../../src/core/updates/counter.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../cli/arguments.ts";
-import { describeKey, encode, escapeBytes, parseEncoding } from "../cli/bytes.ts";
+import { parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
-import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
+import { usageError } from "../cli/exit.ts";
 import { type Output, printLines } from "../cli/output.ts";
 import { parseClusterScanOptions, selectBucket, withBulkClient } from "../cluster/connection.ts";
-import { collectionMember, collectionText } from "../data/collection-fields.ts";
-import { pnCounterTotal } from "../data/counters.ts";
 import { readDirectory } from "../data/database.ts";
-import { entryLine, withMembers } from "../data/entry-lines.ts";
+import { decodedMember, entryFormatter } from "../data/entry-formatter.ts";
+import { withMembers } from "../data/entry-lines.ts";
 import { nodeEntryLine, scanNodeEntries } from "../data/node-directory.ts";
 
 export const scanCommand: CommandSpec = {
@@ -105,44 +103,4 @@ async function scanCluster(invocation: Invocation): Promise<void> {
   };
   await withBulkClient(invocation, print, "aware");
   if (options["count"] === true) await output.result({ count }, `${count}\n`);
-}
-
-function entryFormatter({ options, output }: Invocation) {
-  const encoding = parseEncoding(options);
-  const keysOnly = options["keysOnly"] === true;
-  const text = (bytes: Uint8Array) =>
-    encoding === "text" ? escapeBytes(bytes) : encode(bytes, encoding);
-  const valuesText = (values: readonly Uint8Array[]): string => {
-    if (encoding !== "text") return values.map(text).join("\t");
-    const texts = () => values.map((value) => collectionText(value) ?? text(value)).join("\t");
-    return `${pnCounterTotal(values) ?? texts()}`;
-  };
-  return (key: Uint8Array, values: readonly Uint8Array[]): string => {
-    if (keysOnly) return output.json ? entryLine(key, undefined, encoding) : `${text(key)}\n`;
-    const total = options["number"] ? requireTotal(key, values) : undefined;
-    if (!output.json) return `${text(key)}\t${total ?? valuesText(values)}\n`;
-    if (total !== undefined)
-      return withMembers(entryLine(key, undefined, encoding), `"value":${total}`);
-    const line = entryLine(key, values, encoding);
-    return encoding === "text" ? withMembers(line, decodedMember(values)) : line;
-  };
-}
-
-/** Returns the JSON member that accompanies the stored form of a PN-Counter or a Redis collection. */
-function decodedMember(values: readonly Uint8Array[]): string | undefined {
-  const total = pnCounterTotal(values);
-  if (total !== undefined) return `"number":${total}`;
-  return values.length === 1 ? collectionMember(values[0]!) : undefined;
-}
-
-function requireTotal(key: Uint8Array, values: readonly Uint8Array[]): number {
-  const total = numberOf(values);
-  if (total !== undefined) return total;
-  const { code, message } = counterFailure(values);
-  const problem = code === "CONFLICT" ? message : "the value is not a counter";
-  const hint = "select only counters with --prefix, or omit --number";
-  throw new CommandError(code, `${describeKey(key)}: ${problem}`, {
-    exit: exitCodes.conflict,
-    hint,
-  });
 }
