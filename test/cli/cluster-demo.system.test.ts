@@ -6,6 +6,7 @@ import { describe, expect, test } from "vitest";
 import { describeCounter, isExact } from "../../bin/demo/cluster/counter.ts";
 import { type DashboardState, renderDashboard } from "../../bin/demo/cluster/dashboard.ts";
 import { compareReplicas, type ReplicaExport } from "../../bin/demo/cluster/replicas.ts";
+import { countDifferences } from "../../bin/demo/cluster/watched-view.ts";
 import type { RingState, Status } from "../../src/index.ts";
 import { isLongRun, sized } from "../support/test-size.ts";
 import { kvctl, kvctlPath, scratch } from "./run-kvctl.ts";
@@ -27,6 +28,7 @@ describe("kvctl demo", () => {
       "imported",
       "read",
       "kill -9",
+      "watched",
       "back",
       "counter",
       "reread",
@@ -111,6 +113,17 @@ describe("replica comparison", () => {
     expect(all('{"key":"a","values":["a1","a2"],"versions":"v"}', ...rest)).toBe(1);
     expect(all(...lines, '{"key":"d","value":"d1","versions":"v"}')).toBe(1);
   });
+});
+
+test("the watcher check counts missing, outdated, conflicting and extra keys", () => {
+  const expected = new Map([["a", "1"]]);
+  const differences = (view: Record<string, string[]>) =>
+    countDifferences(new Map(Object.entries(view)), expected);
+  expect(differences({ a: ["1"] })).toBe(0);
+  expect(differences({})).toBe(1);
+  expect(differences({ a: ["0"] })).toBe(1);
+  expect(differences({ a: ["1", "2"] })).toBe(1);
+  expect(differences({ a: ["1"], b: ["2"] })).toBe(1);
 });
 
 describe("counter check", () => {

@@ -1,7 +1,8 @@
 /**
- * The cluster demo: starts node processes, imports data, and kills and restarts one node under load.
- * It then does the same to the leader of a consistent counter, and compares all replicas. Exits 0 only
- * if every check passes. On exit it kills the nodes and, unless --keep is set, deletes their directories.
+ * The cluster demo: starts node processes, imports data, and kills and restarts one node under load,
+ * with a watcher. It then does the same to the leader of a consistent counter, and compares all replicas.
+ * Exits 0 only if every check passes. On exit it kills the nodes and, unless --keep is set, deletes their
+ * directories.
  */
 
 import { join } from "node:path";
@@ -22,6 +23,7 @@ import { type DashboardState, startDashboard } from "./dashboard.ts";
 import { type ExpectedValues, type LoadStats, newLoadStats, Workload } from "./load.ts";
 import { NodeProcess } from "./node-process.ts";
 import { compareReplicas, exportReplica } from "./replicas.ts";
+import { countDifferences, WatchedView } from "./watched-view.ts";
 
 const replicaCount = 3;
 const nodesMax = 9;
@@ -94,7 +96,7 @@ class ClusterDemo {
     try {
       await this.#importCities(client, cities);
       await this.#verifyReads(second);
-      await this.#killUnderLoad(last, cities);
+      await this.#watchDuring(last, () => this.#killUnderLoad(last, cities));
       await this.#restartNode(client, last);
       const leader = await this.#killCounterLeader(cities.length);
       await this.#restartCounterLeader(client, leader);
@@ -151,6 +153,30 @@ class ClusterDemo {
         `${count(stats.mismatches)} reads returned a wrong value and ` +
         `${count(stats.errors)} reads failed; ` +
         stats.errorSamples.join("; "),
+    });
+  }
+
+  /** Watches all keys during `phase`, through a client that is given only the address of `node`. */
+  async #watchDuring(node: NodeProcess, phase: () => Promise<void>): Promise<void> {
+    await using client = await connect(node.address);
+    await using view = new WatchedView(client);
+    await view.waitUntil(() => view.isReady, convergenceTimeoutMs);
+    const before = new Map(this.#expectedValues);
+    await phase();
+    const changes = new Map(
+      [...this.#expectedValues].filter(([key, value]) => before.get(key) !== value),
+    );
+    const started = performance.now();
+    await view.waitUntil(() => countDifferences(view.values, changes) === 0, convergenceTimeoutMs);
+    const ms = performance.now() - started;
+    const differences = countDifferences(view.values, changes);
+    await this.#reporter.check(differences === 0 && view.failure === undefined, "watched", {
+      pass:
+        `a watcher has the last value of all ${count(changes.size)} ` +
+        `changed keys, ${duration(ms)} after the load`,
+      fail:
+        view.failure ??
+        `the watcher has a missing or wrong value for ${plural(differences, "key")}`,
     });
   }
 
