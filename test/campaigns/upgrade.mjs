@@ -13,6 +13,7 @@ import { Build, waitForConvergence } from "../compat/build.mjs";
 import { incrementWith } from "../compat/increment.mjs";
 import { freePorts } from "../compat/ports.mjs";
 import { buildReleased, releasedVersions, releases } from "../compat/released.mjs";
+import { checkWatchesRefused, checkWatchesWork } from "../compat/watches.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
 import { ConsistentLoad } from "./consistent-load.mjs";
@@ -89,6 +90,7 @@ async function run() {
     await checkUpdateKeepsTtl();
     await checkSharedCounter();
     await checkConsistentBucket();
+    await checkWatch();
   }
 
   await checkLateRollback();
@@ -239,6 +241,19 @@ async function checkConsistentBucket() {
   await old.put(key, "old", { context: (await old.get(key)).context });
   await assert.rejects(current.set(key, "x", { ifAbsent: true }), { code: "PRECONDITION_FAILED" });
   assert.equal(Buffer.from((await current.get(key)).value).toString(), "old");
+}
+
+/** Checks that watches are refused until every member is upgraded, and then see an old client's writes. */
+async function checkWatch() {
+  if (isUpgraded()) {
+    await checkWatchesWork(clients.new.bucket("watched"), clients.old.bucket("watched"));
+    return;
+  }
+  await checkWatchesRefused(clients.new);
+  for (const address of addresses) {
+    const { stderr } = await builds.new.kvctl(["-e", address, "watch", "key", "--json"]);
+    assert.equal(JSON.parse(stderr).error.code, "PROTOCOL_UNSUPPORTED");
+  }
 }
 
 /**

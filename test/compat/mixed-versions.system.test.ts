@@ -12,6 +12,7 @@ import { waitFor } from "../support/wait-for.mjs";
 import { incrementWith } from "./increment.mjs";
 import { freePorts } from "./ports.mjs";
 import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
+import { checkWatchesRefused, checkWatchesWork } from "./watches.mjs";
 
 const importRelease = (version) =>
   import(pathToFileURL(join(releasedCheckout(version), "dist/src/index.js")).href);
@@ -56,6 +57,7 @@ test("a cluster switches protocol when its last 0.1.0 node is upgraded", async (
     clusterProtocol: 1,
     nodes: [{ version: "0.1.0" }, { version: releaseVersion }],
   });
+  await checkWatchesRefused(client);
 
   await old.close();
   const upgraded = await world.start("n1", { listen: old.address, partitions: 4 });
@@ -70,6 +72,7 @@ test("a cluster switches protocol when its last 0.1.0 node is upgraded", async (
   await waitFor("the client to learn of the upgrade", isCreated);
   const oldClient = await owned(released.connect(old.address));
   expect(Buffer.from((await oldClient.get("session")).value).toString()).toBe("2");
+  await checkWatchesWork(client, oldClient);
 
   await expect(startReleased("n3", { join: [old.address] })).rejects.toMatchObject(unsupported);
   await upgraded.close();
@@ -223,6 +226,32 @@ test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and 
   await incrementEachKey([upgraded, current]);
   const upgradedRedis = await owned(RespClient.connect(upgraded.redisUrl));
   expect(await upgradedRedis.call("EVALSHA", sha1, 0)).toBe(1);
+});
+
+test("watches are refused until the last 0.3.0 node is upgraded", async () => {
+  const library = libraries["0.3.0"];
+  const settings = { partitions: 4, n: 2 };
+  const old = await startReleased("watches-1", settings, library);
+  const current = await world.start("watches-2", { ...settings, join: [old.address] });
+  await current.joined;
+  const options = { timeoutMs: 30_000, routing: "any" };
+  const clients = [];
+  for (const { address } of [old, current]) {
+    clients.push(await owned(connect(address, options)));
+    await checkWatchesRefused(clients.at(-1));
+    const { stdout, stderr } = await kvctlInProcess(["-e", address, "watch", "key"]);
+    expect(stdout + stderr).toMatch(/^kvctl: a watch .*upgrade.*\(PROTOCOL_UNSUPPORTED\)/);
+  }
+  const response = await fetch(`http://${current.address}/v1/watch?key=key`);
+  expect(await response.json()).toMatchObject({ code: "PROTOCOL_UNSUPPORTED" });
+
+  await old.close();
+  await world.start("watches-1", { ...settings, listen: old.address });
+  const oldClient = await owned(library.connect(current.address, options));
+  await expect
+    .poll(() => oldClient.admin("status"))
+    .toMatchObject({ clusterProtocol: protocolVersionMax, transfers: 0, missingLinks: [] });
+  for (const client of clients) await checkWatchesWork(client, oldClient);
 });
 
 test("kvctl backs up, drops and restores on a 0.2.0 node, which cannot audit these jobs", async () => {
