@@ -17,9 +17,15 @@ export interface ReplicaExport {
 
 export async function exportReplica(directory: string): Promise<ReplicaExport> {
   const child = spawn(process.execPath, [kvctlPath, "--db", directory, "export"], {
-    stdio: ["ignore", "pipe", "inherit"],
+    stdio: ["ignore", "pipe", "pipe"],
   });
-  const [bytes, [code]] = await Promise.all([buffer(child.stdout), once(child, "close")]);
+  const [bytes, messages, [code]] = await Promise.all([
+    buffer(child.stdout),
+    buffer(child.stderr),
+    once(child, "close"),
+  ]);
+  // A successful export only warns about a later import, which the demo does not run.
+  if (code !== 0) process.stderr.write(messages);
   const hash = createHash("sha256").update(bytes);
   const lines = bytes.toString("utf8").split("\n").slice(0, -1);
   // A failed export counts as an empty replica, so the comparison fails.
