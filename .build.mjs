@@ -25,7 +25,7 @@ const entries = [
   ...["native-free-engine/compaction/thread-entry", "src/server/redis/script-thread"],
   ...["bench/main", "bench/engine/child", "bench/engine/scene-child"],
   "bench/engine/micro/micro-child",
-  ...["bench/cluster/client-child", "bench/cluster/echo-server"],
+  ...["bench/cluster/client-child", "bench/cluster/echo-server", "bench/cluster/watch/watch-child"],
 ];
 
 /**

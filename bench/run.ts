@@ -9,6 +9,7 @@ import { runOnEndpoints } from "./cluster/endpoints.ts";
 import { runRedisSuite } from "./cluster/redis/suite.ts";
 import { runScaleSuite } from "./cluster/scale/suite.ts";
 import { runClusterSuite } from "./cluster/suite.ts";
+import { runWatchSuite } from "./cluster/watch/suite.ts";
 import { type BenchOptions, benchUsage, parseBenchOptions } from "./engine/options.ts";
 import { runEngineSuite } from "./engine/suite.ts";
 import { UsageError } from "./lib/arguments.ts";
@@ -33,6 +34,7 @@ export async function runBench(
     if (argv[0] === "cpu") return await runCpuSuite(argv.slice(1), output);
     if (argv[0] === "scale") return await runScaleSuite(argv.slice(1), output);
     if (argv[0] === "redis") return await runRedisSuite(argv.slice(1), output);
+    if (argv[0] === "watch") return await runWatchSuite(argv.slice(1), output);
     const options = parseBenchOptions(argv);
     if (options === undefined) {
       output.print(benchUsage);

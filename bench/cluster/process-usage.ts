@@ -6,6 +6,7 @@ import { readFileSync } from "node:fs";
 
 export interface ProcessUsage {
   readonly cpuMs: number;
+  readonly residentBytes: number;
   readonly peakBytes: number;
   /** Bytes written to storage. Linux counts a page when the process dirties it in the cache. */
   readonly writtenBytes: number;
@@ -18,12 +19,15 @@ const msPerTick = 10;
 export function readProcessUsage(pid: number): ProcessUsage {
   const fields = readStatFields(pid);
   const [userTicks, systemTicks] = [fields[11], fields[12]].map(Number);
-  const peak = /^VmHWM:\s+(\d+) kB$/m.exec(readOrEmpty(`/proc/${pid}/status`));
+  const status = readOrEmpty(`/proc/${pid}/status`);
+  const resident = /^VmRSS:\s+(\d+) kB$/m.exec(status);
+  const peak = /^VmHWM:\s+(\d+) kB$/m.exec(status);
   const io = readOrEmpty(`/proc/${pid}/io`);
   const written = /^write_bytes: (\d+)$/m.exec(io);
   const read = /^rchar: (\d+)$/m.exec(io);
   return {
     cpuMs: ((userTicks ?? 0) + (systemTicks ?? 0)) * msPerTick,
+    residentBytes: Number(resident?.[1] ?? 0) * 1024,
     peakBytes: Number(peak?.[1] ?? 0) * 1024,
     writtenBytes: Number(written?.[1] ?? 0),
     readBytes: Number(read?.[1] ?? 0),

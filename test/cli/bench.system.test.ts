@@ -123,3 +123,30 @@ test.runIf(isLongRun)("bench scale measures every row and removes its data", asy
   expect(ran.stdout).toMatch(/^backup restore: rate +[\d.]+ MB\/s/m);
   expect(readdirSync(directory)).toEqual([]);
 });
+
+describe("kvctl bench watch", () => {
+  const small = ["--seconds", "1", "--rounds", "1", "--rate", "100", "--idle-seconds", "1"];
+
+  test.each([[["forever"]], [["idle", "--stores", "etcd"]], [["--watches", "0"]]])(
+    "exits 2 for %j",
+    async (args) => {
+      expect(await kvctl(["bench", "watch", ...args])).toMatchObject({ code: 2, stdout: "" });
+    },
+  );
+
+  test.for([
+    ["latency", "everwrite", /^everwrite( +[\d.]+){4}$/m],
+    ["latency", "everwrite-redis", /^everwrite-redis( +[\d.]+){4}$/m],
+    ["rate", "everwrite-consistent", /^everwrite-consistent, one watcher( +[\d.,]+){4} +0$/m],
+    ["idle", "everwrite-http", /^everwrite-http( +[\d.,-]+){6}$/m],
+    ["stalled", "everwrite", /^everwrite, consumer never reads( +[\d.,-]+){4}$/m],
+  ] as const)("measures %s of %s and removes its data", async ([part, store, row], { skip }) => {
+    skip(!isLongRun && part !== "latency");
+    const directory = scratch();
+    const flags = [...small, "--watches", "100", "--stores", store, "--dir", directory];
+    const ran = await kvctl(["bench", "watch", part, ...flags]);
+    expect(ran.code, ran.stderr).toBe(0);
+    expect(ran.stdout).toMatch(row);
+    expect(readdirSync(directory)).toEqual([]);
+  });
+});

@@ -154,7 +154,7 @@ async function measureRows(rows: readonly Row[], timing: Timing, baselineName: s
   return alignColumns([["", "per second", "server µs", `ratio to ${baselineName}`], ...lines]);
 }
 
-function median(numbers: readonly number[]): number {
+export function median(numbers: readonly number[]): number {
   const sorted = numbers.toSorted((a, b) => a - b);
   return (sorted[(sorted.length - 1) >> 1]! + sorted[sorted.length >> 1]!) / 2;
 }
