@@ -26,3 +26,6 @@ export const reservedFiles = 10;
 
 assert(keyBytesMax + valueBytesMax < batchBytesMax, "one entry must fit into one batch");
 assert(batchBytesMax < 2 ** 31, "WAL offsets must fit in 31 bits");
+
+/** The most keys that one watch can name. */
+export const watchKeysMax = 1_000;

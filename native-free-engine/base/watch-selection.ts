@@ -1,9 +1,8 @@
 /** Validates which keys a watch selects, for the engine, the client and HTTP. */
 
 import { type KeySelection, toLatin1 } from "./change-log.ts";
+import { watchKeysMax } from "./limits.ts";
 import { describeType } from "./text.ts";
-
-export const watchKeysMax = 1_000;
 
 interface SelectionOptions<Input> {
   readonly key?: Input | undefined;
