@@ -139,15 +139,18 @@ const commonJsBuild = build({
   },
 });
 
-// The web console runs in a browser, so its bundle includes preact and preact's licence.
-const preactLicense = readFileSync(join(root, "node_modules/preact/LICENSE"), "utf8");
+// The web console runs in a browser, so its bundle includes its dependencies and their licences.
+const consoleLicenses = ["preact", "eventsource-parser"].map((name) => {
+  const license = readFileSync(join(root, "node_modules", name, "LICENSE"), "utf8");
+  return `/*! Includes ${name}.\n${license}*/`;
+});
 const consoleBuild = build({
   cwd: root,
   input: { "console/console": "src/console/main.tsx" },
   platform: "browser",
   tsconfig: false,
   transform: { target: "es2023", jsx: { runtime: "automatic", importSource: "preact" } },
-  output: { dir: "dist", minify: true, postBanner: `/*! Includes preact.\n${preactLicense}*/` },
+  output: { dir: "dist", minify: true, postBanner: consoleLicenses.join("\n") },
 });
 cpSync(join(root, "src/console/static"), join(root, "dist/console"), { recursive: true });
 

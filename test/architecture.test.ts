@@ -30,6 +30,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   "bloom-filters": ["native-free-engine/sstable/bloom-filter.ts"],
   piscina: ["native-free-engine/compaction/thread-workers.ts"],
   preact: ["src/console/"],
+  "eventsource-parser": ["src/console/"],
   commander: ["bin/program.ts"],
   ws: ["src/transport/sockets.ts"],
   pino: ["src/server/logging/log.ts"],

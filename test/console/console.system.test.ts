@@ -248,15 +248,22 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     const { version } = await names.set("ada", "first");
     await openKey("ada", "names");
     await see(`Version ${version}`);
+    await click("Edit");
+    await field("New value").fill("lost");
     await names.set("ada", "second");
-    await edit("lost");
+    await see("Saving will fail.");
+    await click("Save");
     await see("Nothing was written, because the key changed");
     await click("Cancel");
     await see("second");
     await edit("third");
     await see("Saved.");
     await see("third");
-    await names.set("ada", "fourth");
+    await page.route("**/v1/kv/?*", async (route) => {
+      if (route.request().method() === "DELETE") await names.set("ada", "fourth");
+      await route.continue();
+    });
+    onTestFinished(() => page.unrouteAll());
     await click("Delete");
     await see("Nothing was deleted");
     await open("new?bucket=names&prefix=ada");
@@ -326,8 +333,13 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await client.put("cart", "original", { ttlMs: 3_600_000 });
     await openKey("cart");
     await see("original");
+    await click("Edit");
+    await field("New value").fill("ours");
     await client.set("cart", "theirs", { ttlMs: 3_600_000 });
-    await edit("ours");
+    await see("This key changed during your edit.");
+    expect(await field("Current value").locator("pre").textContent()).toBe("theirs");
+    expect(await field("New value").inputValue()).toBe("ours");
+    await click("Save");
     await see("2 siblings");
     expect(await stored("cart")).toEqual(["ours", "theirs"]);
     expect(await page.locator("article", { hasText: "(newest)" }).textContent()).toContain("ours");
@@ -429,6 +441,19 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await see(`node 3 (${nodes[2]!.url.host}) became unreachable`);
     await serve(2);
     await see("All 3 nodes are up and every partition is fully replicated.");
+  });
+
+  test("warns that a key may be outdated while most of its owners are down", async () => {
+    await client.put("quorum", "before");
+    await openKey("quorum");
+    await see("before");
+    await Promise.all([nodes[1]!.kill(), nodes[2]!.kill()]);
+    const warning = field("Selected key").getByText("Recent changes may be missing.");
+    await warning.waitFor();
+    await Promise.all([serve(1), serve(2)]);
+    await warning.waitFor({ state: "detached" });
+    await client.set("quorum", "after");
+    await page.locator("pre", { hasText: "after" }).waitFor();
   });
 
   test("marks data as stale while the node is unreachable", async () => {

@@ -12,6 +12,8 @@ const requestTimeoutMs = 30_000;
 
 /** Dispatched on `window` when a request gets a 401. */
 export const unauthorizedEvent = "everwrite-unauthorized";
+/** Dispatched on `window` when the node has accepted a token. */
+export const signedInEvent = "everwrite-signed-in";
 
 export type { NodeStatus };
 
@@ -70,6 +72,31 @@ export interface KeyPage {
   readonly next: string | null;
 }
 
+export type WatchSelection = KeyName | { readonly bucket: string; readonly prefix: string };
+
+/** A `put`, or a `delete`, which has only a key. */
+export interface KeyEvent {
+  readonly type: "put" | "delete";
+  readonly key: string;
+  readonly value?: string;
+  readonly values?: readonly string[];
+  readonly context?: string;
+  readonly version?: string;
+  readonly ttlMs?: number;
+  readonly degraded?: boolean;
+}
+
+export type WatchEvent =
+  | KeyEvent
+  | { readonly type: "reset" | "ready" }
+  | { readonly type: "stale"; readonly code: string };
+
+export interface Change {
+  /** The key in the notation of `formatKey`. */
+  readonly key: string;
+  readonly entry: Entry;
+}
+
 export function storedToken(): string | null {
   return sessionStorage.getItem(tokenStorageKey);
 }
@@ -79,6 +106,7 @@ export async function signIn(token: string): Promise<void> {
   if (!/^[ -~]+$/.test(token)) throw new Error("A token must be ASCII text. Copy it again.");
   await request("v1/buckets", {}, token);
   sessionStorage.setItem(tokenStorageKey, token);
+  window.dispatchEvent(new Event(signedInEvent));
 }
 
 export function signOut(): void {
@@ -162,8 +190,41 @@ async function readValues(response: Response): Promise<Pick<Entry, "values" | "w
   if (response.status === 200)
     return { values: [new Uint8Array(await response.arrayBuffer())], writtenAt: [] };
   const { values, writtenAt }: { values: string[]; writtenAt: number[] } = await response.json();
-  const decode = (value: string) => Uint8Array.from(atob(value), (byte) => byte.charCodeAt(0));
-  return { values: values.map(decode), writtenAt };
+  return { values: values.map(decodeBase64), writtenAt };
+}
+
+function decodeBase64(value: string): Bytes {
+  return Uint8Array.from(atob(value), (byte) => byte.charCodeAt(0));
+}
+
+/**
+ * Returns the text of the event stream. EventSource cannot send the token. A prefix reports only
+ * changes, because its current state may be the whole bucket.
+ */
+export async function openWatch(selection: WatchSelection, signal: AbortSignal) {
+  const keys =
+    "key" in selection
+      ? `key=${percentEncode(parseKey(selection.key))}`
+      : `prefix=${percentEncode(parseKey(selection.prefix))}&changesOnly=true`;
+  const query = queryString({
+    bucket: encodeURIComponent(selection.bucket),
+    valueEncoding: "base64",
+  });
+  const { body } = await request(`v1/watch${query}&${keys}`, { signal });
+  return body!.pipeThrough(new TextDecoderStream()).getReader();
+}
+
+export function toChange(event: KeyEvent): Change {
+  const { value, values = value === undefined ? [] : [value], ttlMs = Infinity } = event;
+  const entry = {
+    values: values.map(decodeBase64),
+    writtenAt: [],
+    context: event.context ?? "0",
+    version: event.version,
+    expiresAt: Date.now() + ttlMs,
+    isDegraded: event.degraded === true,
+  };
+  return { key: formatKey(parseKey(event.key)), entry };
 }
 
 /** Returns the TTL with which a write keeps the entry's expiry time. */

@@ -4,7 +4,7 @@ import { fetchActivity, fetchRing, fetchStatus } from "./api.ts";
 import type { Cluster } from "./health.ts";
 import { addReply, type History } from "./history.ts";
 
-const pollIntervalMs = 2000;
+export const pollIntervalMs = 2000;
 const staleAfterMs = 3 * pollIntervalMs;
 
 export interface Polled<T> {

@@ -24,7 +24,7 @@ const hints = { FORBIDDEN: "Nothing was written. Use a token that may write this
 const editHints = {
   ...hints,
   PRECONDITION_FAILED:
-    "Nothing was written, because the key changed after you opened it. Copy your draft, then cancel to see the new value.",
+    "Nothing was written, because the key changed after you opened it. Copy your draft, then cancel and edit again.",
 };
 const createHints = {
   ...hints,

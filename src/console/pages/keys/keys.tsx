@@ -1,11 +1,10 @@
 /** The Keys page: a filter and the key list beside the selected key. */
 
 import { useLayoutEffect, useState } from "preact/hooks";
-import { valueTypeOf } from "../../../core/updates/value-type.ts";
 import { Button, Field, Form } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Notice } from "../../components/feedback.tsx";
 import { Owners, Ring } from "../../components/ring.tsx";
-import type { BucketList, Entry, ListedKey } from "../../model/api.ts";
+import type { BucketList } from "../../model/api.ts";
 import { plural } from "../../model/format.ts";
 import type { Cluster } from "../../model/health.ts";
 import { escapeText, unescapeText } from "../../model/invisible.ts";
@@ -26,19 +25,11 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
   const [listVersion, setListVersion] = useState(0);
   const reloadList = () => setListVersion((version) => version + 1);
   const [deletion, setDeletion] = useState<{ listId: string; result: DeleteResult }>();
-  const [detailVersion, setDetailVersion] = useState(0);
   const listIdOf = (version: number) => JSON.stringify([bucket, prefix, version]);
   const listId = listIdOf(listVersion);
   const onDeleted = (result: DeleteResult) => {
     setDeletion({ listId: listIdOf(listVersion + 1), result });
     setListVersion(listVersion + 1);
-    if (key.startsWith(prefix)) setDetailVersion((version) => version + 1);
-  };
-  const [reread, setReread] = useState({ listId, keys: new Map<string, ListedKey>() });
-  const rereadKeys = reread.listId === listId ? reread.keys : new Map<string, ListedKey>();
-  const onRead = (entry: Entry) => {
-    if (entry.values.length === 0) return;
-    setReread({ listId, keys: new Map(rereadKeys).set(key, toListedKey(key, entry)) });
   };
   const listed = bucketList?.buckets ?? [];
   const bucketKeys = listed.find(({ name }) => name === bucket)?.keys ?? undefined;
@@ -62,15 +53,9 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
             onReload={reloadList}
           />
           {deletion?.listId === listId && <DeleteNotice result={deletion.result} />}
-          <KeyList
-            key={listId}
-            route={route}
-            bucketKeys={bucketKeys}
-            rereadKeys={rereadKeys}
-            onDeleted={onDeleted}
-          />
+          <KeyList key={listId} route={route} bucketKeys={bucketKeys} onDeleted={onDeleted} />
         </section>
-        <div class="stack" key={JSON.stringify([bucket, key, detailVersion])}>
+        <div class="stack" key={JSON.stringify([bucket, key])}>
           {page === "new" && <NewKey route={route} onCreated={reloadList} />}
           {page === "keys" && key === "" && (
             <div class="card">
@@ -82,8 +67,6 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
               name={route}
               resolver={settings?.resolver ?? "siblings"}
               isConsistent={isConsistent}
-              onRead={onRead}
-              onExistenceChange={reloadList}
             />
           )}
           {key !== "" && cluster && (
@@ -102,12 +85,6 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
       </div>
     </>
   );
-}
-
-function toListedKey(key: string, { values, expiresAt = Infinity }: Entry): ListedKey {
-  const bytes = values.reduce((sum, { length }) => sum + length, 0);
-  const expiry = expiresAt < Infinity && { expiresAt };
-  return { key, bytes, siblings: values.length, ...expiry, ...valueTypeOf(values) };
 }
 
 function DeleteNotice({ result }: { result: DeleteResult }) {

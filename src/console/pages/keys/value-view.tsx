@@ -34,7 +34,9 @@ export function ValueView({
   const formats = ["Hex"];
   if (text !== undefined) formats.unshift("Text");
   if (json !== undefined) formats.unshift(typeNames[collection?.type ?? "json"]);
-  const [format, setFormat] = useState(formats[0]!);
+  const [chosen, setFormat] = useState("");
+  // A live update may replace the value with one that lacks the chosen format.
+  const format = formats.includes(chosen) ? chosen : formats[0]!;
   const [limit, setLimit] = useState(previewLength);
   const content = useMemo(() => {
     if (format === "Hex") return hexDump(value.subarray(0, limit));
