@@ -7,8 +7,10 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { userInfo } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import type { Client } from "../../../src/index.ts";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import type { Client, RunningNode } from "../../../src/index.ts";
+import { launchBrowser, shouldSkipBrowserTests } from "../../console/browser.ts";
+import { openEventSource } from "../../console/event-source.ts";
 import { spawnSync } from "../../support/blocking-spawn.mjs";
 import { root } from "../../support/root.ts";
 import { timeouts } from "../../support/timeouts.mjs";
@@ -22,6 +24,7 @@ describe.skipIf(skipNginx)("behind nginx", () => {
   const fixture = new NodeFixture();
   const running: ChildProcess[] = [];
   let proxy: { address: string };
+  let node: RunningNode;
   let client: Client;
 
   async function listen(server = createServer()) {
@@ -61,7 +64,7 @@ describe.skipIf(skipNginx)("behind nginx", () => {
   }
 
   beforeAll(async () => {
-    const node = await fixture.start("node", { n: 1 });
+    node = await fixture.start("node", { n: 1 });
     client = await fixture.connect(node);
     proxy = await startNginx(node.address);
   });
@@ -106,6 +109,42 @@ describe.skipIf(skipNginx)("behind nginx", () => {
     ]);
     const { servers } = (await send(proxy, "GET /db/v1/openapi.json")).json;
     expect(new URL(servers[0].url, "http://host/db/v1/openapi.json").pathname).toBe("/db/");
+  });
+
+  describe.skipIf(shouldSkipBrowserTests())("in a browser", () => {
+    async function openPage(path: string) {
+      const browser = await launchBrowser();
+      onTestFinished(() => browser.close());
+      const page = await browser.newPage();
+      page.setDefaultTimeout(timeouts.waitMs);
+      await page.goto(`http://${proxy.address}${path}`);
+      return page;
+    }
+
+    test("the console and an EventSource get each change without buffering", async () => {
+      const page = await openPage("/db/console/#/keys?key=live");
+      const source = await openEventSource(page, "/db/v1/watch?key=live&valueEncoding=utf8");
+      await source.expectNext("reset", "delete live", "ready");
+      for (const value of ["first", "second"]) {
+        await client.set("live", value);
+        await source.expectNext(`put live ${value}`);
+        await page.locator("pre", { hasText: value }).waitFor();
+      }
+      expect(await page.getByText("Refreshing every").count()).toBe(0);
+    });
+
+    test("an EventSource closes on the proxy's 502, and a new one resumes from its cursor", async () => {
+      const page = await openPage("/db/console/");
+      const url = "/db/v1/watch?prefix=resumed/&valueEncoding=utf8";
+      const source = await openEventSource(page, url);
+      await source.expectNext("reset", "ready");
+      await node.close();
+      await source.waitUntilClosed();
+      node = await fixture.start("node", { n: 1, listen: node.address });
+      await client.set("resumed/a", "1");
+      const resumed = await openEventSource(page, `${url}&cursor=${await source.lastEventId()}`);
+      await resumed.expectNext("put resumed%2Fa 1", "ready");
+    });
   });
 
   test("a context of the maximum size passes in both directions", async () => {
