@@ -392,6 +392,7 @@ export class Node implements EffectSink {
         break;
       case "link":
         this.#probes.onLinkChanged(event.peer);
+        this.#pubsub.onLinkChanged(event.peer);
         this.#antiEntropy.markActive();
         this.#liveness.linkChanged(event.peer, event.up, now);
         if (event.up) this.#tombstoneGc.watermarks.onPeerConnected(event.peer);

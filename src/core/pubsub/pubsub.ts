@@ -109,6 +109,11 @@ export class PubSub {
     }
   }
 
+  /** A restarted peer needs the sequence, or it would take the next batch for a gap. */
+  onLinkChanged(peer: NodeId): void {
+    this.#currentPeers.delete(peer);
+  }
+
   tick(now: Millis): void {
     const { liveness, ring } = this.#deps;
     for (const [request, pending] of this.#pending) {

@@ -278,6 +278,7 @@ export class Dispatcher {
     for (const call of calls)
       if (call.argv[0] === "script|load") await this.#run(call).catch(errorReply);
     const replies: (string | Promise<string>)[] = [];
+    let settledCount = 0;
     let failure: string | undefined;
     do {
       const from = replies.length;
@@ -302,8 +303,8 @@ export class Dispatcher {
         else if (call.argv[0] === "publish")
           replies.push(failure ?? this.#run(call).catch(errorReply));
         else {
-          const previous = replies.at(-1);
-          if (typeof previous === "object") await previous;
+          await Promise.all(replies.slice(settledCount));
+          settledCount = replies.length;
           replies.push(await this.#run(call).catch(errorReply));
         }
       }
