@@ -23,7 +23,7 @@ import { clear, list } from "./range-operations.ts";
 const accessOf = { get: "read", delete: "delete" } as Record<string, Attempt["access"]>;
 
 /** Picks a node, and returns a function that runs a request there as a listener does. */
-function connect(
+export function connect(
   caller: Caller,
   operation: string,
   kind: string,
@@ -60,12 +60,8 @@ function connect(
   return { attempt, send };
 }
 
-/** Runs commands on a new connection. Returns the last reply, or throws the error that it holds. */
-async function runRedis(
-  requests: RequestService,
-  scriptCache: ScriptCache,
-  commands: readonly string[][],
-): Promise<string> {
+/** Opens a connection. `run` returns the last command's reply, or throws the error that it holds. */
+export function openRedis(requests: RequestService, scriptCache: ScriptCache) {
   const auth = {
     requiresClientAuth: false,
     authenticateClient: () => ({ kind: "pass", ...grant }),
@@ -74,7 +70,20 @@ async function runRedis(
   // Only scripts without a key use the server's other fields.
   const server = { auth, requests, scriptCache, sharedScripts } as unknown as RedisServer;
   const source = { remote: "client", markAuthenticated() {} } as Session["source"];
-  const dispatcher = new Dispatcher(new Session(server, source, 1));
+  const session = new Session(server, source, 1);
+  const dispatcher = new Dispatcher(session);
+  return { session, run: (...commands: readonly string[][]) => dispatch(dispatcher, commands) };
+}
+
+function runRedis(
+  requests: RequestService,
+  scriptCache: ScriptCache,
+  commands: readonly string[][],
+) {
+  return openRedis(requests, scriptCache).run(...commands);
+}
+
+async function dispatch(dispatcher: Dispatcher, commands: readonly string[][]): Promise<string> {
   let reply = "";
   for (const argv of commands)
     reply = await (async () => dispatcher.prepare(argv).run())().catch(errorReply);

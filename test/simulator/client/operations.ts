@@ -2,6 +2,7 @@
 import { adminOperations } from "./admin-operations.ts";
 import { keyOperations, type Operation } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
+import { pubsubOperations } from "./pubsub-operations.ts";
 import { rangeOperations } from "./range-operations.ts";
 import { watchOperations } from "./watchers.ts";
 import { workloads } from "./workloads.ts";
@@ -12,6 +13,7 @@ export const operations: Record<string, Operation> = {
   ...listenerOperations,
   ...adminOperations,
   ...watchOperations,
+  ...pubsubOperations,
 };
 
 /** `contexts` stands for the clients of ../workload.ts, which send single attempts to any node. */

@@ -1,0 +1,75 @@
+/** Redis pub/sub in a random run. A subscriber must get a gap-free run of each publisher's messages. */
+import type { Operation } from "./key-operations.ts";
+import { connect, openRedis } from "./listener-operations.ts";
+
+const messagesPerPublisher = 12;
+const pauseMsMax = 150;
+/** An idle node announces its last batch well within this time. */
+const announceMsMax = 1_500;
+
+export const pubsubOperations: Record<string, Operation> = {
+  "redis-pubsub": async (caller, name) => {
+    const { model, network } = caller;
+    const { cluster } = network;
+    const connections = [0, 1, 2].flatMap(() => connect(caller, name, "get") ?? []);
+    const [own, ...publishers] = connections;
+    if (own === undefined) return;
+    const via = connections.flatMap(({ attempt }) => attempt.via!);
+    const channel = `channel${model.newId()}`;
+    const received: number[][] = publishers.map(() => []);
+    const counted: number[][] = publishers.map(() => []);
+    let isDisconnected = false;
+    const fail = (problem: string): void => {
+      const runs = JSON.stringify(received);
+      model.violations.push(
+        `a subscriber ${problem}: ${runs} (its node and the publishers': ${via})`,
+      );
+    };
+
+    const publishAll = async ({ attempt, send }: typeof own, publisher: number): Promise<void> => {
+      await model.attempt(attempt, async () => {
+        const { run } = await send(async (...node) => openRedis(...node));
+        for (let number = 0; number < messagesPerPublisher; number++) {
+          const reply = await send(() => run(["publish", channel, `${publisher} ${number}`]));
+          if (reply === ":1\r\n") counted[publisher]!.push(number);
+          else if (reply !== ":0\r\n") fail(`was counted as ${reply}`);
+          await cluster.pause(caller.random.below(pauseMsMax));
+        }
+      });
+    };
+
+    const start = cluster.timeline.now;
+    const { result: subscriber } = await model.attempt(own.attempt, () =>
+      own.send(async (...node) => {
+        const { session, run } = openRedis(...node);
+        session.subscriber.sink = {
+          push: (encoded) => {
+            const [publisher, number] = encoded.split("\r\n").at(-2)!.split(" ").map(Number);
+            received[publisher!]!.push(number!);
+          },
+          disconnect: () => {
+            isDisconnected = true;
+          },
+        };
+        await run([caller.pick(["subscribe", "psubscribe"])!, channel]);
+        return session.subscriber;
+      }),
+    );
+    if (subscriber === undefined) return;
+    await Promise.all(publishers.map(publishAll));
+    await cluster.pause(announceMsMax);
+    subscriber.close();
+
+    const end = cluster.timeline.now;
+    const outages = model.conditions.during(["unavailable"], start, end);
+    const isHealthy =
+      model.conditions.isHealthy(start, end) && !outages.some(({ node }) => via.includes(node));
+    received.forEach((numbers, publisher) => {
+      if (numbers.some((number, i) => number !== i)) fail("got a gap, a repeat or a wrong order");
+      else if (counted[publisher]!.some((number) => number >= numbers.length))
+        fail("was counted for a message that it did not get");
+      else if (isHealthy && !isDisconnected && numbers.length < messagesPerPublisher)
+        fail("missed the last messages, and stayed connected");
+    });
+  },
+};

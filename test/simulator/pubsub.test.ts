@@ -1,0 +1,106 @@
+/** Tests what subscribers see when the network loses publications, or a node is silent. */
+import { expect, test } from "vitest";
+import type { NodeId } from "../../src/core/base/ids.ts";
+import type { Subscriber } from "../../src/core/pubsub/subscriptions.ts";
+import { SimCluster } from "./cluster.ts";
+
+async function startCluster(): Promise<SimCluster> {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 });
+  await cluster.start();
+  await cluster.run(1_000);
+  return cluster;
+}
+
+/** Returns the subscriber's messages, which end with "disconnected" if it was. */
+function subscribe(cluster: SimCluster, id: NodeId): string[] {
+  const { node, clock } = cluster.hostOf(id)!.incarnation!;
+  const events: string[] = [];
+  const subscriber: Subscriber = {
+    subscribedAt: clock.now(),
+    deliver: (_, message) => void events.push(message),
+    disconnect: () => {
+      events.push("disconnected");
+      node.subscriptions.remove("channel", "c", subscriber);
+    },
+  };
+  node.subscriptions.add("channel", "c", subscriber);
+  return events;
+}
+
+/** Publishes through node 1, and runs the cluster for `ms`. Returns the count, if it came in time. */
+async function publish(cluster: SimCluster, message: string, ms = 20) {
+  let count: number | undefined;
+  const done = (receivers: number): void => {
+    count = receivers;
+  };
+  cluster.callPubSub(1, { kind: "publish", channel: "c", message, done });
+  await cluster.run(ms);
+  return count;
+}
+
+async function publishWithoutNode3(cluster: SimCluster, message: string): Promise<void> {
+  cluster.network.cut(1, 3);
+  await publish(cluster, message);
+  cluster.network.heal();
+}
+
+test("a subscriber that missed a message is disconnected before the next one", async () => {
+  const cluster = await startCluster();
+  const [reached, missed] = [subscribe(cluster, 2), subscribe(cluster, 3)];
+  expect(await publish(cluster, "first")).toBe(2);
+  await publishWithoutNode3(cluster, "lost");
+  expect(await publish(cluster, "last")).toBe(1);
+  expect(reached).toEqual(["first", "lost", "last"]);
+  expect(missed).toEqual(["first", "disconnected"]);
+});
+
+test("a subscriber that missed the last message is disconnected without a further one", async () => {
+  const cluster = await startCluster();
+  const missed = subscribe(cluster, 3);
+  await publishWithoutNode3(cluster, "lost");
+  await cluster.run(1_000);
+  expect(missed).toEqual(["disconnected"]);
+});
+
+test("a subscriber that came after a lost message stays connected", async () => {
+  const cluster = await startCluster();
+  await publishWithoutNode3(cluster, "lost");
+  const later = subscribe(cluster, 3);
+  expect(await publish(cluster, "next")).toBe(1);
+  await cluster.run(1_000);
+  expect(later).toEqual(["next"]);
+});
+
+test("a restart of the publisher's node disconnects no subscriber of another node", async () => {
+  const cluster = await startCluster();
+  const events = subscribe(cluster, 2);
+  await publish(cluster, "before");
+  cluster.crash(1, 0);
+  await cluster.restart(1);
+  await cluster.run(1_000);
+  expect(await publish(cluster, "after")).toBe(1);
+  expect(events).toEqual(["before", "after"]);
+});
+
+test("a subscriber of a restarted node gets the first message after a long idle time", async () => {
+  const cluster = await startCluster();
+  await publish(cluster, "before");
+  cluster.crash(3, 0);
+  await cluster.run(200);
+  await cluster.restart(3);
+  const events = subscribe(cluster, 3);
+  await cluster.run(120_000);
+  expect(await publish(cluster, "after")).toBe(1);
+  expect(events).toEqual(["after"]);
+});
+
+test("a publisher waits once, for at most 1 s, for a silent node", async () => {
+  const cluster = await startCluster();
+  for (const id of cluster.ids) subscribe(cluster, id);
+  cluster.network.cut(3, 1);
+  expect(await publish(cluster, "slow", 1_000)).toBe(2);
+  expect(await publish(cluster, "quick")).toBe(2);
+  cluster.network.heal();
+  await cluster.run(1_000);
+  expect(await publish(cluster, "healed")).toBe(3);
+});
