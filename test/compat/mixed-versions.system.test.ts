@@ -212,6 +212,9 @@ test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and 
   const sha1 = await redis.call("SCRIPT", "LOAD", "return 1");
   expect(await redis.call("SCRIPT", "EXISTS", sha1, "0".repeat(40))).toEqual([1, 0]);
   expect((await redis.call("SORT", keys[0])).text).toMatch(/^ERR PROTOCOL_UNSUPPORTED applied=no/);
+  const script = ["EVAL", "redis.call('publish', 'c', 'm')", 0];
+  for (const argv of [["SUBSCRIBE", "c"], ["PUBLISH", "c", "m"], ["PUBSUB", "NUMPAT"], script])
+    expect((await redis.call(...argv)).text).toMatch(/^ERR PROTOCOL_UNSUPPORTED applied=no/);
 
   // The 0.3.0 node must accept the context that the current node gives a 0.2.0 client.
   const oldest = await owned(libraries["0.2.0"].connect(current.address, options));
@@ -226,6 +229,8 @@ test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and 
   await incrementEachKey([upgraded, current]);
   const upgradedRedis = await owned(RespClient.connect(upgraded.redisUrl));
   expect(await upgradedRedis.call("EVALSHA", sha1, 0)).toBe(1);
+  await redis.call("SUBSCRIBE", "c");
+  expect(await upgradedRedis.call("PUBLISH", "c", "m")).toBe(1);
 });
 
 test("watches are refused until the last 0.3.0 node is upgraded", async () => {

@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { setTimeout } from "node:timers/promises";
 
 const load = (name) => import(name);
@@ -224,6 +225,48 @@ const checks = {
       checkLock(ready, (node, key) => acquire(new Semaphore(ioredis[node], key, 2, options)), 2),
     ]);
     return results.join(" and ");
+  },
+
+  /** One server uses node-redis, and the other ioredis. Each has one client. */
+  async "@socket.io/redis-adapter"(ready) {
+    const [{ Server }, { io }, { createAdapter }] = await Promise.all(
+      ["socket.io", "socket.io-client", "@socket.io/redis-adapter"].map(load),
+    );
+    const adapters = [
+      createAdapter(nodeRedis[0], await nodeRedis[0].duplicate().connect()),
+      createAdapter(ioredis[1], ioredis[1].duplicate()),
+    ];
+    const start = async (adapter, i) => {
+      const http = createServer();
+      const server = new Server(http, { adapter });
+      server.on("connection", (socket) => socket.join(`room${i}`));
+      server.on("which", (answer) => answer(i));
+      const client = io(await listen(http), { transports: ["websocket"] });
+      await once(
+        client.on("ask", (answer) => answer(i)),
+        "connect",
+      );
+      return { server, client };
+    };
+    const peers = await Promise.all(adapters.map(start));
+    while ((await peers[0].server.of("/").adapter.serverCount()) < 2) await setTimeout(20);
+    const exchange = async ({ server }, i) => {
+      const { client } = peers[1 - i];
+      const sent = range(100).map((number) => [number, Buffer.of(255, number)]);
+      const received = [];
+      client.off("news").on("news", (...args) => received.push(args));
+      for (const args of sent) server.to(`room${1 - i}`).emit("news", ...args);
+      assert.deepEqual((await server.timeout(5_000).emitWithAck("ask")).sort(), [0, 1]);
+      assert.deepEqual(received, sent);
+      const ids = (await server.fetchSockets()).map(({ id }) => id);
+      assert.deepEqual(ids.sort(), peers.map((peer) => peer.client.id).sort());
+      assert.deepEqual(await server.serverSideEmitWithAck("which"), [1 - i]);
+    };
+    await Promise.all(peers.map(exchange));
+    ready();
+    await killed;
+    await Promise.all(peers.map(exchange));
+    return "broadcasts, acknowledgements and fetchSockets cover both nodes";
   },
 
   async redlock(ready) {

@@ -3,7 +3,7 @@
  * other libraries go into `.cache/` or the package manager's own cache.
  */
 import { execFileSync, spawnSync } from "node:child_process";
-import { copyFileSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 const npmPackages = [
@@ -34,11 +34,12 @@ function run([program, ...args], cwd = cache) {
   }
 }
 
+/** Runs the commands again only if they have changed, as when a package is added. */
 function runOnce(name, ...commands) {
-  const marker = join(cache, `installed-${name}`);
-  if (existsSync(marker)) return;
+  const [marker, text] = [join(cache, `installed-${name}`), JSON.stringify(commands)];
+  if (existsSync(marker) && readFileSync(marker, "utf8") === text) return;
   for (const command of commands) run(command);
-  writeFileSync(marker, "");
+  writeFileSync(marker, text);
 }
 
 /** Installs the packages unless the command `probe` succeeds. */

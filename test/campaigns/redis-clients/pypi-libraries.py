@@ -1,4 +1,5 @@
 """Checks Redis libraries from PyPI, as npm-libraries.mjs does for those from npm."""
+import asyncio
 import sys
 import threading
 import time
@@ -12,6 +13,7 @@ import flask
 import flask_session
 import limits
 import redis
+from channels_redis.pubsub import RedisPubSubChannelLayer
 from django.conf import settings
 
 URLS = sys.argv[1:]
@@ -180,6 +182,36 @@ def check_limits(ready):
     return f"{sum(in_threads(exhaust, items))} of {LIMIT * len(items)} admitted"
 
 
+def check_channels(ready):
+    async def exchange(layers, names):
+        for sender, other in zip(layers, reversed(names)):
+            sent = [{"type": "chat.message", "number": i, "bytes": b"\xff"} for i in range(100)]
+            for message in sent:
+                await sender.group_send("chat", message)
+            for layer, name in zip(layers, names):
+                assert [await layer.receive(name) for _ in sent] == sent
+            await sender.send(other, {"type": "direct"})
+            assert await layers[names.index(other)].receive(other) == {"type": "direct"}
+
+    async def check():
+        layers = [RedisPubSubChannelLayer(hosts=[url]) for url in URLS]
+        names = [await layer.new_channel() for layer in layers]
+        for layer, name in zip(layers, names):
+            await layer.group_add("chat", name)
+        # The layer does not wait for the reply to SUBSCRIBE.
+        while clients[0].pubsub_numsub("asgi__group__chat")[0][1] < 2:
+            await asyncio.sleep(0.02)
+        await asyncio.wait_for(exchange(layers, names), 60)
+        ready()
+        await asyncio.to_thread(killed.wait)
+        await asyncio.wait_for(exchange(layers, names), 60)
+        for layer in layers:
+            await layer.flush()
+
+    asyncio.run(check())
+    return "the pub/sub layer lost no message"
+
+
 CHECKS = {
     "redis": check_redis_py,
     "Flask-Session": check_flask_session,
@@ -187,6 +219,7 @@ CHECKS = {
     "Django": check_django,
     "django-redis": check_django_redis,
     "limits": check_limits,
+    "channels-redis": check_channels,
 }
 waiting = set(CHECKS)
 
