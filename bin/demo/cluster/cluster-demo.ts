@@ -268,7 +268,9 @@ class ClusterDemo {
       pass: "all nodes shut down cleanly with exit code 0",
       fail: `the nodes exited with codes ${codes.join(", ")}; expected 0`,
     });
-    const replicas = await Promise.all(this.#nodes.map((node) => exportReplica(node.directory)));
+    const replicas = await Promise.all(
+      this.#nodes.map((node) => exportReplica(node.directory, this.#reporter.output)),
+    );
     const { inconsistent, wrong, keys } = compareReplicas(
       replicas,
       replicaCount,

@@ -7,6 +7,7 @@ import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { buffer } from "node:stream/consumers";
+import type { Output } from "../../cli/output.ts";
 import type { ExpectedValues } from "./load.ts";
 import { kvctlPath } from "./node-process.ts";
 
@@ -15,7 +16,7 @@ export interface ReplicaExport {
   readonly lines: readonly string[];
 }
 
-export async function exportReplica(directory: string): Promise<ReplicaExport> {
+export async function exportReplica(directory: string, output: Output): Promise<ReplicaExport> {
   const child = spawn(process.execPath, [kvctlPath, "--db", directory, "export"], {
     stdio: ["ignore", "pipe", "pipe"],
   });
@@ -25,7 +26,7 @@ export async function exportReplica(directory: string): Promise<ReplicaExport> {
     once(child, "close"),
   ]);
   // A successful export only warns about a later import, which the demo does not run.
-  if (code !== 0) process.stderr.write(messages);
+  if (code !== 0) output.note(`${messages}`.trimEnd());
   const hash = createHash("sha256").update(bytes);
   const lines = bytes.toString("utf8").split("\n").slice(0, -1);
   // A failed export counts as an empty replica, so the comparison fails.
