@@ -1,7 +1,6 @@
 /** `bench watch`: measures watches and pub/sub beside etcd's watch and Redis's pub/sub. */
 import { mkdirSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { messageOf } from "../../../src/errors.ts";
 import { parseBenchArguments, parseIntegerFlag, UsageError } from "../../lib/arguments.ts";
 import type { BenchOutput } from "../../lib/output.ts";
 import { installPeers, usePeersDirectory } from "../../lib/peers.ts";
@@ -98,7 +97,9 @@ export async function runWatchSuite(argv: readonly string[], output: BenchOutput
       try {
         rows.push(...(await measure()));
       } catch (error) {
-        output.note(`${name}: ${label} failed: ${messageOf(error)}`);
+        output.note(
+          `${name}: ${label} failed: ${error instanceof Error ? error.message : String(error)}`,
+        );
         rows.push([label, "failed"]);
         exitCode = 1;
       }

@@ -1,6 +1,5 @@
 /** The consumer process of `bench watch`: subscribes, and records when each write arrives. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { messageOf } from "../../../src/errors.ts";
 import { type ConsumerReply, type ConsumerTask, monotonicMs } from "./consumer.ts";
 import { watchStores } from "./stores.ts";
 
@@ -20,7 +19,7 @@ function reply(message: ConsumerReply): void {
 }
 
 function onError(error: unknown): void {
-  failure ??= messageOf(error);
+  failure ??= error instanceof Error ? error.message : String(error);
   if (!isReady) reply({ error: failure });
 }
 
