@@ -11,7 +11,7 @@ import type { KeyCounts } from "./base/key-counts.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
-import type { PubSubCall } from "./pubsub/pubsub.ts";
+import type { PubSubCall } from "./pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";

@@ -4,7 +4,7 @@ import type { Actor, Hash, Millis, NodeId, Partition, RequestId } from "./base/i
 import type { Key } from "./base/key.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { Command, RangeQuery, Result } from "./commands.ts";
-import type { PubSubMessage } from "./pubsub/messages.ts";
+import type { PubSubMessage } from "./pubsub-messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { Dot, Entry, Versions } from "./versions/versions.ts";

@@ -22,7 +22,7 @@ import type {
   StoreWork,
 } from "../core/events.ts";
 import type { Message } from "../core/messages.ts";
-import type { PubSubCall } from "../core/pubsub/pubsub.ts";
+import type { PubSubCall } from "../core/pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "../core/redis/run.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { isError } from "../errors.ts";

@@ -10,7 +10,7 @@ import { seededRandom } from "../../src/core/base/random.ts";
 import type { Command, KeyCommand, Result } from "../../src/core/commands.ts";
 import type { Effect, Notice } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
-import type { PubSubCall } from "../../src/core/pubsub/pubsub.ts";
+import type { PubSubCall } from "../../src/core/pubsub-messages.ts";
 import {
   currentMemberIds,
   type JoinCandidate,

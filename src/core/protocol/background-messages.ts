@@ -2,7 +2,7 @@
 import type { NodeId } from "../base/ids.ts";
 import { membersMax, ownIncarnationsMax } from "../base/limits.ts";
 import type { Heartbeat, Incarnation, Message, MessageOf } from "../messages.ts";
-import { querySubjects } from "../pubsub/messages.ts";
+import { querySubjects } from "../pubsub-messages.ts";
 import { readCursor, readHash, writeCursor, writeHash } from "./key.ts";
 import type { MessagesByGroup } from "./kinds.ts";
 import {

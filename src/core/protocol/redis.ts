@@ -1,6 +1,6 @@
 /** Encodes and decodes Redis updates, their replies, and the fields of pub/sub messages. */
 import { toBinary, toBytes } from "../base/binary.ts";
-import type { Publication } from "../pubsub/messages.ts";
+import type { Publication } from "../pubsub-messages.ts";
 import type { RedisUpdate, Transaction, TransactionReplies } from "../updates/redis-update.ts";
 import type { Codec } from "./layout.ts";
 import type { WireReader } from "./reader.ts";

@@ -6,19 +6,15 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { Publication, PubSubAnswer, PubSubMessage, SubscriptionQuery } from "./messages.ts";
+import type {
+  Publication,
+  PublishCall,
+  PubSubAnswer,
+  PubSubCall,
+  PubSubMessage,
+} from "../pubsub-messages.ts";
 import { PubSubReceiver } from "./receiver.ts";
 import type { Subscriptions } from "./subscriptions.ts";
-
-/** A request of a local Redis connection. `done` covers the nodes that replied in time. */
-export type PubSubCall =
-  | PublishCall
-  | ({ readonly kind: "query"; done(answers: readonly PubSubAnswer[]): void } & SubscriptionQuery);
-
-interface PublishCall extends Publication {
-  readonly kind: "publish";
-  done(receivers: number): void;
-}
 
 export interface PubSubDeps extends NodeContext {
   scheduleFlush(): void;

@@ -1,7 +1,7 @@
 /** Serves pub/sub requests from this node's subscriptions, and detects lost batches. */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { MessageOf } from "../messages.ts";
-import type { PubSubAnswer, SubscriptionQuery } from "./messages.ts";
+import type { PubSubAnswer, SubscriptionQuery } from "../pubsub-messages.ts";
 import { matchesChannel, Subscriptions } from "./subscriptions.ts";
 
 /** The position in the batches of one peer's process. */

@@ -1,6 +1,6 @@
 /** Runs commands that name keys: groups them into one transaction per key, and combines the replies. */
 import { keyBytesMax } from "../../core/base/limits.ts";
-import type { Publication } from "../../core/pubsub/messages.ts";
+import type { Publication } from "../../core/pubsub-messages.ts";
 import { keysOf, type RedisKeyCommand } from "../../core/redis/commands/command.ts";
 import { sortAndAlgebraNames } from "../../core/redis/commands/table.ts";
 import {

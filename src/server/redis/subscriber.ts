@@ -3,7 +3,14 @@ import { toBinary, toBytes } from "../../core/base/binary.ts";
 import type { Millis } from "../../core/base/ids.ts";
 import type { Subscriber, SubscriptionKind } from "../../core/pubsub/subscriptions.ts";
 import { encodePush } from "../../core/redis/reply.ts";
-import type { Session } from "./session.ts";
+import type { Resp } from "../../core/updates/redis-update.ts";
+import type { RequestService } from "../requests/request-service.ts";
+
+/** What a subscriber needs to know about the connection. */
+interface SubscriberSession {
+  readonly server: { readonly requests: RequestService };
+  readonly resp: Resp;
+}
 
 /** The connection that receives a subscriber's messages. */
 export interface MessageSink {
@@ -24,9 +31,9 @@ export class SessionSubscriber implements Subscriber {
   subscribedAt: Millis = 0;
   /** Counts towards the listener's buffer budget. */
   bytes = 0;
-  readonly #session: Pick<Session, "server" | "resp">;
+  readonly #session: SubscriberSession;
 
-  constructor(session: Pick<Session, "server" | "resp">) {
+  constructor(session: SubscriberSession) {
     this.#session = session;
   }
 

@@ -30,8 +30,8 @@ import {
 import { contextFor } from "../../core/consistent/register.ts";
 import type { BatchedRequest } from "../../core/events.ts";
 import type { ContextPayload } from "../../core/protocol/signed-context.ts";
-import type { PubSubCall } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
+import type { PubSubCall } from "../../core/pubsub-messages.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { supports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";

@@ -1,5 +1,5 @@
-/** The messages of Redis pub/sub, which need protocol 4. Their strings are binary strings. */
-import type { Millis } from "../base/ids.ts";
+/** The calls and peer messages of Redis pub/sub, which need protocol 4. Their strings are binary strings. */
+import type { Millis } from "./base/ids.ts";
 
 export interface Publication {
   readonly channel: string;
@@ -20,6 +20,16 @@ export interface PubSubAnswer {
   readonly counts: readonly number[];
   /** The names are omitted, because they are too many or the pattern is too slow. */
   readonly isOverLimit: boolean;
+}
+
+/** A request of a local Redis connection. `done` covers the nodes that replied in time. */
+export type PubSubCall =
+  | PublishCall
+  | ({ readonly kind: "query"; done(answers: readonly PubSubAnswer[]): void } & SubscriptionQuery);
+
+export interface PublishCall extends Publication {
+  readonly kind: "publish";
+  done(receivers: number): void;
 }
 
 /** `started` is the start time of the requester's process. A reply repeats it, and `request`. */
