@@ -34,7 +34,7 @@ import { consistentBucketsOf, majorityOf } from "../core/ring/consistent-buckets
 import { checkSupport } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { ownersIn } from "../core/watch/owners.ts";
-import { type Changes, type LogPosition, pollReplyMs } from "../core/watch/poll.ts";
+import { type Changes, type LogPosition, pollReplyMs } from "../core/base/watch-poll.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
 import { WatchCursors, type WatchPosition } from "./watch-cursor.ts";
 import { Follower, type FollowerDeps } from "./watch-follower.ts";

@@ -8,7 +8,7 @@ import {
 import type { Failed } from "../core/base/failure.ts";
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import type { Result } from "../core/commands.ts";
-import type { Changes, LogPosition, Poll } from "../core/watch/poll.ts";
+import type { Changes, LogPosition, Poll } from "../core/base/watch-poll.ts";
 
 export interface FollowerDeps {
   /** Calls `answer` once, and never synchronously. Returns a function that abandons the poll. */

@@ -21,7 +21,7 @@ import { ClusterFeed, type WatchedRead, type WatchHost } from "../calls/watch-fe
 import { failed } from "../core/base/failure.ts";
 import type { CommandOf, Result } from "../core/commands.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
-import { pollReplyMs, pollWaitMs } from "../core/watch/poll.ts";
+import { pollReplyMs, pollWaitMs } from "../core/base/watch-poll.ts";
 import { ClusterError, invalidArgument } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import type { BytesInput, Watch, WatchEvent, WatchOptions } from "./api.ts";

@@ -17,7 +17,7 @@ import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
-import type { Changes, Poll } from "./watch/poll.ts";
+import type { Changes, Poll } from "./base/watch-poll.ts";
 
 /** An input to a node. `now` is monotonic; `NodeContext.wallTime` converts it to wall-clock time. */
 export type Event = { readonly now: Millis } & EventBody;

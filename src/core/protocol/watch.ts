@@ -1,7 +1,7 @@
 /** Encodes and decodes the polls of watches, and their results. */
 
 import { watchKeysMax } from "../../../native-free-engine/base/limits.ts";
-import { type Changes, type LogPosition, type Poll, pollModes } from "../watch/poll.ts";
+import { type Changes, type LogPosition, type Poll, pollModes } from "../base/watch-poll.ts";
 import { readBucket } from "./key.ts";
 import { block, type Codec, flag, list, oneOf, optional, struct, text, varint } from "./layout.ts";
 import { readPartitions } from "./range.ts";

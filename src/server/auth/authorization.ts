@@ -11,7 +11,7 @@ import { hasPrefix, isWithinPrefix } from "../../core/base/key-range.ts";
 import { type Command, type CommandOf, isReadOnly, opOf } from "../../core/commands.ts";
 import type { DataCommand } from "../../core/requests/validate.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
-import type { Poll } from "../../core/watch/poll.ts";
+import type { Poll } from "../../core/base/watch-poll.ts";
 
 export type Role = "read" | "write" | "admin";
 

@@ -3,7 +3,7 @@
 import type { ServerResponse } from "node:http";
 import type { WatchBudget } from "../../../native-free-engine/base/delivered-keys.ts";
 import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
-import { watchesMax } from "../../core/watch/poll.ts";
+import { watchesMax } from "../../core/base/watch-poll.ts";
 import { ClusterError, isClusterError, messageOf } from "../../errors.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import { contentHeaders, problemResponse } from "./responses.ts";

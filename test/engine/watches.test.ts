@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { eventsUntil, nextEvent } from "../../support/watch-events.ts";
-import { openMemoryEngine } from "../memory-engine.ts";
+import { eventsUntil, nextEvent } from "../support/watch-events.ts";
+import { openMemoryEngine } from "./memory-engine.ts";
 
 const utf8 = { keyEncoding: "utf8" } as const;
 

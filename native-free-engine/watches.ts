@@ -1,28 +1,28 @@
 /** The watches of an embedded engine. They share one change log, which exists only while they run. */
 
-import type { Watch, WatchEvent, WatchOptions } from "../api.ts";
+import type { Watch, WatchEvent, WatchOptions } from "./api.ts";
 import {
   ChangeLog,
   changeLogBytesDefault,
   fromLatin1,
   type KeySelection,
   toLatin1,
-} from "../base/change-log.ts";
-import { copyKey } from "../base/key-buffer.ts";
-import { describeType } from "../base/text.ts";
-import { decodeUtf8Key, type KeyEncoding, type ValueCodec } from "../base/value-encoding.ts";
-import { checkedSelection } from "../base/watch-selection.ts";
+} from "./base/change-log.ts";
+import { copyKey } from "./base/key-buffer.ts";
+import { describeType } from "./base/text.ts";
+import { decodeUtf8Key, type KeyEncoding, type ValueCodec } from "./base/value-encoding.ts";
+import { checkedSelection } from "./base/watch-selection.ts";
 import {
   type ChangeFeed,
   type ChangeSink,
   type KeyState,
   Watcher,
   type WatcherEvent,
-} from "../base/watcher.ts";
-import type { EngineComponents } from "../components.ts";
-import { argumentError, EngineError } from "../errors.ts";
-import { openScan } from "./open-scan.ts";
-import type { StoredEntry } from "./point-reader.ts";
+} from "./base/watcher.ts";
+import type { EngineComponents } from "./components.ts";
+import { argumentError, EngineError } from "./errors.ts";
+import { openScan } from "./read/open-scan.ts";
+import type { StoredEntry } from "./read/point-reader.ts";
 
 const listedKeysMax = 1_000;
 

@@ -1,6 +1,6 @@
 /** A watcher's request for the keys that have changed on one node, and its result. */
 
-import type { NodeId, Partition } from "../base/ids.ts";
+import type { NodeId, Partition } from "./ids.ts";
 
 /** A place in one node's change log. Each process gives its log a new ID. */
 export interface LogPosition {
