@@ -28,8 +28,8 @@ class SimWatcher implements ModelWatcher {
   readonly #selection: { readonly keys: string[] } | { readonly prefix: string };
   readonly #changesOnly: boolean;
   readonly #view = new Map<string, Found<string> | undefined>();
-  /** Each key's states since the last reset or resume. */
-  readonly #states = new Map<string, string[]>();
+  /** Each key's last state, and the writes that it has shown, since the last reset or resume. */
+  readonly #states = new Map<string, { state: string; writes: string[]; replaced: string[] }>();
   readonly #log: string[] = [];
   readonly #startedAt: number;
   #client: Client;
@@ -126,20 +126,22 @@ class SimWatcher implements ModelWatcher {
     if (!this.#selects(event.key)) this.#fail(`${event.key} is not selected`);
     const found = event.type === "put" ? event : undefined;
     this.#view.set(event.key, found);
-    this.#checkOrder(event.key, state);
+    this.#checkOrder(event.key, state, writesIn(found));
     this.#recordRead(event.key, found);
   }
 
-  #checkOrder(key: string, state: string): void {
+  /** A whole state may recur, if a sibling or a TTL is added and removed. A replaced write may not. */
+  #checkOrder(key: string, state: string, writes: string[]): void {
     const { conditions } = this.#caller.model;
-    const earlier = this.#states.get(key) ?? [];
-    this.#states.set(key, [...earlier, state]);
-    if (earlier.at(-1) === state) this.#fail(`the event of ${key} was repeated`);
+    const last = this.#states.get(key) ?? { state: "", writes: [], replaced: [] };
+    const replaced = [...last.replaced, ...last.writes.filter((one) => !writes.includes(one))];
+    this.#states.set(key, { state, writes, replaced });
+    if (last.state === state) this.#fail(`the event of ${key} was repeated`);
     const isOrdered =
       conditions.clockErrorMs === 0 &&
       ((this.#bucket.isConsistent && this.#bucket.isOpen && !this.#caller.model.mayLoseDisks) ||
         conditions.isHealthy(this.#startedAt, this.#now));
-    if (isOrdered && state !== "absent" && earlier.includes(state)) this.#fail(`${key} went back`);
+    if (isOrdered && writes.some((one) => replaced.includes(one))) this.#fail(`${key} went back`);
   }
 
   /** The read of an event is somewhere between the start of the watch and the event. */
@@ -202,6 +204,11 @@ class SimWatcher implements ModelWatcher {
     const log = this.#log.slice(-40).map((line) => `\n  ${line}`);
     return `a watch of ${this.#bucket.name} ${selection}: ${problem}${log.join("")}`;
   }
+}
+
+function writesIn(found: Found<string> | undefined): string[] {
+  if (found === undefined) return [];
+  return found.values.map((value, i) => `${value} ${found.version ?? found.written[i]?.time}`);
 }
 
 function describeState(found: Found<string> | undefined): string {
