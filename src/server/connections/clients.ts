@@ -94,6 +94,9 @@ export class Clients {
       } else {
         client.grant = grant;
         client.caller = callerOf(grant.principal, client.remote);
+        // The watch's next poll then gets the refusal.
+        for (const poll of client.polls)
+          if (this.#deps.requests.authorize(client.caller, poll)) this.#endPoll(client, poll);
       }
     }
   }
@@ -123,12 +126,7 @@ export class Clients {
             keepAlive.delete(socket);
             connection.markClosed();
             this.#connections.delete(connection);
-            for (const poll of client.polls)
-              requests.poll(
-                client.caller,
-                { ...poll, mode: "end", prefix: undefined, keys: [] },
-                () => {},
-              );
+            for (const poll of client.polls) this.#endPoll(client, poll);
           },
         };
       },
@@ -212,6 +210,11 @@ export class Clients {
       polls.delete(poll);
       connection.send({ kind: "result", request, result, signedContext: undefined });
     });
+  }
+
+  #endPoll({ caller }: ConnectedClient, poll: CommandOf<"changes">): void {
+    const end = { ...poll, mode: "end", prefix: undefined, keys: [] } as const;
+    this.#deps.requests.poll(caller, end, () => {});
   }
 
   #admitRequest(connection: ClientConnection, id: RequestId): Failed | undefined {

@@ -1,4 +1,5 @@
 /** `GET /v1/watch`, and the access rules of watches. */
+import { createHash } from "node:crypto";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { Client, RunningNode } from "../../../src/index.ts";
 import { eventsUntil } from "../../support/watch-events.ts";
@@ -110,6 +111,19 @@ test("revoking a token ends its watches", async () => {
   await expect(eventsUntil(watch, "done")).rejects.toMatchObject({ code: "AUTH_FAILED" });
   expect(await next()).toMatchObject({ event: "error", code: "AUTH_FAILED" });
   expect(await next()).toBeUndefined();
+});
+
+test("narrowing a token's prefixes ends a client's waiting watch", async () => {
+  const token = fixture.token("narrowed", "read");
+  node.reload();
+  await using other = await node.client({ token });
+  const watch = other.watch({ prefix: "narrowed/", keyEncoding: "utf8" });
+  await eventsUntil(watch);
+  fixture.revoke("narrowed");
+  const sha256 = createHash("sha256").update(token).digest("hex");
+  fixture.addTokenEntry({ name: "narrowed", sha256, role: "read", prefixes: [":other/"] });
+  node.reload();
+  await expect(watch.next()).rejects.toMatchObject({ code: "FORBIDDEN" });
 });
 
 test("a stop ends the stream, and its cursor continues after the restart", async () => {
