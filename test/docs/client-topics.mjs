@@ -17,6 +17,7 @@ export const clientTopics = [
     "Scans",
     names("ResumableScan ScanOptions KeyBounds OrderedScanOptions KeyScanOptions EntryScanOptions"),
   ],
+  ["Watches", names("Watch WatchOptions WatchEvent")],
   [
     "Buckets and sessions",
     names(`Client BucketOptions NamedBucket Session BucketProperties NewBucketProperties BucketRecord
