@@ -8,6 +8,7 @@ import {
   type KeySelection,
   toLatin1,
 } from "./base/change-log.ts";
+import type { WatchClock } from "./base/delivered-keys.ts";
 import { copyKey } from "./base/key-buffer.ts";
 import { describeType } from "./base/text.ts";
 import { decodeUtf8Key, type KeyEncoding, type ValueCodec } from "./base/value-encoding.ts";
@@ -80,6 +81,7 @@ export class EngineWatches {
 }
 
 class EngineFeed implements ChangeFeed<StoredEntry> {
+  readonly clock: WatchClock;
   readonly #components: EngineComponents;
   readonly #selection: KeySelection;
   #started: { readonly sink: ChangeSink; readonly log: ChangeLog } | undefined;
@@ -89,6 +91,12 @@ class EngineFeed implements ChangeFeed<StoredEntry> {
   constructor(components: EngineComponents, selection: KeySelection) {
     this.#components = components;
     this.#selection = selection;
+    const { clock } = components;
+    this.clock = {
+      now: () => clock.now(),
+      elapsed: () => clock.elapsed(),
+      setTimer: (ms, task) => clock.setTimer?.(ms, task) ?? (() => {}),
+    };
   }
 
   start(sink: ChangeSink): void {
@@ -141,10 +149,6 @@ class EngineFeed implements ChangeFeed<StoredEntry> {
 
   transientCodeOf(): undefined {
     return undefined;
-  }
-
-  now(): number {
-    return this.#components.clock.now();
   }
 
   close(): void {

@@ -3,7 +3,14 @@
  * a write, and only the first report may become an event. No replica reports an expiry.
  */
 
-import { clearTimeout, setTimeout } from "./real-timers.ts";
+export interface WatchClock {
+  /** Wall-clock time. */
+  now(): number;
+  /** Monotonic time. */
+  elapsed(): number;
+  /** Returns a function that cancels the timer. */
+  setTimer(ms: number, task: () => void): () => void;
+}
 
 /** Memory that several watchers share. */
 export interface WatchBudget {
@@ -11,6 +18,8 @@ export interface WatchBudget {
   keyBytes: number;
   /** Left for values that were read before their consumer asked for them. */
   aheadBytes: number;
+  /** Left for running reads, whose values may be far larger than expected. */
+  reads: number;
 }
 
 interface Delivered {
@@ -22,7 +31,7 @@ interface Delivered {
 
 interface DeliveredKeysDeps {
   readonly budget: WatchBudget;
-  now(): number;
+  readonly clock: WatchClock;
   onExpired(key: string): void;
 }
 
@@ -41,7 +50,7 @@ export class DeliveredKeys {
   readonly #keys = new Map<string, Delivered>();
   /** Yields the oldest key. A new iterator would pass over all the deleted entries again. */
   #oldest = this.#keys.keys();
-  #timer: NodeJS.Timeout | undefined;
+  #cancelTimer: (() => void) | undefined;
   #nextCheckAt = Number.POSITIVE_INFINITY;
 
   constructor(deps: DeliveredKeysDeps) {
@@ -66,8 +75,7 @@ export class DeliveredKeys {
   clear(): void {
     for (const key of this.#keys.keys()) this.#forget(key);
     this.#oldest = this.#keys.keys();
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
+    this.#cancelTimer?.();
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
   }
 
@@ -81,16 +89,16 @@ export class DeliveredKeys {
   }
 
   #scheduleCheck(at: number): void {
-    const now = this.#deps.now();
+    const now = this.#deps.clock.now();
     const delayMs = Math.min(checkDelayMsMax, Math.max(checkDelayMsMin, at - now));
     if (now + delayMs >= this.#nextCheckAt) return;
-    clearTimeout(this.#timer);
+    this.#cancelTimer?.();
     this.#nextCheckAt = now + delayMs;
-    this.#timer = setTimeout(() => this.#check(), delayMs);
+    this.#cancelTimer = this.#deps.clock.setTimer(delayMs, () => this.#check());
   }
 
   #check(): void {
-    const now = this.#deps.now();
+    const now = this.#deps.clock.now();
     let next = Number.POSITIVE_INFINITY;
     this.#nextCheckAt = next;
     for (const [key, delivered] of this.#keys) {

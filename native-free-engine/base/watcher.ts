@@ -6,8 +6,8 @@
 
 import { createHash } from "node:crypto";
 import type { KeySelection } from "./change-log.ts";
-import { DeliveredKeys, type WatchBudget } from "./delivered-keys.ts";
-import { clearTimeout, performance, queueMicrotask, setTimeout } from "./real-timers.ts";
+import { DeliveredKeys, type WatchBudget, type WatchClock } from "./delivered-keys.ts";
+import { queueMicrotask } from "./real-timers.ts";
 
 /** The result of reading a key that has a value. */
 export interface KeyState<State> {
@@ -43,6 +43,7 @@ export interface ChangeSink {
 }
 
 export interface ChangeFeed<State> {
+  readonly clock: WatchClock;
   /** The position of the last commit. */
   readonly cursor?: string | undefined;
   start(sink: ChangeSink): void;
@@ -53,8 +54,6 @@ export interface ChangeFeed<State> {
   read(key: string): Promise<KeyState<State> | undefined>;
   /** Returns the code of an error after which a retry can succeed, and otherwise undefined. */
   transientCodeOf(error: unknown): string | undefined;
-  /** Wall-clock time. */
-  now(): number;
   close(): void;
 }
 
@@ -101,7 +100,7 @@ interface QueuedEvent<State> {
 
 /** The feed pauses above this many keys and groups, and the consumer then falls behind in the log. */
 const pendingMax = 4_096;
-const readsMax = 256;
+export const watchReadsMax = 256;
 /** Limit on the queued events and the expected results of running reads. */
 const aheadBytesMax = 4 << 20;
 const eventOverheadBytes = 1 << 10;
@@ -137,7 +136,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   /** False from a `reset` until its `ready` is yielded. */
   #hasCursor = true;
   #isScheduled = false;
-  #retryTimer: NodeJS.Timeout | undefined;
+  #cancelRetry: (() => void) | undefined;
   #onEnd: (() => void) | undefined;
   #hasEnded = false;
   /** An error that no `next` call has received yet. */
@@ -146,10 +145,14 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   constructor(options: WatcherOptions<State, Event>) {
     this.#options = options;
     this.#feed = options.feed;
-    this.#budget = options.budget ?? { keyBytes: 64 << 20, aheadBytes: aheadBytesMax };
+    this.#budget = options.budget ?? {
+      keyBytes: 64 << 20,
+      aheadBytes: aheadBytesMax,
+      reads: watchReadsMax,
+    };
     this.#delivered = new DeliveredKeys({
       budget: this.#budget,
-      now: () => this.#feed.now(),
+      clock: this.#feed.clock,
       onExpired: (key) => this.#pending.has(key) || this.#report([key], undefined, false),
     });
   }
@@ -237,10 +240,10 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     [this.#unread, this.#failed, this.#groups, this.#events] = [[], [], [], []];
     this.#listing = undefined;
     this.#readyGroup = undefined;
-    this.#readCount = 0;
+    this.#addReads(-this.#readCount);
     this.#addAheadBytes(-this.#aheadBytes);
-    clearTimeout(this.#retryTimer);
-    this.#retryTimer = undefined;
+    this.#cancelRetry?.();
+    this.#cancelRetry = undefined;
   }
 
   #reset(): void {
@@ -342,7 +345,12 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   get #mayRead(): boolean {
     if (this.#readCount === 0 && this.#consumers.length > 0) return true;
     const hasBudget = this.#aheadBytes < aheadBytesMax && this.#budget.aheadBytes > 0;
-    return hasBudget && this.#readCount < readsMax;
+    return hasBudget && this.#budget.reads > 0;
+  }
+
+  #addReads(count: number): void {
+    this.#readCount += count;
+    this.#budget.reads -= count;
   }
 
   #addAheadBytes(bytes: number): void {
@@ -353,8 +361,8 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   async #read(pending: PendingKey): Promise<void> {
     const [generation, reservedBytes] = [this.#generation, this.#expectedBytes];
     pending.isReading = true;
-    pending.firstReadAt ??= performance.now();
-    this.#readCount += 1;
+    pending.firstReadAt ??= this.#feed.clock.elapsed();
+    this.#addReads(1);
     this.#addAheadBytes(reservedBytes);
     let state: KeyState<State> | undefined;
     let failure: { readonly error: unknown } | undefined;
@@ -365,7 +373,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     }
     if (generation !== this.#generation) return;
     pending.isReading = false;
-    this.#readCount -= 1;
+    this.#addReads(-1);
     this.#addAheadBytes(-reservedBytes);
     if (failure === undefined) this.#onRead(pending, state);
     else {
@@ -402,7 +410,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   async #list(): Promise<void> {
     const listing = this.#listing!;
     listing.state = "running";
-    listing.firstTryAt ??= performance.now();
+    listing.firstTryAt ??= this.#feed.clock.elapsed();
     try {
       const { keys, next } = await this.#feed.list(listing.after);
       if (this.#listing !== listing) return;
@@ -421,13 +429,14 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
       this.#fail(error);
       return;
     }
-    if (performance.now() - failingSince >= staleAfterMs && !this.#isStale) this.#markStale(code);
-    this.#retryTimer ??= setTimeout(() => {
-      this.#retryTimer = undefined;
+    if (this.#feed.clock.elapsed() - failingSince >= staleAfterMs && !this.#isStale)
+      this.#markStale(code);
+    this.#cancelRetry ??= this.#feed.clock.setTimer(retryMs, () => {
+      this.#cancelRetry = undefined;
       this.#unread = this.#unread.concat(this.#failed.splice(0));
       if (this.#listing?.state === "failed") this.#listing.state = "due";
       this.#schedule();
-    }, retryMs);
+    });
   }
 
   #emit(event: WatcherEvent<State>, group?: Group, bytes = 0): void {

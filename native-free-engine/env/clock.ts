@@ -12,6 +12,8 @@ export interface Clock {
    * periodic background work.
    */
   setBackgroundTimer?(ms: number, task: () => Promise<void>): () => void;
+  /** A timer of a watch, which keeps the process alive. A test clock may omit it. */
+  setTimer?(ms: number, task: () => void): () => void;
   /**
    * Resolves once the thread pool has run a task that does no I/O, and never rejects. A test clock
    * omits this method, because its disk does not use the pool.

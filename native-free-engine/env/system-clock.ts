@@ -16,6 +16,10 @@ export const systemClock: Clock = {
     const timer = setTimeout(task, ms).unref();
     return () => clearTimeout(timer);
   },
+  setTimer(ms, task) {
+    const timer = setTimeout(task, ms);
+    return () => clearTimeout(timer);
+  },
   // Node has no empty pool task. Generating one random byte is the cheapest without I/O.
   runEmptyPoolTask: () => new Promise((resolve) => randomBytes(1, () => resolve())),
 };

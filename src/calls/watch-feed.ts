@@ -12,6 +12,7 @@ import {
   type KeySelection,
   toLatin1,
 } from "../../native-free-engine/base/change-log.ts";
+import type { WatchClock } from "../../native-free-engine/base/delivered-keys.ts";
 import {
   clearTimeout,
   dateNow,
@@ -29,12 +30,12 @@ import type { NodeId, Partition } from "../core/base/ids.ts";
 import { keyOf, partitionOf } from "../core/base/key.ts";
 import { keyRangeOf } from "../core/base/key-range.ts";
 import { pageKeysMax } from "../core/base/limits.ts";
+import { type Changes, type LogPosition, pollReplyMs } from "../core/base/watch-poll.ts";
 import type { CommandOf, Result, ResultOf } from "../core/commands.ts";
 import { consistentBucketsOf, majorityOf } from "../core/ring/consistent-buckets.ts";
 import { checkSupport } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { ownersIn } from "../core/watch/owners.ts";
-import { type Changes, type LogPosition, pollReplyMs } from "../core/base/watch-poll.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
 import { WatchCursors, type WatchPosition } from "./watch-cursor.ts";
 import { Follower, type FollowerDeps } from "./watch-follower.ts";
@@ -73,6 +74,15 @@ const straggleMs = 1_000;
 /** The interval between retries while some key lacks a majority. */
 const outageRetryMs = 1_000;
 
+const realClock: WatchClock = {
+  now: () => dateNow(),
+  elapsed: () => performance.now(),
+  setTimer(ms, task) {
+    const timer = setTimeout(task, ms);
+    return () => clearTimeout(timer);
+  },
+};
+
 /** What a majority of the owners of every watched partition are. */
 interface Coverage {
   hasSources: boolean;
@@ -85,6 +95,7 @@ interface Coverage {
 }
 
 export class ClusterFeed implements ChangeFeed<WatchedRead> {
+  readonly clock = realClock;
   readonly #host: WatchHost;
   readonly #bucket: string;
   readonly #selection: KeySelection;
@@ -132,7 +143,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   }
 
   get cursor(): string | undefined {
-    if (this.#sources.size === 0) return undefined;
+    if (this.#owesReset || this.#sources.size === 0) return undefined;
     this.#cursor ??= this.#cursors.format({
       dc: this.#dc,
       epoch: this.#epoch,
@@ -192,10 +203,6 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
 
   transientCodeOf(error: unknown): string | undefined {
     return isClusterError(error) && !permanentCodes.has(error.code) ? error.code : undefined;
-  }
-
-  now(): number {
-    return dateNow();
   }
 
   close(): void {

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { systemClock } from "../../native-free-engine/env/system-clock.ts";
 import { eventsUntil, nextEvent } from "../support/watch-events.ts";
 import { openMemoryEngine } from "./memory-engine.ts";
 
@@ -58,6 +59,7 @@ test("a listing of many pages has each key once", async () => {
 
 test("an expiry gives a delete, and an equal value no event", async () => {
   const { db, clock } = await openMemoryEngine();
+  clock.setTimer = systemClock.setTimer;
   await db.set("a", 1, { ttlMs: 50 });
   const watch = db.watch({ prefix: "", ...utf8 });
   await watch.next();

@@ -3,6 +3,7 @@
 import type { ServerResponse } from "node:http";
 import type { WatchBudget } from "../../../native-free-engine/base/delivered-keys.ts";
 import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
+import { watchReadsMax } from "../../../native-free-engine/base/watcher.ts";
 import { watchesMax } from "../../core/base/watch-poll.ts";
 import { ClusterError, isClusterError, messageOf } from "../../errors.ts";
 import { scaleToMemory } from "../resource-limits.ts";
@@ -17,7 +18,11 @@ const reconnectMs = 1_000;
 const aheadBytesMax = scaleToMemory(64 << 20);
 
 export class EventStreams {
-  readonly budget: WatchBudget = { keyBytes: scaleToMemory(128 << 20), aheadBytes: aheadBytesMax };
+  readonly budget: WatchBudget = {
+    keyBytes: scaleToMemory(128 << 20),
+    aheadBytes: aheadBytesMax,
+    reads: watchReadsMax,
+  };
   readonly #streams = new Set<EventStream>();
   #timer: NodeJS.Timeout | undefined;
   #checkCount = 0;

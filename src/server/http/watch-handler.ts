@@ -1,23 +1,15 @@
 /** Handles `GET /v1/watch`. */
 import { fromLatin1 } from "../../../native-free-engine/base/change-log.ts";
-import { checkedSelection } from "../../../native-free-engine/base/watch-selection.ts";
 import { Watcher, type WatcherEvent } from "../../../native-free-engine/base/watcher.ts";
-import { checkedKeyBytes } from "../../calls/arguments.ts";
-import { ClusterFeed, type WatchedRead } from "../../calls/watch-feed.ts";
 import { invalidArgument } from "../../errors.ts";
 import { authorizeSelection } from "../auth/authorization.ts";
+import { nodeFeed, type WatchedRead } from "../requests/node-feed.ts";
 import type { Operations } from "../requests/operations.ts";
 import { describeRead, settle } from "./batch-handlers.ts";
 import type { Query } from "./parameters.ts";
 import { percentEncode } from "./percent-encoding.ts";
 import { hasPreconditions } from "./preconditions.ts";
 import type { AuthenticatedRequest, HttpResponse, ServerEvent } from "./route.ts";
-
-const selectionRules = {
-  keyBytes: checkedKeyBytes,
-  prefixBytes: (prefix: Uint8Array) => prefix,
-  invalid: invalidArgument,
-};
 
 export async function watchKeys(
   request: AuthenticatedRequest,
@@ -29,13 +21,11 @@ export async function watchKeys(
     throw invalidArgument("a watch does not take If-Match or If-None-Match; pass cursor to resume");
   if ((keys === undefined) === (prefix === undefined))
     throw invalidArgument("pass either key or prefix; for all keys, pass an empty prefix");
-  const selection = checkedSelection<Uint8Array>({ keys, prefix }, selectionRules);
   const lastEventId = message.headers["last-event-id"];
   // An empty ID is that of the events between `reset` and `ready`.
   const cursor = lastEventId === undefined ? query.cursor : lastEventId || undefined;
   const watcher = new Watcher({
-    feed: new ClusterFeed(operations.watchHost(), bucket, selection, cursor),
-    selection,
+    ...nodeFeed(operations, bucket, { keys, prefix }, cursor),
     changesOnly,
     budget: streams.budget,
     decode: (event) => describeEvent(operations, event, query),

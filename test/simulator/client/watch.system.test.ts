@@ -137,6 +137,16 @@ test("a resumed watch resets if one source has crashed and another stays down", 
     expect(events).toEqual(["reset", "put k 1", "ready"]);
   }));
 
+test("a watch has no cursor while it waits for its first positions", () =>
+  runInBucket("lww", {}, async (scenario) => {
+    const watch = (await scenario.via([1])).watch({ prefix: "" });
+    scenario.cluster.freeze(2);
+    const first = watch.next();
+    await scenario.cluster.run(300);
+    expect(watch.cursor).toBeUndefined();
+    expect((await scenario.settle(first)).value).toEqual({ type: "reset" });
+  }));
+
 test("an isolated watcher gets stale", () =>
   runInBucket("lww", {}, async (scenario) => {
     const { events } = await follow(scenario, await scenario.via([1]), { prefix: "" });
