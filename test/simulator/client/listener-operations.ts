@@ -184,7 +184,11 @@ export const listenerOperations: Record<string, Operation> = {
         return added;
       });
       const reply = await user.send((...node) => runRedis(...node, [["script", "exists", sha1]]));
-      if (reply !== "*1\r\n:1\r\n") throw new ClusterError("NOT_FOUND", "the script is missing");
+      // Nobody asks a node that has left.
+      const { members } = caller.network.cluster.newestRing;
+      const hasLeft = members.some(({ id, state }) => id === via[0] && state === "left");
+      if (reply !== "*1\r\n:1\r\n" && !hasLeft)
+        throw new ClusterError("NOT_FOUND", "the script is missing");
     });
   },
 

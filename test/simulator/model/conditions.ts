@@ -21,6 +21,8 @@ export type Condition =
   | "no-majority"
   | "moving"
   | "rebuilding"
+  /** The node rebuilds its replicas only because it skipped several epochs. */
+  | "skipped-epochs"
   | "several-dcs"
   | "wrong-clock";
 
@@ -136,6 +138,7 @@ export class Conditions {
         delayed: this.#isDelayed(id),
         full: host?.diskState.isBelowReserve === true,
         rebuilding: cluster.monitor.rebuildingAt(id).length > 0,
+        "skipped-epochs": cluster.monitor.rebuildsAfterSkippedEpochs(id),
       };
       for (const [name, holds] of Object.entries(conditions))
         if (holds) report(name as Condition, id);

@@ -38,6 +38,7 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   if (failure.operation === "backup" && isBusy) return true;
   // A node that has restarted does not vouch for a key's absence until it has caught up.
   if (isDegradation(failure) && conditions.during(faultConditions, 0, end).length > 0) return true;
+  if (isDegradation(failure) && conditions.held("skipped-epochs", start, end)) return true;
   // After a rolling restart, the other owners vouch for it, unless one of them leaves meanwhile.
   const recent = conditions.during(["unavailable"], start - catchUpMs, end);
   const hasEnded = ({ to }: Span): boolean => to !== Number.POSITIVE_INFINITY;
