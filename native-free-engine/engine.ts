@@ -69,9 +69,9 @@ import {
 import { decodeEntries, decodeKeys } from "./read/decoded-scan.ts";
 import { directGet, type HasDirectGet } from "./read/direct-get.ts";
 import { approximateBytes, openScan } from "./read/open-scan.ts";
-import { EngineWatches } from "./watches.ts";
 import { type HasSummaryFile, type SummaryFile, summaryFile } from "./recovery/summary-file.ts";
 import type { TableInfo } from "./sstable/table-info.ts";
+import { EngineWatches } from "./watches.ts";
 import { expiryOf, hasExpiryOption } from "./write/batch.ts";
 import {
   checkClearOptions,

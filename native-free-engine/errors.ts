@@ -6,7 +6,7 @@ export type Applied = "no" | "maybe" | "yes";
 
 /** For each error code: kvctl's exit code, the default `applied` value and a description. */
 export const engineCodes = {
-  ABORTED: { exit: 130, applied: "no", meaning: "the caller aborted the watch" },
+  ABORTED: { exit: 130, applied: "maybe", meaning: "the caller aborted the watch" },
   CLOSED: { exit: 1, applied: "no", meaning: "the engine, snapshot or scan is closed" },
   CORRUPTION: { exit: 1, applied: "no", meaning: "a database file is corrupt or missing" },
   DATABASE_EXISTS: {

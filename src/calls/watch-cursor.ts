@@ -5,9 +5,9 @@
 import { createHash } from "node:crypto";
 import type { KeySelection } from "../../native-free-engine/base/change-log.ts";
 import type { NodeId } from "../core/base/ids.ts";
+import type { LogPosition } from "../core/base/watch-poll.ts";
 import { list, storedRecord, struct, text, varint } from "../core/protocol/layout.ts";
 import { logPosition } from "../core/protocol/watch.ts";
-import type { LogPosition } from "../core/base/watch-poll.ts";
 import { invalidArgument } from "../errors.ts";
 
 export interface WatchPosition {

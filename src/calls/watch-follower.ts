@@ -7,8 +7,8 @@ import {
 } from "../../native-free-engine/base/real-timers.ts";
 import type { Failed } from "../core/base/failure.ts";
 import type { NodeId, Partition } from "../core/base/ids.ts";
-import type { Result } from "../core/commands.ts";
 import type { Changes, LogPosition, Poll } from "../core/base/watch-poll.ts";
+import type { Result } from "../core/commands.ts";
 
 export interface FollowerDeps {
   /** Calls `answer` once, and never synchronously. Returns a function that abandons the poll. */

@@ -4,11 +4,11 @@ import type { Failed } from "./base/failure.ts";
 import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
+import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, Entry } from "./versions/versions.ts";
-import type { Changes, Poll } from "./base/watch-poll.ts";
 
 /** A client request. The server verifies the context's signature before the core sees it. */
 export type Command =

@@ -9,6 +9,7 @@ import type { Actor, Hash, Millis, NodeId, Partition, RequestId, Ticket } from "
 import type { Key } from "./base/key.ts";
 import type { KeyCounts } from "./base/key-counts.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
+import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { PubSubCall } from "./pubsub-messages.ts";
@@ -17,7 +18,6 @@ import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
-import type { Changes, Poll } from "./base/watch-poll.ts";
 
 /** An input to a node. `now` is monotonic; `NodeContext.wallTime` converts it to wall-clock time. */
 export type Event = { readonly now: Millis } & EventBody;

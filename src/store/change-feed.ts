@@ -13,9 +13,9 @@ import {
 } from "../../native-free-engine/base/change-log.ts";
 import type { Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
+import type { LogPosition, Poll } from "../core/base/watch-poll.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { RingView } from "../core/ring/ring.ts";
-import type { LogPosition, Poll } from "../core/base/watch-poll.ts";
 
 interface WatchedBucket {
   /** The log has every change of the bucket from this position on. */

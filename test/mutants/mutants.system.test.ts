@@ -12,6 +12,7 @@ const patches = readPatches();
 /** Groups of mutants, as in `npm run mutants -- --set storage`. */
 const sets = [
   "storage",
+  "watch",
   "versions",
   "quorum",
   "data-centres",

@@ -6,10 +6,10 @@
 
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import { pollReplyMs, pollWaitMs, watchesMax } from "../base/watch-poll.ts";
 import type { CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
 import { storesData } from "../ring/ring-state.ts";
-import { pollReplyMs, pollWaitMs, watchesMax } from "../base/watch-poll.ts";
 
 interface Watch {
   /** When the waiting poll ends. Without one, when the watch is forgotten. */

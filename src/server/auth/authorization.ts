@@ -8,10 +8,10 @@ import { adminCommandEntry } from "../../core/admin/command-table.ts";
 import { isObject, tryParseJson } from "../../core/admin/handler.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import { hasPrefix, isWithinPrefix } from "../../core/base/key-range.ts";
+import type { Poll } from "../../core/base/watch-poll.ts";
 import { type Command, type CommandOf, isReadOnly, opOf } from "../../core/commands.ts";
 import type { DataCommand } from "../../core/requests/validate.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
-import type { Poll } from "../../core/base/watch-poll.ts";
 
 export type Role = "read" | "write" | "admin";
 

@@ -2,8 +2,8 @@
 import { describe, expect, test } from "vitest";
 import type { Bucket, WatchOptions } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import type { Message } from "../../../src/core/messages.ts";
 import { watchesMax } from "../../../src/core/base/watch-poll.ts";
+import type { Message } from "../../../src/core/messages.ts";
 import { nextEvent } from "../../support/watch-events.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
