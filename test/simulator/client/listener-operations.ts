@@ -184,7 +184,7 @@ export const listenerOperations: Record<string, Operation> = {
         return added;
       });
       const reply = await user.send((...node) => runRedis(...node, [["script", "exists", sha1]]));
-      // Nobody asks a node that has left.
+      // Members do not fetch scripts from a node that has left.
       const { members } = caller.network.cluster.newestRing;
       const hasLeft = members.some(({ id, state }) => id === via[0] && state === "left");
       if (reply !== "*1\r\n:1\r\n" && !hasLeft)

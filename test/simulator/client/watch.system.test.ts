@@ -7,7 +7,7 @@ import type { Message } from "../../../src/core/messages.ts";
 import { nextEvent } from "../../support/watch-events.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
-/** Starts a watch whose events collect in an array, and waits for `ready`. */
+/** Starts a watch, appends its events to an array, and waits for `ready`. */
 async function follow({ cluster }: BucketScenario, db: Bucket<number>, options: WatchOptions) {
   const watch = db.watch({ ...options, keyEncoding: "utf8" });
   const events: string[] = [];
