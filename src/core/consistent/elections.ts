@@ -154,6 +154,10 @@ export class Elections {
 
   onRingChanged(now: Millis, previous: RingView): void {
     const ring = this.#deps.ring();
+    // A former owner cannot win. Until its election timed out, it would delay its replies to claims.
+    this.#partitions.forEach((state, partition) => {
+      if (!ring.holds(partition)) state.election = undefined;
+    });
     for (const partition of ring.heldPartitions()) {
       if (isSameSet(previous.owners(partition), ring.owners(partition))) continue;
       const nodes = unionOf(previous.owners(partition), this.formerOwnersOf(now, partition));

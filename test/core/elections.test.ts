@@ -1,0 +1,26 @@
+/** Tests how a candidate answers the claims of other nodes. */
+import { expect, test } from "vitest";
+import { Elections, type ElectionsDeps } from "../../src/core/consistent/elections.ts";
+import { Ring } from "../../src/core/ring/ring.ts";
+import { stubContext } from "./harness/node-context.ts";
+import { membersOf, ringWith } from "./harness/rings.ts";
+
+test.each([
+  { owners: [1, 2, 4], delays: "delays", isAnswered: false },
+  { owners: [2, 3, 4], delays: "does not delay", isAnswered: true },
+])("candidate 1 $delays a claim after a move to $owners", ({ owners, isAnswered }) => {
+  const previous = new Ring(ringWith(membersOf(4), [[1, 2, 3]]), 1);
+  let ring = previous;
+  const elections = new Elections({
+    ...stubContext(),
+    self: 1,
+    ring: () => ring,
+    rounds: { start: () => {}, nextId: () => 1 },
+  } as unknown as ElectionsDeps);
+  elections.campaign(0, 0);
+  ring = new Ring(ringWith(membersOf(4), [owners]), 1);
+  elections.onRingChanged(1, previous);
+  const answers: number[] = [];
+  elections.stepDown(2, 0, 2, (at) => answers.push(at));
+  expect(answers).toEqual(isAnswered ? [2] : []);
+});
