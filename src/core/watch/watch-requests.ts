@@ -15,6 +15,7 @@ interface Watch {
   /** When the waiting poll ends. Without one, when the watch is forgotten. */
   endsAt: Millis;
   pollCount: number;
+  hasWaited: boolean;
   /** The size of the selection, which the store indexes while a poll waits. */
   readonly bytes: number;
 }
@@ -27,7 +28,7 @@ interface Forwarded {
 }
 
 /** One check ends all the polls that are due, so that their replies share frames. */
-const checkIntervalMs = 1_000;
+const checkIntervalMs = 200;
 /** A watch counts towards the limit for this long after its last poll. */
 const lingerMs = 2_000;
 const selectionBytesMax = 128 << 20;
@@ -114,7 +115,7 @@ export class WatchRequests {
   }
 
   #serve(now: Millis, poll: CommandOf<"changes">, answer: ResultCallback): void {
-    const { effects, ring } = this.#deps;
+    const { effects, ring, random } = this.#deps;
     if (poll.mode === "end") {
       if (this.#watches.has(poll.watch)) this.#endPoll(poll.watch);
       this.#forget(poll.watch);
@@ -134,7 +135,10 @@ export class WatchRequests {
       return;
     }
     watch.pollCount += 1;
-    watch.endsAt = now + pollWaitMs;
+    // The first wait has a random length, so that watches that start together renew apart.
+    const isFirstWait = poll.mode === "wait" && !watch.hasWaited;
+    watch.hasWaited ||= isFirstWait;
+    watch.endsAt = now + pollWaitMs - (isFirstWait ? random.below(pollWaitMs - lingerMs) : 0);
     effects.store({ kind: "changes", poll, ring: ring() }, (outcome, at) => {
       watch.pollCount -= 1;
       if (watch.pollCount === 0) watch.endsAt = at + lingerMs;
@@ -152,7 +156,7 @@ export class WatchRequests {
     if (this.#watches.size === 0) this.#noteOwners();
     if (this.#watches.size >= watchesMax || this.#selectionBytes + bytes > selectionBytesMax)
       return undefined;
-    const watch = { endsAt: 0, pollCount: 0, bytes };
+    const watch = { endsAt: 0, pollCount: 0, hasWaited: false, bytes };
     this.#watches.set(id, watch);
     this.#selectionBytes += bytes;
     return watch;
