@@ -194,7 +194,7 @@ export class Node implements EffectSink {
       handOver: (pair, done) => this.#antiEntropy.handOver(pair, done),
       isReadyToOwn: (partition) =>
         replicaState.isSynced(partition) && this.#tombstoneGc.watermarks.isCurrent(partition),
-      hasNoRequests: () => this.#coordinator.isDrained,
+      hasNoRequests: () => this.#coordinator.isDrained && this.#pubsub.isDrained,
       hasNoHints: () => this.#handoff.hasNoHints,
       replicaState,
       ...context,
@@ -303,6 +303,11 @@ export class Node implements EffectSink {
   /** The subscriptions of Redis connections. The server adds and removes them. */
   get subscriptions(): Subscriptions {
     return this.#pubsub.subscriptions;
+  }
+
+  /** True once this node is about to leave. Its peers will then ignore it, so it takes no requests. */
+  get isRetiring(): boolean {
+    return this.#rebalancer.isRetiring;
   }
 
   get pendingHintCount(): number {

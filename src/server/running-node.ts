@@ -203,6 +203,7 @@ export class NodeServer implements RunningNode {
       contextKeys,
       pubsub: {
         subscriptions: () => this.#core.subscriptions,
+        isRetiring: () => this.#core.isRetiring,
         now: () => clock.now(),
         call: (call) => this.#driver.onPubSubCall(call),
       },

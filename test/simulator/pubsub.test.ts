@@ -104,3 +104,20 @@ test("a publisher waits once, for at most 1 s, for a silent node", async () => {
   await cluster.run(1_000);
   expect(await publish(cluster, "healed")).toBe(3);
 });
+
+test("every message that a leaving node accepts reaches the other nodes", async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 4 });
+  await cluster.start();
+  await cluster.run(1_000);
+  const events = subscribe(cluster, 2);
+  const hasLeft = (): boolean => cluster.ring.members[0]!.state === "left";
+  await cluster.admin(2, "leave", { node: 1 });
+  const sent: string[] = [];
+  while (!cluster.coreOf(1).isRetiring) {
+    expect(hasLeft()).toBe(false);
+    sent.push(`${sent.length}`);
+    await publish(cluster, sent.at(-1)!, 5);
+  }
+  expect(await cluster.pollUntil(hasLeft, 10_000)).toBe(true);
+  expect(events).toEqual(sent);
+});

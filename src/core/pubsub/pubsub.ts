@@ -61,6 +61,11 @@ export class PubSub {
     return this.#receiver.subscriptions;
   }
 
+  /** True if every peer has acknowledged this node's publications, or has had its time to do so. */
+  get isDrained(): boolean {
+    return this.#batch.length === 0 && this.#pending.size === 0;
+  }
+
   call(now: Millis, call: PubSubCall): void {
     if (call.kind === "query") {
       const { subject, names, done } = call;

@@ -52,6 +52,8 @@ const unansweredMin = 8;
 const pauseBytes = scaleToMemory(8 << 20);
 /** A subscriber with this many bytes of unsent messages is disconnected. */
 const unreadMessageBytesMax = 8 << 20;
+/** A burst can exceed that limit before the subscriber had a chance to read. It gets this allowance. */
+const burst = { ms: 1_000, bytes: 32 << 20 };
 /** The memory of a reply apart from its text. */
 const pendingReplyBytes = 64;
 /** Input that may wait for a free slot before the socket is paused, without read-ahead. */
@@ -93,6 +95,7 @@ export class RedisConnection {
   #state: "open" | "input-ended" | "finishing" | "closed" = "open";
   #isScheduled = false;
   #laterWritesTimer: NodeJS.Timeout | undefined;
+  #burstTimer: NodeJS.Timeout | undefined;
   #isHoldingDrain = false;
 
   constructor(socket: Socket, deps: RedisConnectionDeps) {
@@ -151,15 +154,25 @@ export class RedisConnection {
   }
 
   #pushMessage(encoded: string): void {
-    const queuedBytes = this.#heldMessages.length + this.#outputMessageBytes;
-    if (queuedBytes + this.#unsentMessageBytes >= unreadMessageBytesMax) {
-      this.#logDisconnect(`it has ${unreadMessageBytesMax} bytes of unread messages; read faster`);
-      this.destroy();
+    if (this.#unreadMessageBytes >= burst.bytes) {
+      this.#disconnectSlowSubscriber();
       return;
     }
     this.#heldMessages += encoded;
+    if (this.#unreadMessageBytes >= unreadMessageBytesMax)
+      this.#burstTimer ??= setTimeout(() => this.#disconnectSlowSubscriber(), burst.ms).unref();
     this.#collectOutput();
     this.#schedule();
+  }
+
+  get #unreadMessageBytes(): number {
+    return this.#heldMessages.length + this.#outputMessageBytes + this.#unsentMessageBytes;
+  }
+
+  #disconnectSlowSubscriber(): void {
+    if (this.#state === "closed") return;
+    this.#logDisconnect(`it has ${unreadMessageBytesMax} bytes of unread messages; read faster`);
+    this.destroy();
   }
 
   #logDisconnect(problem: string): void {
@@ -367,6 +380,9 @@ export class RedisConnection {
     this.#unsentMessageBytes += messageBytes;
     const onSent = (): void => {
       this.#unsentMessageBytes -= messageBytes;
+      if (this.#unreadMessageBytes >= unreadMessageBytesMax) return;
+      clearTimeout(this.#burstTimer);
+      this.#burstTimer = undefined;
     };
     this.#socket.write(text, "latin1", messageBytes > 0 ? onSent : undefined);
   }

@@ -58,6 +58,8 @@ export interface ServingNode {
   readonly contextKeys: Pick<ContextKeys, "activeKeys" | "open" | "seal">;
   readonly pubsub: {
     subscriptions(): Subscriptions;
+    /** True once the peers may ignore this leaving node's messages. */
+    isRetiring(): boolean;
     /** Reads the core's monotonic clock. */
     now(): Millis;
     call(call: PubSubCall): void;

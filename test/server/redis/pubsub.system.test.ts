@@ -128,6 +128,17 @@ test("a subscriber that does not read is disconnected, and the others get every 
   expect(await client.call("PUBSUB", "NUMSUB", "flood")).toEqual(["flood", 1]);
 });
 
+test("a subscriber that reads gets a burst of over 8 MiB", async () => {
+  const subscriber = await subscribe(0, "burst");
+  const message = "x".repeat(1 << 20);
+  const commands = range(5).map(() => ["PUBLISH", "burst", message]);
+  const client = await fixture.redis(0);
+  // One transaction queues all of its messages before the node writes any.
+  await pipeline(client, [["MULTI"], ...commands, ...commands, ["EXEC"]]);
+  expect(await readMessages(subscriber, 10)).toHaveLength(10);
+  expect(await subscriber.call("PING")).toEqual(["pong", ""]);
+});
+
 test("a closed connection's subscriptions end", async () => {
   await (await subscribe(1, "closed")).close();
   const client = await fixture.redis(0);

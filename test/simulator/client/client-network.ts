@@ -210,6 +210,7 @@ export class ClientNetwork {
       },
       pubsub: {
         subscriptions: () => incarnation.node.subscriptions,
+        isRetiring: () => incarnation.node.isRetiring,
         now: () => incarnation.clock.now(),
         call: (call) => {
           if (host.incarnation === incarnation) this.cluster.callPubSub(host.id, call);

@@ -30,7 +30,11 @@ export const pubsubCommands: SessionCommands = {
       checkPublicationSize({ channel, message });
       checkAvailable(session);
     },
-    run: (session, [channel = "", message = ""]) => publish(session, { channel, message }),
+    run: (session, [channel = "", message = ""]) => {
+      // `MULTI` or earlier commands may have delayed this one since its check.
+      checkAvailable(session);
+      return publish(session, { channel, message });
+    },
   },
   "pubsub|channels": connectionCommand(-2, (session, args) => {
     if (args.length > 1) throw commandError("wrong number of arguments for PUBSUB CHANNELS");
@@ -92,7 +96,7 @@ function checkAvailable({ server: { requests } }: Session): void {
   const { node } = requests;
   const ring = node.ring();
   const { state = "left" } = ring.members.find(({ id }) => id === node.id) ?? {};
-  if (!node.isReady() || state === "joining" || state === "left") {
+  if (!node.isReady() || state === "joining" || state === "left" || node.pubsub.isRetiring()) {
     const message = `node ${node.id} is not a serving member of the cluster; use another node`;
     throw failureError({ code: "NOT_READY", applied: "no", message });
   }
