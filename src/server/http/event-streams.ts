@@ -10,8 +10,11 @@ import { scaleToMemory } from "../resource-limits.ts";
 import { contentHeaders, problemResponse } from "./responses.ts";
 import type { EventSource, HttpResponse, ServerEvent } from "./route.ts";
 
-/** Also the longest time for which a stream outlives its token, after the token file is read. */
-const checkIntervalMs = 5_000;
+/** A stream is checked every 50 ticks, so it outlives its token by 5 s after the token file is read. */
+const tickMs = 100;
+const ticksPerCheck = 50;
+/** Heartbeats for all streams at once would block the event loop. */
+const checksPerTickMax = 250;
 /** Every second check sends the cursor or a comment, so that proxies keep the connection. */
 const checksPerHeartbeat = 2;
 const reconnectMs = 1_000;
@@ -23,9 +26,10 @@ export class EventStreams {
     aheadBytes: aheadBytesMax,
     reads: watchReadsMax,
   };
-  readonly #streams = new Set<EventStream>();
+  /** The tick of each stream's next check, earliest first. */
+  readonly #streams = new Map<EventStream, number>();
   #timer: NodeJS.Timeout | undefined;
-  #checkCount = 0;
+  #tickCount = 0;
 
   /**
    * Waits for the first event, so that a refusal gets an error status. `isAuthorized` is called
@@ -42,8 +46,8 @@ export class EventStreams {
       clearInterval(this.#timer);
       this.#timer = undefined;
     });
-    this.#streams.add(stream);
-    this.#timer ??= setInterval(() => this.#check(), checkIntervalMs).unref();
+    this.#streams.set(stream, this.#tickCount + ticksPerCheck);
+    this.#timer ??= setInterval(() => this.#tick(), tickMs).unref();
     const first = await source.next().catch((error: unknown) => {
       stream.end();
       throw error;
@@ -57,12 +61,18 @@ export class EventStreams {
 
   /** Ends every stream. A browser then reconnects with its cursor. */
   endAll(): void {
-    for (const stream of this.#streams) stream.end();
+    for (const stream of this.#streams.keys()) stream.end();
   }
 
-  #check(): void {
-    this.#checkCount += 1;
-    for (const stream of this.#streams) stream.check(this.#checkCount % checksPerHeartbeat === 0);
+  #tick(): void {
+    this.#tickCount += 1;
+    let left = checksPerTickMax;
+    for (const [stream, dueAt] of this.#streams) {
+      if (dueAt > this.#tickCount || left-- === 0) return;
+      this.#streams.delete(stream);
+      this.#streams.set(stream, this.#tickCount + ticksPerCheck);
+      stream.check();
+    }
   }
 }
 
@@ -78,6 +88,7 @@ class EventStream {
   /** True while the source has no event. Only then does its cursor not cover an unsent one. */
   #isIdle = false;
   #sentCursor: string | undefined;
+  #checkCount = 0;
 
   constructor(
     source: EventSource,
@@ -116,7 +127,8 @@ class EventStream {
     }
   }
 
-  check(sendsHeartbeat: boolean): void {
+  check(): void {
+    const sendsHeartbeat = ++this.#checkCount % checksPerHeartbeat === 0;
     if (!this.#isAuthorized()) {
       const message = "the token or certificate no longer allows this watch";
       this.#fail(new ClusterError("AUTH_FAILED", message));
