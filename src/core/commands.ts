@@ -1,11 +1,18 @@
 /** Client commands, their traits and their results. */
 
+import { compare } from "../../native-free-engine/base/bytes.ts";
 import type { Failed } from "./base/failure.ts";
 import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
+import type { KeyOperation, OperationResult } from "./updates/atomic.ts";
 import type { RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
+import {
+  isTransactionStep,
+  type StepResult,
+  type TransactionStep,
+} from "./updates/transaction-step.ts";
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, Entry } from "./versions/versions.ts";
@@ -63,7 +70,7 @@ export type Command =
   | {
       readonly kind: "update";
       readonly key: Key;
-      readonly update: Update | RedisUpdate;
+      readonly update: Update | RedisUpdate | TransactionStep;
       /** `retried` means that an earlier attempt may be applied. Few updates allow that. */
       readonly operation: Operation;
       /** As in a put. */
@@ -75,6 +82,18 @@ export type Command =
       readonly strict: boolean;
       readonly deadlineMs: number;
       readonly trace: boolean;
+    }
+  /** Operations on keys of one consistent bucket, which apply together. Needs protocol 4. */
+  | {
+      readonly kind: "atomic";
+      /** The smallest of the keys. Its leader coordinates with the fewest messages. */
+      readonly key: Key;
+      readonly operations: readonly KeyOperation[];
+      readonly operation: Operation;
+      /** As in a put. */
+      readonly sent?: SendTime | undefined;
+      readonly clientClock?: Millis | undefined;
+      readonly deadlineMs: number;
     }
   | {
       readonly kind: "scan";
@@ -197,6 +216,8 @@ export type Result =
       readonly next: Key | undefined;
     }
   | ({ readonly kind: "changes" } & Changes)
+  | { readonly kind: "atomic"; readonly results: readonly OperationResult[] }
+  | ({ readonly kind: "step" } & StepResult)
   | { readonly kind: "answer"; readonly json: string }
   | Failed;
 
@@ -204,6 +225,7 @@ export type CommandOf<K extends Command["kind"]> = Extract<Command, { readonly k
 export type ResultOf<K extends Result["kind"]> = Extract<Result, { readonly kind: K }>;
 export type PutCommand = CommandOf<"put">;
 export type UpdateCommand = CommandOf<"update">;
+export type AtomicCommand = CommandOf<"atomic">;
 /** The commands that go to the key's first usable owner. Only consistent buckets queue reads. */
 export type OwnerCommand = CommandOf<"get" | "update">;
 export type ResultCallback = (result: Result) => void;
@@ -243,11 +265,14 @@ export const commandTraits = {
     hedge: "if-silent",
     ops: ["put", "delete", "increment", "expire"],
     protocol: ({ update }) =>
+      isTransactionStep(update) ||
       conditionOf(update)?.kind === "unchanged" ||
       (update.kind === "redis" && update.channelPrefixes)
         ? 4
         : 3,
   },
+  // Only if it just reads.
+  atomic: { access: "write", hedge: "if-silent", ops: ["atomic"], protocol: () => 4 },
   scan: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 1 },
   range: {
     access: "read",
@@ -274,8 +299,9 @@ export function isWrite(command: Command): command is WriteCommand {
   return commandTraits[command.kind].access === "write";
 }
 
-/** True for a get, and for a Redis update that only reads. Either can be repeated. */
+/** True for a get, and for a Redis update or a transaction that only reads. These can be repeated. */
 export function isReadOnly(command: Command): boolean {
+  if (command.kind === "atomic") return command.operations.every(({ update }) => !update);
   if (command.kind !== "update") return isRead(command);
   return command.update.kind === "redis" && command.update.isReadOnly;
 }
@@ -284,7 +310,8 @@ export function isReadOnly(command: Command): boolean {
 export function isRepeatable(command: Command, isConsistent: boolean): boolean {
   if (!isWrite(command) || isReadOnly(command)) return true;
   // Only an ordinary key remembers operation IDs.
-  return !isConsistent && (command.kind === "put" || isDeduplicated(command.update));
+  if (isConsistent || command.kind === "atomic") return false;
+  return command.kind === "put" || isDeduplicated(command.update);
 }
 
 /** The commands that a batch can carry. */
@@ -296,6 +323,7 @@ export function isKeyCommand(command: Command): command is KeyCommand {
 
 export function opOf(command: Command): (typeof commandTraits)[Command["kind"]]["ops"][number] {
   if (command.kind === "update") {
+    if (isTransactionStep(command.update)) return "atomic";
     const { kind } = command.update;
     return isReadOnly(command) ? "get" : kind === "set" || kind === "redis" ? "put" : kind;
   }
@@ -312,7 +340,7 @@ export function versionRequiredByCommand(command: Command): number {
  * Returns a copy of `put` for the caller to modify. The fields are listed explicitly, because a copy
  * made with object spread is slower to create and to read in V8.
  */
-export function copyPut(put: PutCommand): { -readonly [K in keyof PutCommand]: PutCommand[K] } {
+export function copyPut(put: PutCommand): Mutable<PutCommand> {
   return {
     kind: put.kind,
     key: put.key,
@@ -335,9 +363,7 @@ export function copyPut(put: PutCommand): { -readonly [K in keyof PutCommand]: P
 }
 
 /** Like `copyPut`, for an update. */
-export function copyUpdate(command: UpdateCommand): {
-  -readonly [K in keyof UpdateCommand]: UpdateCommand[K];
-} {
+export function copyUpdate(command: UpdateCommand): Mutable<UpdateCommand> {
   return {
     kind: command.kind,
     key: command.key,
@@ -353,15 +379,28 @@ export function copyUpdate(command: UpdateCommand): {
   } satisfies Record<keyof UpdateCommand, unknown>;
 }
 
+export function copyWrite(command: WriteCommand): Mutable<WriteCommand> {
+  if (command.kind === "atomic") return { ...command };
+  return command.kind === "put" ? copyPut(command) : copyUpdate(command);
+}
+
+type Mutable<T> = { -readonly [K in keyof T]: T[K] };
+
+/** `operations` must not be empty. */
+export function atomicCommand(
+  operations: readonly KeyOperation[],
+  operation: Operation,
+  deadlineMs: number,
+): AtomicCommand {
+  const { key } = operations.reduce((a, b) => (compare(b.key.bytes, a.key.bytes) < 0 ? b : a));
+  return { kind: "atomic", key, operations, operation, deadlineMs };
+}
+
 /** Converts the send time of a write that arrives at `now` to a clock that is `byMs` ahead. */
-export function shiftSendTime<C extends Command>(
-  command: C,
-  byMs: Millis,
-  now: Millis,
-): C | WriteCommand {
+export function shiftSendTime<C extends Command>(command: C, byMs: Millis, now: Millis): C {
   if (!isWrite(command) || command.sent === undefined) return command;
   const { at, deadlineAt, caller, isAwaited } = command.sent;
-  const copy = command.kind === "put" ? copyPut(command) : copyUpdate(command);
+  const copy = copyWrite(command);
   copy.sent = { at: at + byMs, deadlineAt: deadlineAt + byMs, arrivedAt: now, caller, isAwaited };
-  return copy;
+  return copy as C;
 }

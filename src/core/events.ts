@@ -436,6 +436,8 @@ export type Notice =
   /** This node became the leader of the partition's consistent keys. */
   | { readonly kind: "elected"; readonly partition: Partition }
   | { readonly kind: "condition-refused" }
+  /** This node finished or aborted a transaction whose lock had become stale. */
+  | { readonly kind: "transaction-recovered" }
   /** The change log lacked the position of a poll. */
   | { readonly kind: "watch-gap" }
   | { readonly kind: "hedged"; readonly node: NodeId }

@@ -59,6 +59,7 @@ import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
+import { Transactions } from "./transactions/transactions.ts";
 import { valueEvaluator } from "./updates/evaluator.ts";
 
 export interface NodeOptions {
@@ -126,6 +127,7 @@ export class Node implements EffectSink {
   readonly #probes: OwnerProbes;
   readonly #consistentKeys: ConsistentKeys;
   readonly #coordinator: Coordinator;
+  readonly #transactions: Transactions;
   readonly #replicaHandler: ReplicaHandler;
   readonly #pubsub: PubSub;
   readonly #admin: Admin;
@@ -194,7 +196,7 @@ export class Node implements EffectSink {
       handOver: (pair, done) => this.#antiEntropy.handOver(pair, done),
       isReadyToOwn: (partition) =>
         replicaState.isSynced(partition) && this.#tombstoneGc.watermarks.isCurrent(partition),
-      hasNoRequests: () => this.#coordinator.isDrained && this.#pubsub.isDrained,
+      hasNoRequests: () => this.isDrained("coordinator") && this.#pubsub.isDrained,
       hasNoHints: () => this.#handoff.hasNoHints,
       replicaState,
       ...context,
@@ -234,6 +236,7 @@ export class Node implements EffectSink {
         watermarks.reconcile(now, peer, { partition, round }),
       scheduleFlush,
       evaluatorOf: (update) => (update?.kind === "redis" ? redis : valueEvaluator),
+      onStaleLock: (now, key, lock) => this.#transactions.recover(now, key, lock),
       ...context,
     });
     this.#coordinator = new Coordinator({
@@ -246,6 +249,11 @@ export class Node implements EffectSink {
       w,
       hasOlderPeers: () => this.#gossip.hasOlderPeers(),
       tuning: { ...quorumDefaults, ...options.quorumTuning },
+      ...context,
+    });
+    this.#transactions = new Transactions({
+      now: () => this.#lastEventAt,
+      request: (now, command, answer) => this.#coordinator.request(now, command, answer),
       ...context,
     });
     this.#replicaHandler = new ReplicaHandler({ watermarks, replicaState, ...context });
@@ -286,7 +294,7 @@ export class Node implements EffectSink {
 
   /** True if the node has no unfinished work in `role`. */
   isDrained(role: DrainRole): boolean {
-    if (role === "coordinator") return this.#coordinator.isDrained;
+    if (role === "coordinator") return this.#coordinator.isDrained && this.#transactions.isDrained;
     return this.#replicaHandler.isDrained && this.#consistentKeys.isDrained;
   }
 
@@ -411,6 +419,7 @@ export class Node implements EffectSink {
         this.#receive(now, from, message, epoch),
       );
     }
+    this.#transactions.advance();
     this.#consistentKeys.sendRequests(now);
     if (this.#liveness.takeChanged()) this.#onLivenessChange();
     return this.#takeEffects();
@@ -459,7 +468,8 @@ export class Node implements EffectSink {
     else if (this.#rebalancer.isRetiring) {
       const problem = `node ${this.#self} has handed over its data and is leaving`;
       answer(failed("NOT_READY", `${problem}; retry on another node`));
-    } else this.#coordinator.request(now, command, answer);
+    } else if (command.kind === "atomic") this.#transactions.request(now, command, answer);
+    else this.#coordinator.request(now, command, answer);
   }
 
   #receive(now: Millis, from: NodeId, message: Message, epoch: number): void {
@@ -580,6 +590,7 @@ export class Node implements EffectSink {
     this.#antiEntropy.tick(now);
     this.#tombstoneGc.tick(now);
     this.#coordinator.tick(now);
+    this.#transactions.tick(now);
     this.#probes.tick(now);
     this.#consistentKeys.tick(now);
     this.#pubsub.tick(now);

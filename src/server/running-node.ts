@@ -296,6 +296,7 @@ export class NodeServer implements RunningNode {
         partitionsLed: core.leaderCount,
         leaderChanges: counters.notices.get("elected") ?? 0,
         conditionsRefused: counters.notices.get("condition-refused") ?? 0,
+        transactionsRecovered: counters.notices.get("transaction-recovered") ?? 0,
         watches: core.watchCount,
         watchGaps: counters.notices.get("watch-gap") ?? 0,
       }),

@@ -2,6 +2,7 @@
 import { prefixEnd } from "../../native-free-engine/base/bytes.ts";
 import { keyOf, partitionOf } from "../core/base/key.ts";
 import type { StoreWorkOf } from "../core/events.ts";
+import { withoutLock } from "../core/versions/locks.ts";
 import { isExpired } from "../core/versions/versions.ts";
 import {
   decodeRecordKey,
@@ -23,7 +24,8 @@ export async function hasValue(context: StoreContext, query: Query): Promise<boo
   const { engine, decode } = context;
   for await (const engineKey of recordKeysOf(context, query)) {
     const record = await engine.get(engineKey);
-    if (record && decode(record).siblings.some((one) => !isExpired(one, query.now))) return true;
+    if (record && withoutLock(decode(record)).siblings.some((one) => !isExpired(one, query.now)))
+      return true;
   }
   return false;
 }

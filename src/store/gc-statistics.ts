@@ -8,6 +8,7 @@ import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { hasCausalMetadata, raiseCounter } from "../core/versions/gc-watermark.ts";
 import { collectableAt } from "../core/versions/last-write-wins.ts";
+import { lockSiblingOf, withoutLock } from "../core/versions/locks.ts";
 import { prunerDefaults } from "../core/versions/vector-pruner.ts";
 import { isTombstone, type Versions } from "../core/versions/versions.ts";
 import { BucketCounts, type SavedBucketCounts } from "./bucket-counts.ts";
@@ -66,7 +67,12 @@ export class GcStatistics {
     const partition = partitionOf(key, this.#byPartition.length);
     const stats = this.#byPartition[partition];
     if (stats === undefined) return;
-    this.buckets.recordChange(partition, key, before, after);
+    this.buckets.recordChange(
+      partition,
+      key,
+      before && withoutLock(before),
+      after && withoutLock(after),
+    );
     if (before !== undefined) adjustKeyCounts(stats, before, -1);
     if (after === undefined) return;
     adjustKeyCounts(stats, after, 1);
@@ -170,7 +176,9 @@ export function adjustKeyCounts(stats: GcKeyCounts, versions: Versions, delta: n
 }
 
 /** Returns the earliest time at which GC can remove an expired sibling, or 0 for never. */
-function earliestCollectableAt({ siblings }: Versions): Millis {
+function earliestCollectableAt(versions: Versions): Millis {
+  if (lockSiblingOf(versions) !== undefined) return 0;
+  const { siblings } = versions;
   let first = 0;
   for (const sibling of siblings) {
     const end = collectableAt(sibling, siblings);

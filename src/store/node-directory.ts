@@ -11,6 +11,7 @@ import { bucketRecordsOf, findBucket } from "../core/ring/buckets.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import { type GcWatermark, withoutMetadata } from "../core/versions/gc-watermark.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
+import { withoutLock } from "../core/versions/locks.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
@@ -109,7 +110,7 @@ export class NodeDirectory {
     const decoded = decodeRecord(record, this.#actors);
     if (decoded.kind === "invalid") throw corruptionError(decoded.why);
     const resolver = findBucket(this, bucket)?.resolver ?? "siblings";
-    let { versions } = decoded;
+    let versions = withoutLock(decoded.versions);
     const watermark = this.#watermarks[partitionOf(key, this.#watermarks.length)];
     if (watermark !== undefined) versions = withoutMetadata(versions, watermark);
     if (findBucket(this, bucket)?.consistent) versions = withOneValue(versions);

@@ -1,10 +1,13 @@
 /** fast-check generators for every kind of message that a node or a client can send. */
+
 import fc from "fast-check";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
+import { atomicCommand } from "../../src/core/commands.ts";
 import type { Message } from "../../src/core/messages.ts";
 import type { MessageKind } from "../../src/core/protocol/kinds.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
+import { stepOutcomes } from "../../src/core/updates/transaction-step.ts";
 import type { Operation } from "../../src/core/versions/operations.ts";
 import {
   type CausalContext,
@@ -199,6 +202,35 @@ export const anyUpdateCommand: fc.Arbitrary<Command> = fc.record({
   ...requestOptions,
 });
 
+const attempt = operation.map((one) => ({ ...one, retried: false }));
+const keyState = fc.record({ values: fc.array(value, { maxLength: 1 }), expiresAt: time });
+const writtenState = fc.option(keyState, { nil: undefined });
+const keyWrites = fc.array(fc.record({ key: bound, written: writtenState }), { maxLength: 3 });
+const step = fc.oneof(
+  fc.record({ kind: fc.constant("lock" as const), attempt, primary: bound, waits: fc.boolean() }),
+  fc.record({ kind: fc.constant("unlock" as const), attempt, written: writtenState }),
+  fc.record({
+    kind: fc.constant("decide" as const),
+    attempt,
+    decision: fc.constantFrom("commit", "renew", "abort"),
+    writes: keyWrites,
+  }),
+);
+const keyOperation = fc.oneof(
+  fc.record({ key: anyKey, update: fc.constant(undefined), condition }),
+  fc.record({
+    key: anyKey,
+    update: update.filter(({ kind }) => kind !== "expire"),
+    condition: fc.constant(undefined),
+  }),
+);
+const atomic = fc
+  .tuple(bucket, fc.array(keyOperation, { minLength: 1, maxLength: 3 }), attempt, safeInteger)
+  .map(([name, operations, id, deadlineMs]) => {
+    const inBucket = operations.map((one) => ({ ...one, key: keyOf(name, one.key.bytes) }));
+    return atomicCommand(inBucket, id, deadlineMs);
+  });
+
 const logPosition = fc.record({ log: actor, offset: safeInteger });
 const command: fc.Arbitrary<Command> = fc.oneof(
   fc.record({
@@ -214,6 +246,8 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     deadlineMs: safeInteger,
   }),
   anyUpdateCommand,
+  fc.tuple(anyUpdateCommand, step).map(([one, update]) => ({ ...one, update })),
+  atomic,
   fc.record({ kind: fc.constant("range" as const), ...rangeQuery, deadlineMs: safeInteger }),
   fc.record({ kind: fc.constant("get" as const), key: anyKey, r: quorum, ...requestOptions }),
   fc.record({
@@ -276,6 +310,32 @@ const result: fc.Arbitrary<Result> = fc.oneof(
     hasMore: fc.boolean(),
     excluded: fc.array(small, { maxLength: 3 }),
     epoch: safeInteger,
+  }),
+  fc.record({
+    kind: fc.constant("atomic" as const),
+    results: fc.array(
+      fc.record({
+        value: fc.option(value, { nil: undefined }),
+        version: fc.option(text, { nil: undefined }),
+        count: fc.option(fc.maxSafeInteger(), { nil: undefined }),
+      }),
+      { maxLength: 3 },
+    ),
+  }),
+  fc.record({
+    kind: fc.constant("step" as const),
+    outcome: fc.constantFrom(...stepOutcomes),
+    locked: fc.option(
+      fc.record({
+        state: keyState,
+        revision: text,
+        nextVersion: text,
+        writtenAt: time,
+        lockedAt: time,
+      }),
+      { nil: undefined },
+    ),
+    writes: keyWrites,
   }),
   fc.record({ kind: fc.constant("answer" as const), json: text }),
   fc.record({

@@ -1,5 +1,6 @@
 /** Converts a key's versions to the JSON that `kvctl versions` shows for each replica. */
 import { hexOf } from "../base/ids.ts";
+import { withoutLock } from "../versions/locks.ts";
 import { isTombstone, type Versions } from "../versions/versions.ts";
 
 export interface DescribedVersions {
@@ -20,7 +21,8 @@ export interface DescribedVersions {
 
 const headBytes = 64;
 
-export function describeVersions(versions: Versions): DescribedVersions {
+export function describeVersions(stored: Versions): DescribedVersions {
+  const versions = withoutLock(stored);
   return {
     vector: versions.vector.map(({ actor, counter }) => [actor, counter]),
     dots: versions.dots.map(({ actor, counter }) => [actor, counter]),

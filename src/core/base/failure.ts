@@ -35,6 +35,8 @@ export interface Failed {
   readonly applied: "no" | "maybe" | "yes";
   /** Suggested delay before a retry, or 0 for no suggestion. */
   readonly retryAfterMs: number;
+  /** The position of the operation that made a transaction fail. */
+  readonly index?: number | undefined;
 }
 
 /** Whether the node took the write for an abandoned one. It accepts a repeat on the same connection. */

@@ -43,6 +43,8 @@ export const requestBatchBytesMax = 128 << 10;
 export const ballotRequestsMax = 256;
 /** Maximum versions in one condition, as in a list of entity tags. */
 export const conditionVersionsMax = 64;
+/** `valueBytes` limits the old values of a transaction's keys, and separately the new ones. */
+export const transactionLimits = { operations: 1_000, keys: 100, valueBytes: 4 << 20 } as const;
 /** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
 export const skewMsMax = 60_000;
 export const membersMax = 1000;

@@ -15,7 +15,10 @@ import { Rounds } from "./rounds.ts";
 
 export interface ConsistentDeps
   extends NodeContext,
-    Pick<LeaderDeps, "isRingOutdated" | "onGcRoundMismatch" | "scheduleFlush" | "evaluatorOf"> {
+    Pick<
+      LeaderDeps,
+      "isRingOutdated" | "onGcRoundMismatch" | "scheduleFlush" | "evaluatorOf" | "onStaleLock"
+    > {
   readonly probes: OwnerProbes;
   readonly replicaState: ReplicaStateView & { unfencedRebuilds(): Iterable<UnfencedRebuild> };
   /** True once enough peers have reported whether this node's data directory was rolled back. */
@@ -122,6 +125,7 @@ export class ConsistentKeys {
     this.#rounds.checkAll(now);
     this.#elections.answerClaims(now);
     this.#leader.retryParked();
+    this.#leader.checkLocks(now);
     this.#leader.startBatches(now);
     this.#fence.tick(now);
   }

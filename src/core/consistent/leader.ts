@@ -7,6 +7,8 @@
  * 3. Write the new record to a majority. If nothing must be written, a majority must still confirm
  *    the ballot, because another leader may have written the key.
  *
+ * While a transaction has locked the key, only steps that pass the lock run (lock-steps.ts).
+ *
  * A fence can interrupt step 3, as during a move. The leader then resumes the write in its next term,
  * unless another leader has changed the key meanwhile.
  */
@@ -14,6 +16,7 @@
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { type Key, toMapKey } from "../base/key.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
@@ -39,6 +42,7 @@ import {
   uncertainWriteFailureOf,
   writeFailureOf,
 } from "./failed-writes.ts";
+import { applySteps, isStale, type Lock, lockOf, passesLock, stepOf } from "./lock-steps.ts";
 import type { Promises } from "./promises.ts";
 import {
   applyBatch,
@@ -48,6 +52,7 @@ import {
   evaluatorInputOf,
   isSettled,
   mayResumeWrite,
+  restamp,
 } from "./register.ts";
 import { hasJointMajority, type Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
@@ -64,6 +69,8 @@ export interface LeaderDeps extends NodeContext {
   /** Requests a call of `startBatches` at the end of this event-loop turn. */
   scheduleFlush(): void;
   evaluatorOf(update: BatchUpdate): Evaluator;
+  /** Called repeatedly while requests wait for the lock. */
+  onStaleLock(now: Millis, key: Key, lock: Lock): void;
 }
 
 interface Batch {
@@ -94,6 +101,8 @@ const copyDeadlineMs = 10_000;
 const staleKeysMax = 256;
 /** After a write has failed for lack of space, the disks count as full for this long. */
 const shortOfSpaceMs = 60_000;
+/** A blocked key is read again this often, because its lock may go stale, or another leader release it. */
+const lockCheckIntervalMs = 100;
 
 export class Leader {
   readonly #deps: LeaderDeps;
@@ -101,6 +110,9 @@ export class Leader {
   #ready: KeyQueue[] = [];
   /** Queues that wait for an election or a retry. */
   #parked: KeyQueue[] = [];
+  /** Queues whose tasks all wait for a lock, by name. */
+  readonly #blocked = new Map<string, KeyQueue>();
+  #nextLockCheckAt: Millis = 0;
   /** The keys whose latest write in the term is missing from the local store. */
   readonly #staleKeys = new WeakMap<Term, Set<string>>();
   readonly #interrupted = new Map<KeyQueue, InterruptedWrite>();
@@ -113,6 +125,26 @@ export class Leader {
   submit(task: KeyTask): void {
     const queue = this.#queues.add(task);
     if (queue !== undefined) this.#schedule(queue);
+    else if (this.#blocked.size > 0) this.#onBlockedTask(task);
+  }
+
+  #onBlockedTask(task: KeyTask): void {
+    const queue = this.#blocked.get(toMapKey(task.command.key));
+    if (queue === undefined) return;
+    if (passesLock(task.command)) this.#unblock(queue);
+    else task.hasMetLock = true;
+  }
+
+  #unblock(queue: KeyQueue): void {
+    this.#blocked.delete(queue.name);
+    this.#schedule(queue);
+  }
+
+  /** Call on each tick. */
+  checkLocks(now: Millis): void {
+    if (now < this.#nextLockCheckAt) return;
+    this.#nextLockCheckAt = now + lockCheckIntervalMs;
+    for (const queue of this.#blocked.values()) this.#unblock(queue);
   }
 
   /** Call on each tick and after an election. */
@@ -167,7 +199,7 @@ export class Leader {
         partition,
         term,
         home,
-        tasks: isResuming ? [] : this.#takeTasks(queue, now < this.#shortOfSpaceUntil),
+        tasks: isResuming ? [] : this.#takeTasks(now, queue.tasks, queue.tasks.some(isStep)),
       };
     else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
@@ -179,12 +211,15 @@ export class Leader {
 
   /**
    * A batch has one evaluator. On full disks it ends with a delete, because only a tombstone may use
-   * the reserved space.
+   * the reserved space. With steps, the record decides which tasks run, so the batch takes all.
    */
-  #takeTasks({ tasks }: KeyQueue, endsWithDelete: boolean): KeyTask[] {
+  #takeTasks(now: Millis, tasks: KeyTask[], takesAll: boolean): KeyTask[] {
+    if (takesAll) return tasks.splice(0);
+    const endsWithDelete = now < this.#shortOfSpaceUntil;
     const evaluator = this.#evaluatorOf(tasks[0]);
     const end = tasks.findIndex(
       (task, i) =>
+        isStep(task) ||
         this.#evaluatorOf(task) !== evaluator ||
         (endsWithDelete && i > 0 && isDelete(tasks[i - 1]!)),
     );
@@ -288,13 +323,14 @@ export class Leader {
       return undefined;
     }
     batch.tasks = batch.tasks.filter(({ isAnswered }) => !isAnswered);
-    const commands = batch.tasks.map(({ command }) => command);
+    const bucket = findBucket(ring.state, batch.queue.key.bucket);
     const options: BatchOptions = {
       leader: self,
       term: batch.term,
       wallTime: wallTime(now),
       lateCheck: new LateCheck(this.#deps, now),
-      bucketTtlMs: findBucket(ring.state, batch.queue.key.bucket)?.ttlMs ?? 0,
+      bucketTtlMs: bucket?.ttlMs ?? 0,
+      bucketEpoch: bucket?.consistency?.createdIn ?? 0,
       acks: majorityOf(ring.localOwners(batch.partition)),
     };
     const interrupted = this.#interrupted.get(batch.queue);
@@ -302,7 +338,47 @@ export class Leader {
       this.#resumeWrite(now, batch, stored, options, interrupted);
       return undefined;
     }
-    const input = evaluatorInputOf(batch.queue.key, versions, commands, options);
+    const lock = lockOf(versions, options.bucketEpoch);
+    if (lock !== undefined || batch.tasks.some(isStep))
+      return this.#applySteps(now, batch, stored, options, lock);
+    return this.#evaluate(now, batch, stored, options);
+  }
+
+  /** Runs the batch's steps, and queues its other tasks again. */
+  #applySteps(
+    now: Millis,
+    batch: Batch,
+    stored: Stored,
+    options: BatchOptions,
+    lock: Lock | undefined,
+  ): BatchOutcome | undefined {
+    const { queue, tasks } = batch;
+    const commands = tasks.map(({ command }) => command);
+    const outcome = applySteps(stored.versions, lock, commands, options);
+    const { indices, record } = outcome;
+    const waiting = tasks.filter((_, index) => !indices.includes(index));
+    const isAtHead = lock === undefined && indices.length === 0;
+    batch.tasks = isAtHead ? this.#takeTasks(now, waiting, false) : indices.map((at) => tasks[at]!);
+    queue.tasks = [...waiting, ...queue.tasks];
+    if (isAtHead) return this.#evaluate(now, batch, stored, options);
+    for (const task of waiting) task.hasMetLock = true;
+    if (lock !== undefined && waiting.length > 0 && isStale(lock, options.wallTime))
+      this.#deps.onStaleLock(now, queue.key, lock);
+    if (record !== undefined) this.#write(now, batch, outcome, record, stored.round);
+    else if (indices.length > 0) return outcome;
+    else if (queue.tasks.some(({ command }) => passesLock(command))) this.#schedule(queue);
+    else this.#blocked.set(queue.name, queue);
+    return undefined;
+  }
+
+  #evaluate(
+    now: Millis,
+    batch: Batch,
+    stored: Stored,
+    options: BatchOptions,
+  ): BatchOutcome | undefined {
+    const commands = batch.tasks.map(({ command }) => command);
+    const input = evaluatorInputOf(batch.queue.key, stored.versions, commands, options);
     const steps = this.#evaluatorOf(batch.tasks[0]).evaluate(input, (laterSteps, later) => {
       // A task that has timed out was reported as not applied, so the outcome must not be stored.
       if (!this.#isLeading(batch) || batch.tasks.some(({ isAnswered }) => isAnswered))
@@ -331,8 +407,7 @@ export class Leader {
       return;
     }
     this.#interrupted.delete(batch.queue);
-    const { record } = applyBatch(merge(stored.versions, versions), [], [], options);
-    assert(record !== undefined, "a record of an earlier term is restamped");
+    const record = restamp(merge(stored.versions, versions), options);
     this.#write(now, { ...batch, tasks, isResumed: true }, outcome, record, stored.round);
   }
 
@@ -520,6 +595,10 @@ export class Leader {
   #schedule(queue: KeyQueue): void {
     if (this.#ready.push(queue) === 1) this.#deps.scheduleFlush();
   }
+}
+
+function isStep({ command }: KeyTask): boolean {
+  return stepOf(command) !== undefined;
 }
 
 function isDelete({ command }: KeyTask): boolean {

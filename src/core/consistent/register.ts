@@ -6,8 +6,10 @@ import type { Key } from "../base/key.ts";
 import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { BatchUpdate, EvaluatorInput, Steps } from "../updates/evaluator.ts";
+import { isTransactionStep } from "../updates/transaction-step.ts";
 import { absentKey } from "../updates/update.ts";
 import { type Ballot, formatKeyVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
+import { lockSiblingOf, withoutLock } from "../versions/locks.ts";
 import {
   type CausalContext,
   contextOf,
@@ -27,6 +29,8 @@ export interface BatchOptions {
   readonly wallTime: Millis;
   readonly lateCheck: LateCheck;
   readonly bucketTtlMs: Millis;
+  /** The bucket's `createdIn`, or 0. */
+  readonly bucketEpoch: number;
   readonly acks: number;
 }
 
@@ -65,7 +69,7 @@ export function mayResumeWrite(written: Versions, stored: Versions): boolean {
 }
 
 export function batchUpdateOf(command: OwnerCommand): BatchUpdate {
-  return command.kind === "update" ? command.update : undefined;
+  return command.kind === "get" || isTransactionStep(command.update) ? undefined : command.update;
 }
 
 /** Pass the evaluator's steps to `applyBatch`, with the same options. */
@@ -98,7 +102,10 @@ export function evaluatorInputOf(
   };
 }
 
-/** Gives each write of the batch its version, and returns the results and the new record. */
+/**
+ * Gives each write of the batch its version, and returns the results and the new record. The key must
+ * not be locked. The lock of a dropped bucket is removed.
+ */
 export function applyBatch(
   stored: Versions,
   commands: readonly OwnerCommand[],
@@ -114,7 +121,8 @@ export function applyBatch(
   let lastWrite: Dot | undefined;
   // An earlier leader's write may be on a minority, and a later leader's clock may be slower. So a
   // value or an expiry is revealed only after this leader has written it.
-  const mustRestamp = hasExpired || (!isEmpty(stored) && !isSettled(stored, term.ballot));
+  const isUnsettled = !isEmpty(stored) && !isSettled(stored, term.ballot);
+  const mustRestamp = hasExpired || isUnsettled || lockSiblingOf(stored) !== undefined;
   const hasChanged = steps.map((step) => step.kind === "step" && step.written !== undefined);
   const results = steps.map((step, index): Result => {
     if (step.kind === "failed") return step;
@@ -137,10 +145,20 @@ export function applyBatch(
     return { kind: "stored", context, fastest: leader, acks, count, version, replies, trace };
   });
   const stamp = lastWrite ?? (mustRestamp ? term.nextDot() : undefined);
-  return { results, hasChanged, record: stamp && recordOf(stored, current, stamp, time) };
+  return {
+    results,
+    hasChanged,
+    record: stamp && recordOf(stored, current ? [current] : [], stamp, time),
+  };
 }
 
-function revisionOf(dot: Dot | undefined): string {
+/** Returns the record, with its lock, under a new stamp. */
+export function restamp(stored: Versions, { term, wallTime }: BatchOptions): Versions {
+  const siblings = [storedValueOf(stored), lockSiblingOf(stored)].flatMap((one) => one ?? []);
+  return recordOf(stored, siblings, term.nextDot(), Math.floor(wallTime));
+}
+
+export function revisionOf(dot: Dot | undefined): string {
   return dot === undefined ? "" : formatKeyVersion(dot);
 }
 
@@ -148,14 +166,14 @@ function revisionOf(dot: Dot | undefined): string {
  * Ignores ordinary values. They come from a node that was unreachable when the bucket was created, and
  * may have been deleted by a drop whose tombstone has not reached this majority.
  */
-function storedValueOf({ siblings }: Versions): Sibling | undefined {
-  const last = siblings.at(-1);
+export function storedValueOf(stored: Versions): Sibling | undefined {
+  const last = withoutLock(stored).siblings.at(-1);
   return last !== undefined && isBallot(last.dot.actor) ? last : undefined;
 }
 
-function recordOf(
+export function recordOf(
   stored: Versions,
-  value: Sibling | undefined,
+  siblings: readonly Sibling[],
   stamp: Dot,
   time: Millis,
 ): Versions {
@@ -163,16 +181,17 @@ function recordOf(
   const { vector, dots } = isEmpty(ordinary) ? noVersions : contextOf(ordinary);
   return {
     vector:
-      value?.dot === stamp
+      siblings.at(-1)?.dot === stamp
         ? vector
         : [...vector, { actor: stamp.actor, counter: stamp.counter, time }],
     dots,
     operations: noVersions.operations,
-    siblings: value === undefined ? noVersions.siblings : [value],
+    siblings,
   };
 }
 
-function writeTimeOf({ siblings, vector }: Versions): Millis {
+export function writeTimeOf(stored: Versions): Millis {
+  const { siblings, vector } = withoutLock(stored);
   return (siblings.at(-1) ?? vector.at(-1))?.time ?? 0;
 }
 

@@ -13,7 +13,7 @@ import { NumberTable } from "../base/number-table.ts";
 import {
   type CommandOf,
   isKeyCommand,
-  type KeyCommand,
+  type OwnerCommand,
   type PutCommand,
   type ResultCallback,
   shiftSendTime,
@@ -43,11 +43,16 @@ import {
 } from "../requests/pending-request.ts";
 import { ReplicaBacklogs } from "../requests/replica-backlogs.ts";
 import { ReplicaGroups } from "../requests/replica-groups.ts";
-import { type DataCommand, type QuorumCommand, validateCommand } from "../requests/validate.ts";
+import {
+  type CoordinatedCommand,
+  type QuorumCommand,
+  validateCommand,
+} from "../requests/validate.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import type { Consistency } from "../ring/ring-state.ts";
+import { isTransactionStep } from "../updates/transaction-step.ts";
 import { WatchRequests } from "../watch/watch-requests.ts";
 import { type GetOrPut, groupCommands } from "./command-groups.ts";
 import { LoadShedder } from "./load-shedding.ts";
@@ -134,6 +139,7 @@ export class Coordinator {
           this.#pendingRequests.add(request.id, request);
         },
         coordinate: (now, command, answer) => this.#coordinate(now, command, answer),
+        request: (now, command, answer) => this.request(now, command, answer),
       },
     };
     this.watches = new WatchRequests(deps, () => ++this.#lastRequestId);
@@ -150,7 +156,7 @@ export class Coordinator {
   }
 
   /** Runs a client command. Calls `answer` exactly once, possibly synchronously. */
-  request(now: Millis, command: DataCommand, answer: ResultCallback): void {
+  request(now: Millis, command: CoordinatedCommand, answer: ResultCallback): void {
     this.#admitRequest(now, shiftSendTime(command, now, now), answer, true);
   }
 
@@ -303,7 +309,7 @@ export class Coordinator {
 
   #admitRequest(
     now: Millis,
-    command: DataCommand,
+    command: CoordinatedCommand,
     answer: ResultCallback,
     mayForward: boolean,
   ): void {
@@ -315,6 +321,9 @@ export class Coordinator {
       : undefined;
     if (error !== undefined) answer(error);
     else if (command.kind === "changes") this.watches.poll(now, command, answer, mayForward);
+    // Shedding a step would waste the transaction's earlier steps, or leave a key locked.
+    else if (command.kind === "update" && isTransactionStep(command.update))
+      this.#routeToOwner(now, command, consistency, answer, mayForward);
     else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
     else if (command.kind === "update" || (consistency !== undefined && isKeyCommand(command)))
       this.#routeToOwner(now, command, consistency, answer, mayForward);
@@ -327,7 +336,7 @@ export class Coordinator {
 
   #routeToOwner(
     now: Millis,
-    given: KeyCommand,
+    given: OwnerCommand | PutCommand,
     consistency: Consistency | undefined,
     answer: ResultCallback,
     mayForward: boolean,

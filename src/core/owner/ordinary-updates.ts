@@ -2,6 +2,7 @@
  * Applies updates in ordinary buckets. The owner reads the key with a quorum, applies all waiting
  * updates, and replicates one put. Two owners that do so at once, in a partition, create siblings.
  */
+
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
@@ -26,6 +27,7 @@ import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-req
 import { isPnCounter } from "../updates/counter.ts";
 import { CounterWriters } from "../updates/counter-writers.ts";
 import { readDigestOf } from "../updates/read-digest.ts";
+import { isTransactionStep } from "../updates/transaction-step.ts";
 import {
   type Applied,
   applyUpdate,
@@ -147,7 +149,7 @@ export class OrdinaryUpdates {
     const operations: Operation[] = [];
     const outcomes = tasks.map(updateOf).map((command): Applied | Failed => {
       const { update, operation, sent } = command;
-      assert(update.kind !== "redis", "only a consistent bucket queues Redis updates");
+      assert(update.kind !== "redis" && !isTransactionStep(update), "the bucket is ordinary");
       const isRemembered = isDeduplicated(update);
       const known = [found.context.operations, operations];
       if (isRemembered && known.some((ids) => containsOperation(ids, operation))) {

@@ -44,6 +44,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   command: OwnerCommand;
   deadlineAt: Millis = 0;
   mayBeApplied = false;
+  hasMetLock = false;
   readonly #route: OwnerRoute;
   readonly #answer: ResultCallback;
   #state: "waiting" | "probing" | "forwarded" | "local" = "waiting";
@@ -235,7 +236,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   #failWithTimeout(when: string): void {
     const problem = `no answer ${when}`;
-    if (isReadOnly(this.command)) this.#reply(failed("READ_TIMEOUT", problem));
+    if (this.hasMetLock && !this.mayBeApplied) this.#reply(lockTimeoutFailure(this.command, when));
+    else if (isReadOnly(this.command)) this.#reply(failed("READ_TIMEOUT", problem));
     else if (this.mayBeApplied)
       this.#reply(
         failed("WRITE_TIMEOUT", `${problem}; the write may still be applied`, { applied: "maybe" }),
@@ -249,4 +251,12 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     this.end();
     this.#answer(isUncertain ? { ...result, applied: "maybe" } : result);
   }
+}
+
+function lockTimeoutFailure(command: OwnerCommand, when: string): Failed {
+  const message = `other transactions did not release the key ${when}; retry, or raise the timeout`;
+  if (isReadOnly(command)) return failed("READ_TIMEOUT", message);
+  if (command.kind === "update" && command.update.kind === "lock")
+    return failed("CONFLICT", message);
+  return failed("OVERLOADED", message, { retryAfterMs: retryMs });
 }

@@ -1,9 +1,10 @@
 /** Checks a command against its bucket's kind. A put in a consistent bucket becomes an update. */
 
 import { type Failed, failed } from "../base/failure.ts";
-import type { KeyCommand, OwnerCommand, PutCommand, UpdateCommand } from "../commands.ts";
+import type { OwnerCommand, PutCommand, UpdateCommand } from "../commands.ts";
 import { isRepeatable } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
+import { isTransactionStep } from "../updates/transaction-step.ts";
 import { type Condition, conditionOf, type Update } from "../updates/update.ts";
 import { formatKeyVersion, isBallot, noBallot } from "../versions/ballots.ts";
 import type { CausalContext } from "../versions/versions.ts";
@@ -14,6 +15,12 @@ export function checkOrdinaryUpdate(
 ): UpdateCommand | Failed {
   const { update } = command;
   if (update.kind === "redis") return ordinaryBucketRefusal(command.key.bucket);
+  // The transaction's node checks the bucket again before its next attempt.
+  if (isTransactionStep(update))
+    return failed(
+      "NOT_READY",
+      `bucket ${command.key.bucket} is not consistent on this node; retry`,
+    );
   if (command.operation.retried && !isRepeatable(command, false)) return repeatRefusal();
   if ((conditionOf(update)?.kind ?? "unchanged") !== "unchanged") {
     const problem = "only a consistent bucket has compare-and-set";
@@ -27,7 +34,7 @@ export function checkOrdinaryUpdate(
   return failed("INVALID_ARGUMENT", `${problem}; use a counter bucket or no resolver`);
 }
 
-export function toConsistentCommand(command: KeyCommand): OwnerCommand | Failed {
+export function toConsistentCommand(command: OwnerCommand | PutCommand): OwnerCommand | Failed {
   if (command.kind === "get") return command;
   // A client that does not know the bucket's kind may hedge or repeat a write.
   if (command.operation.retried && !isRepeatable(command, true)) return repeatRefusal();

@@ -5,6 +5,7 @@ import type { Millis } from "../base/ids.ts";
 import { hasOwnToken, type Key } from "../base/key.ts";
 import { withOneValue, withoutHidden } from "../requests/visible.ts";
 import type { BucketResolver, Consistency } from "../ring/ring-state.ts";
+import { lockSiblingOf } from "../versions/locks.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
 
@@ -35,6 +36,8 @@ export interface MergedPage {
   readonly entries: readonly Entry[];
   /** The next page starts after this key. Undefined at the end of the listing. */
   readonly next: Key | undefined;
+  /** The indices of the entries that a transaction has locked. They have no versions yet. */
+  readonly lockedAt: readonly number[];
 }
 
 /**
@@ -50,12 +53,13 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     .sort(order);
   const all = pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
   const merged: Entry[] = [];
+  const lockedAt: number[] = [];
   let at = 0;
   let last: Key | undefined;
   while (at < all.length) {
     const { key } = all[at]!;
     if (endKey !== undefined && order(key, endKey) > 0) break;
-    if (merged.length === options.limit) return { entries: merged, next: last };
+    if (merged.length === options.limit) return { entries: merged, next: last, lockedAt };
     const resolver = options.resolverOf(key.bucket);
     const merge = mergerFor(resolver === "lww", now);
     let { versions } = all[at]!;
@@ -64,13 +68,17 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     }
     last = key;
     const consistency = options.consistentBuckets?.get(key.bucket);
-    if (consistency && !consistency.pending) versions = withOneValue(versions);
+    const isConsistent = consistency !== undefined && !consistency.pending;
+    if (isConsistent) versions = withOneValue(versions);
+    const isLocked = isConsistent && lockSiblingOf(versions) !== undefined;
     const visible = withoutHidden(versions, { now, resolver });
-    const isListed = visible.siblings.length > 0 || options.withDeleted === true;
-    if (isListed && options.isWanted?.(key) !== false && hasOwnToken(key))
-      merged.push({ key, versions: options.keysOnly ? noVersions : visible });
+    const isListed = visible.siblings.length > 0 || options.withDeleted === true || isLocked;
+    if (!isListed || options.isWanted?.(key) === false || !hasOwnToken(key)) continue;
+    // A watcher reads every listed key itself.
+    if (isLocked && !options.withDeleted) lockedAt.push(merged.length);
+    merged.push({ key, versions: options.keysOnly ? noVersions : visible });
   }
-  return { entries: merged, next: endKey };
+  return { entries: merged, next: endKey, lockedAt };
 }
 
 const encoder = new TextEncoder();

@@ -9,6 +9,7 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { deadlineMsMin } from "../base/limits.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { PendingCommand, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
@@ -16,6 +17,7 @@ import { isSameSet } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
 import { bucketQuorumsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
+import { readLockedEntries } from "./locked-entries.ts";
 import type { MergedPage, ReplicaPage } from "./merge-pages.ts";
 
 export interface ListingQuorum {
@@ -177,7 +179,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       if (this.#unconfirmedMove !== undefined) return;
       const owners = this.#queries.filter(({ partitions }) => partitions.length > 0);
       const pages = owners.flatMap(({ reply }) => reply?.page ?? []);
-      this.reply({ kind: "page", ...this.merge(pages, this.deps.wallTime(now)) });
+      this.#finish(now, this.merge(pages, this.deps.wallTime(now)));
       return;
     }
     const isWaiting = this.#queries.some(
@@ -187,6 +189,20 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     if (failure !== undefined) this.reply(failure);
     else if (!isWaiting && !this.#mayHaveMoved)
       this.#failQuorum("QUORUM_UNAVAILABLE", "answered", missing);
+  }
+
+  #finish(now: Millis, page: MergedPage): void {
+    if (page.lockedAt.length === 0) {
+      this.reply({ kind: "page", entries: page.entries, next: page.next });
+      return;
+    }
+    this.markAnswered();
+    this.end();
+    const { keysOnly = false, deadlineMs: timeoutMs } = this.command;
+    const deadlineMs = Math.max(deadlineMsMin, Math.floor(this.startedAt + timeoutMs - now));
+    const { table } = this.deps;
+    const options = { keysOnly, deadlineMs };
+    readLockedEntries(page, options, (get, done) => table.request(now, get, done), this.answer);
   }
 
   /** Queries owners until the replies that are expected would complete every quorum. */

@@ -2,6 +2,7 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Command, PutCommand, UpdateCommand } from "../commands.ts";
+import { readAtomic, writeAtomic } from "./atomic.ts";
 import { readBucket, readClientKey, writeClientKey } from "./key.ts";
 import { kindsByCode } from "./kinds.ts";
 import { readRangeQuery, writeRangeQuery } from "./range.ts";
@@ -19,6 +20,7 @@ const commandCodes = {
   range: 5,
   update: 6,
   changes: 7,
+  atomic: 8,
 } as const;
 const commandKinds = kindsByCode(commandCodes);
 
@@ -44,6 +46,9 @@ export function writeCommand(writer: WireWriter, command: Command): void {
       break;
     case "update":
       writeUpdateCommand(writer, command);
+      break;
+    case "atomic":
+      writeAtomic(writer, command);
       break;
     case "scan":
       writer.varint(command.partition);
@@ -87,6 +92,8 @@ export function readCommand(reader: WireReader): Command {
       return readPut(reader);
     case "update":
       return readUpdateCommand(reader);
+    case "atomic":
+      return readAtomic(reader);
     case "scan": {
       const partition = reader.varint();
       const after = reader.u8Below(2, "cursor flag") === 1 ? readClientKey(reader) : undefined;

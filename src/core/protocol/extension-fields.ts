@@ -17,7 +17,13 @@ import type { MessageKind } from "./kinds.ts";
 import { block, list, oneOf, struct, text, varint } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import { readRedisReplies, writeRedisReplies } from "./redis.ts";
-import { readConsistency, writeConsistency } from "./ring.ts";
+import {
+  hasCreationEpochs,
+  readConsistency,
+  readCreationEpochs,
+  writeConsistency,
+  writeCreationEpochs,
+} from "./ring.ts";
 import { readInteger, writeInteger } from "./update.ts";
 import { watermarkCounters } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
@@ -139,6 +145,8 @@ export const extensionFields: readonly Field[] = [
       for (const entry of entries) Object.assign(entry, { signedContext: r.block() });
     },
   }),
+  field(53, ring, hasCreationEpochs, { write: writeCreationEpochs, read: readCreationEpochs }),
+  property(55, result("failed"), "index", varint),
 ];
 
 function field<T>(

@@ -5,14 +5,25 @@ import { append } from "../base/append.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Result, ResultOf } from "../commands.ts";
+import { operationResults } from "./atomic.ts";
 import { readKey, writeKey } from "./key.ts";
 import { kindsByCode } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
+import { stepResultCodec } from "./transaction.ts";
 import { readContext, readEntries, writeContext, writeEntries } from "./versions.ts";
 import { changesCodec } from "./watch.ts";
 import type { WireWriter } from "./writer.ts";
 
-const resultCodes = { found: 1, stored: 2, page: 3, answer: 4, failed: 5, changes: 6 } as const;
+const resultCodes = {
+  found: 1,
+  stored: 2,
+  page: 3,
+  answer: 4,
+  failed: 5,
+  changes: 6,
+  atomic: 7,
+  step: 8,
+} as const;
 const resultKinds = kindsByCode(resultCodes);
 const appliedStates: readonly Failed["applied"][] = ["no", "maybe", "yes"];
 
@@ -41,6 +52,12 @@ export function writeResult(writer: WireWriter, result: Result): void {
       break;
     case "changes":
       changesCodec.write(writer, result);
+      break;
+    case "atomic":
+      operationResults.write(writer, result.results);
+      break;
+    case "step":
+      stepResultCodec.write(writer, result);
       break;
     case "answer":
       writer.text(result.json);
@@ -76,6 +93,10 @@ export function readResult(reader: WireReader): Result {
     }
     case "changes":
       return { kind: "changes", ...changesCodec.read(reader) };
+    case "atomic":
+      return { kind: "atomic", results: operationResults.read(reader) };
+    case "step":
+      return { kind: "step", ...stepResultCodec.read(reader) };
     case "answer":
       return { kind: "answer", json: reader.text() };
     case "failed": {

@@ -42,6 +42,7 @@ export function encodeRing(state: RingState): Uint8Array {
   return encodeVersioned(clusterProtocolOf(state), (writer) => {
     writeRing(writer, state);
     if (state.buckets.some(({ consistency }) => consistency)) writeConsistency(writer, state);
+    if (hasCreationEpochs(state)) writeCreationEpochs(writer, state);
   });
 }
 
@@ -52,6 +53,7 @@ export function decodeRing(bytes: Uint8Array): RingState | undefined {
     if (protocol < 1 || protocol > protocolVersionMax) return undefined;
     const state = readRing(reader);
     if (protocol >= 3 && reader.at < reader.end) readConsistency(reader, state);
+    if (protocol >= 4 && reader.at < reader.end) readCreationEpochs(reader, state);
     return protocol === 1 ? state : Object.assign(state, { protocol });
   });
 }
@@ -81,6 +83,23 @@ export function readConsistency(reader: WireReader, { buckets }: RingState): voi
     previous = index;
   }
   if (previous < 0) reader.fail("the list of consistent buckets is empty");
+}
+
+export function hasCreationEpochs({ buckets }: RingState): boolean {
+  return buckets.some(({ consistency }) => consistency?.createdIn !== undefined);
+}
+
+/** One number for each consistent bucket, with 0 for none. */
+export function writeCreationEpochs(writer: WireWriter, { buckets }: RingState): void {
+  for (const { consistency } of buckets) if (consistency) writer.varint(consistency.createdIn ?? 0);
+}
+
+export function readCreationEpochs(reader: WireReader, state: RingState): void {
+  for (const { consistency } of state.buckets) {
+    const createdIn = consistency && reader.varint();
+    if (createdIn) Object.assign(consistency, { createdIn });
+  }
+  if (!hasCreationEpochs(state)) reader.fail("no bucket has a creation epoch");
 }
 
 function readBucketConsistency(reader: WireReader): Consistency {

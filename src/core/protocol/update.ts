@@ -1,19 +1,31 @@
 /** Encodes and decodes the operation of an `update` command. */
 
 import { conditionVersionsMax } from "../base/limits.ts";
-import type { RedisUpdate } from "../updates/redis-update.ts";
-import type { Condition, Update } from "../updates/update.ts";
+import type { UpdateCommand } from "../commands.ts";
+import { isTransactionStep } from "../updates/transaction-step.ts";
+import type { Condition } from "../updates/update.ts";
 import { kindsByCode } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readRedisUpdate, writeRedisUpdate } from "./redis.ts";
+import { readStep, writeStep } from "./transaction.ts";
 import type { WireWriter } from "./writer.ts";
 
-const updateCodes = { set: 1, delete: 2, increment: 3, expire: 4, redis: 5 } as const;
+const updateCodes = {
+  set: 1,
+  delete: 2,
+  increment: 3,
+  expire: 4,
+  redis: 5,
+  lock: 6,
+  decide: 7,
+  unlock: 8,
+} as const;
 const updateKinds = kindsByCode(updateCodes);
 const conditionKinds = [undefined, "absent", "present", "version", "unchanged"] as const;
 
-export function writeUpdate(writer: WireWriter, update: Update | RedisUpdate): void {
+export function writeUpdate(writer: WireWriter, update: UpdateCommand["update"]): void {
   writer.u8(updateCodes[update.kind]);
+  if (isTransactionStep(update)) writeStep(writer, update);
   if (update.kind === "redis") writeRedisUpdate(writer, update);
   if (update.kind === "set" || update.kind === "delete") writeCondition(writer, update.condition);
   if (update.kind === "set") writer.block(update.value);
@@ -28,7 +40,7 @@ export function writeUpdate(writer: WireWriter, update: Update | RedisUpdate): v
   }
 }
 
-export function readUpdate(reader: WireReader): Update | RedisUpdate {
+export function readUpdate(reader: WireReader): UpdateCommand["update"] {
   const code = reader.u8();
   const kind = updateKinds.get(code);
   switch (kind) {
@@ -56,12 +68,16 @@ export function readUpdate(reader: WireReader): Update | RedisUpdate {
       return { kind, ttlMs: reader.varint() };
     case "redis":
       return readRedisUpdate(reader);
+    case "lock":
+    case "decide":
+    case "unlock":
+      return readStep(reader, kind);
     case undefined:
       throw new UnsupportedError(reader.offset, `unknown update ${code}`);
   }
 }
 
-function writeCondition(writer: WireWriter, condition: Condition | undefined): void {
+export function writeCondition(writer: WireWriter, condition: Condition | undefined): void {
   writer.u8(conditionKinds.indexOf(condition?.kind));
   if (condition?.kind === "unchanged") writer.text(condition.digest);
   if (condition?.kind !== "version") return;
@@ -69,7 +85,7 @@ function writeCondition(writer: WireWriter, condition: Condition | undefined): v
   for (const version of condition.versions) writer.text(version);
 }
 
-function readCondition(reader: WireReader): Condition | undefined {
+export function readCondition(reader: WireReader): Condition | undefined {
   const kind = conditionKinds[reader.u8Below(conditionKinds.length, "condition")];
   if (kind === "unchanged") return { kind, digest: reader.text() };
   if (kind !== "version") return kind && { kind };

@@ -25,7 +25,7 @@ import {
 } from "../requests/pending-request.ts";
 import { readCandidatesOf } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
-import type { DataCommand } from "../requests/validate.ts";
+import type { CoordinatedCommand } from "../requests/validate.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 
 /** Forwards a client's write to one owner after another, until one of them coordinates it. */
@@ -149,7 +149,11 @@ export class PendingForward extends PendingCommand<PutCommand> {
   }
 }
 
-type CoordinateFunction = (now: Millis, command: DataCommand, answer: ResultCallback) => void;
+type CoordinateFunction = (
+  now: Millis,
+  command: CoordinatedCommand,
+  answer: ResultCallback,
+) => void;
 type ForwardMessage = MessageOf<"forward">;
 
 /** Size of the cache of rejected writes, enough for a few seconds on a busy node. */
@@ -192,7 +196,11 @@ export class ForwardReceiver {
         ? validateForward(command, senderStarted)
         : wrongIncarnationError(receiver));
     if (rejection !== undefined) answer(rejection);
-    else if (command.kind !== "admin" && !this.#isDuplicateUpdate(cacheKey, command))
+    else if (
+      command.kind !== "admin" &&
+      command.kind !== "atomic" &&
+      !this.#isDuplicateUpdate(cacheKey, command)
+    )
       this.#coordinate(now, command, answer);
   }
 
@@ -217,8 +225,8 @@ function wrongIncarnationError(receiver: Millis): Failed {
 }
 
 function validateForward(command: Command, senderStarted: Millis | undefined): Failed | undefined {
-  if (command.kind === "admin") {
-    return failed("INVALID_ARGUMENT", "admin commands cannot be forwarded");
+  if (command.kind === "admin" || command.kind === "atomic") {
+    return failed("INVALID_ARGUMENT", `${command.kind} commands cannot be forwarded`);
   }
   // Accept the write only if the sender's start time is known from gossip. Without that time, this
   // node cannot detect a stale message from before the sender restarted.

@@ -11,6 +11,8 @@ export interface KeyTask {
   readonly isAnswered: boolean;
   /** Set before a write that includes the task is sent. */
   mayBeApplied: boolean;
+  /** Set once the task has waited for a transaction. */
+  hasMetLock: boolean;
   finish(now: Millis, result: Result): void;
 }
 

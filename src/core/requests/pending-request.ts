@@ -3,7 +3,7 @@
 import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
-import type { Result, ResultCallback } from "../commands.ts";
+import type { CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { PeerClocks } from "../failure-detector/peer-clocks.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
@@ -80,6 +80,8 @@ export interface RequestTable {
   renumber(request: PendingRequest): void;
   /** Coordinates the command on this node, without forwarding it. */
   coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void;
+  /** Runs a read as a client's. */
+  request(now: Millis, command: CommandOf<"get">, answer: ResultCallback): void;
 }
 
 export const timeoutCheckIntervalMs = 50;

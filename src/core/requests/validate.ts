@@ -14,10 +14,14 @@ import {
   valueBytesMax,
 } from "../base/limits.ts";
 import type { Command, CommandOf, ExpiringValue, UpdateCommand } from "../commands.ts";
+import { checkTransactionSize, type KeyOperation, withIndex } from "../updates/atomic.ts";
+import { isTransactionStep } from "../updates/transaction-step.ts";
 
 export type DataCommand = Exclude<Command, { readonly kind: "admin" }>;
+/** A transaction is not among these, but its steps are. */
+export type CoordinatedCommand = Exclude<DataCommand, { readonly kind: "atomic" }>;
 /** The commands that any node coordinates with a quorum. */
-export type QuorumCommand = Exclude<DataCommand, { readonly kind: "update" | "changes" }>;
+export type QuorumCommand = Exclude<CoordinatedCommand, { readonly kind: "update" | "changes" }>;
 
 export interface RingLimits {
   /** The replication factor, which is the upper limit for r and w. */
@@ -52,6 +56,8 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
         validateQuorum("w", command.w, limits.n) ??
         validateUpdate(command.update)
       );
+    case "atomic":
+      return checkTransactionSize(command.operations) ?? validateOperations(command.operations);
     case "scan":
       return validateScan(command, limits.partitions);
     case "range":
@@ -102,11 +108,20 @@ function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Faile
 }
 
 function validateUpdate(update: UpdateCommand["update"]): Failed | undefined {
-  if (update.kind === "delete" || update.kind === "redis") return undefined;
+  if (update.kind === "delete" || update.kind === "redis" || isTransactionStep(update))
+    return undefined;
   if (update.kind === "expire") return validateTtl(update.ttlMs);
   const error =
     update.kind === "set" ? validateValue(update.value) : validateTtl(update.initialTtlMs);
   return error ?? validateTtl(update.ttlMs) ?? validateExpiry(update.expiresAt);
+}
+
+function validateOperations(operations: readonly KeyOperation[]): Failed | undefined {
+  for (const [index, { key, update }] of operations.entries()) {
+    const error = validateKey(key) ?? (update && validateUpdate(update));
+    if (error !== undefined) return withIndex(error, index);
+  }
+  return undefined;
 }
 
 function validateScan(

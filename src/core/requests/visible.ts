@@ -1,10 +1,11 @@
-/** Hides expired values from clients and, under last-write-wins, their older siblings too. */
+/** Hides locks and expired values from clients and, under last-write-wins, older siblings of the latter. */
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { ResultOf } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
 import { isBallot } from "../versions/ballots.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
+import { withoutLock } from "../versions/locks.ts";
 import { counterOf } from "../versions/vector.ts";
 import {
   compareDots,
@@ -29,7 +30,7 @@ export function toFoundResult(
   },
 ): ResultOf<"found"> {
   const { fastest, degraded, trace } = options;
-  const visible = visibleSiblings(versions.siblings, options);
+  const visible = visibleSiblings(withoutLock(versions).siblings, options);
   return {
     kind: "found",
     values: visible.map(({ value }) => value),
@@ -49,7 +50,7 @@ export function toFoundResult(
  */
 export function withoutHidden(versions: Versions, options: VisibilityOptions): Versions {
   const { vector, dots, operations } = versions;
-  const siblings = visibleSiblings(versions.siblings, options);
+  const siblings = visibleSiblings(withoutLock(versions).siblings, options);
   if (siblings === versions.siblings) return versions;
   const hiddenDots = versions.siblings
     .filter((sibling) => !siblings.includes(sibling))

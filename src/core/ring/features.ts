@@ -41,6 +41,7 @@ const protocolOfFeature = {
   sharedScripts: 4,
   watches: 4,
   redisPubSub: 4,
+  transactions: 4,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

@@ -14,7 +14,7 @@ import {
   withBucket,
 } from "./bucket-changes.ts";
 import { findBucket } from "./buckets.ts";
-import { checkSupport } from "./features.ts";
+import { checkSupport, supports } from "./features.ts";
 import type { RingState } from "./ring-state.ts";
 
 /**
@@ -69,5 +69,6 @@ export function endCreation(
   if (!isEmpty)
     return pending?.hadRecord ? withBucket(state, earlier) : removeBucket(state, record);
   const ttlMs = pending?.ttlMs ?? 0;
-  return withBucket(state, { name, ...bucketDefaults, ttlMs, consistency: { home } });
+  const created = supports(state, "transactions") ? { home, createdIn: epoch } : { home };
+  return withBucket(state, { name, ...bucketDefaults, ttlMs, consistency: created });
 }

@@ -66,6 +66,11 @@ export interface RingBucket extends Omit<BucketRecord, "consistent" | "home"> {
 export interface Consistency {
   /** The data centre whose owners lead the keys. The others hold asynchronous copies. */
   readonly home: string;
+  /**
+   * The epoch of the bucket's creation, if that was under protocol 4. It tells the bucket's locks
+   * from those that a dropped bucket of the same name has left.
+   */
+  readonly createdIn?: number;
   /** Present while the bucket is being created. It then refuses all reads and writes of keys. */
   readonly pending?: {
     /** The epoch in which the bucket became pending. */

@@ -7,7 +7,6 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import type { RedisUpdate } from "./redis-update.ts";
 
 export type Update =
   | ({
@@ -111,7 +110,12 @@ export function applyUpdate(
   }
 }
 
-export function conditionOf(update: Update | RedisUpdate): Condition | undefined {
+/** Any update that is not an `Update`, such as that of Redis commands. */
+interface OtherUpdate {
+  readonly kind: "redis" | "lock" | "decide" | "unlock";
+}
+
+export function conditionOf(update: Update | OtherUpdate): Condition | undefined {
   return update.kind === "set" || update.kind === "delete" ? update.condition : undefined;
 }
 
@@ -119,12 +123,12 @@ export function conditionOf(update: Update | RedisUpdate): Condition | undefined
  * Whether an ordinary bucket applies the update once, however often it is sent. The key remembers
  * such operation IDs. It could not also remember the results of increments.
  */
-export function isDeduplicated(update: Update | RedisUpdate): boolean {
-  if (update.kind === "increment" || update.kind === "redis") return false;
+export function isDeduplicated(update: Update | OtherUpdate): boolean {
+  if (update.kind !== "set" && update.kind !== "delete") return update.kind === "expire";
   return (conditionOf(update)?.kind ?? "unchanged") === "unchanged";
 }
 
-function checkCondition(
+export function checkCondition(
   condition: Condition,
   exists: boolean,
   context: UpdateContext,

@@ -12,6 +12,7 @@
 import type { Actor, Millis } from "../base/ids.ts";
 import { highestBallotIn, isBallot, stampOf } from "./ballots.ts";
 import { collectableAt } from "./last-write-wins.ts";
+import { lockSiblingOf } from "./locks.ts";
 import { counterOf, type VectorEntry } from "./vector.ts";
 import {
   compareDots,
@@ -87,6 +88,7 @@ export function toSortedDots(events: ReadonlyMap<Actor, number>): readonly Dot[]
 /** Whether the key is a tombstone or has causal metadata that GC could remove. */
 export function hasCausalMetadata(versions: Versions): boolean {
   const { vector, dots, operations, siblings } = versions;
+  if (lockSiblingOf(versions) !== undefined) return false;
   if (vector.length === 1 && stampToKeep(versions) && dots.length + operations.length === 0)
     return siblings.some(({ operation }) => operation !== undefined);
   if (vector.length > 0 || dots.length > 0 || operations.length > 0) return true;
@@ -96,10 +98,11 @@ export function hasCausalMetadata(versions: Versions): boolean {
 
 /**
  * Removes causal metadata and expired siblings if all of the key's writes are below the watermark.
- * Removing individual vector entries any earlier could resurrect deleted values.
+ * Removing individual vector entries any earlier could resurrect deleted values. A locked key
+ * stays as it is.
  */
 export function applyWatermark(versions: Versions, watermark: GcWatermark): Versions {
-  if (watermark.round === 0 || isEmpty(versions)) return versions;
+  if (watermark.round === 0 || isEmpty(versions) || lockSiblingOf(versions)) return versions;
   const { vector, dots, siblings } = versions;
   for (const entry of vector) if (!isBelowWatermark(watermark, entry)) return versions;
   for (const dot of dots) if (!isBelowWatermark(watermark, dot)) return versions;

@@ -28,6 +28,7 @@ interface NodeSnapshot extends LocalStatus {
   readonly partitionsLed: number;
   readonly leaderChanges: number;
   readonly conditionsRefused: number;
+  readonly transactionsRecovered: number;
   readonly watches: number;
   readonly watchGaps: number;
   readonly damagedTables: number;
@@ -158,6 +159,11 @@ export class NodeMonitor {
         "everwrite_conditions_refused_total",
         "Writes that this node refused as leader, because their condition was false.",
         () => read("conditionsRefused"),
+      ),
+      counter(
+        "everwrite_transactions_recovered_total",
+        "Times that this node finished or aborted a transaction whose lock had become stale.",
+        () => read("transactionsRecovered"),
       ),
       gauge("everwrite_watches", "Watches that follow this node's change log.", () =>
         read("watches"),

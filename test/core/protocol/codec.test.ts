@@ -103,7 +103,7 @@ test("a message sent to several peers decodes identically at any frame offset", 
   );
   fc.assert(
     fc.property(several, messages, (sends, any) => {
-      const writers = [new FrameWriter(3), new FrameWriter(3), new FrameWriter(3)];
+      const writers = [new FrameWriter(4), new FrameWriter(4), new FrameWriter(4)];
       const sent: Message[][] = [[], [], []];
       for (const [to, which] of sends) {
         writers[to]?.add(any[which] as Message);

@@ -15,5 +15,7 @@ test("a check that passed for an earlier pending epoch does not complete a creat
   const second = begin(endCreation(first, { ...check, isEmpty: false }));
   expect(endCreation(second, check)).toBe(second);
   const { buckets } = endCreation(second, { ...check, epoch: second.epoch });
-  expect(buckets.map(({ consistency }) => consistency)).toEqual([{ home: "dc1" }]);
+  expect(buckets.map(({ consistency }) => consistency)).toEqual([
+    { home: "dc1", createdIn: second.epoch },
+  ]);
 });

@@ -1,0 +1,191 @@
+/** Applies the steps of transactions to the record of one key. Has no effects. */
+
+import type { Millis } from "../base/ids.ts";
+import type { OwnerCommand, Result } from "../commands.ts";
+import { type LockContent, lockRecord } from "../protocol/transaction.ts";
+import {
+  isTransactionStep,
+  type KeyWrite,
+  type LockedKey,
+  type StepResult,
+  type TransactionStep,
+} from "../updates/transaction-step.ts";
+import { absentKey } from "../updates/update.ts";
+import { formatKeyVersion, stampOf } from "../versions/ballots.ts";
+import { lockSiblingOf } from "../versions/locks.ts";
+import { isSameOperation } from "../versions/operations.ts";
+import { type Dot, isEmpty, isExpired, type Sibling, type Versions } from "../versions/versions.ts";
+import {
+  type BatchOptions,
+  type BatchOutcome,
+  isSettled,
+  recordOf,
+  revisionOf,
+  storedValueOf,
+  writeTimeOf,
+} from "./register.ts";
+
+export interface Lock extends LockContent {
+  readonly attempt: TransactionStep["attempt"];
+  /** When the lock was taken or renewed, by its leader's clock. */
+  readonly time: Millis;
+}
+
+type StepOf<K> = Extract<TransactionStep, { readonly kind: K }>;
+
+/** A request that meets an older lock recovers it. The time affects only progress. */
+export const staleLockMs = 1_000;
+const noWrites: readonly KeyWrite[] = [];
+
+/** Ignores a lock that was left in a dropped bucket of the same name. */
+export function lockOf(stored: Versions, bucketEpoch: number): Lock | undefined {
+  const sibling = lockSiblingOf(stored);
+  const content = sibling && lockRecord.decode(sibling.value);
+  if (content?.bucketEpoch !== bucketEpoch) return undefined;
+  return { ...content, attempt: sibling!.operation!, time: sibling!.time };
+}
+
+/** A time in the future comes from a wrong clock. */
+export function isStale({ time }: Lock, wallTime: Millis): boolean {
+  return Math.abs(wallTime - time) >= staleLockMs;
+}
+
+export function stepOf(command: OwnerCommand): TransactionStep | undefined {
+  return command.kind === "update" && isTransactionStep(command.update)
+    ? command.update
+    : undefined;
+}
+
+/** True for a step that runs before the requests that wait for a lock. */
+export function passesLock(command: OwnerCommand): boolean {
+  const step = stepOf(command);
+  return step !== undefined && (step.kind !== "lock" || !step.waits);
+}
+
+/**
+ * Runs every `decide` and `unlock`, and then the `lock` steps in order. The outcome covers the
+ * commands at `indices`. The others must wait, and no `lock` takes a free key ahead of them.
+ */
+export function applySteps(
+  stored: Versions,
+  lock: Lock | undefined,
+  commands: readonly OwnerCommand[],
+  options: BatchOptions,
+): BatchOutcome & { readonly indices: readonly number[] } {
+  const key = new LockableKey(stored, lock, options);
+  const indices: number[] = [];
+  const results: Result[] = [];
+  const hasChanged: boolean[] = [];
+  const run = (index: number, apply: () => StepResult): void => {
+    const before = key.lock;
+    indices.push(index);
+    results.push({ kind: "step", ...apply() });
+    hasChanged.push(key.lock !== before);
+  };
+  const steps = commands.map(stepOf);
+  steps.forEach((step, index) => {
+    if (step?.kind === "decide") run(index, () => key.decide(step));
+    else if (step?.kind === "unlock") run(index, () => key.unlock(step));
+  });
+  let isBehindRequest = false;
+  steps.forEach((step, index) => {
+    isBehindRequest ||= step === undefined;
+    if (step?.kind !== "lock") return;
+    if (key.lock === undefined && !isBehindRequest) run(index, () => key.acquire(step));
+    else if (key.lock !== undefined && !step.waits) run(index, () => resultOf("refused"));
+  });
+  // A decision is revealed only after this leader has written it, as a value is.
+  const mustRestamp = !isEmpty(stored) && !isSettled(stored, options.term.ballot);
+  const mustWrite = hasChanged.includes(true) || (mustRestamp && indices.length > 0);
+  return { indices, results, hasChanged, record: mustWrite ? key.toRecord() : undefined };
+}
+
+class LockableKey {
+  lock: Lock | undefined;
+  #value: Sibling | undefined;
+  /** The stamp of the tombstone, which is the revision of an absent key. */
+  #stamp: Dot | undefined;
+  #writtenAt: Millis;
+  readonly #stored: Versions;
+  readonly #options: BatchOptions;
+  readonly #time: Millis;
+
+  constructor(stored: Versions, lock: Lock | undefined, options: BatchOptions) {
+    this.lock = lock;
+    this.#value = storedValueOf(stored);
+    this.#stamp = stampOf(stored);
+    this.#writtenAt = writeTimeOf(stored);
+    this.#stored = stored;
+    this.#options = options;
+    this.#time = Math.floor(options.wallTime);
+  }
+
+  acquire({ attempt, primary }: StepOf<"lock">): StepResult {
+    const { term, bucketEpoch } = this.#options;
+    if (this.#value !== undefined && isExpired(this.#value, this.#time)) {
+      this.#value = undefined;
+      this.#stamp = term.nextDot();
+    }
+    const [value, time, reserved] = [this.#value, this.#time, term.nextDot()];
+    this.lock = { bucketEpoch, primary, reserved, writes: undefined, attempt, time };
+    return resultOf("locked", {
+      state: value ? { values: [value.value], expiresAt: value.expiresAt } : absentKey,
+      revision: revisionOf(value?.dot ?? this.#stamp),
+      nextVersion: formatKeyVersion(reserved),
+      writtenAt: this.#writtenAt,
+      lockedAt: time,
+    });
+  }
+
+  decide(step: StepOf<"decide">): StepResult {
+    const { decision, writes } = step;
+    const lock = this.#lockOf(step);
+    if (lock === undefined) return resultOf("aborted");
+    if (lock.writes !== undefined)
+      return resultOf("committed", undefined, decision === "abort" ? lock.writes : noWrites);
+    if (decision === "abort") {
+      if (!isStale(lock, this.#time)) return resultOf("pending");
+      this.lock = undefined;
+      return resultOf("aborted");
+    }
+    this.lock = { ...lock, time: this.#time, writes: decision === "commit" ? writes : undefined };
+    return resultOf(decision === "commit" ? "committed" : "pending");
+  }
+
+  unlock(step: StepOf<"unlock">): StepResult {
+    const lock = this.#lockOf(step);
+    if (lock === undefined) return resultOf("unlocked");
+    this.lock = undefined;
+    if (step.written !== undefined) {
+      const { values, expiresAt } = step.written;
+      const [dot, time] = [lock.reserved, this.#time];
+      this.#value = values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
+      this.#writtenAt = time;
+    }
+    return resultOf("unlocked");
+  }
+
+  /** A lock gets a new dot whenever it is written, so that a dot identifies its content. */
+  toRecord(): Versions {
+    const { lock } = this;
+    const dot = this.#options.term.nextDot();
+    const siblings = this.#value === undefined ? [] : [this.#value];
+    if (lock !== undefined) {
+      const value = lockRecord.encode(lock);
+      siblings.push({ dot, operation: lock.attempt, time: lock.time, expiresAt: 0, value });
+    }
+    return recordOf(this.#stored, siblings, dot, this.#time);
+  }
+
+  #lockOf({ attempt }: TransactionStep): Lock | undefined {
+    return this.lock && isSameOperation(this.lock.attempt, attempt) ? this.lock : undefined;
+  }
+}
+
+function resultOf(
+  outcome: StepResult["outcome"],
+  locked?: LockedKey,
+  writes = noWrites,
+): StepResult {
+  return { outcome, locked, writes };
+}

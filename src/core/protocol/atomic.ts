@@ -1,0 +1,63 @@
+/** Encodes and decodes the `atomic` command and its results. */
+import { keyOf } from "../base/key.ts";
+import { transactionLimits } from "../base/limits.ts";
+import { type AtomicCommand, atomicCommand } from "../commands.ts";
+import type { KeyOperation, OperationResult } from "../updates/atomic.ts";
+import { readBucket } from "./key.ts";
+import { block, list, optional, struct, text } from "./layout.ts";
+import type { WireReader } from "./reader.ts";
+import {
+  readCondition,
+  readInteger,
+  readUpdate,
+  writeCondition,
+  writeInteger,
+  writeUpdate,
+} from "./update.ts";
+import { readOperation } from "./versions.ts";
+import type { WireWriter } from "./writer.ts";
+
+export const operationResults = list(
+  struct<OperationResult>({
+    value: optional(block, "value flag"),
+    version: optional(text, "version flag"),
+    count: optional({ write: writeInteger, read: readInteger }, "count flag"),
+  }),
+  3,
+  transactionLimits.operations,
+);
+
+export function writeAtomic(writer: WireWriter, command: AtomicCommand): void {
+  writer.text(command.key.bucket);
+  writer.count(command.operations.length);
+  for (const { key, update, condition } of command.operations) {
+    writer.block(key.bytes);
+    writer.u8(Number(update !== undefined));
+    if (update === undefined) writeCondition(writer, condition);
+    else writeUpdate(writer, update);
+  }
+  writer.varint(command.operation.at);
+  writer.u32(command.operation.nonce);
+  writer.millis(command.deadlineMs);
+}
+
+export function readAtomic(reader: WireReader): AtomicCommand {
+  const bucket = readBucket(reader);
+  const operations = reader.list(
+    () => readKeyOperation(reader, bucket),
+    3,
+    transactionLimits.operations,
+  );
+  if (operations.length === 0) reader.fail("a transaction has no operation");
+  return atomicCommand(operations, readOperation(reader, false), reader.varint());
+}
+
+function readKeyOperation(reader: WireReader, bucket: string): KeyOperation {
+  const key = keyOf(bucket, reader.block());
+  if (reader.u8Below(2, "update flag") === 0)
+    return { key, update: undefined, condition: readCondition(reader) };
+  const update = readUpdate(reader);
+  if (update.kind === "set" || update.kind === "delete" || update.kind === "increment")
+    return { key, update, condition: undefined };
+  return reader.fail(`a transaction may not contain an update of kind ${update.kind}`);
+}

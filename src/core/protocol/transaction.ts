@@ -1,0 +1,89 @@
+/** Encodes and decodes the steps of transactions, their results, and the content of a lock. */
+import { transactionLimits } from "../base/limits.ts";
+import {
+  type AttemptId,
+  type KeyWrite,
+  type LockedKey,
+  type StepResult,
+  stepOutcomes,
+  type TransactionStep,
+} from "../updates/transaction-step.ts";
+import type { KeyState } from "../updates/update.ts";
+import type { Dot } from "../versions/versions.ts";
+import {
+  block,
+  type Codec,
+  flag,
+  list,
+  oneOf,
+  optional,
+  storedRecord,
+  struct,
+  text,
+  varint,
+} from "./layout.ts";
+import type { WireReader } from "./reader.ts";
+import { readOperation } from "./versions.ts";
+import type { WireWriter } from "./writer.ts";
+
+/** The value of a lock's sibling. */
+export interface LockContent {
+  /** The `createdIn` of the bucket, or 0. */
+  readonly bucketEpoch: number;
+  readonly primary: Uint8Array;
+  /** The version of the new value. */
+  readonly reserved: Dot;
+  /** Set in the primary's lock, once the transaction has committed. */
+  readonly writes: readonly KeyWrite[] | undefined;
+}
+
+const keyState = struct<KeyState>({ values: list(block, 1, 1), expiresAt: varint });
+const written = optional(keyState, "write flag");
+const keyWrites = list(struct<KeyWrite>({ key: block, written }), 2, transactionLimits.keys);
+const waits = flag("wait flag");
+const decision = oneOf(["commit", "renew", "abort"], "decision");
+const actor: Codec<string> = { write: (w, hex) => w.hex(hex, 8), read: (r) => r.actor() };
+
+export const lockRecord = storedRecord(
+  1,
+  struct<LockContent>({
+    bucketEpoch: varint,
+    primary: block,
+    reserved: struct<Dot>({ actor, counter: varint }),
+    writes: optional(keyWrites, "commit flag"),
+  }),
+);
+
+const lockedKey = struct<LockedKey>({
+  state: keyState,
+  revision: text,
+  nextVersion: text,
+  writtenAt: varint,
+  lockedAt: varint,
+});
+
+export const stepResultCodec = struct<StepResult>({
+  outcome: oneOf(stepOutcomes, "step outcome"),
+  locked: optional(lockedKey, "lock flag"),
+  writes: keyWrites,
+});
+
+export function writeStep(writer: WireWriter, step: TransactionStep): void {
+  writer.varint(step.attempt.at);
+  writer.u32(step.attempt.nonce);
+  if (step.kind === "unlock") written.write(writer, step.written);
+  else if (step.kind === "lock") {
+    writer.block(step.primary);
+    waits.write(writer, step.waits);
+  } else {
+    decision.write(writer, step.decision);
+    keyWrites.write(writer, step.writes);
+  }
+}
+
+export function readStep(reader: WireReader, kind: TransactionStep["kind"]): TransactionStep {
+  const attempt: AttemptId = readOperation(reader, false);
+  if (kind === "unlock") return { kind, attempt, written: written.read(reader) };
+  if (kind === "lock") return { kind, attempt, primary: reader.block(), waits: waits.read(reader) };
+  return { kind, attempt, decision: decision.read(reader), writes: keyWrites.read(reader) };
+}

@@ -1,0 +1,271 @@
+/**
+ * Coordinates one transaction, and stores nothing. Each attempt has its own ID:
+ *
+ * 1. Lock the smallest key, the primary. Only after its reply, lock the others.
+ * 2. Compute the new values and the result, while holding every lock.
+ * 3. Commit, by storing the new values in the primary's lock. Then reply.
+ * 4. Unlock each key with its new value, the primary last.
+ *
+ * An attempt waits for a key only while it holds no larger one, so transactions cannot deadlock. It
+ * never sends a lock twice: a late copy could apply the commit again.
+ */
+
+import { type Failed, failed, retryableCodes } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { type Key, toMapKey } from "../base/key.ts";
+import { deadlineMsMin } from "../base/limits.ts";
+import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
+import { staleLockMs } from "../consistent/lock-steps.ts";
+import type { NodeContext } from "../node-context.ts";
+import { LateCheck } from "../requests/late-writes.ts";
+import { bucketPending } from "../ring/bucket-changes.ts";
+import { findBucket } from "../ring/buckets.ts";
+import type { RingState } from "../ring/ring-state.ts";
+import { checkValueBytes, keysOf, type TransactionInput } from "../updates/atomic.ts";
+import type { AttemptId, KeyWrite, LockedKey } from "../updates/transaction-step.ts";
+import type { KeyState } from "../updates/update.ts";
+import { finishCommit, type StepCallback, type StepSender, unlock } from "./steps.ts";
+
+/** What a transaction does, given the state of its keys. */
+export interface Evaluation {
+  readonly result: Result;
+  /** The new states of the changed keys, by the result of `toMapKey`. Empty after a failure. */
+  readonly written: ReadonlyMap<string, KeyState>;
+}
+
+export interface TransactionDeps extends NodeContext, StepSender {
+  /** The time of the current event. */
+  now(): Millis;
+  /** Calls `done` once, possibly synchronously. */
+  evaluate(command: AtomicCommand, input: TransactionInput, done: (one: Evaluation) => void): void;
+  /** Called once the transaction has replied, and has released its locks or given up on them. */
+  onEnd(transaction: Transaction): void;
+}
+
+class Attempt {
+  readonly id: AttemptId;
+  /** Indexed like the transaction's keys. */
+  readonly locked: LockedKey[] = [];
+  lockedCount = 0;
+  oldValueBytes = 0;
+  phase: "locking" | "committing" | "aborted" = "locking";
+  /** Undefined until the primary is locked, and while a renewal is running. */
+  renewAt: Millis | undefined;
+  /** A commit has failed, but may have been stored. */
+  mayBeCommitted = false;
+
+  constructor(id: AttemptId) {
+    this.id = id;
+  }
+}
+
+const renewIntervalMs = 0.3 * staleLockMs;
+const retryMs = 25;
+/** Locking ends this long before the deadline, so that the commit or the error is in time. */
+const commitMarginMsMax = 150;
+
+export class Transaction {
+  /** Sorted. The first is the primary. */
+  readonly keys: readonly Key[];
+  readonly #deps: TransactionDeps;
+  readonly #command: AtomicCommand;
+  readonly #answer: ResultCallback;
+  readonly #deadlineAt: Millis;
+  /** No lock is requested or awaited after this time. */
+  readonly lockDeadlineAt: Millis;
+  #attempt: Attempt | undefined;
+  /** Set after a key has refused. Each lock then waits, and follows the previous one's reply. */
+  #locksInOrder = false;
+  #retry: { readonly at: Millis; run(): void } | undefined;
+
+  constructor(deps: TransactionDeps, command: AtomicCommand, answer: ResultCallback) {
+    const { deadlineMs, operations } = command;
+    this.keys = keysOf(operations);
+    this.#deps = deps;
+    this.#command = command;
+    this.#answer = answer;
+    this.#deadlineAt = deps.now() + deadlineMs;
+    this.lockDeadlineAt = this.#deadlineAt - Math.min(commitMarginMsMax, deadlineMs / 5);
+  }
+
+  /** Starts an attempt. */
+  start(): void {
+    const { ring, random } = this.#deps;
+    const refusal = checkBucket(ring().state, this.#command.key.bucket);
+    if (refusal !== undefined) {
+      this.fail(refusal);
+      return;
+    }
+    const id = { at: random.below(2 ** 31), nonce: random.below(2 ** 32), retried: false };
+    this.#attempt = new Attempt(id);
+    this.#lock(this.#attempt, 0);
+  }
+
+  tick(now: Millis): void {
+    const [retry, attempt] = [this.#retry, this.#attempt];
+    if (retry !== undefined && now >= retry.at) {
+      this.#retry = undefined;
+      retry.run();
+    } else if (attempt?.phase === "locking" && now >= (attempt.renewAt ?? Infinity)) {
+      attempt.renewAt = undefined;
+      this.#decide(attempt, "renew", [], () => {
+        attempt.renewAt = this.#deps.now() + renewIntervalMs;
+      });
+    }
+  }
+
+  /** Call only if no attempt is running. */
+  fail(failure: Failed): void {
+    this.#answer(failure);
+    this.#deps.onEnd(this);
+  }
+
+  #lock(attempt: Attempt, index: number): void {
+    const { keys } = this;
+    const waits = this.#locksInOrder || index === 0 || index === keys.length - 1;
+    const step = { kind: "lock", attempt: attempt.id, primary: keys[0]!.bytes, waits } as const;
+    const timeoutMs = this.lockDeadlineAt - this.#deps.now();
+    this.#deps.send(keys[index]!, step, timeoutMs, (result) => {
+      const locked = result.kind === "step" ? result.locked : undefined;
+      if (locked !== undefined && attempt.phase === "locking") {
+        this.#onLocked(attempt, index, locked);
+        return;
+      }
+      if (locked !== undefined || (result.kind === "failed" && result.applied !== "no"))
+        unlock(this.#deps, keys[index]!, attempt.id, undefined);
+      if (attempt.phase !== "locking") return;
+      this.#locksInOrder ||= result.kind === "step";
+      this.#abort(attempt, result.kind === "failed" ? result : undefined);
+    });
+  }
+
+  #onLocked(attempt: Attempt, index: number, locked: LockedKey): void {
+    const { length } = this.keys;
+    attempt.locked[index] = locked;
+    attempt.lockedCount += 1;
+    attempt.oldValueBytes += locked.state.values[0]?.length ?? 0;
+    if (index === 0) attempt.renewAt = this.#deps.now() + renewIntervalMs;
+    const refusal = checkValueBytes("old", attempt.oldValueBytes);
+    if (refusal !== undefined) this.#abort(attempt, refusal);
+    else if (attempt.lockedCount === length) this.#evaluate(attempt);
+    else if (this.#locksInOrder) this.#lock(attempt, index + 1);
+    else if (index === 0) for (let other = 1; other < length; other++) this.#lock(attempt, other);
+  }
+
+  #evaluate(attempt: Attempt): void {
+    const { ring, evaluate } = this.#deps;
+    const keys = new Map(this.keys.map((key, index) => [toMapKey(key), attempt.locked[index]!]));
+    const bucketTtlMs = findBucket(ring().state, this.#command.key.bucket)?.ttlMs ?? 0;
+    const input = { keys, now: timeOf(attempt.locked), bucketTtlMs };
+    evaluate(this.#command, input, ({ result, written }) => {
+      const writes = this.keys.map((key) => ({
+        key: key.bytes,
+        written: written.get(toMapKey(key)),
+      }));
+      const bytes = writes.reduce((sum, one) => sum + (one.written?.values[0]?.length ?? 0), 0);
+      const refusal = written.size === 0 ? undefined : this.#checkLate(attempt);
+      const failure = checkValueBytes("new", bytes) ?? refusal;
+      if (failure === undefined) this.#commit(attempt, writes, result);
+      else this.#abort(attempt, failure);
+    });
+  }
+
+  /** The caller may have given up and written one of the keys. From now on, such a write would wait. */
+  #checkLate({ locked }: Attempt): Failed | undefined {
+    const { sent } = this.#command;
+    const check = new LateCheck(this.#deps, this.#deps.now());
+    const writtenAt = Math.max(...locked.map((one) => one.writtenAt));
+    return sent && check.refusesConsistentWrite(sent, writtenAt) ? check.refusal(sent) : undefined;
+  }
+
+  /** Runs without writes too, because only a commit shows that no lock was released as stale. */
+  #commit(attempt: Attempt, writes: readonly KeyWrite[], result: Result): void {
+    const deps = this.#deps;
+    const hasWrites = writes.some(({ written }) => written !== undefined);
+    attempt.phase = "committing";
+    this.#decide(attempt, "commit", writes, (decided) => {
+      const failure = decided.kind === "failed" ? decided : undefined;
+      attempt.mayBeCommitted ||= hasWrites && failure !== undefined && failure.applied !== "no";
+      if (decided.kind === "step" && decided.outcome === "committed") {
+        this.#answer(result);
+        finishCommit(deps, this.#command.key.bucket, attempt.id, writes, () => deps.onEnd(this));
+      } else if (!attempt.mayBeCommitted) this.#abort(attempt, failure);
+      else if (failure !== undefined && mayRepeatCommit(failure) && this.#hasTime(this.#deadlineAt))
+        this.#retryLater(() => this.#commit(attempt, writes, result));
+      // Without its lock, the primary may have been aborted, or committed and finished by another node.
+      else this.fail(uncertainCommit(failure));
+    });
+  }
+
+  #decide(
+    { id: attempt }: Attempt,
+    decision: "commit" | "renew",
+    writes: readonly KeyWrite[],
+    done: StepCallback,
+  ): void {
+    const step = { kind: "decide", attempt, decision, writes } as const;
+    this.#deps.send(this.keys[0]!, step, this.#deadlineAt - this.#deps.now(), done);
+  }
+
+  /** Releases the locks, and starts another attempt if one can succeed. No failure means contention. */
+  #abort(attempt: Attempt, failure: Failed | undefined): void {
+    attempt.phase = "aborted";
+    attempt.locked.forEach((_, index) => {
+      unlock(this.#deps, this.keys[index]!, attempt.id, undefined);
+    });
+    if (failure !== undefined && !(mayTryAgain(failure) && this.#hasTime(this.lockDeadlineAt)))
+      this.fail(notApplied(failure));
+    else if (failure !== undefined) this.#retryLater(() => this.start());
+    else if (this.#hasTime(this.lockDeadlineAt)) this.start();
+    else this.fail(keysHeldFailure(this.#command.deadlineMs));
+  }
+
+  #hasTime(deadlineAt: Millis): boolean {
+    return deadlineAt - this.#deps.now() > retryMs + deadlineMsMin;
+  }
+
+  #retryLater(run: () => void): void {
+    this.#retry = { at: this.#deps.now() + retryMs, run };
+  }
+}
+
+function checkBucket(ring: RingState, name: string): Failed | undefined {
+  const consistency = findBucket(ring, name)?.consistency;
+  if (consistency !== undefined) return consistency.pending && bucketPending(name);
+  const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
+  return failed("INVALID_ARGUMENT", `only a consistent bucket has transactions; ${remedy}`);
+}
+
+/** The time of the last lock, unless a value that its leader found has expired by then. */
+function timeOf(keys: readonly LockedKey[]): Millis {
+  const expiries = keys.map(({ state }) => state.expiresAt || Infinity);
+  return Math.min(Math.max(...keys.map(({ lockedAt }) => lockedAt)), Math.min(...expiries) - 1);
+}
+
+/** A late transaction is repeated by its caller, if that is still waiting. */
+function mayTryAgain({ code, retryAfterMs }: Failed): boolean {
+  return code === "WRITE_TIMEOUT" || (retryableCodes.get(code) === "later" && retryAfterMs === 0);
+}
+
+function mayRepeatCommit({ code }: Failed): boolean {
+  return code === "WRITE_TIMEOUT" || retryableCodes.has(code);
+}
+
+/** A step may have been applied, but the transaction was not. */
+function notApplied(failure: Failed): Failed {
+  if (failure.applied === "no") return failure;
+  const code = failure.code === "WRITE_TIMEOUT" ? "QUORUM_UNAVAILABLE" : failure.code;
+  return failed(code, `the transaction was aborted, because a step failed with ${failure.code}`);
+}
+
+function uncertainCommit(failure: Failed | undefined): Failed {
+  const code = failure?.code === "DISK_FULL" ? failure.code : "WRITE_TIMEOUT";
+  const problem = `the commit was not confirmed${failure ? ` (${failure.code})` : ""}`;
+  const message = `${problem}; all of the transaction may be applied, or none`;
+  return failed(code, message, { applied: "maybe" });
+}
+
+function keysHeldFailure(deadlineMs: Millis): Failed {
+  const problem = `other transactions held the keys for ${deadlineMs} ms`;
+  return failed("CONFLICT", `${problem}; retry, or raise the timeout`);
+}

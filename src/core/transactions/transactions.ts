@@ -1,0 +1,157 @@
+/** Admits and runs the transactions that this node coordinates, and recovers the stale locks that it meets. */
+
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { type Key, keyOf, toMapKey } from "../base/key.ts";
+import { deadlineMsDefault, deadlineMsMin, requestsMax } from "../base/limits.ts";
+import {
+  type AtomicCommand,
+  type Result,
+  type ResultCallback,
+  shiftSendTime,
+  type UpdateCommand,
+} from "../commands.ts";
+import type { Lock } from "../consistent/lock-steps.ts";
+import type { NodeContext } from "../node-context.ts";
+import { validateCommand } from "../requests/validate.ts";
+import { applyOperations } from "../updates/atomic.ts";
+import type { TransactionStep } from "../updates/transaction-step.ts";
+import { finishCommit, type StepCallback, unlock } from "./steps.ts";
+import { Transaction, type TransactionDeps } from "./transaction.ts";
+
+export interface TransactionsDeps extends NodeContext {
+  /** The time of the current event. */
+  now(): Millis;
+  /** Passes a step to its key's leader. May call `answer` synchronously. */
+  request(now: Millis, command: UpdateCommand, answer: ResultCallback): void;
+}
+
+/**
+ * Further transactions wait for their turn. Leaders do not shed steps, so this also limits the load
+ * that one node can put on them.
+ */
+const runningKeysMax = 1_024;
+/** The delay before a recovery that has not freed its key is repeated. */
+const recoveryRetryMs = 200;
+
+export class Transactions {
+  readonly #deps: TransactionsDeps;
+  readonly #transactionDeps: TransactionDeps;
+  /** Oldest first. */
+  readonly #waiting = new Set<Transaction>();
+  readonly #running = new Set<Transaction>();
+  #runningKeyCount = 0;
+  #runningStepCount = 0;
+  /** The callbacks of steps that have ended. */
+  #ended: (() => void)[] = [];
+  /** When each key may be recovered again. Infinity while its recovery runs. */
+  readonly #recoveries = new Map<string, Millis>();
+
+  constructor(deps: TransactionsDeps) {
+    this.#deps = deps;
+    this.#transactionDeps = {
+      send: (key, step, timeoutMs, done) => this.#send(key, step, timeoutMs, done),
+      evaluate: ({ operations }, input, done) => {
+        const outcome = applyOperations(operations, input);
+        if (outcome.kind === "failed") done({ result: outcome, written: new Map() });
+        else
+          done({ result: { kind: "atomic", results: outcome.results }, written: outcome.written });
+      },
+      onEnd: (transaction) => {
+        if (this.#running.delete(transaction)) this.#runningKeyCount -= transaction.keys.length;
+      },
+      ...deps,
+    };
+  }
+
+  get isDrained(): boolean {
+    return this.#waiting.size + this.#running.size + this.#runningStepCount === 0;
+  }
+
+  /** Calls `answer` exactly once, possibly synchronously. */
+  request(now: Millis, given: AtomicCommand, answer: ResultCallback): void {
+    const { state, partitions } = this.#deps.ring();
+    const command = shiftSendTime(given, now, now);
+    const refusal = validateCommand(command, { n: state.n, partitions });
+    if (refusal !== undefined) answer(refusal);
+    else if (this.#waiting.size >= requestsMax) answer(this.#overloadedError());
+    else this.#waiting.add(new Transaction(this.#transactionDeps, command, answer));
+  }
+
+  /** Asks the primary to abort, and then finishes either outcome. */
+  recover(now: Millis, key: Key, { attempt, primary }: Lock): void {
+    const name = toMapKey(key);
+    if (now < (this.#recoveries.get(name) ?? 0)) return;
+    this.#recoveries.set(name, Infinity);
+    const { effects } = this.#deps;
+    const sender = this.#transactionDeps;
+    const end = (): void => void this.#recoveries.set(name, this.#deps.now() + recoveryRetryMs);
+    const step = { kind: "decide", attempt, decision: "abort", writes: [] } as const;
+    this.#send(keyOf(key.bucket, primary), step, deadlineMsDefault, (result) => {
+      if (result.kind === "failed" || result.outcome === "pending") return end();
+      effects.notice({ kind: "transaction-recovered" });
+      if (result.outcome === "aborted") unlock(sender, key, attempt, undefined, end);
+      else finishCommit(sender, key.bucket, attempt, result.writes, end);
+    });
+  }
+
+  /** Handles the results of steps, and starts transactions. Call at the end of each event. */
+  advance(): void {
+    do {
+      for (const callback of this.#ended.length === 0 ? none : this.#ended.splice(0)) callback();
+      if (this.#waiting.size > 0) this.#startWaiting();
+    } while (this.#ended.length > 0);
+  }
+
+  tick(now: Millis): void {
+    for (const transaction of this.#running) transaction.tick(now);
+    for (const transaction of this.#waiting) {
+      if (now < transaction.lockDeadlineAt) continue;
+      this.#waiting.delete(transaction);
+      transaction.fail(this.#overloadedError());
+    }
+    for (const [name, at] of this.#recoveries) if (now >= at) this.#recoveries.delete(name);
+  }
+
+  #startWaiting(): void {
+    for (const transaction of this.#waiting) {
+      if (this.#runningKeyCount + transaction.keys.length > runningKeysMax) return;
+      this.#waiting.delete(transaction);
+      this.#running.add(transaction);
+      this.#runningKeyCount += transaction.keys.length;
+      transaction.start();
+    }
+  }
+
+  #send(key: Key, update: TransactionStep, timeoutMs: Millis, done: StepCallback): void {
+    const command: UpdateCommand = {
+      kind: "update",
+      key,
+      update,
+      operation: update.attempt,
+      r: undefined,
+      w: undefined,
+      strict: false,
+      deadlineMs: Math.max(deadlineMsMin, Math.floor(timeoutMs)),
+      trace: false,
+    };
+    this.#runningStepCount += 1;
+    this.#deps.request(this.#deps.now(), command, (result) => {
+      this.#ended.push(() => {
+        this.#runningStepCount -= 1;
+        done(result.kind === "step" || result.kind === "failed" ? result : unexpected(result));
+      });
+    });
+  }
+
+  #overloadedError(): Failed {
+    const problem = `the node has ${this.#waiting.size + this.#running.size} unfinished transactions`;
+    return failed("OVERLOADED", `${problem}; retry later`, { retryAfterMs: 50 });
+  }
+}
+
+const none: readonly never[] = [];
+
+function unexpected({ kind }: Result): Failed {
+  return failed("INTERNAL", `a step has a result of kind ${kind}`, { applied: "maybe" });
+}

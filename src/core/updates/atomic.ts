@@ -1,0 +1,125 @@
+/** The operations of `atomic`: their limits, and their effect on the keys that a transaction has locked. */
+import { compare } from "../../../native-free-engine/base/bytes.ts";
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { type Key, toMapKey } from "../base/key.ts";
+import { transactionLimits } from "../base/limits.ts";
+import { addToDecimal } from "./counter.ts";
+import type { LockedKey } from "./transaction-step.ts";
+import {
+  applyUpdate,
+  type Condition,
+  checkCondition,
+  type KeyState,
+  type Update,
+  type UpdateContext,
+} from "./update.ts";
+
+export interface KeyOperation {
+  readonly key: Key;
+  /** Undefined for a get and a check. */
+  readonly update: Update | undefined;
+  /** Set for a check. */
+  readonly condition: Condition | undefined;
+}
+
+export interface OperationResult {
+  /** Set for a get of a key that has a value. */
+  readonly value: Uint8Array | undefined;
+  readonly version: string | undefined;
+  /** The total after an increment. */
+  readonly count: number | undefined;
+}
+
+/** The locked keys of a transaction, by the result of `toMapKey`. */
+export interface TransactionInput {
+  readonly keys: ReadonlyMap<string, LockedKey>;
+  readonly now: Millis;
+  readonly bucketTtlMs: Millis;
+}
+
+export interface AppliedOperations {
+  readonly kind: "applied";
+  readonly results: readonly OperationResult[];
+  /** The new states of the keys that have changed. */
+  readonly written: ReadonlyMap<string, KeyState>;
+}
+
+const noResult: OperationResult = { value: undefined, version: undefined, count: undefined };
+/** A key can be read repeatedly, before and after it is written. */
+const returnedBytesMax = 2 * transactionLimits.valueBytes;
+
+/** Returns the distinct keys in the order in which they are locked. */
+export function keysOf(operations: readonly Pick<KeyOperation, "key">[]): Key[] {
+  const keys = new Map(operations.map(({ key }) => [toMapKey(key), key]));
+  return [...keys.values()].sort((a, b) => compare(a.bytes, b.bytes));
+}
+
+/** The size of the values that the operations carry. */
+export function valueBytesIn(operations: readonly KeyOperation[]): number {
+  let bytes = 0;
+  for (const { update } of operations) if (update?.kind === "set") bytes += update.value.length;
+  return bytes;
+}
+
+export function checkOperationCount(count: number): Failed | undefined {
+  if (count >= 1 && count <= transactionLimits.operations) return undefined;
+  const rule = `a transaction takes 1 to ${transactionLimits.operations} operations`;
+  return failed("INVALID_ARGUMENT", `${rule}, got ${count}`);
+}
+
+export function checkTransactionSize(operations: readonly KeyOperation[]): Failed | undefined {
+  const { keys: keysMax } = transactionLimits;
+  const keyCount = operations.length > keysMax ? keysOf(operations).length : 0;
+  if (keyCount > keysMax) {
+    const problem = `the transaction has ${keyCount} keys, over the limit of ${keysMax}`;
+    return failed("INVALID_ARGUMENT", `${problem}; split it`);
+  }
+  return checkOperationCount(operations.length) ?? checkValueBytes("new", valueBytesIn(operations));
+}
+
+export function checkValueBytes(
+  which: "old" | "new" | "returned",
+  bytes: number,
+  bytesMax: number = transactionLimits.valueBytes,
+): Failed | undefined {
+  if (bytes <= bytesMax) return undefined;
+  const problem = `the ${which} values of the transaction have at least ${bytes} bytes`;
+  return failed("VALUE_TOO_LARGE", `${problem}, over the limit of ${bytesMax}; split it`);
+}
+
+/** Returns the failure of the first operation that has one, with its index. */
+export function applyOperations(
+  operations: readonly KeyOperation[],
+  { keys, now, bucketTtlMs }: TransactionInput,
+): AppliedOperations | Failed {
+  const written = new Map<string, KeyState>();
+  const results: OperationResult[] = [];
+  let returnedBytes = 0;
+  for (const [index, { key, update, condition }] of operations.entries()) {
+    const name = toMapKey(key);
+    const locked = keys.get(name)!;
+    const state = written.get(name) ?? locked.state;
+    const version = (): string => (written.has(name) ? locked.nextVersion : locked.revision);
+    const context: UpdateContext = { now, bucketTtlMs, version, add: addToDecimal };
+    const [value] = state.values;
+    const outcome = update
+      ? applyUpdate(state, update, context)
+      : condition && checkCondition(condition, value !== undefined, context);
+    if (outcome?.kind === "failed") return withIndex(outcome, index);
+    if (outcome !== undefined && outcome.state !== state) written.set(name, outcome.state);
+    if (condition !== undefined || update?.kind === "delete") results.push(noResult);
+    else if (outcome !== undefined)
+      results.push({ value: undefined, version: version(), count: outcome.count });
+    else {
+      results.push({ ...noResult, value, version: value && version() });
+      returnedBytes += value?.length ?? 0;
+    }
+  }
+  const refusal = checkValueBytes("returned", returnedBytes, returnedBytesMax);
+  return refusal ?? { kind: "applied", results, written };
+}
+
+export function withIndex(failure: Failed, index: number): Failed {
+  return { ...failure, message: `operation ${index}: ${failure.message}`, index };
+}

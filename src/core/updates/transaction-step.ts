@@ -1,0 +1,69 @@
+/** The updates with which a transaction changes one key, and their results. They need protocol 4. */
+import type { Millis } from "../base/ids.ts";
+import type { Operation } from "../versions/operations.ts";
+import type { KeyState } from "./update.ts";
+
+/** Identifies one attempt of a transaction. It is random, and `at` is not a time. */
+export type AttemptId = Operation;
+
+export type TransactionStep = { readonly attempt: AttemptId } & (
+  | {
+      readonly kind: "lock";
+      /** The transaction's smallest key, whose lock is the commit record. */
+      readonly primary: Uint8Array;
+      /** If false, a key that is locked refuses. */
+      readonly waits: boolean;
+    }
+  /**
+   * Goes to the primary, and returns the earlier decision if there is one. `renew` keeps the lock
+   * from becoming stale, and `abort` removes it only if it is stale.
+   */
+  | {
+      readonly kind: "decide";
+      readonly decision: "commit" | "renew" | "abort";
+      /** For a commit: every key of the transaction, with the primary first. */
+      readonly writes: readonly KeyWrite[];
+    }
+  /** Does nothing unless the attempt holds the lock. */
+  | { readonly kind: "unlock"; readonly written: KeyState | undefined }
+);
+
+export interface KeyWrite {
+  readonly key: Uint8Array;
+  /** Undefined if the transaction leaves the key unchanged. */
+  readonly written: KeyState | undefined;
+}
+
+/** A key as its leader found it when it took the lock. */
+export interface LockedKey {
+  /** Has at most one value, and none if it has expired. */
+  readonly state: KeyState;
+  /** The version of the value. An absent key has a revision too, which `WATCH` compares. */
+  readonly revision: string;
+  /** The version that a new value will have. */
+  readonly nextVersion: string;
+  /** The times of the key's latest write and of the lock, by the leader's clock. */
+  readonly writtenAt: Millis;
+  readonly lockedAt: Millis;
+}
+
+export const stepOutcomes = [
+  "locked",
+  "refused",
+  "pending",
+  "committed",
+  "aborted",
+  "unlocked",
+] as const;
+
+export interface StepResult {
+  readonly outcome: (typeof stepOutcomes)[number];
+  /** Set if the outcome is `locked`. */
+  readonly locked: LockedKey | undefined;
+  /** The commit record, if an `abort` has found one. */
+  readonly writes: readonly KeyWrite[];
+}
+
+export function isTransactionStep(update: { readonly kind: string }): update is TransactionStep {
+  return update.kind === "lock" || update.kind === "decide" || update.kind === "unlock";
+}

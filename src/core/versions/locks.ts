@@ -1,0 +1,18 @@
+/**
+ * The place of a transaction's lock in a key's versions. A lock is the last sibling, and has a ballot
+ * and an operation ID, which no value has together. Repair and transfers therefore copy it.
+ */
+import { isBallot } from "./ballots.ts";
+import type { Sibling, Versions } from "./versions.ts";
+
+export function lockSiblingOf({ siblings }: Versions): Sibling | undefined {
+  const last = siblings.at(-1);
+  return last?.operation !== undefined && isBallot(last.dot.actor) ? last : undefined;
+}
+
+/** Returns the key as it was before the transaction. */
+export function withoutLock(versions: Versions): Versions {
+  if (lockSiblingOf(versions) === undefined) return versions;
+  const { vector, dots, operations, siblings } = versions;
+  return { vector, dots, operations, siblings: siblings.slice(0, -1) };
+}
