@@ -34,7 +34,7 @@ export const clusterCodes = {
   NOTHING_STAGED: info(4, "no", "no membership change to commit or abort"),
   PLAN_CHANGED: info(4, "no", "the membership plan changed after it was reviewed"),
   MAJORITY_LIVE: info(4, "no", "ring force was refused because a majority of members is live"),
-  CONFLICT: info(4, "no", "the key has unresolved siblings"),
+  CONFLICT: info(4, "no", "the key has unresolved siblings, or other writers kept it busy"),
   PRECONDITION_FAILED: info(4, "no", "the condition of a write is false"),
   WRONG_TYPE: info(4, "no", "the key's value is not of the type that the operation needs"),
   BUCKET_EXISTS: info(4, "no", "the bucket exists with different settings"),
@@ -121,6 +121,7 @@ export type ClusterCode = keyof typeof clusterCodes;
 export interface ClusterErrorOptions {
   readonly cause?: unknown;
   readonly applied?: Applied;
+  readonly index?: number | undefined;
 }
 
 /**
@@ -131,11 +132,14 @@ export class ClusterError extends Error {
   override readonly name = "ClusterError";
   readonly code: ClusterCode;
   readonly applied: Applied;
+  /** The position of the operation that made `atomic` fail. Absent from other errors. */
+  declare readonly index?: number;
 
   constructor(code: ClusterCode, message: string, options: ClusterErrorOptions = {}) {
     super(message, "cause" in options ? { cause: options.cause } : undefined);
     this.code = code;
     this.applied = options.applied ?? clusterCodes[code].applied;
+    if (options.index !== undefined) this.index = options.index;
   }
 }
 

@@ -416,6 +416,38 @@ export interface Watch<V = Uint8Array, K = Uint8Array> extends AsyncDisposable {
   [Symbol.asyncIterator](): Watch<V, K>;
 }
 
+export type AtomicOptions = Pick<CallOptions, "timeoutMs" | "signal">;
+
+/**
+ * One operation of `atomic`. It sees the effects of the earlier ones. As in `set`, an `ifVersion` that
+ * is undefined requires an absent key. A `check` needs `ifVersion` or `ifAbsent`.
+ */
+export type AtomicOperation<V = Uint8Array> = { readonly key: BytesInput } & (
+  | { readonly type: "get" }
+  | ({ readonly type: "check" } & Conditions)
+  | ({
+      readonly type: "set";
+      readonly value: ValueInput<V>;
+      readonly ttlMs?: number | undefined;
+    } & Conditions)
+  | ({ readonly type: "delete" } & Pick<Conditions, "ifVersion">)
+  | { readonly type: "increment"; readonly by: number; readonly initialTtlMs?: number | undefined }
+);
+
+/** The result of each type of operation. `value` and `version` are undefined for an absent key. */
+export interface AtomicResultByType<V = Uint8Array> {
+  readonly get: { readonly value: V | undefined; readonly version: string | undefined };
+  readonly check: Record<never, never>;
+  readonly set: { readonly version: string };
+  readonly delete: Record<never, never>;
+  readonly increment: { readonly value: number; readonly version: string };
+}
+
+/** One result for each operation in `O`. */
+export type AtomicResults<O extends readonly Pick<AtomicOperation, "type">[], V = Uint8Array> = {
+  -readonly [I in keyof O]: AtomicResultByType<V>[O[I]["type"]];
+};
+
 export interface ExportOptions extends OrderedScanOptions {
   /** The named bucket to read. Default: the default bucket. */
   readonly bucket?: string | undefined;
@@ -622,6 +654,23 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * for any other value.
    */
   getNumber(key: BytesInput, options?: ReadOptions): Promise<number | undefined>;
+  atomic<const O extends readonly AtomicOperation<ValueOf<unknown, E>>[], E extends ValueEncoding>(
+    operations: O,
+    options: AtomicOptions & EncodingOption<E>,
+  ): Promise<AtomicResults<O, ValueOf<unknown, E>>>;
+  /**
+   * Applies 1 to 1,000 operations on at most 100 keys of a consistent bucket, in order and at one
+   * instant, or none of them. Resolves with one result for each.
+   *
+   * Rejects with PRECONDITION_FAILED for a false condition, and with WRONG_TYPE for an increment of a
+   * value that is not a number. The error's `index` names the operation. Rejects with CONFLICT if other
+   * transactions hold the keys until the timeout. After `applied: "maybe"`, all of it takes effect or
+   * none; the client does not repeat it.
+   */
+  atomic<const O extends readonly AtomicOperation<V>[]>(
+    operations: O,
+    options?: AtomicOptions,
+  ): Promise<AtomicResults<O, V>>;
   putSiblings<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     siblings: readonly SiblingInput<ValueOf<T, E>>[],

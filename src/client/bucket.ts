@@ -23,6 +23,8 @@ import { findBucketResolver } from "../calls/siblings.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type {
+  AtomicOperation,
+  AtomicOptions,
   Bucket,
   BytesInput,
   ClearOptions,
@@ -50,6 +52,7 @@ import type {
   WatchOptions,
   WriteResult,
 } from "./api.ts";
+import { runAtomic } from "./atomic.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
 import { mapConcurrently } from "./concurrency.ts";
 import { queueIncrement } from "./increment-batch.ts";
@@ -94,7 +97,7 @@ export interface Encodings {
 }
 
 export class ClusterBucket
-  implements Omit<Bucket<unknown>, "get" | "getMany" | "scan" | "keys" | "watch">
+  implements Omit<Bucket<unknown>, "get" | "getMany" | "scan" | "keys" | "watch" | "atomic">
 {
   readonly #deps: UpdateDeps;
   readonly #name: string;
@@ -236,6 +239,14 @@ export class ClusterBucket
     return queueIncrement(this.#deps.updateQueue, toMapKey(key), increment, (signal) =>
       this.#newUpdate(key, { ...options, signal }),
     );
+  }
+
+  async atomic(
+    operations: readonly AtomicOperation<unknown>[],
+    options: WithEncoding<AtomicOptions> = {},
+  ): Promise<object[]> {
+    checkOptions("atomic", options);
+    return runAtomic(this.#deps, this.#name, operations, options, this.#codecOf(options));
   }
 
   async putSiblings(

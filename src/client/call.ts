@@ -7,7 +7,14 @@ import { type Failed, retryableCodes } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
-import { type Command, copyPut, copyUpdate, isRepeatable, isWrite } from "../core/commands.ts";
+import {
+  type Command,
+  copyPut,
+  copyUpdate,
+  isReadOnly,
+  isRepeatable,
+  isWrite,
+} from "../core/commands.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { NodeReply, ReplyListener } from "./connection.ts";
 import { withKey } from "./key-errors.ts";
@@ -177,6 +184,7 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
   }
   if (!isWrite(command)) return { ...command, deadlineMs };
   const { at, nonce, retried } = command.operation;
+  if (command.kind === "atomic") return { ...command, deadlineMs, clientClock: now };
   if (command.kind === "update") {
     const update = copyUpdate(command);
     update.operation = { at, nonce, retried: appliedStatusOf(call) !== "no" };
@@ -199,7 +207,7 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
 /** Updates, and all requests of consistent keys, run on the key's first live owner. */
 export function isServedByFirstOwner({ command, bucket }: Partial<CallRequest>): boolean {
   if (command?.kind === "get" && command.atOwner) return true;
-  return command?.kind === "update" || bucket?.home !== undefined;
+  return command?.kind === "update" || command?.kind === "atomic" || bucket?.home !== undefined;
 }
 
 export function isRepeatableCall({ request: { command, bucket } }: Call): boolean {
@@ -212,7 +220,7 @@ export function silentNodeError(): ClusterError {
 }
 
 export function hasSideEffects({ request: { command } }: Call): boolean {
-  return command.kind === "admin" ? command.name !== "scan-buckets" : isWrite(command);
+  return command.kind === "admin" ? command.name !== "scan-buckets" : !isReadOnly(command);
 }
 
 export function connectionLostFailure(call: Call, message: string): Failed {
@@ -221,14 +229,17 @@ export function connectionLostFailure(call: Call, message: string): Failed {
 }
 
 /** Converts a failure reply to an error. The error's `applied` field accounts for all attempts. */
-export function callFailedError(call: Call, { code, message, applied }: Failed): ClusterError {
+export function callFailedError(call: Call, failure: Failed): ClusterError {
+  const { code, message, applied, index } = failure;
   const knownCode = isClusterCode(code) ? code : "INTERNAL";
   const { command } = call.request;
   const isAboutValues = (code === "CONFLICT" || code === "WRONG_TYPE") && "key" in command;
-  const detail = isAboutValues ? withKey(command.key.bytes, message) : message;
+  const namesKey = isAboutValues && command.kind !== "atomic";
+  const detail = namesKey ? withKey(command.key.bytes, message) : message;
   const text = knownCode === code ? detail : `${code}: ${detail}`;
   return new ClusterError(knownCode, text, {
     applied: applied === "no" ? appliedStatusOf(call) : applied,
+    index,
   });
 }
 
@@ -253,7 +264,7 @@ export function callTimeoutError(
   const applied = appliedStatusOf(call);
   if (call.attempts.length > 0) {
     const message = `the node did not reply within ${timeoutMs} ms`;
-    return isWrite(command)
+    return !isReadOnly(command) && isWrite(command)
       ? new ClusterError("WRITE_TIMEOUT", `${message}; the write may still be applied`)
       : new ClusterError("READ_TIMEOUT", message, { applied });
   }

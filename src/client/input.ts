@@ -108,6 +108,7 @@ const optionNamesByMethod = {
   update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
   modify: { ...getOptionNames, w: true, ...valueOptionNames },
   increment: { ...getOptionNames, ...putOptionNames, initialTtlMs: true },
+  atomic: { timeoutMs: true, signal: true, valueEncoding: true },
   scan: { ...keysOptionNames, values: true, valueEncoding: true, as: true },
   keys: keysOptionNames,
   watch: {

@@ -6,6 +6,7 @@
 import { requestBatchBytesMax, requestsPerBatchMax } from "../core/base/limits.ts";
 import type { KeyCommand } from "../core/commands.ts";
 import type { ClientMessage, MessageOf } from "../core/messages.ts";
+import { valueBytesIn } from "../core/updates/atomic.ts";
 
 type Request = MessageOf<"request">;
 
@@ -44,6 +45,11 @@ export class RequestBatcher {
 function payloadBytesOf(command: KeyCommand): number {
   let bytes = command.key.bytes.length;
   if (command.kind === "get") return bytes;
+  if (command.kind === "atomic")
+    return command.operations.reduce(
+      (sum, { key }) => sum + key.bytes.length,
+      valueBytesIn(command.operations),
+    );
   if (command.kind === "update")
     return bytes + (command.update.kind === "set" ? command.update.value.length : 0);
   bytes += command.value?.length ?? 0;

@@ -161,3 +161,20 @@ expectTypeOf(await engine.modify<number>("k", () => DELETE)).toEqualTypeOf<numbe
 expectTypeOf(await engine.modify<Cart>("k", (cart) => cart)).toEqualTypeOf<Cart | undefined>();
 expectTypeOf(await engine.update<Cart>("k", (cart) => cart)).toEqualTypeOf<Cart | undefined>();
 expectTypeOf((await engine.delete("k", { reportExisted: true })).existed).toBeBoolean();
+
+const accounts = json.bucket<Cart>("accounts");
+const [cart, stored, total] = await accounts.atomic([
+  { type: "get", key: "a" },
+  { type: "set", key: "b", value: { items: [] }, ifAbsent: true },
+  { type: "increment", key: "c", by: 1 },
+]);
+expectTypeOf(cart.value).toEqualTypeOf<Cart | undefined>();
+expectTypeOf(stored.version).toEqualTypeOf<string>();
+expectTypeOf(total.value).toEqualTypeOf<number>();
+const reads = await accounts.atomic(["a", "b"].map((key) => ({ type: "get", key })));
+expectTypeOf(reads[0]!.value).toEqualTypeOf<Cart | undefined>();
+const [asText] = await bytes.atomic([{ type: "get", key: "a" }], { valueEncoding: "utf8" });
+expectTypeOf(asText.value).toEqualTypeOf<string | undefined>();
+await bytes.atomic([{ type: "set", key: "a", value: { any: 1 } }], { valueEncoding: "json" });
+// @ts-expect-error The value must be a Cart.
+await accounts.atomic([{ type: "set", key: "a", value: 1 }]);

@@ -12,6 +12,7 @@ import type { Poll } from "../../core/base/watch-poll.ts";
 import { type Command, type CommandOf, isReadOnly, opOf } from "../../core/commands.ts";
 import type { DataCommand } from "../../core/requests/validate.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
+import { isTransactionStep } from "../../core/updates/transaction-step.ts";
 
 export type Role = "read" | "write" | "admin";
 
@@ -49,8 +50,12 @@ export function callerOf(principal: Principal, remote: string): Caller {
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
 export function authorizeCommand(principal: Principal, command: Command): Failed | undefined {
   if (command.kind === "admin") return authorizeAdminCommand(principal, command.name);
-  if (principal.role === "read" && !isReadOnly(command))
-    return forbidden(`${principal.name} is read-only and may not ${opOf(command)}`);
+  if (command.kind === "update" && isTransactionStep(command.update))
+    return forbidden("only a node may send the steps of a transaction");
+  if (principal.role === "read" && !isReadOnly(command)) {
+    const action = command.kind === "atomic" ? "write in a transaction" : opOf(command);
+    return forbidden(`${principal.name} is read-only and may not ${action}`);
+  }
   if (principal.role === "newcomer") return forbidden("a joining node may not read or write data");
   if (principal.scopes === undefined || isWithinScopes(command, principal.scopes)) return undefined;
   // Name no command, because a put or delete is often refused at its preceding read.
@@ -114,6 +119,10 @@ function reportLimits(command: string, scopes: readonly Scope[]): object | undef
 }
 
 function isWithinScopes(command: DataCommand, scopes: readonly Scope[]): boolean {
+  if (command.kind === "atomic")
+    return command.operations.every(({ key }) =>
+      scopes.some((scope) => scopeContains(scope, key.bucket, key.bytes)),
+    );
   if (command.kind !== "changes") return scopes.some((scope) => isWithinScope(command, scope));
   return command.mode === "end" || authorizeSelection({ scopes }, command);
 }
@@ -129,7 +138,10 @@ export function authorizeSelection(
   return prefix === undefined ? keys.length > 0 && keys.every(isAllowed) : isAllowed(prefix);
 }
 
-function isWithinScope(command: Exclude<DataCommand, { kind: "changes" }>, scope: Scope): boolean {
+function isWithinScope(
+  command: Exclude<DataCommand, { kind: "changes" | "atomic" }>,
+  scope: Scope,
+): boolean {
   if (command.kind === "scan") return scopeContains(scope, command.bucket, command.prefix);
   if (command.kind !== "range") return scopeContains(scope, command.key.bucket, command.key.bytes);
   return command.bucket === scope.bucket && isWithinPrefix(command.range, scope.prefix);

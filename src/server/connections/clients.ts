@@ -6,7 +6,13 @@
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
-import { type Command, type CommandOf, isRead, opOf, type Result } from "../../core/commands.ts";
+import {
+  type Command,
+  type CommandOf,
+  isReadOnly,
+  opOf,
+  type Result,
+} from "../../core/commands.ts";
 import type { Message, MessageOf } from "../../core/messages.ts";
 import { protocolSupports } from "../../core/ring/features.ts";
 import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
@@ -194,7 +200,7 @@ export class Clients {
     const request = new WebSocketRequest(connection, client, message, receivedAt, this.#deps.stats);
     const refusal = this.#admitRequest(connection, message.request);
     if (refusal !== undefined) request.refuse(refusal);
-    else if (isRead(message.command)) request.queueRead(this.#deps.requests);
+    else if (isReadOnly(message.command)) request.queueRead(this.#deps.requests);
     else this.#deps.requests.run(request);
   }
 

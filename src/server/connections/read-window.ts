@@ -84,6 +84,8 @@ function valueBytesOf(result: Result): number {
   else if (result.kind === "page") {
     for (const { versions } of result.entries)
       for (const { value } of versions.siblings) bytes += value.length;
-  } else result.kind satisfies "stored" | "changes" | "answer" | "failed";
+  } else if (result.kind === "atomic")
+    for (const { value } of result.results) bytes += value?.length ?? 0;
+  else result.kind satisfies "stored" | "step" | "changes" | "answer" | "failed";
   return bytes;
 }

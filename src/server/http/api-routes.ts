@@ -1,5 +1,6 @@
 /** The route table of the `/v1` API. It drives both request handling and the OpenAPI document. */
 import { invalidArgument } from "../../errors.ts";
+import { atomicBody, runAtomic } from "./atomic-handler.ts";
 import {
   deleteBatch,
   deletesBody,
@@ -131,6 +132,17 @@ const table: readonly ApiRoute[] = [
     body: deletesBody,
     responses: responses.batch,
     handle: deleteBatch,
+  },
+  {
+    method: "POST",
+    path: "/v1/atomic",
+    op: "atomic",
+    operationId: "runAtomic",
+    summary: "Apply operations on several keys of a consistent bucket, all or none",
+    parameters: ["valueEncoding", "bucket", "timeoutMs"],
+    body: atomicBody,
+    responses: responses.atomic,
+    handle: runAtomic,
   },
   {
     method: "GET",

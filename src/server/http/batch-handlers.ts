@@ -32,6 +32,31 @@ const ifVersion = z
   .optional()
   .meta({ description: "Write only if the key has this version." });
 
+/** The fields that the items of batches and transactions have in common. */
+export const itemFields = {
+  key,
+  value: z.string().optional().meta({ description: "In the form that `valueEncoding` names." }),
+  valueBase64: z.string().optional().meta({ description: "Instead of `value`." }),
+  ttlMs: ttlSchema.optional(),
+  ifVersion,
+  ifAbsent: z.boolean().optional().meta({ description: "Write only if the key has no value." }),
+};
+
+interface ValueItem {
+  readonly value?: string | undefined;
+  readonly valueBase64?: string | undefined;
+}
+
+export const oneValueRule = { path: ["value"], message: "pass either value or valueBase64" };
+
+export function hasOneValue({ value, valueBase64 }: ValueItem): boolean {
+  return (value === undefined) !== (valueBase64 === undefined);
+}
+
+export function valueIn({ value, valueBase64 }: ValueItem, query: Query): Uint8Array {
+  return value === undefined ? decodeValue(valueBase64!, {}) : decodeValue(value, query);
+}
+
 export const keysBody = z.strictObject({ keys: listOf(key) });
 export const deletesBody = z.strictObject({
   keys: listOf(z.union([key, z.strictObject({ key, ifVersion })])),
@@ -39,25 +64,8 @@ export const deletesBody = z.strictObject({
 export const entriesBody = z.strictObject({
   entries: listOf(
     z
-      .strictObject({
-        key,
-        value: z
-          .string()
-          .optional()
-          .meta({ description: "In the form that `valueEncoding` names." }),
-        valueBase64: z.string().optional().meta({ description: "Instead of `value`." }),
-        ttlMs: ttlSchema.optional(),
-        context: z.string().min(1).optional(),
-        ifVersion,
-        ifAbsent: z
-          .boolean()
-          .optional()
-          .meta({ description: "Write only if the key has no value." }),
-      })
-      .refine(({ value, valueBase64 }) => (value === undefined) !== (valueBase64 === undefined), {
-        path: ["value"],
-        message: "pass either value or valueBase64",
-      }),
+      .strictObject({ ...itemFields, context: z.string().min(1).optional() })
+      .refine(hasOneValue, oneValueRule),
   ),
 });
 
@@ -85,17 +93,17 @@ export const getBatch = withJsonBody(keysBody, async ({ operations }, query, bod
 
 export const putBatch = withJsonBody(entriesBody, (request, query, { entries }) => {
   const writes = decodeEach(entries, (entry): BatchWrite => {
-    const { key, value, valueBase64, ttlMs } = entry;
+    const { key, ttlMs } = entry;
     const context = parseContextText(entry.context);
     if (context !== undefined && query.blind)
       throw invalidArgument("pass either context or blind=true, not both");
     return {
       key: decodeKey(key),
-      value: value === undefined ? decodeValue(valueBase64!, {}) : decodeValue(value, query),
+      value: valueIn(entry, query),
       ttlMs: ttlOf(ttlMs ?? query.ttlMs),
       context,
       isBlind: query.blind,
-      condition: conditionOf(request, query, entry, context),
+      condition: allowedConditionOf(request, query, entry, context),
     };
   });
   const isAmbiguous = query.valueEncoding === undefined && entries.some(({ value }) => value);
@@ -104,7 +112,7 @@ export const putBatch = withJsonBody(entriesBody, (request, query, { entries }) 
 });
 
 /** Text such as "Anna" is valid base64 too. The default cannot change, because callers rely on it. */
-const implicitBase64Warning =
+export const implicitBase64Warning =
   "each value was decoded as base64, because valueEncoding is missing; " +
   "pass valueEncoding=utf8 for text, or name the field valueBase64";
 
@@ -113,7 +121,7 @@ export const deleteBatch = withJsonBody(deletesBody, (request, query, { keys }) 
   const writes = decodeEach(items, (item) => ({
     key: decodeKey(item.key),
     value: undefined,
-    condition: conditionOf(request, query, item, undefined),
+    condition: allowedConditionOf(request, query, item, undefined),
   }));
   return writeBatch(
     request,
@@ -129,15 +137,19 @@ interface ConditionalItem {
   readonly ifAbsent?: boolean | undefined;
 }
 
-function conditionOf(
+function allowedConditionOf(
   { operations }: AuthenticatedRequest,
   query: Query,
-  { ifVersion, ifAbsent }: ConditionalItem,
+  item: ConditionalItem,
   context: Uint8Array | undefined,
 ): Condition | undefined {
-  if (ifVersion === undefined && !ifAbsent) return undefined;
-  checkConditionAllowed(operations, query, context, ifAbsent ? "ifAbsent" : "ifVersion");
-  if (ifVersion === undefined) return { kind: "absent" };
+  if (item.ifVersion !== undefined || item.ifAbsent)
+    checkConditionAllowed(operations, query, context, item.ifAbsent ? "ifAbsent" : "ifVersion");
+  return conditionOf(item);
+}
+
+export function conditionOf({ ifVersion, ifAbsent }: ConditionalItem): Condition | undefined {
+  if (ifVersion === undefined) return ifAbsent ? { kind: "absent" } : undefined;
   if (ifAbsent) throw invalidArgument("pass either ifVersion or ifAbsent, not both");
   return { kind: "version", versions: [ifVersion] };
 }

@@ -18,10 +18,11 @@ export function withJsonBody<Schema extends z.ZodType>(
     query: Query,
     body: z.output<Schema>,
   ) => Promise<HttpResponse>,
+  bytesMax = jsonBodyBytesMax,
 ) {
   return async (request: AuthenticatedRequest, query: Query): Promise<HttpResponse> => {
     const { "content-type": type = "", "content-encoding": encoding } = request.message.headers;
-    const bytes = await request.readBody(jsonBodyBytesMax);
+    const bytes = await request.readBody(bytesMax);
     const isJson =
       /^application\/(merge-patch\+)?json\s*(;|$)/i.test(type) &&
       (encoding ?? "identity") === "identity";

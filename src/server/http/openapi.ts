@@ -5,6 +5,7 @@ import { latencyBoundsMs } from "../../core/admin/activity.ts";
 import { keyBytesMax, valueBytesMax } from "../../core/base/limits.ts";
 import { releaseVersion } from "../../core/base/protocol-version.ts";
 import { valueTypes } from "../../core/updates/value-type.ts";
+import { atomicBodyBytesMax } from "./atomic-handler.ts";
 import { jsonBodyBytesMax } from "./json-body.ts";
 import { describeParameter, type ParameterName } from "./parameters.ts";
 import { jsonResponse } from "./responses.ts";
@@ -225,6 +226,19 @@ export const responses = {
     ),
     ...jsonBodyErrors,
   },
+  atomic: {
+    200: json(
+      "A result for each operation, in order. The value of an increment is a number.",
+      { results: array(object({}, { value: { type: ["string", "integer"] }, version: string })) },
+      { warning: string },
+    ),
+    409: problem(
+      "A value is not a counter, or other transactions held the keys until the timeout.",
+    ),
+    412: problem("The condition of the operation at `index` is false."),
+    ...jsonBodyErrors,
+    413: problem(`The body exceeds ${atomicBodyBytesMax} bytes, or the values exceed their limit.`),
+  },
   createBucket: {
     200: bucket,
     409: problem("The bucket exists with different settings, or cannot become consistent."),
@@ -422,7 +436,12 @@ function buildDocument(routes: readonly Route[]): object {
     // The empty requirement stands for a node without client authentication.
     security: [{ token: [] }, { certificate: [] }, {}],
     components: {
-      schemas: { Problem: object({ status: integer, code: string, detail: string, applied }) },
+      schemas: {
+        Problem: object(
+          { status: integer, code: string, detail: string, applied },
+          { index: integer },
+        ),
+      },
       securitySchemes: {
         token: { type: "http", scheme: "bearer" },
         certificate: { type: "mutualTLS" },

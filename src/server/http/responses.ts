@@ -41,15 +41,20 @@ export function statusOf(code: ClusterCode): number {
 
 /** Builds an RFC 9457 error response. */
 export function problemResponse(
-  error: Pick<ClusterError, "code" | "message"> & Partial<Pick<ClusterError, "applied">>,
+  error: Pick<ClusterError, "code" | "message"> & Partial<Pick<ClusterError, "applied" | "index">>,
   extra: Partial<Pick<HttpResponse, "status" | "headers">> = {},
 ): HttpResponse {
-  const { code, message: detail, applied = "no" } = error;
+  const { code, message: detail, applied = "no", index } = error;
   const status = extra.status ?? statusOf(code);
   const headers = { ...extra.headers, ...contentHeaders("application/problem+json") };
   if (status === 401) headers["WWW-Authenticate"] = "Bearer";
   if (status === 503) headers["Retry-After"] = "1";
-  return { status, headers, code, body: `${JSON.stringify({ status, code, detail, applied })}\n` };
+  return {
+    status,
+    headers,
+    code,
+    body: `${JSON.stringify({ status, code, detail, applied, index })}\n`,
+  };
 }
 
 /** Quotes the start of a client's input for an error message. */

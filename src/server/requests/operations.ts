@@ -40,9 +40,11 @@ import type {
   UpdateCommand,
   WriteCommand,
 } from "../../core/commands.ts";
+import { atomicCommand } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { checkSupport, type Feature } from "../../core/ring/features.ts";
+import type { KeyOperation, OperationResult } from "../../core/updates/atomic.ts";
 import type { RedisUpdate } from "../../core/updates/redis-update.ts";
 import type { Condition, Update } from "../../core/updates/update.ts";
 import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
@@ -106,6 +108,7 @@ interface SuccessKinds {
   get: "found";
   put: "stored";
   update: "stored";
+  atomic: "atomic";
   scan: "page";
   range: "page";
   changes: "changes";
@@ -272,6 +275,19 @@ export class Operations {
     return this.#update(target, { kind: "expire", ttlMs: toWireTtl(ttlMs)! }, options);
   }
 
+  /** `operations` must not be empty. */
+  async atomic(
+    operations: readonly KeyOperation[],
+    hasCallerClosed: () => boolean,
+    options: CallOptions,
+  ): Promise<readonly OperationResult[]> {
+    this.#requireFeature("transactions", "a transaction");
+    const command = atomicCommand(operations, newOperation(), timeoutMsOf(options));
+    const target = { key: command.key, hasCallerClosed };
+    const sent = this.#sendTimeOf(target, options);
+    return (await this.#executeWrite(target, { ...command, sent })).result.results;
+  }
+
   /** Deletes the keys that `listKeys` yields, then the bucket's settings. `name` must be valid. */
   dropBucket(
     name: string,
@@ -419,17 +435,18 @@ export class Operations {
    * An owner that has stalled refuses a forwarded write, because its caller may have given up. If the
    * caller's connection is still open, this node repeats the write, as a client would.
    */
-  async #executeWrite(
+  async #executeWrite<C extends WriteCommand>(
     { hasCallerClosed }: Target,
-    first: WriteCommand,
+    first: C,
     context?: Uint8Array,
-  ): Promise<SignedResult<"stored">> {
+  ): Promise<SignedResult<SuccessKinds[C["kind"]]>> {
     const deadlineAt = performance.now() + first.deadlineMs;
     for (let command = first; ; ) {
       const [result, signed] = await new Promise<Parameters<ClientRequest["answer"]>>((resolve) =>
         this.#run(command, context, (...answer) => resolve(answer)),
       );
-      if (result.kind !== "failed") return { result, context: signed } as SignedResult<"stored">;
+      if (result.kind !== "failed")
+        return { result, context: signed } as SignedResult<SuccessKinds[C["kind"]]>;
       const isRepeatable = isLateWriteRefusal(result) && result.applied === "no";
       if (!isRepeatable || command.sent?.caller !== "waiting") throw toError(result);
       // The delay also lets this node read a close that arrived with the refusal.
@@ -530,6 +547,6 @@ function updateCommand(
   return { kind: "update", key, update, operation, sent, r, w, strict, deadlineMs, trace: false };
 }
 
-function toError({ code, message, applied }: Failed): ClusterError {
-  return new ClusterError(isClusterCode(code) ? code : "INTERNAL", message, { applied });
+function toError({ code, message, applied, index }: Failed): ClusterError {
+  return new ClusterError(isClusterCode(code) ? code : "INTERNAL", message, { applied, index });
 }

@@ -14,7 +14,7 @@ import type { Millis } from "../../core/base/ids.ts";
 import type { Key } from "../../core/base/key.ts";
 import { keyRangeOf } from "../../core/base/key-range.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../../core/base/limits.ts";
-import type { Command, KeyCommand, Result } from "../../core/commands.ts";
+import { type Command, isReadOnly, type KeyCommand, type Result } from "../../core/commands.ts";
 import { ordinaryBucketRefusal } from "../../core/owner/to-owner-command.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
@@ -180,5 +180,6 @@ function isDue(times: ReadonlyMap<string, Millis>, bucket: string): boolean {
 /** A delete creates no bucket, because a drop deletes keys after it has removed the settings. */
 function createsValue(command: KeyCommand): boolean {
   if (command.kind === "put") return command.value !== undefined;
+  if (command.kind === "atomic") return !isReadOnly(command);
   return command.kind === "update" && /^(set|increment)$/.test(command.update.kind);
 }

@@ -17,6 +17,7 @@ import { ClockOffset } from "../../core/base/clock-offset.ts";
 import type { Millis } from "../../core/base/ids.ts";
 import type { SendTime, WriteCaller, WriteCommand } from "../../core/commands.ts";
 import { silentOwnerMs } from "../../core/requests/late-writes.ts";
+import { valueBytesIn } from "../../core/updates/atomic.ts";
 import type { Operation } from "../../core/versions/operations.ts";
 
 const pauseCheckIntervalMs = 250;
@@ -166,6 +167,7 @@ export function sendTime(ageMs: Millis, timeoutMs: Millis, caller: WriteCaller):
 
 function valueBytesOf(write: WriteCommand): number {
   if (write.kind === "put") return write.value?.length ?? 0;
+  if (write.kind === "atomic") return valueBytesIn(write.operations);
   return write.update.kind === "set" ? write.update.value.length : 0;
 }
 

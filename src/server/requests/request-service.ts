@@ -16,8 +16,7 @@ import { NumberTable } from "../../core/base/number-table.ts";
 import {
   type Command,
   type CommandOf,
-  copyPut,
-  copyUpdate,
+  copyWrite,
   isKeyCommand,
   isWrite,
   type KeyCommand,
@@ -319,9 +318,9 @@ export class RequestService {
     const refusal = this.authorize(caller, command);
     if (refusal !== undefined) return refusal;
     if (!isWrite(command)) return restrictToScopes(caller.principal, command);
-    const put = command.kind === "put" ? copyPut(command) : copyUpdate(command);
+    const put = copyWrite(command);
     if (writeAges !== undefined) put.sent = writeAges.sendTimeOf(put, receivedAt);
-    if (put.kind === "update") return put;
+    if (put.kind !== "put") return put;
     const verified = context?.length ? this.node.contextKeys.open(context, put.key) : undefined;
     if (verified?.kind === "failed") return verified;
     // Ignore an unsigned context, because it could be forged.

@@ -1,0 +1,111 @@
+/** Implements `atomic`: checks and encodes the operations, and decodes their results. */
+import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
+import { describeType, describeValue } from "../../native-free-engine/base/text.ts";
+import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
+import { checkedKey } from "../calls/arguments.ts";
+import { newOperation } from "../calls/operation-ids.ts";
+import { atIndex, throwIfFailed, toKeyOperation } from "../calls/transaction-operations.ts";
+import { atomicCommand } from "../core/commands.ts";
+import {
+  checkOperationCount,
+  checkTransactionSize,
+  type KeyOperation,
+  type OperationResult,
+} from "../core/updates/atomic.ts";
+import { ClusterError, invalidArgument, invalidType, isClusterError } from "../errors.ts";
+import type { AtomicOperation, AtomicOptions, Conditions } from "./api.ts";
+import {
+  checkedCondition,
+  checkedSignal,
+  checkedTimeout,
+  checkedValue,
+  checkIncrement,
+  isOptionsObject,
+} from "./input.ts";
+import { KeyRequests, requireFeature } from "./key-requests.ts";
+import { unexpectedReplyError } from "./results.ts";
+import type { ClientDeps } from "./scan-pages.ts";
+
+type Input = AtomicOperation<unknown>;
+
+const fieldsByType: Readonly<Record<Input["type"], readonly string[]>> = {
+  get: [],
+  check: ["ifVersion", "ifAbsent"],
+  set: ["value", "ttlMs", "ifVersion", "ifAbsent"],
+  delete: ["ifVersion"],
+  increment: ["by", "initialTtlMs"],
+};
+
+export async function runAtomic(
+  deps: ClientDeps,
+  bucket: string,
+  inputs: readonly Input[],
+  options: AtomicOptions,
+  codec: ValueCodec,
+): Promise<object[]> {
+  if (!Array.isArray(inputs))
+    throw invalidType(`atomic takes an array of operations, got ${describeType(inputs)}`);
+  throwIfFailed(checkOperationCount(inputs.length));
+  const operations = Array.from(inputs, (input, index) =>
+    atIndex(index, () => encodeOperation(bucket, input, codec)),
+  );
+  const sent = inputs.map(({ type, key }) => ({ type, key }));
+  throwIfFailed(checkTransactionSize(operations));
+  const timeoutMs = checkedTimeout(options.timeoutMs, deps.timeoutMs);
+  const signal = checkedSignal(options.signal);
+  requireFeature(deps.ring(), "transactions", "a transaction");
+  const command = atomicCommand(operations, newOperation(), 0);
+  const reply = await deps.calls.run({
+    command,
+    position: command.key,
+    bucket: new KeyRequests(bucket, deps),
+    signedContext: undefined,
+    preferred: 0,
+    timeoutMs,
+    signal,
+  });
+  if (reply.result.kind !== "atomic") throw unexpectedReplyError(reply.result);
+  const hasWritten = operations.some(({ update }) => update !== undefined);
+  return reply.result.results.map((result, index) => {
+    try {
+      return decodeResult(sent[index]!, result, codec);
+    } catch (cause) {
+      const message = `operation ${index}: ${(cause as Error).message}`;
+      const code = isClusterError(cause) ? cause.code : "VALUE_ENCODING";
+      throw new ClusterError(code, message, { cause, index, applied: hasWritten ? "yes" : "no" });
+    }
+  });
+}
+
+function encodeOperation(bucket: string, input: Input, codec: ValueCodec): KeyOperation {
+  if (!isOptionsObject(input))
+    throw invalidType(`an operation is an object with type and key, got ${describeType(input)}`);
+  const { type } = input;
+  if (typeof type !== "string" || !Object.hasOwn(fieldsByType, type)) {
+    const types = Object.keys(fieldsByType).join(", ");
+    throw invalidArgument(`type must be one of ${types}, got ${describeValue(type)}`);
+  }
+  const names = ["type", "key", ...fieldsByType[type]];
+  for (const name in input)
+    if (!names.includes(name))
+      throw invalidArgument(`${type} has no field ${name}; valid fields: ${names.join(", ")}`);
+  const key = checkedKey(bucket, input.key);
+  const condition = checkedCondition(input as Conditions);
+  if (input.type === "set") {
+    const value = checkedValue(codec.encode(input.value, input.key));
+    return toKeyOperation(key, { type: "set", value, ttlMs: input.ttlMs, condition });
+  }
+  if (input.type !== "increment") return toKeyOperation(key, { type: input.type, condition });
+  checkIncrement(input.by, {});
+  return toKeyOperation(key, { type: "increment", by: input.by, initialTtlMs: input.initialTtlMs });
+}
+
+function decodeResult(
+  { type, key }: Pick<Input, "type" | "key">,
+  { value, version, count }: OperationResult,
+  codec: ValueCodec,
+): object {
+  if (type === "get") return { value: value && codec.decode(copyForCaller(value), key), version };
+  if (type === "increment") return { value: count, version };
+  return type === "set" ? { version } : {};
+}

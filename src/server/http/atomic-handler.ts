@@ -1,0 +1,87 @@
+/** Handles `POST /v1/atomic`. */
+import { z } from "zod";
+import { transactionLimits } from "../../core/base/limits.ts";
+import type { OperationResult } from "../../core/updates/atomic.ts";
+import { ClusterError, isClusterError } from "../../errors.ts";
+import { checkedOperations, type DecodedOperation } from "../requests/atomic-operations.ts";
+import {
+  conditionOf,
+  hasOneValue,
+  implicitBase64Warning,
+  itemFields,
+  oneValueRule,
+  valueIn,
+} from "./batch-handlers.ts";
+import { decodeKey, encodeValue, withJsonBody } from "./json-body.ts";
+import { ttlOf, watchCallerClose } from "./key-handlers.ts";
+import { type Query, ttlSchema } from "./parameters.ts";
+import { jsonResponse } from "./responses.ts";
+
+/** Has room for the largest values in base64, and for the longest keys. */
+export const atomicBodyBytesMax = 10 << 20;
+
+const { key, value, valueBase64, ttlMs, ifVersion, ifAbsent } = itemFields;
+const operation = z.discriminatedUnion("type", [
+  z.strictObject({ type: z.literal("get"), key }),
+  z.strictObject({ type: z.literal("check"), key, ifVersion, ifAbsent }),
+  z
+    .strictObject({ type: z.literal("set"), key, value, valueBase64, ttlMs, ifVersion, ifAbsent })
+    .refine(hasOneValue, oneValueRule),
+  z.strictObject({ type: z.literal("delete"), key, ifVersion }),
+  z.strictObject({
+    type: z.literal("increment"),
+    key,
+    by: z.int(),
+    initialTtlMs: ttlSchema.optional(),
+  }),
+]);
+type Item = z.output<typeof operation>;
+
+const { operations: countMax } = transactionLimits;
+/** Checks the length first, because a long list of invalid items would produce as many errors. */
+export const atomicBody = z.strictObject({
+  operations: z.array(z.unknown()).max(countMax).pipe(z.array(operation).min(1).max(countMax)),
+});
+
+export const runAtomic = withJsonBody(
+  atomicBody,
+  async ({ operations, message }, query, { operations: items }) => {
+    const decoded = checkedOperations(query.bucket ?? "", items, (item) =>
+      decodeOperation(item, query),
+    );
+    const hasCallerClosed = await watchCallerClose(message);
+    const results = await operations.atomic(decoded, hasCallerClosed, query);
+    const applied = decoded.some(({ update }) => update !== undefined) ? "yes" : "no";
+    const describe = (result: OperationResult, index: number): object => {
+      try {
+        return describeResult(result, query);
+      } catch (error) {
+        if (!isClusterError(error)) throw error;
+        throw new ClusterError(error.code, `operation ${index}: ${error.message}`, {
+          applied,
+          index,
+        });
+      }
+    };
+    const isAmbiguous =
+      query.valueEncoding === undefined && items.some((item) => "value" in item && item.value);
+    return jsonResponse({
+      warning: isAmbiguous ? implicitBase64Warning : undefined,
+      results: results.map(describe),
+    });
+  },
+  atomicBodyBytesMax,
+);
+
+function decodeOperation(item: Item, query: Query): DecodedOperation {
+  const key = decodeKey(item.key);
+  if (item.type === "increment")
+    return { type: item.type, key, by: item.by, initialTtlMs: ttlOf(item.initialTtlMs) };
+  const condition = conditionOf(item);
+  if (item.type !== "set") return { type: item.type, key, condition };
+  return { type: item.type, key, value: valueIn(item, query), ttlMs: ttlOf(item.ttlMs), condition };
+}
+
+function describeResult({ value, version, count }: OperationResult, query: Query): object {
+  return { value: value === undefined ? count : encodeValue(value, query), version };
+}
