@@ -31,6 +31,7 @@ describe("kvctl demo", () => {
       "watched",
       "back",
       "counter",
+      "atomic",
       "reread",
       "stopped",
       "compared",
@@ -71,8 +72,8 @@ describe("kvctl demo", () => {
       return Number((await kvctl(["--db", db, "scan", "--count"])).stdout);
     });
     const copies = (await Promise.all(counts)).reduce((sum, count) => sum + count, 0);
-    // The demo writes 151 keys (100 cities, 50 new records and a counter), each with three replicas.
-    expect(copies).toBe(3 * 151);
+    // The demo writes 156 keys (100 cities, 50 new records, a counter and 5 accounts), each three times.
+    expect(copies).toBe(3 * 156);
   });
 
   test("rejects too few nodes and a non-numeric record count", async () => {

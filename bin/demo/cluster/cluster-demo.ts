@@ -1,13 +1,14 @@
 /**
  * The cluster demo: starts node processes, imports data, and kills and restarts one node under load,
- * with a watcher. It then does the same to the leader of a consistent counter, and compares all replicas.
+ * with a watcher. It then does the same to the leader of a consistent counter, during transactions,
+ * and compares all replicas.
  * Exits 0 only if every check passes. On exit it kills the nodes and, unless --keep is set, deletes their
  * directories.
  */
 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Client } from "../../../src/client/api.ts";
+import type { Bucket, Client } from "../../../src/client/api.ts";
 import { connect } from "../../../src/client/client.ts";
 import type { RingState, Status } from "../../../src/index.ts";
 import { parseIntegerOption } from "../../cli/arguments.ts";
@@ -18,6 +19,7 @@ import { count, duration, plural, rate } from "../../cli/units.ts";
 import { isConverged } from "../../cluster/cluster-health.ts";
 import { type City, loadCities, parseRecordCount } from "../cities.ts";
 import { createDemoReporter, type DemoReporter } from "../reporter.ts";
+import { expectedSum, transferDuring } from "./accounts.ts";
 import { counterKey, describeCounter, isExact, runCounter } from "./counter.ts";
 import { type DashboardState, startDashboard } from "./dashboard.ts";
 import { type ExpectedValues, type LoadStats, newLoadStats, Workload } from "./load.ts";
@@ -214,18 +216,33 @@ class ClusterDemo {
     const key = { bucket: counterBucket, key: Buffer.from(counterKey).toString("hex") };
     const { owners } = (await client.admin("locate", key)) as { owners: { address: string }[] };
     const leader = this.#nodes.find(({ address }) => address === owners[0]?.address) as NodeProcess;
-    let killed: Promise<unknown> | undefined;
-    const result = await runCounter(client.bucket(counterBucket), total, stats, () => {
-      if (stats.writes >= total / 4) killed ??= leader.kill();
-    });
-    await (killed ?? leader.kill());
-    this.#expectedValues.set(counterKey, `${result.total}`);
-    const hasContinued = result.numbers.length > total / 2;
-    await this.#reporter.check(isExact(result) && hasContinued, "counter", {
-      pass: `kill -9 of a consistent counter's leader: ${describeCounter(result)}, no number twice`,
-      fail: `the consistent counter ${hasContinued ? "is wrong" : "stopped"}: ${describeCounter(result)}`,
+    const bucket = client.bucket(counterBucket);
+    await this.#transferDuring(bucket, async () => {
+      let killed: Promise<unknown> | undefined;
+      const result = await runCounter(bucket, total, stats, () => {
+        if (stats.writes >= total / 4) killed ??= leader.kill();
+      });
+      await (killed ?? leader.kill());
+      this.#expectedValues.set(counterKey, `${result.total}`);
+      const hasContinued = result.numbers.length > total / 2;
+      await this.#reporter.check(isExact(result) && hasContinued, "counter", {
+        pass: `kill -9 of a consistent counter's leader: ${describeCounter(result)}, no number twice`,
+        fail: `the consistent counter ${hasContinued ? "is wrong" : "stopped"}: ${describeCounter(result)}`,
+      });
     });
     return leader;
+  }
+
+  async #transferDuring(bucket: Bucket, phase: () => Promise<void>): Promise<void> {
+    const { transfers, sums, balances } = await transferDuring(bucket, phase);
+    for (const [key, balance] of balances) this.#expectedValues.set(key, balance);
+    const wrong = sums.find((sum) => sum !== expectedSum);
+    await this.#reporter.check(wrong === undefined, "atomic", {
+      pass:
+        `${plural(transfers, "transfer")} among ${balances.size} accounts through that kill: ` +
+        `all ${count(sums.length)} reads saw the sum ${count(expectedSum)}`,
+      fail: `a read of the accounts saw the sum ${wrong}; expected ${count(expectedSum)}`,
+    });
   }
 
   async #restartNode(client: Client, node: NodeProcess): Promise<void> {
