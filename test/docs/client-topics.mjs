@@ -17,6 +17,7 @@ export const clientTopics = [
     "Scans",
     names("ResumableScan ScanOptions KeyBounds OrderedScanOptions KeyScanOptions EntryScanOptions"),
   ],
+  ["Transactions", names("AtomicOperation AtomicOptions AtomicResults AtomicResultByType")],
   ["Watches", names("Watch WatchOptions WatchEvent")],
   [
     "Buckets and sessions",
