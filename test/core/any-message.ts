@@ -332,6 +332,7 @@ const result: fc.Arbitrary<Result> = fc.oneof(
         nextVersion: text,
         writtenAt: time,
         lockedAt: time,
+        hasWaited: fc.boolean(),
       }),
       { nil: undefined },
     ),

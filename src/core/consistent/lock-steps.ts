@@ -3,6 +3,7 @@
 import type { Millis } from "../base/ids.ts";
 import type { OwnerCommand, Result } from "../commands.ts";
 import { type LockContent, lockRecord } from "../protocol/transaction.ts";
+import type { KeyTask } from "../requests/key-queues.ts";
 import {
   isTransactionStep,
   type KeyWrite,
@@ -64,12 +65,12 @@ export function passesLock(command: OwnerCommand): boolean {
 
 /**
  * Runs every `decide` and `unlock`, and then the `lock` steps in order. The outcome covers the
- * commands at `indices`. The others must wait, and no `lock` takes a free key ahead of them.
+ * tasks at `indices`. The others must wait, and no `lock` takes a free key ahead of them.
  */
 export function applySteps(
   stored: Versions,
   lock: Lock | undefined,
-  commands: readonly OwnerCommand[],
+  tasks: readonly Pick<KeyTask, "command" | "hasMetLock">[],
   options: BatchOptions,
 ): BatchOutcome & { readonly indices: readonly number[] } {
   const key = new LockableKey(stored, lock, options);
@@ -82,7 +83,7 @@ export function applySteps(
     results.push({ kind: "step", ...apply() });
     hasChanged.push(key.lock !== before);
   };
-  const steps = commands.map(stepOf);
+  const steps = tasks.map(({ command }) => stepOf(command));
   steps.forEach((step, index) => {
     if (step?.kind === "decide") run(index, () => key.decide(step));
     else if (step?.kind === "unlock") run(index, () => key.unlock(step));
@@ -91,7 +92,8 @@ export function applySteps(
   steps.forEach((step, index) => {
     isBehindRequest ||= step === undefined;
     if (step?.kind !== "lock") return;
-    if (key.lock === undefined && !isBehindRequest) run(index, () => key.acquire(step));
+    if (key.lock === undefined && !isBehindRequest)
+      run(index, () => key.acquire(step, tasks[index]!.hasMetLock));
     else if (key.lock !== undefined && !step.waits) run(index, () => resultOf("refused"));
   });
   // A decision is revealed only after this leader has written it, as a value is.
@@ -120,7 +122,7 @@ class LockableKey {
     this.#time = Math.floor(options.wallTime);
   }
 
-  acquire({ attempt, primary }: StepOf<"lock">): StepResult {
+  acquire({ attempt, primary }: StepOf<"lock">, hasWaited: boolean): StepResult {
     const { term, bucketEpoch } = this.#options;
     if (this.#value !== undefined && isExpired(this.#value, this.#time)) {
       this.#value = undefined;
@@ -134,6 +136,7 @@ class LockableKey {
       nextVersion: formatKeyVersion(reserved),
       writtenAt: this.#writtenAt,
       lockedAt: time,
+      hasWaited,
     });
   }
 

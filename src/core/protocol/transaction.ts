@@ -60,6 +60,7 @@ const lockedKey = struct<LockedKey>({
   nextVersion: text,
   writtenAt: varint,
   lockedAt: varint,
+  hasWaited: waits,
 });
 
 export const stepResultCodec = struct<StepResult>({

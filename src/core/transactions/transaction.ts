@@ -76,6 +76,7 @@ export class Transaction {
   #attempt: Attempt | undefined;
   /** Set after a key has refused. Each lock then waits, and follows the previous one's reply. */
   #locksInOrder = false;
+  #hasWaited = false;
   #retry: { readonly at: Millis; run(): void } | undefined;
 
   constructor(deps: TransactionDeps, command: AtomicCommand, answer: ResultCallback) {
@@ -135,7 +136,11 @@ export class Transaction {
         unlock(this.#deps, keys[index]!, attempt.id, undefined);
       if (attempt.phase !== "locking") return;
       this.#locksInOrder ||= result.kind === "step";
-      this.#abort(attempt, result.kind === "failed" ? result : undefined);
+      // A lock that times out after other transactions have used up most of the time is no outage.
+      const isOutOfTime =
+        timeoutMs < this.#command.deadlineMs / 2 && !this.#hasTime(this.lockDeadlineAt);
+      const isContended = result.kind === "step" || (isOutOfTime && this.#hasWaited);
+      this.#abort(attempt, isContended ? undefined : result);
     });
   }
 
@@ -143,6 +148,7 @@ export class Transaction {
     const { length } = this.keys;
     attempt.locked[index] = locked;
     attempt.lockedCount += 1;
+    this.#hasWaited ||= locked.hasWaited;
     attempt.oldValueBytes += locked.state.values[0]?.length ?? 0;
     if (index === 0) attempt.renewAt = this.#deps.now() + renewIntervalMs;
     const refusal = checkValueBytes("old", attempt.oldValueBytes);

@@ -45,6 +45,8 @@ export interface LockedKey {
   /** The times of the key's latest write and of the lock, by the leader's clock. */
   readonly writtenAt: Millis;
   readonly lockedAt: Millis;
+  /** True if another transaction held the key first. */
+  readonly hasWaited: boolean;
 }
 
 export const stepOutcomes = [
