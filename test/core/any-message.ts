@@ -207,7 +207,13 @@ const keyState = fc.record({ values: fc.array(value, { maxLength: 1 }), expiresA
 const writtenState = fc.option(keyState, { nil: undefined });
 const keyWrites = fc.array(fc.record({ key: bound, written: writtenState }), { maxLength: 3 });
 const step = fc.oneof(
-  fc.record({ kind: fc.constant("lock" as const), attempt, primary: bound, waits: fc.boolean() }),
+  fc.record({
+    kind: fc.constant("lock" as const),
+    attempt,
+    primary: bound,
+    waits: fc.boolean(),
+    ageMs: fc.nat(),
+  }),
   fc.record({ kind: fc.constant("unlock" as const), attempt, written: writtenState }),
   fc.record({
     kind: fc.constant("decide" as const),

@@ -353,7 +353,7 @@ export class Leader {
     lock: Lock | undefined,
   ): BatchOutcome | undefined {
     const { queue, tasks } = batch;
-    const outcome = applySteps(stored.versions, lock, tasks, options);
+    const outcome = applySteps(now, stored.versions, lock, tasks, options);
     const { indices, record } = outcome;
     const waiting = tasks.filter((_, index) => !indices.includes(index));
     const isAtHead = lock === undefined && indices.length === 0;

@@ -32,10 +32,16 @@ export interface Lock extends LockContent {
   readonly time: Millis;
 }
 
+type Task = Pick<KeyTask, "command" | "deadlineAt" | "hasMetLock">;
 type StepOf<K> = Extract<TransactionStep, { readonly kind: K }>;
 
 /** A request that meets an older lock recovers it. The time affects only progress. */
 export const staleLockMs = 1_000;
+/**
+ * A `lock` that has waited this long is refused, and its coordinator sends it again. Otherwise each
+ * waiting `lock` of a dead coordinator would take the key in turn, and hold it until it is stale.
+ */
+const lockWaitMsMax = 1_000;
 const noWrites: readonly KeyWrite[] = [];
 
 /** Ignores a lock that was left in a dropped bucket of the same name. */
@@ -64,13 +70,14 @@ export function passesLock(command: OwnerCommand): boolean {
 }
 
 /**
- * Runs every `decide` and `unlock`, and then the `lock` steps in order. The outcome covers the
- * tasks at `indices`. The others must wait, and no `lock` takes a free key ahead of them.
+ * Runs every `decide` and `unlock`, and then grants or refuses `lock` steps. The outcome covers the
+ * tasks at `indices`. The others must wait.
  */
 export function applySteps(
+  now: Millis,
   stored: Versions,
   lock: Lock | undefined,
-  tasks: readonly Pick<KeyTask, "command" | "hasMetLock">[],
+  tasks: readonly Task[],
   options: BatchOptions,
 ): BatchOutcome & { readonly indices: readonly number[] } {
   const key = new LockableKey(stored, lock, options);
@@ -88,18 +95,46 @@ export function applySteps(
     if (step?.kind === "decide") run(index, () => key.decide(step));
     else if (step?.kind === "unlock") run(index, () => key.unlock(step));
   });
-  let isBehindRequest = false;
+  const next = key.lock === undefined ? nextHolderIn(now, tasks) : undefined;
+  if (next !== undefined)
+    run(next.index, () => key.acquire(next.step, tasks[next.index]!.hasMetLock));
   steps.forEach((step, index) => {
-    isBehindRequest ||= step === undefined;
-    if (step?.kind !== "lock") return;
-    if (key.lock === undefined && !isBehindRequest)
-      run(index, () => key.acquire(step, tasks[index]!.hasMetLock));
-    else if (key.lock !== undefined && !step.waits) run(index, () => resultOf("refused"));
+    if (step?.kind !== "lock" || index === next?.index) return;
+    if ((key.lock !== undefined && !step.waits) || hasWaitedTooLong(now, tasks[index]!))
+      run(index, () => resultOf("refused"));
   });
   // A decision is revealed only after this leader has written it, as a value is.
   const mustRestamp = !isEmpty(stored) && !isSettled(stored, options.term.ballot);
   const mustWrite = hasChanged.includes(true) || (mustRestamp && indices.length > 0);
   return { indices, results, hasChanged, record: mustWrite ? key.toRecord() : undefined };
+}
+
+/**
+ * Returns the `lock` of the oldest transaction, unless another kind of request is first in the queue.
+ * In order of arrival, a transaction of many keys would wait through the whole queue of each. No
+ * request starves, because only transactions that began before its arrival can pass it.
+ */
+function nextHolderIn(
+  now: Millis,
+  tasks: readonly Task[],
+): { readonly index: number; readonly step: StepOf<"lock"> } | undefined {
+  let oldest: { index: number; step: StepOf<"lock">; beganAt: Millis } | undefined;
+  for (const [index, task] of tasks.entries()) {
+    const step = stepOf(task.command);
+    if (step === undefined && oldest === undefined) return undefined;
+    if (step?.kind !== "lock" || hasWaitedTooLong(now, task)) continue;
+    const beganAt = arrivalOf(task) - step.ageMs;
+    if (oldest === undefined || beganAt < oldest.beganAt) oldest = { index, step, beganAt };
+  }
+  return oldest;
+}
+
+function hasWaitedTooLong(now: Millis, task: Task): boolean {
+  return task.hasMetLock && now - arrivalOf(task) >= lockWaitMsMax;
+}
+
+function arrivalOf({ command, deadlineAt }: Task): Millis {
+  return deadlineAt - command.deadlineMs;
 }
 
 class LockableKey {

@@ -76,6 +76,7 @@ export function writeStep(writer: WireWriter, step: TransactionStep): void {
   else if (step.kind === "lock") {
     writer.block(step.primary);
     waits.write(writer, step.waits);
+    writer.varint(step.ageMs);
   } else {
     decision.write(writer, step.decision);
     keyWrites.write(writer, step.writes);
@@ -85,6 +86,9 @@ export function writeStep(writer: WireWriter, step: TransactionStep): void {
 export function readStep(reader: WireReader, kind: TransactionStep["kind"]): TransactionStep {
   const attempt: AttemptId = readOperation(reader, false);
   if (kind === "unlock") return { kind, attempt, written: written.read(reader) };
-  if (kind === "lock") return { kind, attempt, primary: reader.block(), waits: waits.read(reader) };
+  if (kind === "lock") {
+    const primary = reader.block();
+    return { kind, attempt, primary, waits: waits.read(reader), ageMs: reader.varint() };
+  }
   return { kind, attempt, decision: decision.read(reader), writes: keyWrites.read(reader) };
 }

@@ -7,7 +7,7 @@
  * 4. Unlock each key with its new value, the primary last.
  *
  * An attempt waits for a key only while it holds no larger one, so transactions cannot deadlock. It
- * never sends a lock twice: a late copy could apply the commit again.
+ * sends a lock again only after a refusal: a late copy could apply the commit again.
  */
 
 import { type Failed, failed, retryableCodes } from "../base/failure.ts";
@@ -124,8 +124,11 @@ export class Transaction {
   #lock(attempt: Attempt, index: number): void {
     const { keys } = this;
     const waits = this.#locksInOrder || index === 0 || index === keys.length - 1;
-    const step = { kind: "lock", attempt: attempt.id, primary: keys[0]!.bytes, waits } as const;
-    const timeoutMs = this.lockDeadlineAt - this.#deps.now();
+    const now = this.#deps.now();
+    const ageMs = Math.max(0, Math.round(now - (this.#deadlineAt - this.#command.deadlineMs)));
+    const primary = keys[0]!.bytes;
+    const step = { kind: "lock", attempt: attempt.id, primary, waits, ageMs } as const;
+    const timeoutMs = this.lockDeadlineAt - now;
     this.#deps.send(keys[index]!, step, timeoutMs, (result) => {
       const locked = result.kind === "step" ? result.locked : undefined;
       if (locked !== undefined && attempt.phase === "locking") {
@@ -135,6 +138,11 @@ export class Transaction {
       if (locked !== undefined || (result.kind === "failed" && result.applied !== "no"))
         unlock(this.#deps, keys[index]!, attempt.id, undefined);
       if (attempt.phase !== "locking") return;
+      if (result.kind === "step" && waits && this.#hasTime(this.lockDeadlineAt)) {
+        this.#hasWaited = true;
+        this.#lock(attempt, index);
+        return;
+      }
       this.#locksInOrder ||= result.kind === "step";
       // A lock that times out after other transactions have used up most of the time is no outage.
       const isOutOfTime =

@@ -11,8 +11,10 @@ export type TransactionStep = { readonly attempt: AttemptId } & (
       readonly kind: "lock";
       /** The transaction's smallest key, whose lock is the commit record. */
       readonly primary: Uint8Array;
-      /** If false, a key that is locked refuses. */
+      /** If false, a key that is locked refuses at once, and otherwise after `lockWaitMsMax`. */
       readonly waits: boolean;
+      /** The time since the transaction began. A free key goes to the oldest one that waits. */
+      readonly ageMs: Millis;
     }
   /**
    * Goes to the primary, and returns the earlier decision if there is one. `renew` keeps the lock
