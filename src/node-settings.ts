@@ -171,7 +171,7 @@ export const nodeSettings = {
   redis: { ...address(0), help: "HOST:PORT on which to serve Redis clients (default: none)" },
   redisSplitMulti: {
     ...boolean,
-    help: "run a Redis MSET or MULTI over several keys key by key, instead of refusing it",
+    help: "run a Redis MSET or MULTI over several keys key by key, not as a transaction",
   },
   redisErrors: {
     ...oneOf("err", "standard"),

@@ -7,7 +7,7 @@ import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { KeyOperation, OperationResult } from "./updates/atomic.ts";
-import type { RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
+import type { RedisAtomic, RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
 import {
   isTransactionStep,
   type StepResult,
@@ -89,6 +89,8 @@ export type Command =
       /** The smallest of the keys. Its leader coordinates with the fewest messages. */
       readonly key: Key;
       readonly operations: readonly KeyOperation[];
+      /** Runs in place of `operations`, which are then one get for each key. Not sent. */
+      readonly redis?: RedisAtomic | undefined;
       readonly operation: Operation;
       /** As in a put. */
       readonly sent?: SendTime | undefined;
@@ -216,7 +218,12 @@ export type Result =
       readonly next: Key | undefined;
     }
   | ({ readonly kind: "changes" } & Changes)
-  | { readonly kind: "atomic"; readonly results: readonly OperationResult[] }
+  | {
+      readonly kind: "atomic";
+      readonly results: readonly OperationResult[];
+      /** For the `redis` part of the command. Not sent. */
+      readonly replies?: readonly TransactionReplies[] | undefined;
+    }
   | ({ readonly kind: "step" } & StepResult)
   | { readonly kind: "answer"; readonly json: string }
   | Failed;
@@ -301,7 +308,8 @@ export function isWrite(command: Command): command is WriteCommand {
 
 /** True for a get, and for a Redis update or a transaction that only reads. These can be repeated. */
 export function isReadOnly(command: Command): boolean {
-  if (command.kind === "atomic") return command.operations.every(({ update }) => !update);
+  if (command.kind === "atomic")
+    return command.redis?.update.isReadOnly ?? command.operations.every(({ update }) => !update);
   if (command.kind !== "update") return isRead(command);
   return command.update.kind === "redis" && command.update.isReadOnly;
 }

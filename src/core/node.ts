@@ -51,7 +51,7 @@ import { ReplicaHandler } from "./quorum/replica.ts";
 import { storedReply } from "./quorum/write-replies.ts";
 import { Rebalancer } from "./rebalance/rebalancer.ts";
 import { ReplicaState } from "./rebalance/replica-state.ts";
-import { redisEvaluator } from "./redis/evaluator.ts";
+import { type RunInThread, redisEvaluator, redisTransactionEvaluator } from "./redis/evaluator.ts";
 import type { RedisOutcome } from "./redis/run.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { OwnerProbes } from "./requests/owner-probes.ts";
@@ -222,10 +222,11 @@ export class Node implements EffectSink {
     const scheduleFlush = (): void => void this.#effects.push({ kind: "schedule-flush" });
     const probes = new OwnerProbes(context);
     this.#probes = probes;
-    const redis = redisEvaluator(context.random, (job, done) => {
+    const runInThread: RunInThread = (job, done) => {
       this.#evaluations.add(++this.#lastTicket, done);
       this.#effects.push({ kind: "evaluate", ticket: this.#lastTicket, job });
-    });
+    };
+    const redis = redisEvaluator(random, runInThread);
     this.#consistentKeys = new ConsistentKeys({
       probes,
       replicaState,
@@ -253,6 +254,7 @@ export class Node implements EffectSink {
     });
     this.#transactions = new Transactions({
       now: () => this.#lastEventAt,
+      evaluateRedis: redisTransactionEvaluator(random, runInThread),
       request: (now, command, answer) => this.#coordinator.request(now, command, answer),
       ...context,
     });

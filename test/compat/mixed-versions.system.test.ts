@@ -211,7 +211,13 @@ test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and 
   const redis = await owned(RespClient.connect(current.redisUrl));
   const sha1 = await redis.call("SCRIPT", "LOAD", "return 1");
   expect(await redis.call("SCRIPT", "EXISTS", sha1, "0".repeat(40))).toEqual([1, 0]);
-  expect((await redis.call("SORT", keys[0])).text).toMatch(/^ERR PROTOCOL_UNSUPPORTED applied=no/);
+  for (const argv of [
+    ["SORT", "a"],
+    ["RENAME", "a", "a"],
+    ["MSET", "a", 1, "b", 2],
+    ["WATCH", "a", "b"],
+  ])
+    expect((await redis.call(...argv)).text).toMatch(/^ERR PROTOCOL_UNSUPPORTED applied=no/);
   const script = ["EVAL", "redis.call('publish', 'c', 'm')", 0];
   for (const argv of [["SUBSCRIBE", "c"], ["PUBLISH", "c", "m"], ["PUBSUB", "NUMPAT"], script])
     expect((await redis.call(...argv)).text).toMatch(/^ERR PROTOCOL_UNSUPPORTED applied=no/);

@@ -27,6 +27,11 @@ export function isUnsupported(message: string): boolean {
   return /^ERR unsupported ((command |key |library )?'|MULTI over |filter: )/.test(message);
 }
 
+export function severalDatabasesError(what: string): ReplyError {
+  const rule = "a transaction covers one database; use one for all of its keys";
+  return commandError(`unsupported ${what} over several databases: ${rule}`);
+}
+
 export function syntaxError(): ReplyError {
   return commandError("syntax error");
 }

@@ -1,14 +1,25 @@
-/** Evaluates a batch of Redis updates for the key's leader: at once, or in a thread if it may be slow. */
+/**
+ * Evaluates Redis commands for a key's leader or a transaction's coordinator: at once, or in a thread
+ * if they may be slow.
+ */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { toBinary } from "../base/binary.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import { type Key, toMapKey } from "../base/key.ts";
 import type { Random } from "../base/random.ts";
+import type { AtomicCommand, Result } from "../commands.ts";
+import type { TransactionInput } from "../updates/atomic.ts";
 import type { Evaluator, EvaluatorInput, Step, Steps } from "../updates/evaluator.ts";
-import { needsThread, type RedisJob, type RedisOutcome, runJob } from "./run.ts";
+import type { TransactionReplies } from "../updates/redis-update.ts";
+import type { KeyState } from "../updates/update.ts";
+import { needsThread, type RedisJob, type RedisOutcome, runJob, type StoredState } from "./run.ts";
 
 /** Never calls `done` synchronously. */
-type RunInThread = (job: RedisJob, done: (outcome: RedisOutcome, now: Millis) => void) => void;
+export type RunInThread = (
+  job: RedisJob,
+  done: (outcome: RedisOutcome, now: Millis) => void,
+) => void;
 
 export function redisEvaluator(random: Random, runInThread: RunInThread): Evaluator {
   return {
@@ -22,6 +33,48 @@ export function redisEvaluator(random: Random, runInThread: RunInThread): Evalua
   };
 }
 
+/** `command.redis` must be set. Calls `done` once, possibly synchronously. */
+export function redisTransactionEvaluator(random: Random, runInThread: RunInThread) {
+  return (
+    command: AtomicCommand,
+    input: TransactionInput,
+    done: (evaluation: { result: Result; written: Map<string, KeyState> }) => void,
+  ): void => {
+    const { update, revisions } = command.redis!;
+    const mapKeys = command.operations.map(({ key }) => toMapKey(key));
+    const locked = mapKeys.map((name) => input.keys.get(name)!);
+    const written = new Map<string, KeyState>();
+    const reply = (replies: readonly TransactionReplies[]): void =>
+      done({ result: { kind: "atomic", results: [], replies }, written });
+    const finish = (outcome: RedisOutcome): void => {
+      for (const [i, state] of outcome.written.entries())
+        if (state !== undefined) written.set(mapKeys[i]!, toKeyState(state));
+      reply(outcome.results[0]!.replies);
+    };
+    const job: RedisJob = {
+      keys: command.operations.map(({ key }, i) => jobKeyOf(key, locked[i]!.state)),
+      revision: undefined,
+      now: Math.floor(input.now),
+      bucket: command.key.bucket,
+      bucketTtlMs: input.bucketTtlMs,
+      seed: random.below(2 ** 32),
+      updates: [update],
+    };
+    if (locked.some(({ revision }, i) => (revisions[i] ?? revision) !== revision))
+      reply([undefined]);
+    else if (needsThread(job)) runInThread(job, finish);
+    else finish(runJob(job));
+  };
+}
+
+function jobKeyOf({ bytes }: Key, { values, expiresAt }: KeyState): RedisJob["keys"][number] {
+  return { name: toBinary(bytes), value: values[0], expiresAt };
+}
+
+function toKeyState({ value, expiresAt }: StoredState): KeyState {
+  return { values: value === undefined ? [] : [value], expiresAt };
+}
+
 type Refusals = readonly (Failed | undefined)[];
 
 function jobOf(input: EvaluatorInput, refusals: Refusals, seed: number): RedisJob {
@@ -31,11 +84,10 @@ function jobOf(input: EvaluatorInput, refusals: Refusals, seed: number): RedisJo
     return refusals[index] === undefined ? update : { ...update, transactions: [] };
   });
   return {
-    key: toBinary(key.bytes),
-    value: state.values[0],
-    expiresAt: state.expiresAt,
+    keys: [jobKeyOf(key, state)],
     revision,
     now: Math.floor(now),
+    bucket: key.bucket,
     bucketTtlMs,
     seed,
     updates,
@@ -43,9 +95,8 @@ function jobOf(input: EvaluatorInput, refusals: Refusals, seed: number): RedisJo
 }
 
 function stepsOf({ updates }: RedisJob, outcome: RedisOutcome, refusals: Refusals): Steps {
-  const { value, expiresAt = 0 } = outcome.written ?? {};
   // Only the last write of the batch is stored, so each can have the final value.
-  const final = { values: value === undefined ? [] : [value], expiresAt };
+  const final = outcome.written[0] && toKeyState(outcome.written[0]);
   return outcome.results.map(({ replies, isChanged }, index): Step | Failed => {
     const reports = updates[index]!.transactions.length === 0 ? "revision" : "nothing";
     const written = isChanged ? final : undefined;

@@ -18,6 +18,7 @@ export interface RedisState {
 export interface KeyEnvironment {
   /** Whole milliseconds, by the leader's clock. */
   readonly now: Millis;
+  readonly bucket: string;
   readonly bucketTtlMs: Millis;
   readonly random: Random;
 }
@@ -91,6 +92,13 @@ export class RedisKey {
   setItems(items: Items): void {
     if (items.length === 0) this.delete();
     else this.set(items);
+  }
+
+  /** Replaces a value of any type, and its expiry. Returns the number of members. */
+  store(items: Items): number {
+    this.delete();
+    this.setItems(items);
+    return items.length / items.width;
   }
 
   setExpiry(expiresAt: Millis): void {

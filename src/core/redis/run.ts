@@ -1,11 +1,12 @@
 /**
- * Runs a batch of Redis updates on one key. A run is a pure function of its job, so the leader can
- * do it at once, or have a thread do it if it may take long.
+ * Runs a batch of Redis updates on one key, or one transaction on several. A run is a pure function
+ * of its job, so a node can do it at once, or have a thread do it if it may take long.
  */
 
 import { toBinary, toBytes } from "../base/binary.ts";
 import { decodeValue, encodeValue } from "../base/collections.ts";
 import type { Millis } from "../base/ids.ts";
+import { valueBytesMax } from "../base/limits.ts";
 import { seededRandom } from "../base/random.ts";
 import { checkSupport } from "../ring/features.ts";
 import type {
@@ -32,14 +33,18 @@ import { type KeyEnvironment, RedisKey, type RedisState } from "./redis-key.ts";
 import { encodeError, encodeReply, type Reply } from "./reply.ts";
 import { parseScript, type ScriptEngine } from "./script.ts";
 
-export interface RedisJob {
-  /** Undefined for a script that declares no key. */
-  readonly key: string | undefined;
+export interface StoredState {
   readonly value: Uint8Array | undefined;
   readonly expiresAt: Millis;
-  /** Undefined if no `WATCH` can have seen the key's state. */
+}
+
+export interface RedisJob {
+  /** Distinct. Empty for a script that declares no key. */
+  readonly keys: readonly (StoredState & { readonly name: string })[];
+  /** The revision of the only key. Undefined if no `WATCH` can have seen its state. */
   readonly revision: string | undefined;
   readonly now: Millis;
+  readonly bucket: string;
   readonly bucketTtlMs: Millis;
   readonly seed: number;
   readonly updates: readonly RedisUpdate[];
@@ -48,8 +53,8 @@ export interface RedisJob {
 export interface RedisOutcome {
   /** One result for each leading update that was started. The last may lack some replies. */
   readonly results: readonly { readonly replies: TransactionReplies[]; isChanged: boolean }[];
-  /** The key's new state. Undefined if no update changed it. */
-  readonly written: Pick<RedisJob, "value" | "expiresAt"> | undefined;
+  /** The new state of each key. Undefined for a key that no update changed. */
+  readonly written: readonly (StoredState | undefined)[];
 }
 
 interface Step {
@@ -67,7 +72,8 @@ interface Output {
 
 interface FinishedStep {
   readonly replies: TransactionReplies;
-  readonly state: RedisState;
+  /** Stays the same array until a key changes. */
+  readonly states: readonly RedisState[];
   /** The bytes that the run has handled so far. */
   readonly workBytes: number;
 }
@@ -80,10 +86,12 @@ const inlineCommandsMax = 64;
 const inlineArgumentsMax = 4_096;
 
 /** Whether the job has a script or a transaction that could block the event loop. */
-export function needsThread({ updates, value }: RedisJob): boolean {
+export function needsThread({ updates, keys }: RedisJob): boolean {
+  const bytes = keys.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
+  if (bytes > valueBytesMax) return true;
   const isLong = ({ commands }: Transaction): boolean =>
     commands.length > inlineCommandsMax ||
-    commands.length * (value?.length ?? 0) > workBytesMax ||
+    commands.length * bytes > workBytesMax ||
     commands.some(mayTakeLong);
   return updates.some(({ transactions }) => transactions.some(isLong));
 }
@@ -108,20 +116,22 @@ export class RedisRun {
   readonly #job: RedisJob;
   readonly #engine: ScriptEngine | undefined;
   readonly #environment: KeyEnvironment;
-  readonly #initial: RedisState;
+  readonly #initial: readonly RedisState[];
   readonly #steps: Step[] = [];
   /** One push finishes a step, so a thread can interrupt `step` at any point. */
   readonly #finished: FinishedStep[] = [];
-  /** The replies and publications of the running transaction. */
+  /** The keys, replies and publications of the running transaction. */
+  #keys: readonly RedisKey[] = [];
   #output: Output = { replies: [], publications: [], bytes: 0 };
 
   constructor(job: RedisJob, engine?: ScriptEngine) {
-    const { value, expiresAt, now, bucketTtlMs, seed, updates } = job;
+    const { keys, now, bucket, bucketTtlMs, seed, updates } = job;
     this.#job = job;
     this.#engine = engine;
-    this.#environment = { now, bucketTtlMs, random: seededRandom(seed) };
-    const bytes = value?.length ?? 0;
-    this.#initial = { value: value && decode(value), bytes, expiresAt };
+    this.#environment = { now, bucket, bucketTtlMs, random: seededRandom(seed) };
+    this.#initial = keys.map(({ value, expiresAt }) => {
+      return { value: value && decode(value), bytes: value?.length ?? 0, expiresAt };
+    });
     updates.forEach(({ transactions }, index) => {
       if (transactions.length === 0) this.#steps.push({ index, transaction: undefined });
       for (const transaction of transactions) this.#steps.push({ index, transaction });
@@ -139,55 +149,60 @@ export class RedisRun {
 
   step(): void {
     const { index, transaction } = this.#steps[this.#finished.length]!;
-    const key = new RedisKey(this.#state, this.#environment);
-    const revision = key.state === this.#initial ? this.#job.revision : undefined;
+    const before = this.#states;
+    const revision = before === this.#initial ? this.#job.revision : undefined;
     if (transaction === undefined || (transaction.revision ?? revision) !== revision) {
-      this.#finished.push({ replies: undefined, state: key.state, workBytes: this.workBytes });
+      this.#finished.push({ replies: undefined, states: before, workBytes: this.workBytes });
       return;
     }
     const update = this.#job.updates[index]!;
     const output: Output = { replies: [], publications: [], bytes: 0 };
+    const keys = before.map((state) => new RedisKey(state, this.#environment));
+    this.#keys = keys;
     this.#output = output;
     let { workBytes } = this;
     try {
       for (const argv of transaction.commands) {
-        const reply = encodeReply(this.#reply(key, update, argv, "client"), update.resp);
+        const reply = encodeReply(this.#reply(update, argv, "client"), update.resp);
         output.replies.push(reply);
         output.bytes += reply.length;
-        workBytes += key.state.bytes;
+        workBytes += bytesIn(keys);
         if (output.bytes > replyBytesMax) throw replyTooLarge();
       }
       const replies = output.replies.concat(encodePublications(output.publications));
-      this.#finished.push({ replies, state: key.state, workBytes: workBytes + output.bytes });
+      const isChanged = keys.some(({ state }, i) => state !== before[i]);
+      const states = isChanged ? keys.map(({ state }) => state) : before;
+      this.#finished.push({ replies, states, workBytes: workBytes + output.bytes });
     } catch (error) {
       if (!(error instanceof LimitError)) throw error;
-      this.fail(error.message, workBytes + output.bytes + key.state.bytes);
+      this.fail(error.message, workBytes + output.bytes + bytesIn(keys));
     }
   }
 
   /** Every command of the next transaction gets the error, and none is applied. By default, the run ends. */
   fail(error: string, workBytes = workBytesMax): void {
     const replies = this.next?.commands.map(() => encodeError(error));
-    this.#finished.push({ replies, state: this.#state, workBytes });
+    this.#finished.push({ replies, states: this.#states, workBytes });
   }
 
   outcome(): RedisOutcome {
     const results: RedisOutcome["results"][number][] = [];
     let before = this.#initial;
-    this.#finished.forEach(({ replies, state }, at) => {
+    this.#finished.forEach(({ replies, states }, at) => {
       const { index, transaction } = this.#steps[at]!;
       results[index] ??= { replies: [], isChanged: false };
       if (transaction !== undefined) results[index].replies.push(replies);
-      results[index].isChanged ||= state !== before;
-      before = state;
+      results[index].isChanged ||= states !== before;
+      before = states;
     });
-    if (before === this.#initial) return { results, written: undefined };
-    const value = before.value === undefined ? undefined : encode(before.value);
-    return { results, written: { value, expiresAt: before.expiresAt } };
+    const written = before.map((state, i) =>
+      state === this.#initial[i] ? undefined : encode(state),
+    );
+    return { results, written };
   }
 
-  get #state(): RedisState {
-    return this.#finished.at(-1)?.state ?? this.#initial;
+  get #states(): readonly RedisState[] {
+    return this.#finished.at(-1)?.states ?? this.#initial;
   }
 
   /** The size of the values and replies that the run has handled. */
@@ -196,44 +211,58 @@ export class RedisRun {
   }
 
   /** A command that fails changes nothing. Throws a `LimitError` to fail the whole transaction. */
-  #reply(key: RedisKey, update: RedisUpdate, argv: Argv, caller: Caller): Reply {
-    const { state } = key;
+  #reply(update: RedisUpdate, argv: Argv, caller: Caller, declared?: Argv): Reply {
+    const states = this.#keys.map(({ state }) => state);
     const { publications } = this.#output;
     const publicationCount = publications.length;
     try {
-      return this.#execute(key, update, argv, caller);
+      return this.#execute(update, argv, caller, declared);
     } catch (error) {
       if (!(error instanceof ReplyError) || error instanceof LimitError) throw error;
       // A script may catch such a refusal. Otherwise the command has failed where Redis would succeed.
       if (caller === "client" && isUnsupported(error.message)) throw new LimitError(error.message);
-      key.state = state;
+      for (const [i, key] of this.#keys.entries()) key.state = states[i]!;
       publications.length = publicationCount;
       return { type: "error", text: error.message };
     }
   }
 
-  #execute(key: RedisKey, update: RedisUpdate, argv: Argv, caller: Caller): Reply {
+  /** `declared` holds the keys of the calling script. */
+  #execute(update: RedisUpdate, argv: Argv, caller: Caller, declared: Argv | undefined): Reply {
     const [name = ""] = argv;
     const command = keyCommands.get(name);
     if (name === "publish" && caller !== "client") return this.#publish(update, argv, caller);
     if (command === undefined) return this.#executeKeyless(argv);
     checkArity(name, command.arity, argv);
-    const keys = keysOf(command, argv);
+    const names = keysOf(command, argv);
     if (command.access === "write") checkWriteAccess(name, update, caller);
-    const others = keys.filter((one) => one !== this.#job.key);
-    if (others.length > 0) throw undeclaredKeyError(others, update);
-    if (!isScript(argv) || caller !== "client") return command.run(key, argv.slice(2), argv);
+    const keys = names.map((one) => this.#keyNamed(one, declared));
+    if (!keys.every((key) => key !== undefined))
+      throw undeclaredKeyError(
+        names.filter((_, i) => keys[i] === undefined),
+        update,
+      );
+    if (!isScript(argv) || caller !== "client")
+      return command.run(keys[0]!, argv.slice(2), argv, keys);
     if (this.#engine === undefined) throw commandError("scripts run only in a thread");
     const { body, isReadOnly } = parseScript(argv[1]!);
     const kind = isReadOnly || name === "eval_ro" ? "read-only script" : "script";
     return this.#engine.run({
       source: argv[1]!,
       body,
-      keys,
+      keys: names,
       args: argv.slice(3 + keys.length),
       seed: this.#environment.random.below(2 ** 31),
-      call: (called) => this.#reply(key, update, called.with(0, optionName(called[0])), kind),
+      call: (called) => this.#reply(update, called.with(0, optionName(called[0])), kind, names),
     });
+  }
+
+  /** In a `MULTI` on one key, a script may use that key without declaring it. */
+  #keyNamed(name: string, declared: Argv | undefined): RedisKey | undefined {
+    const { keys } = this.#job;
+    if (keys.length > 1 && declared?.includes(name) === false) return undefined;
+    const at = keys.findIndex((key) => key.name === name);
+    return at === -1 ? undefined : this.#keys[at];
   }
 
   /** The caller's node publishes once the writes have succeeded, so the count is not known yet. */
@@ -259,7 +288,9 @@ export class RedisRun {
     const [name = ""] = argv;
     const command = keylessCommands.get(name);
     if (command === undefined)
-      throw commandError(`unsupported ${quote(name)}: scripts can call the commands of one key`);
+      throw commandError(
+        `unsupported ${quote(name)}: scripts can call the commands that name keys`,
+      );
     checkArity(name, command.arity, argv);
     return command.run(argv.slice(1), this.#environment.now);
   }
@@ -279,13 +310,17 @@ function decode(stored: Uint8Array): string | Items {
   return typeof value === "string" ? value : Items.of(value.type, value.items, stored.length);
 }
 
-function encode(value: string | Items): Uint8Array {
-  const plain = typeof value === "string" ? value : { type: value.type, items: value.slice() };
-  return toBytes(encodeValue(plain));
+function encode({ value, expiresAt }: RedisState): StoredState {
+  const plain = typeof value === "object" ? { type: value.type, items: value.slice() } : value;
+  return { value: plain === undefined ? undefined : toBytes(encodeValue(plain)), expiresAt };
+}
+
+function bytesIn(keys: readonly RedisKey[]): number {
+  return keys.reduce((sum, { state }) => sum + state.bytes, 0);
 }
 
 function undeclaredKeyError(keys: Argv, { prefixes }: RedisUpdate): ReplyError {
   if (keys.some((key) => !prefixes.some((prefix) => key.startsWith(prefix))))
     return new ReplyError("NOPERM this user has no permissions to access one of the keys");
-  return commandError(`unsupported key ${quote(keys[0]!)}: a script can use only KEYS[1]`);
+  return commandError(`unsupported key ${quote(keys[0]!)}: a script can use only the keys in KEYS`);
 }

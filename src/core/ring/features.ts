@@ -35,7 +35,7 @@ const protocolOfFeature = {
   /** A leader's writes wait for the data centre that will serve its bucket. */
   servingDcMoves: 4,
   opaqueContexts: 4,
-  /** A leader runs `SORT`, `SUNION`, `ZUNION` and their like. */
+  /** A leader runs `SORT`, `SUNION`, `RENAME` and their like. */
   redisSortAndAlgebra: 4,
   /** Nodes exchange the scripts of Redis clients. */
   sharedScripts: 4,

@@ -171,13 +171,15 @@ export class Transaction {
     const keys = new Map(this.keys.map((key, index) => [toMapKey(key), attempt.locked[index]!]));
     const bucketTtlMs = findBucket(ring().state, this.#command.key.bucket)?.ttlMs ?? 0;
     const input = { keys, now: timeOf(attempt.locked), bucketTtlMs };
+    // Check first, because the time that a script runs does not make its transaction late.
+    const late = this.#checkLate(attempt);
     evaluate(this.#command, input, ({ result, written }) => {
       const writes = this.keys.map((key) => ({
         key: key.bytes,
         written: written.get(toMapKey(key)),
       }));
       const bytes = writes.reduce((sum, one) => sum + (one.written?.values[0]?.length ?? 0), 0);
-      const refusal = written.size === 0 ? undefined : this.#checkLate(attempt);
+      const refusal = written.size === 0 ? undefined : late;
       const failure = checkValueBytes("new", bytes) ?? refusal;
       if (failure === undefined) this.#commit(attempt, writes, result);
       else this.#abort(attempt, failure);

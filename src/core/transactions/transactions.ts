@@ -24,6 +24,7 @@ export interface TransactionsDeps extends NodeContext {
   now(): Millis;
   /** Passes a step to its key's leader. May call `answer` synchronously. */
   request(now: Millis, command: UpdateCommand, answer: ResultCallback): void;
+  readonly evaluateRedis: TransactionDeps["evaluate"];
 }
 
 /**
@@ -51,8 +52,9 @@ export class Transactions {
     this.#deps = deps;
     this.#transactionDeps = {
       send: (key, step, timeoutMs, done) => this.#send(key, step, timeoutMs, done),
-      evaluate: ({ operations }, input, done) => {
-        const outcome = applyOperations(operations, input);
+      evaluate: (command, input, done) => {
+        if (command.redis !== undefined) return deps.evaluateRedis(command, input, done);
+        const outcome = applyOperations(command.operations, input);
         if (outcome.kind === "failed") done({ result: outcome, written: new Map() });
         else
           done({ result: { kind: "atomic", results: outcome.results }, written: outcome.written });

@@ -20,6 +20,14 @@ export interface RedisUpdate {
   readonly channelPrefixes?: readonly string[] | undefined;
 }
 
+/** Redis commands over several keys. The node that has the connection coordinates their transaction. */
+export interface RedisAtomic {
+  /** Has one transaction, without a revision. */
+  readonly update: RedisUpdate;
+  /** For each key, the revision that it must still have. Undefined for a key that is not watched. */
+  readonly revisions: readonly (string | undefined)[];
+}
+
 export type Resp = 2 | 3;
 
 /** Commands that apply atomically. */

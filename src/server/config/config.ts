@@ -115,8 +115,8 @@ export interface NodeConfig {
    */
   readonly redis?: string | undefined;
   /**
-   * Runs a Redis `MSET` or `MULTI` over several keys key by key, which is not atomic, instead of
-   * refusing it. Default: false.
+   * Runs a Redis `MSET` or `MULTI` over several keys key by key, instead of as a transaction. That
+   * is not atomic, but is cheaper and has no limit of 100 keys. Default: false.
    */
   readonly redisSplitMulti?: boolean | undefined;
   /**

@@ -14,15 +14,16 @@ import {
   checkKeyCall,
   hasManyKeys,
   type KeyCall,
+  maySplit,
   missingScriptOf,
   runKeyCall,
   runKeyCalls,
-  severalKeysError,
   type Watch,
 } from "./key-calls.ts";
-import { bytesOf } from "./key-pipeline.ts";
+import { bytesOf, type LockedKeys } from "./key-pipeline.ts";
 import type { Session } from "./session.ts";
 import { isFailure, withStandardError } from "./standard-errors.ts";
+import { TransactionKeys } from "./transaction-keys.ts";
 
 export interface Task {
   /** The label in the request metrics. */
@@ -46,7 +47,6 @@ interface SessionCall {
 }
 
 type Call = KeyCall | SessionCall;
-type KeyName = Pick<Watch, "bucket" | "key">;
 
 /** The state between `MULTI` and `EXEC`. */
 interface Multi {
@@ -54,8 +54,8 @@ interface Multi {
   bytes: number;
   /** The database after the queued `SELECT`s. */
   bucket: string;
-  /** The first key that was watched or queued. */
-  key: KeyName | undefined;
+  /** The keys that were watched or queued. */
+  readonly keys: TransactionKeys;
   isAborted: boolean;
 }
 
@@ -99,6 +99,8 @@ export class Dispatcher {
           : this.#checkSessionCall({ command, argv, args, bucket });
       if (name === "reset") this.#discard();
       if (this.#multi !== undefined && name !== "quit") return this.#queue(this.#multi, call);
+      const locked = "keys" in call ? call.locked : undefined;
+      if (locked !== undefined) op = "atomic";
       if (missingScriptOf(this.#session, argv) !== undefined) {
         const run = () => this.#fetchScripts([call]).then(() => this.#run(call));
         return { op, isExclusive: true, run };
@@ -108,7 +110,10 @@ export class Dispatcher {
         const isExclusive = this.#session.subscriber.count > 0;
         return { op, isExclusive, isPublish: true, run: () => this.#run(call) };
       }
-      const isExclusive = !("keys" in call) || hasManyKeys(call) || !this.#isOpen(call);
+      const isExclusive =
+        !("keys" in call) ||
+        (locked ? !this.#session.pipeline.isFree(locked) : hasManyKeys(call)) ||
+        !this.#isOpen(call);
       return { op, isExclusive, run: (waitForEarlier) => this.#run(call, waitForEarlier) };
     } catch (error) {
       if (this.#multi !== undefined) this.#multi.isAborted = true;
@@ -178,7 +183,7 @@ export class Dispatcher {
     if (name === "multi") {
       if (multi !== undefined) return refuse("MULTI calls can not be nested");
       const { bucket } = this.#session;
-      this.#multi = { calls: [], bytes: 0, bucket, key: this.#watch, isAborted: false };
+      this.#multi = { calls: [], bytes: 0, bucket, keys: this.#watchedKeys(), isAborted: false };
     } else if (name === "unwatch") {
       if (multi !== undefined) return this.#queue(multi, { ...noOperation, bucket: multi.bucket });
       this.#discard();
@@ -194,20 +199,28 @@ export class Dispatcher {
     this.#hasWatchFailed = false;
   }
 
+  #watchedKeys(): TransactionKeys {
+    const [keys, watch] = [new TransactionKeys(this.#session.server), this.#watch];
+    if (watch !== undefined)
+      keys.add("'watch'", watch.bucket, [...watch.revisions.keys()], watch.revisions.size === 1);
+    return keys;
+  }
+
   #prepareWatch(keys: Argv): Task {
     const session = this.#session;
     const run = async (): Promise<string> => {
       const { bucket } = session;
-      const [key = ""] = keys;
       // WATCH names its keys as EXISTS does, and needs the same access.
       checkKeyCall(session, keyCommands.get("exists")!, ["watch"].concat(keys), bucket);
-      const watched = this.#watch ?? { bucket, key };
-      if (keys.some((one) => !isSameKey(watched, { bucket, key: one })))
-        throw commandError(
-          "unsupported 'watch' over several keys: only one key can change atomically",
-        );
+      this.#watchedKeys().add("'watch'", bucket, keys, false);
       await this.#open(bucket);
-      this.#watch ??= { bucket, key, revision: await session.pipeline.readRevision(bucket, key) };
+      const revisions = new Map(this.#watch?.revisions);
+      const added = [...new Set(keys)].filter((key) => !revisions.has(key));
+      const reads = added.map((key) => session.pipeline.readRevision(bucket, key));
+      // No read may outlast this task, because a later transaction needs its keys to be free.
+      await Promise.allSettled(reads);
+      for (const [i, key] of added.entries()) revisions.set(key, await reads[i]!);
+      this.#watch = { bucket, revisions };
       return encodeReply(ok, 2);
     };
     const onFailed = (error: unknown): string => {
@@ -219,13 +232,8 @@ export class Dispatcher {
 
   #queue(multi: Multi, call: Call): Task {
     const { bucket, argv } = call;
-    const keys = "keys" in call ? call.keys : [];
-    multi.key ??= keys[0] === undefined ? undefined : { bucket, key: keys[0] };
-    const isAtomic =
-      "keys" in call
-        ? keys.every((key) => isSameKey(multi.key!, { bucket, key }))
-        : call.command.kind !== "database";
-    if (!isAtomic && !this.#session.server.splitsMulti) throw severalKeysError("MULTI");
+    if ("keys" in call) multi.keys.add("MULTI", bucket, call.keys, maySplit(call));
+    else if (isDatabaseCall(call)) multi.keys.addDatabase();
     const bytes = multi.bytes + bytesOf([argv]);
     if (bytes > queuedBytesMax) throw valueTooLarge("the transaction", bytes, queuedBytesMax);
     if (multi.calls.length === queuedCommandsMax)
@@ -238,7 +246,8 @@ export class Dispatcher {
     return immediate(encodeReply(status("QUEUED"), 2));
   }
 
-  #prepareExec({ calls: queued, key, isAborted }: Multi): Task {
+  #prepareExec({ calls: queued, keys, isAborted }: Multi): Task {
+    const { first: key, locked } = keys;
     const watch = this.#watch;
     const isRefused = isAborted || this.#hasWatchFailed;
     this.#discard();
@@ -250,17 +259,23 @@ export class Dispatcher {
         ? { ...call, keys: [key.key] }
         : call,
     );
-    const isOnKey = (call: Call): boolean =>
-      hasKey(call) && call.keys.every((one) => isSameKey(key!, { bucket: call.bucket, key: one }));
+    const op = locked ? "atomic" : "put";
     if (calls.some(({ argv }) => missingScriptOf(this.#session, argv) !== undefined)) {
-      const run = () => this.#fetchScripts(calls).then(() => this.#exec(calls, watch));
-      return { op: "put", isExclusive: true, run };
+      const run = () => this.#fetchScripts(calls).then(() => this.#exec(calls, locked, watch));
+      return { op, isExclusive: true, run };
     }
-    const isExclusive = !calls.every((call) => isOnKey(call) && this.#isOpen(call));
+    const isQueuedAtOnce = (call: Call): boolean =>
+      hasKey(call) &&
+      this.#isOpen(call) &&
+      call.bucket === key!.bucket &&
+      (locked !== undefined || call.keys.every((one) => one === key!.key));
+    const isExclusive =
+      !calls.every(isQueuedAtOnce) ||
+      (locked !== undefined && !this.#session.pipeline.isFree(locked));
     return {
-      op: "put",
+      op,
       isExclusive,
-      run: (waitForEarlier) => this.#exec(calls, watch, waitForEarlier),
+      run: (waitForEarlier) => this.#exec(calls, locked, watch, waitForEarlier),
     };
   }
 
@@ -270,6 +285,7 @@ export class Dispatcher {
    */
   async #exec(
     calls: readonly Call[],
+    locked: LockedKeys | undefined,
     watch: Watch | undefined,
     waitForEarlier?: WaitForEarlier,
   ): Promise<string> {
@@ -288,6 +304,7 @@ export class Dispatcher {
       const keyReplies = await runKeyCalls(
         this.#session,
         keyCalls,
+        locked,
         from === 0 ? watch : undefined,
       ).catch((error: unknown) => {
         if (from === 0) throw error;
@@ -334,8 +351,4 @@ function hasKey(call: Call): call is KeyCall {
 
 function isDatabaseCall(call: Call): boolean {
   return !("keys" in call) && call.command.kind === "database";
-}
-
-function isSameKey(a: KeyName, b: KeyName): boolean {
-  return a.key === b.key && a.bucket === b.bucket;
 }

@@ -1,8 +1,8 @@
-/** Runs commands that name keys: groups them into one transaction per key, and combines the replies. */
+/** Runs commands that name keys: as one transaction, or key by key with their replies combined. */
 import { keyBytesMax } from "../../core/base/limits.ts";
 import type { Publication } from "../../core/pubsub-messages.ts";
 import { keysOf, type RedisKeyCommand } from "../../core/redis/commands/command.ts";
-import { sortAndAlgebraNames } from "../../core/redis/commands/table.ts";
+import { protocol4Names } from "../../core/redis/commands/table.ts";
 import {
   commandError,
   LimitError,
@@ -18,9 +18,10 @@ import { isScript } from "../../core/redis/run.ts";
 import { checkSupport } from "../../core/ring/features.ts";
 import type { Argv, TransactionReplies } from "../../core/updates/redis-update.ts";
 import { errorReply, failureError } from "./failures.ts";
-import { bytesOf } from "./key-pipeline.ts";
+import { bytesOf, type LockedKeys } from "./key-pipeline.ts";
 import { compileErrorText, sha1Of } from "./lua.ts";
 import type { Session } from "./session.ts";
+import { TransactionKeys } from "./transaction-keys.ts";
 
 export interface KeyCall {
   readonly command: RedisKeyCommand;
@@ -28,17 +29,19 @@ export interface KeyCall {
   readonly bucket: string;
   /** Empty for a script without a key. */
   readonly keys: Argv;
+  /** Set if the call is a transaction over several keys even outside `MULTI`. */
+  locked?: LockedKeys | undefined;
   /** What the script has published. The dispatcher sends these after the call has run. */
   publications?: Publication[];
 }
 
 export interface Watch {
   readonly bucket: string;
-  readonly key: string;
-  readonly revision: string;
+  /** By key. Not empty. */
+  readonly revisions: ReadonlyMap<string, string>;
 }
 
-/** The commands for one key. */
+/** The commands for one key, or for all keys of a transaction. */
 interface Group {
   readonly bucket: string;
   readonly key: string;
@@ -52,7 +55,7 @@ interface Group {
 /** Keys whose updates one command has in flight. */
 const concurrentKeysMax = 64;
 
-export function hasSeveralKeys({ keys }: KeyCall): boolean {
+function hasSeveralKeys({ keys }: KeyCall): boolean {
   return keys.some((key) => key !== keys[0]);
 }
 
@@ -61,9 +64,9 @@ export function hasManyKeys({ keys }: KeyCall): boolean {
   return keys.length > concurrentKeysMax;
 }
 
-export function severalKeysError(what: string): ReplyError {
-  const remedy = "start the node with --redis-split-multi to run it key by key";
-  return commandError(`unsupported ${what} over several keys: it cannot be atomic; ${remedy}`);
+/** Whether the call has one key, or can run key by key. */
+export function maySplit(call: KeyCall): boolean {
+  return call.command.combine !== undefined || !hasSeveralKeys(call);
 }
 
 /** Checks what does not depend on the key's value. Throws NOPERM before any other error. */
@@ -85,25 +88,23 @@ export function checkKeyCall(
   }
   if (!hasSeveralKeys(call)) {
     const refusal =
-      sortAndAlgebraNames.has(name) &&
+      protocol4Names.has(name) &&
       checkSupport(session.server.requests.node.ring(), "redisSortAndAlgebra", `'${name}'`);
     if (refusal) throw failureError(refusal);
     return call;
   }
-  if (command.combine === undefined)
-    throw commandError(
-      `unsupported '${name}' over several keys: only one key can change atomically`,
-    );
-  if (command.combine !== "ok") return call;
-  if (!session.server.splitsMulti) throw severalKeysError(`'${name}'`);
-  for (const { length } of argv) checkValueSize(length);
+  if (command.combine === "sum" || command.combine === "array") return call;
+  const transactionKeys = new TransactionKeys(session.server);
+  transactionKeys.add(`'${name}'`, bucket, keys, maySplit(call));
+  call.locked = transactionKeys.locked;
+  if (call.locked === undefined) for (const { length } of argv) checkValueSize(length);
   return call;
 }
 
 /** Runs a command outside `MULTI`. */
 export async function runKeyCall(session: Session, call: KeyCall): Promise<string> {
   const { bucket, keys } = call;
-  if (hasSeveralKeys(call)) return (await runKeyCalls(session, [call]))![0]!;
+  if (hasSeveralKeys(call)) return (await runKeyCalls(session, [call], call.locked))![0]!;
   const onReply = cacheScript(session, call.argv);
   const argv = withScriptSource(session, call.argv);
   const transaction = { commands: [argv], revision: undefined };
@@ -117,17 +118,19 @@ export async function runKeyCall(session: Session, call: KeyCall): Promise<strin
 }
 
 /**
- * Returns the reply to each call, or undefined if the watched key has changed. Each call must have
- * a key. If they all have the same one, a failure of the cluster rejects.
+ * Returns the reply to each call, or undefined if a watched key has changed. Each call must have a
+ * key. Without `locked`, the calls run key by key, and at most one key is watched. If they run as one
+ * transaction, a failure of the cluster rejects.
  */
 export async function runKeyCalls(
   session: Session,
   calls: readonly KeyCall[],
+  locked: LockedKeys | undefined,
   watch?: Watch,
 ): Promise<string[] | undefined> {
   const groups = new Map<string, Group>();
   const groupOf = (bucket: string, key: string): Group => {
-    const name = `${bucket} ${key}`;
+    const name = locked ? bucket : `${bucket} ${key}`;
     if (!groups.has(name))
       groups.set(name, {
         bucket,
@@ -139,11 +142,12 @@ export async function runKeyCalls(
       });
     return groups.get(name)!;
   };
-  const watched = watch && groupOf(watch.bucket, watch.key);
+  const [watchedKey] = watch?.revisions.keys() ?? [];
+  const watched = watch && groupOf(watch.bucket, watchedKey!);
   const readers = calls.map((call): (() => string) => {
     try {
       const onReply = cacheScript(session, call.argv);
-      const parts = partsOf(session, call).map(([key, argv]) => {
+      const parts = partsOf(session, call, locked !== undefined).map(([key, argv]) => {
         const group = groupOf(call.bucket, key);
         group.isReadOnly &&= isReadOnly(session, call);
         group.calls.push(call);
@@ -162,7 +166,7 @@ export async function runKeyCalls(
   const [first = undefined, ...rest] = groups.values();
   const runsAlone = first !== undefined && (watched !== undefined || rest.length === 0);
   if (runsAlone) {
-    first.replies = await runGroup(session, first, watch?.revision);
+    first.replies = await runGroup(session, first, locked, watch);
     if (first.replies === undefined) return undefined;
   }
   const others = runsAlone ? rest : [...groups.values()];
@@ -193,12 +197,14 @@ export async function runKeyCalls(
   return readers.map((read) => read());
 }
 
-async function runGroup(session: Session, group: Group, revision?: string) {
+async function runGroup(session: Session, group: Group, locked?: LockedKeys, watch?: Watch) {
   const { bucket, key, commands, isReadOnly } = group;
   // The queue of `MULTI` has a lower limit, but EVALSHA has since been replaced by its script.
   const bytes = bytesOf(commands);
   if (bytes > replyBytesMax) throw valueTooLarge("the transaction", bytes, replyBytesMax);
+  if (locked) return session.pipeline.runAtomic(locked, commands, watch?.revisions, isReadOnly);
   if (commands.length > 0xffff) throw commandError("the command names one key too often");
+  const revision = watch?.revisions.get(key);
   return session.pipeline.run(bucket, key, { commands, revision }, isReadOnly);
 }
 
@@ -209,10 +215,10 @@ function isReadOnly(session: Session, { command: { access }, argv }: KeyCall): b
   );
 }
 
-/** Splits a call into one command for each of its keys. */
-function partsOf(session: Session, call: KeyCall): [key: string, argv: Argv][] {
+/** Splits a call into one command for each of its keys, unless it runs in a transaction. */
+function partsOf(session: Session, call: KeyCall, isAtomic: boolean): [key: string, argv: Argv][] {
   const { argv, keys } = call;
-  if (!hasSeveralKeys(call)) return [[keys[0]!, withScriptSource(session, argv)]];
+  if (isAtomic || !hasSeveralKeys(call)) return [[keys[0]!, withScriptSource(session, argv)]];
   const step = (argv.length - 1) / keys.length;
   return keys.map((key, i) => [key, [argv[0]!, ...argv.slice(1 + i * step, 1 + (i + 1) * step)]]);
 }

@@ -1,8 +1,9 @@
 /**
  * Sends the transactions of one connection to their keys' leaders. Each key has one update in
  * flight, which keeps its commands in order through retries. The commands that wait meanwhile go
- * into the next update together.
+ * into the next update together. They also wait for a transaction over several keys.
  */
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import {
   performance,
   queueMicrotask,
@@ -21,12 +22,13 @@ import { deadlineMsDefault, deadlineMsMin } from "../../core/base/limits.ts";
 import type { Result, ResultOf } from "../../core/commands.ts";
 import { isScript } from "../../core/redis/run.ts";
 import type {
+  Argv,
   RedisUpdate,
   Transaction,
   TransactionReplies,
 } from "../../core/updates/redis-update.ts";
 import type { Caller } from "../auth/authorization.ts";
-import { Operations } from "../requests/operations.ts";
+import { Operations, type RedisKeys } from "../requests/operations.ts";
 import type { RequestService } from "../requests/request-service.ts";
 import { failureError } from "./failures.ts";
 
@@ -37,6 +39,12 @@ export interface PipelineSession extends Pick<RedisUpdate, "resp" | "channelPref
   /** Set to start no further command. */
   isEnding: boolean;
   prefixesIn(bucket: string): readonly string[];
+}
+
+/** The distinct keys that one transaction locks. */
+export interface LockedKeys {
+  readonly bucket: string;
+  readonly keys: Argv;
 }
 
 interface Entry {
@@ -54,6 +62,8 @@ interface Entry {
 interface PipelinedKey {
   readonly name: string;
   readonly key: Key;
+  /** Set if the queue holds only a transaction over these keys. It is then not in the map of queues. */
+  readonly several?: RedisKeys;
   readonly entries: Entry[];
   lastFailure: Failed | undefined;
 }
@@ -61,6 +71,8 @@ interface PipelinedKey {
 const transactionsPerUpdateMax = 128;
 const updateBytesTarget = 256 << 10;
 const retryMs = 25;
+/** A transaction waits for the connection's earlier commands if more keys would be in flight. */
+const keysInFlightMax = 256;
 /**
  * A leader refuses a write that has waited longer, as for an election or in the socket of a paused
  * node. The write is then repeated only if its client is still connected.
@@ -82,14 +94,55 @@ export class KeyPipeline {
 
   /** Rejects with a `ReplyError` if the cluster fails. */
   run(bucket: string, key: string, transaction: Transaction | undefined, isReadOnly: boolean) {
-    const name = `${bucket} ${key}`;
-    let queue = this.#queues.get(name);
+    let queue = this.#queues.get(`${bucket} ${key}`);
     if (queue === undefined) {
-      queue = { name, key: keyOf(bucket, toBytes(key)), entries: [], lastFailure: undefined };
-      this.#queues.set(name, queue);
+      queue = this.#addQueue(bucket, key);
       this.#schedule(queue);
     }
-    const { entries } = queue;
+    return this.#addEntry(queue, transaction, isReadOnly);
+  }
+
+  /** Whether a transaction over the keys can start before the connection's earlier commands end. */
+  isFree({ bucket, keys }: LockedKeys): boolean {
+    const queues = this.#queues;
+    if (queues.size + keys.length > keysInFlightMax) return false;
+    return !keys.some((key) => queues.has(`${bucket} ${key}`));
+  }
+
+  /**
+   * Like `run`, over distinct keys that have no command in flight. `watched` has the revisions that
+   * some of them must still have.
+   */
+  runAtomic(
+    locked: LockedKeys,
+    commands: Transaction["commands"],
+    watched: ReadonlyMap<string, string> | undefined,
+    isReadOnly: boolean,
+  ): Promise<TransactionReplies> {
+    const { bucket, keys } = locked;
+    assert(this.isFree(locked), "a transaction starts after the earlier commands on its keys");
+    const held = keys.map((key) => this.#addQueue(bucket, key));
+    const revisions = keys.map((key) => watched?.get(key));
+    const several = { keys: held.map(({ key }) => key), revisions };
+    const queue: PipelinedKey = { ...held[0]!, name: "", several, entries: [] };
+    this.#schedule(queue);
+    return this.#addEntry(queue, { commands, revision: undefined }, isReadOnly).finally(() => {
+      for (const one of held) {
+        // If the client has given up on the transaction, it has given up on these commands too.
+        one.lastFailure = queue.lastFailure;
+        this.#continue(one);
+      }
+    });
+  }
+
+  #addQueue(bucket: string, key: string): PipelinedKey {
+    const name = `${bucket} ${key}`;
+    const queue = { name, key: keyOf(bucket, toBytes(key)), entries: [], lastFailure: undefined };
+    this.#queues.set(name, queue);
+    return queue;
+  }
+
+  #addEntry({ entries }: PipelinedKey, transaction: Transaction | undefined, isReadOnly: boolean) {
     const bytes = transaction === undefined ? 0 : bytesOf(transaction.commands);
     const now = performance.now();
     const [arrivedAt, deadlineAt] = [now - this.#requests.backlogAgeMs(), now + deadlineMsDefault];
@@ -144,7 +197,7 @@ export class KeyPipeline {
     // A repeat has no such limit, so that a write on a busy key does not starve.
     const isRepeat = queue.lastFailure !== undefined && isLateWriteRefusal(queue.lastFailure);
     new Operations(this.#requests, caller).runRedis(
-      key,
+      queue.several ?? key,
       update,
       {
         timeoutMs,
@@ -174,6 +227,10 @@ export class KeyPipeline {
       const all = update.transactions.length === 0 ? [[version]] : replies;
       for (const [i, entry] of queue.entries.splice(0, all.length).entries()) entry.resolve(all[i]);
     }
+    this.#continue(queue);
+  }
+
+  #continue(queue: PipelinedKey): void {
     if (queue.entries.length === 0) this.#queues.delete(queue.name);
     else this.#schedule(queue);
   }

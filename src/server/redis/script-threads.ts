@@ -53,7 +53,8 @@ export class ScriptThreads {
   /** Resolves with a result for at least the first transaction. Never rejects. */
   async evaluate(job: RedisJob): Promise<RedisOutcome> {
     // A view would send its whole buffer to the thread.
-    const compact = { ...job, value: job.value && new Uint8Array(job.value) };
+    const keys = job.keys.map((key) => ({ ...key, value: key.value && new Uint8Array(key.value) }));
+    const compact = { ...job, keys };
     const outcome = await this.#quick.run(compact);
     return outcome.results.length > 0 ? outcome : this.#slow.run(compact);
   }

@@ -142,11 +142,10 @@ export class Session {
       channelPrefixes,
     };
     const { results } = await this.server.scripts.evaluate({
-      key: undefined,
-      value: undefined,
-      expiresAt: 0,
+      keys: [],
       revision: undefined,
       now: dateNow(),
+      bucket,
       bucketTtlMs: 0,
       seed: Math.random() * 2 ** 32,
       updates: [{ kind: "redis", transactions: [transaction], ...update }],

@@ -7,7 +7,8 @@ import { retryableCodes } from "../../core/base/failure.ts";
 import { isUnsupported } from "../../core/redis/errors.ts";
 
 const codedError = /^([A-Z_]+) applied=(\w+) /;
-const severalKeys = /^unsupported (key |\S+ over several keys|command \S+ it must be atomic over)/;
+const severalKeys =
+  /^unsupported (key |\S+ over several (keys|databases)|command \S+ it must be atomic over)/;
 const limit =
   /^(the script( or transaction)? exceeded |the script failed: |the script's reply is nested |the pattern is too slow |a transaction can have |the command names )/;
 
@@ -32,6 +33,7 @@ function firstWordFor(text: string, mayResend: boolean): string {
   if (code === undefined) return limit.test(text) ? "REFUSED" : "ERR";
   // Redis uses IOERR for a MIGRATE whose outcome is unknown. No client resends after it.
   if (applied !== "no") return "IOERR";
-  if (!retryableCodes.has(code) && !/_TIMEOUT$|^CONNECTION_LOST$/.test(code)) return "REFUSED";
+  if (!retryableCodes.has(code) && !/_TIMEOUT$|^(CONNECTION_LOST|CONFLICT)$/.test(code))
+    return "REFUSED";
   return mayResend ? "CLUSTERDOWN" : "IOERR";
 }

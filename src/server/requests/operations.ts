@@ -45,7 +45,7 @@ import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { checkSupport, type Feature } from "../../core/ring/features.ts";
 import type { KeyOperation, OperationResult } from "../../core/updates/atomic.ts";
-import type { RedisUpdate } from "../../core/updates/redis-update.ts";
+import type { RedisAtomic, RedisUpdate } from "../../core/updates/redis-update.ts";
 import type { Condition, Update } from "../../core/updates/update.ts";
 import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
@@ -102,6 +102,11 @@ export interface Read extends SignedResult<"found"> {
   /** Infinity for no expiry. Undefined if the key is absent or the replicas did not say. */
   readonly ttlMs: number | undefined;
   readonly expiresAt: number | undefined;
+}
+
+/** The distinct keys of a Redis transaction. */
+export interface RedisKeys extends Pick<RedisAtomic, "revisions"> {
+  readonly keys: readonly Key[];
 }
 
 interface SuccessKinds {
@@ -314,11 +319,12 @@ export class Operations {
   }
 
   /**
-   * Sends Redis commands to the key's leader, once. Passes a failure to `answer` too. The leader
-   * refuses a write as late if it cannot start it within `startWithinMs`.
+   * Sends Redis commands to the key's leader, or runs them as a transaction over several keys, once.
+   * Passes a failure to `answer` too. A write is refused as late if it cannot start within
+   * `startWithinMs`.
    */
   runRedis(
-    key: Key,
+    target: Key | RedisKeys,
     update: RedisUpdate,
     options: { timeoutMs: number; startWithinMs: number; hasCallerClosed: boolean },
     answer: ResultCallback,
@@ -330,7 +336,11 @@ export class Operations {
       : this.#requests.sendTimeOf(deadlineMs, hasCallerClosed);
     if (sent !== undefined && startWithinMs < sent.deadlineAt)
       sent = { ...sent, deadlineAt: startWithinMs };
-    this.#run(updateCommand(key, update, {}, deadlineMs, sent), undefined, answer);
+    const command =
+      "revisions" in target
+        ? redisAtomicCommand(target, update, deadlineMs, sent)
+        : updateCommand(target, update, {}, deadlineMs, sent);
+    this.#run(command, undefined, answer);
   }
 
   /** Resolves the siblings of a listed key as `get` would. */
@@ -545,6 +555,16 @@ function updateCommand(
 ): UpdateCommand {
   const operation = newOperation();
   return { kind: "update", key, update, operation, sent, r, w, strict, deadlineMs, trace: false };
+}
+
+function redisAtomicCommand(
+  { keys, revisions }: RedisKeys,
+  update: RedisUpdate,
+  deadlineMs: number,
+  sent: SendTime | undefined,
+): Command {
+  const gets = keys.map((key) => ({ key, update: undefined, condition: undefined }));
+  return { ...atomicCommand(gets, newOperation(), deadlineMs), redis: { update, revisions }, sent };
 }
 
 function toError({ code, message, applied, index }: Failed): ClusterError {

@@ -79,6 +79,10 @@ test("a read token creates a database and runs scripts that only read", async ()
   );
   for (const argv of [["SET", "k", "v"], ["GETEX", "k"], ["FLUSHALL"], ["SCRIPT", "FLUSH"]])
     expect(await client.call(...argv)).toEqual(noPermission);
+  const call = "return redis.call(ARGV[1], KEYS[1], KEYS[2])";
+  expect(await client.call("EVAL", call, 2, "a", "b", "mget")).toEqual([null, null]);
+  expect(await client.call("EVAL", call, 2, "a", "b", "set")).toEqual(noPermission);
+  expect(await client.call("MSETNX", "a", 1, "b", 2)).toEqual(noPermission);
   expect(await client.call("DBSIZE")).toBe(0);
 });
 
@@ -92,11 +96,16 @@ test("a token with key prefixes is checked for all keys before anything is writt
     ["EVAL", "return redis.call('get', 'theirs')", 0],
     ["EVALSHA", "unknown", 1, "theirs"],
     ["WATCH", "theirs"],
+    ["WATCH", "mine/a", "theirs"],
+    ["RENAME", "mine/a", "theirs"],
+    ["ZUNIONSTORE", "theirs", 1, "mine/b"],
+    ["EVAL", "redis.call('del', KEYS[1]) redis.call('get', 'theirs')", 2, "mine/a", "mine/b"],
     ["SCAN", 0, "MATCH", "mine/*"],
     ["DBSIZE"],
     ["FLUSHDB"],
   ])
     expect(await client.call(...argv), argv.join(" ")).toEqual(noPermission);
+  expect(await client.call("COPY", "mine/a", "mine/copy")).toBe(1);
   expect(await client.call("GET", "mine/a")).toBe("1");
   await client.call("SELECT", 1);
   expect(await client.call("GET", "mine/a")).toEqual(noPermission);

@@ -103,22 +103,6 @@ describe("order and atomicity", () => {
 });
 
 describe("several keys", () => {
-  const needsFlag = error(/^ERR unsupported .*--redis-split-multi/);
-
-  test("MSET and MULTI are refused without the flag, and write nothing", async () => {
-    const replies = await calls(
-      a,
-      "MSET m1 1 m2 2; MULTI; SET m1 1; SET m2 2; DBSIZE; EXEC; EXISTS m1 m2",
-    );
-    expect(replies).toEqual([needsFlag, ok, queued, needsFlag, needsFlag, error(/^EXECABORT/), 0]);
-    expect(await calls(a, "WATCH m1; MULTI; SET m2 2; EXEC")).toEqual([
-      ok,
-      ok,
-      needsFlag,
-      error(/^EXECABORT/),
-    ]);
-  });
-
   test("MSET and MULTI run key by key with the flag", async () => {
     const replies = await calls(
       split,
@@ -130,25 +114,18 @@ describe("several keys", () => {
   });
 
   test("a failed WATCH aborts the next transaction", async () => {
-    const replies = await calls(split, "WATCH w1 w2; MULTI; SET w1 1; EXEC; EXISTS w1");
-    expect(replies).toEqual([
-      error(/^ERR unsupported 'watch'/),
-      ok,
-      queued,
-      error(/^EXECABORT/),
-      0,
-    ]);
+    const replies = await calls(
+      split,
+      `WATCH w1 ${"w".repeat(1_025)}; MULTI; SET w1 1; EXEC; EXISTS w1`,
+    );
+    expect(replies).toEqual([error(/^ERR KEY_TOO_LARGE/), ok, queued, error(/^EXECABORT/), 0]);
   });
 
   test.each([
-    "RENAME a b",
-    "RPOPLPUSH a b",
-    "SUNION a b",
-    "ZUNION 2 a b",
+    "MOVE a 1",
+    "COPY a b DB 1",
     "SORT a BY weight:*",
     "SORT a STORE b",
-    "MSETNX a 1 b 2",
-    "EVAL return 2 a b",
     "BLPOP a 0",
     "SSUBSCRIBE a",
     "CONFIG SET a b",
@@ -258,7 +235,7 @@ describe("limits", () => {
   test.each(["hscan k 0 MATCH *a", "zscan k 0", "srandmember k -1000000", "hrandfield k 5"])(
     "%s runs in a thread, under a time limit",
     (line) => {
-      const job = { updates: [{ transactions: [{ commands: [line.split(" ")] }] }] };
+      const job = { keys: [], updates: [{ transactions: [{ commands: [line.split(" ")] }] }] };
       expect(needsThread(job as never)).toBe(true);
     },
   );

@@ -183,6 +183,45 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
       expect(await converse((i) => fixture.urlOf(i), resp, steps)).toEqual(expected);
     });
 
+    test("clients on three nodes that watch the same keys get the same replies", async () => {
+      const move = "redis.call('rename',KEYS[1],KEYS[2])return{redis.call('ttl',KEYS[2])}";
+      const steps = [
+        "0: MSET a 1 b 2; WATCH a b absent",
+        "1: WATCH b; WATCH a",
+        "2: MULTI; MGET a b absent; EXEC; SINTER absent other; RENAMENX a b",
+        "0: MULTI; INCR a; DECR b; EXEC",
+        "1: MULTI; SET a lost; SET c lost; EXEC; MGET a b c; WATCH a absent",
+        "2: MSET absent 1 c 1; DEL absent",
+        "1: MULTI; SET a lost; EXEC; WATCH a absent",
+        "2: MULTI; SET absent 1; RENAME absent c; EXEC",
+        "1: MULTI; EXEC; WATCH c; MULTI; SET a 3; SET b 3; EXEC; WATCH d",
+        "0: COPY a d; WATCH a b",
+        "1: MULTI; GET a; EXEC; WATCH d",
+        "2: RENAME d e",
+        "1: MULTI; GET e; GET d; EXEC",
+        "0: MULTI; DEL a b a; EXISTS a e e; LPUSH e x; RENAME a b; EXEC",
+        "1: SUBSCRIBE news",
+        `0: EVAL ${move} 2 e f; EVAL ${move} 2 e f; MULTI; EVAL ${move} 2 f g; PUBLISH news 1; SET a 1; EXEC`,
+        "0: WATCH a g; SET g 1; MULTI; SET a 2; PUBLISH news aborted; EXEC",
+      ];
+      await start(resp);
+      const expected = await converse(() => `redis://${address}`, resp, steps);
+      expect(await converse((i) => fixture.urlOf(i), resp, steps)).toEqual(expected);
+    });
+
+    test("commands over several keys keep, move and remove TTLs as in Redis", async () => {
+      await start(resp);
+      const lines = `SET a 1 EX 5000; SET b 2 EX 9000; RENAME a b; TTL b; TTL a; COPY b c; TTL c; SET a 1;
+        RENAME a c; TTL c; COPY c b REPLACE; TTL b; EXPIRE b 5000; RENAME b b; RENAMENX b b; COPY b b; TTL b;
+        MSET a 1 b 2 a 3; TTL b; GET a; RPUSH l x; EXPIRE l 5000; RPOPLPUSH l l; TTL l; LMOVE l a LEFT LEFT;
+        LMOVE l m LEFT LEFT; TTL m; TTL l; LMOVE l a LEFT LEFT; LMPOP 3 l a m LEFT; LMPOP 3 l m a LEFT;
+        SADD s x; SADD t y; EXPIRE t 5000; SMOVE s a z; SMOVE none a z; SMOVE s t x; TTL t; EXISTS s;
+        SUNIONSTORE t t s; TTL t; SINTER none a; SINTERSTORE a t none; EXISTS a; ZADD z inf x 0 y;
+        ZINTER 2 z t WEIGHTS 0 1 WITHSCORES; ZINTER 2 t z WEIGHTS 1 0 WITHSCORES; ZUNIONSTORE b 0 z;
+        ZUNIONSTORE b 2 z t WEIGHTS -1 0; ZRANGE b 0 -1 WITHSCORES; COMMAND GETKEYS zunionstore b 2 z t`;
+      await compare(lines.split(";").map((line) => line.trim().split(" ")));
+    });
+
     test(`${commandCount} random commands get the same replies`, async () => {
       await start(resp);
       const generator = new RandomCommands(randomFrom(seed + resp));

@@ -77,6 +77,7 @@ const words: Readonly<Record<string, readonly string[]>> = {
   unionOption: ["", "WITHSCORES", "WITHSCORES", "AGGREGATE min", "AGGREGATE MAX", "AGGREGATE x"],
   limitOption: ["", "LIMIT $count"],
   weight: ["1", "2", "-1", "0.5", "x"],
+  copyOption: ["", "", "REPLACE", "replace DB 0", "DB 0", "DB 16", "DB x", "DB", "NOPE"],
   take: ["", "COUNT $count"],
   lposOption: ["", "RANK $index", "COUNT $count", "MAXLEN $count"],
   pattern: ["*", "a*", "?", "[a-c]", "[^a]*", "*b", "\\a", "[", "[c-a]", "s?", "*[12]"],
@@ -85,7 +86,7 @@ const words: Readonly<Record<string, readonly string[]>> = {
     "return_redis.call(unpack(ARGV))",
     "return_redis.pcall(unpack(ARGV))",
     "redis.setresp(3)_return_redis.call(unpack(ARGV))",
-    "return_{pcall(redis.call,unpack(ARGV))~=false,type(redis.pcall('type',KEYS[1]))}",
+    "return_{pcall(redis.call,unpack(ARGV))~=false,type(redis.pcall('type',KEYS[#KEYS]))}",
   ],
 };
 const invalid = ["", "x", "1.5", "+1", "1e3", "nan", "99999999999999999999", "-0", "NX", "(", " 1"];
@@ -95,7 +96,8 @@ const templates: Readonly<Record<string, string>> = {
   s: `GET; GETDEL; GETSET $value; GETEX $setOption; GETRANGE $index $index; SUBSTR $index $index; STRLEN;
     SET $value; SET $value $setOption $setOption; SET $value $setOption; SETNX $value; MSETNX $value;
     SETEX $seconds $value; PSETEX $ms $value; MSET $value; APPEND $value; SETRANGE $index $value; INCR; DECR;
-    INCRBY $integer; DECRBY $integer; INCRBYFLOAT $float; INCRBYFLOAT $float`,
+    INCRBY $integer; DECRBY $integer; INCRBYFLOAT $float; INCRBYFLOAT $float;
+    MSET $value $peer $value $peer $value; MSETNX $value $peer $value`,
   h: `HGET $member; HMGET $member $member; HGETALL; HKEYS; HVALS; HLEN; HEXISTS $member; HSTRLEN $member;
     HRANDFIELD; HRANDFIELD $index; HRANDFIELD $index WITHVALUES; HSCAN 0; HSCAN 0 MATCH $pattern $take;
     HSET $member $value; HSET $member $value $member $value; HMSET $member $value; HSETNX $member $value;
@@ -105,11 +107,15 @@ const templates: Readonly<Record<string, string>> = {
     LPOP $count; RPOP $count; LSET $index $member; LINSERT BEFORE $member $member; LTRIM $index $index;
     LINSERT after $member $member; LREM $index $member; LMOVE $key $side $side; RPOPLPUSH $key;
     LMPOP! 1 $key $side $take; RPUSH $member $member $member $member;
-    SORT $sortOption $sortOption; SORT_RO $sortOption ALPHA; SORT_RO! $key BY nosort $sortOption`,
+    SORT $sortOption $sortOption; SORT_RO $sortOption ALPHA; SORT_RO! $key BY nosort $sortOption;
+    LMOVE $peer $side $side; RPOPLPUSH $peer; LMPOP! 3 $peer $key $peer $side $take`,
   t: `SCARD; SMEMBERS; SISMEMBER $member; SMISMEMBER $member $member; SRANDMEMBER; SRANDMEMBER $index;
     SSCAN 0 MATCH $pattern COUNT 1000; SADD $member $member $member; SADD $member; SREM $member $member;
     SPOP! $key 100; SPOP! $key 0; SPOP! $key -1; SUNION! $key; SINTER! $key $key; SDIFF! $key;
-    SDIFF! $key $key; SINTERCARD! 1 $key $limitOption; SORT $sortOption; ZUNION! 1 $key $unionOption`,
+    SDIFF! $key $key; SINTERCARD! 1 $key $limitOption; SORT $sortOption; ZUNION! 1 $key $unionOption;
+    SMOVE $peer $member; SUNION! $key $peer; SINTER! $key $peer; SDIFF! $key $peer $peer;
+    SUNIONSTORE! $peer $key $peer; SINTERSTORE! $peer $key $peer; SDIFFSTORE! $peer $key $peer;
+    SINTERCARD! 2 $key $peer $limitOption`,
   z: `ZCARD; ZSCORE $member; ZMSCORE $member $member; ZRANK $member; ZREVRANK $member; ZCOUNT $bound $bound;
     ZRANGE $index $index $rev $rangeOption; ZRANGE $bound $bound BYSCORE $rev $rangeOption $rangeOption;
     ZREVRANGE $index $index $rangeOption; ZRANGEBYSCORE $bound $bound $rangeOption $rangeOption;
@@ -119,15 +125,21 @@ const templates: Readonly<Record<string, string>> = {
     ZREM $member $member; ZREMRANGEBYRANK $index $index; ZREMRANGEBYSCORE $bound $bound; ZPOPMIN; ZPOPMAX;
     ZPOPMIN $count; ZPOPMAX $count; ZMPOP! 1 $key MIN $take; ZMPOP! 1 $key max $take; ZRANGE 0 -1 WITHSCORES;
     ZUNION! 1 $key WEIGHTS $weight $unionOption; ZINTER! 2 $key $key WEIGHTS $weight $weight $unionOption $unionOption;
-    ZDIFF! 1 $key $unionOption; ZDIFF! 2 $key $key; ZINTERCARD! 1 $key $limitOption; SORT_RO $sortOption ALPHA`,
+    ZDIFF! 1 $key $unionOption; ZDIFF! 2 $key $key; ZINTERCARD! 1 $key $limitOption; SORT_RO $sortOption ALPHA;
+    ZMPOP! 2 $peer $key MIN $take; ZUNION! 3 $key $peer t0 WEIGHTS $weight $weight $weight $unionOption WITHSCORES;
+    ZINTER! 2 $key $peer $unionOption; ZDIFF! 2 $key $peer $unionOption; ZINTERCARD! 2 $key $peer $limitOption;
+    ZUNIONSTORE! $peer 2 $key $peer WEIGHTS $weight $weight $unionOption; ZDIFFSTORE! $peer 2 $key $peer;
+    ZINTERSTORE! $peer 2 $key $peer $unionOption; ZRANGESTORE! $peer $key $index $index $rev $rangeOption;
+    ZRANGESTORE! $peer $key $bound $bound BYSCORE $rev $rangeOption`,
   x: `ZADD! $key 0 $member 0 $member 0 $member; ZLEXCOUNT $lex $lex; ZRANGEBYLEX $lex $lex $rangeOption;
     ZREVRANGEBYLEX $lex $lex $rangeOption; ZRANGE $lex $lex BYLEX $rev $rangeOption; ZREMRANGEBYLEX $lex $lex`,
 };
 const anyType = `DEL; UNLINK; EXISTS $key; TOUCH; TYPE; TTL; PTTL; PERSIST; EXPIRETIME; PEXPIRETIME; MGET $key;
-  EXPIRE $seconds $condition; PEXPIRE $ms $condition; EXPIREAT $at $condition; PEXPIREAT $atMs $condition`;
+  EXPIRE $seconds $condition; PEXPIRE $ms $condition; EXPIREAT $at $condition; PEXPIREAT $atMs $condition;
+  RENAME $peer; RENAMENX $peer; COPY! $key $peer $copyOption; MGET $peer $key; EXISTS $peer; DEL $peer`;
 const severalKeys = `MGET $other $other; EXISTS $other $other; TOUCH $other; DEL $other; UNLINK $other;
   KEYS! $pattern; DBSIZE!; SCAN! 0 MATCH $pattern COUNT 1000; SCAN! 0 COUNT 1000 TYPE $type; PING!;
-  PING! $value; ECHO! $value`;
+  PING! $value; ECHO! $value; RENAME! $other $other; COPY! $other $other REPLACE`;
 
 /** Their replies hold random members, or members in an order that Redis does not specify. */
 export const unordered = /^(smembers|sunion|sinter|sdiff|spop|sscan|keys|scan)$/i;
@@ -147,11 +159,11 @@ export class RandomCommands {
     // One command in ten goes to a key of another type. Scores in `x` keys must stay equal.
     const keyPrefix = prefix !== "x" && this.#oneIn(10) ? this.#oneOf([..."shltz"]) : prefix;
     const key = `${keyPrefix}${pick(this.#random, 2)}`;
-    const onKey = () => this.#expand(this.#oneIn(6) ? anyType : templates[prefix]!, key);
-    const exact = (): string[] => {
-      const argv = onKey();
+    const onKey = (name = key) => this.#expand(this.#oneIn(6) ? anyType : templates[prefix]!, name);
+    const exact = (name = key): string[] => {
+      const argv = onKey(name);
       return unordered.test(argv[0]!) || sampled.test(argv[0]!) || /time|ttl|zscan/i.test(argv[0]!)
-        ? exact()
+        ? exact(name)
         : argv;
     };
     if (this.#oneIn(25)) return [this.#expand(severalKeys, key)];
@@ -160,12 +172,16 @@ export class RandomCommands {
       const argv = exact();
       // A RESP3 map becomes a Lua table, which has no order.
       if (argv[0] === "HGETALL" && script.includes("setresp")) return [argv];
-      return [[this.#oneOf(["EVAL", "EVAL", "EVAL_RO"]), script, "1", key, ...argv]];
+      const keys = new Set([key, ...argv.filter((one) => /^[shltzx]\d$/.test(one))]);
+      return [[this.#oneOf(["EVAL", "EVAL", "EVAL_RO"]), script, `${keys.size}`, ...keys, ...argv]];
     }
     if (!this.#oneIn(15)) return [onKey()];
-    const watch = this.#oneIn(2) ? [["WATCH", key], ...(this.#oneIn(2) ? [exact()] : [])] : [];
+    const hasSeveralKeys = this.#oneIn(2);
+    const someKey = (): string => (hasSeveralKeys ? this.#peerOf(key) : key);
+    const between = this.#oneIn(2) ? [exact(someKey())] : [];
+    const watch = this.#oneIn(2) ? [["WATCH", key, someKey()], ...between] : [];
     const queued = Array.from({ length: pick(this.#random, 4) }, () =>
-      this.#oneIn(8) ? ["PING"] : exact(),
+      this.#oneIn(8) ? ["PING"] : exact(someKey()),
     );
     return [...watch, ["MULTI"], ...queued, [this.#oneIn(8) ? "DISCARD" : "EXEC"]];
   }
@@ -175,7 +191,8 @@ export class RandomCommands {
     const [name = "", ...rest] = this.#oneOf(list.split(";")).trim().split(" ");
     const args = rest.flatMap((word) => this.#expandWord(word, key));
     if (name.endsWith("!")) return [name.slice(0, -1), ...args];
-    const namesKeys = /^(DEL|UNLINK|EXISTS|TOUCH|MGET|MSET|MSETNX|LMOVE|RPOPLPUSH)$/.test(name);
+    const namesKeys =
+      /^(DEL|UNLINK|EXISTS|TOUCH|MGET|MSET|MSETNX|[LS]MOVE|RPOPLPUSH|RENAME(NX)?)$/.test(name);
     if (!namesKeys && this.#oneIn(8)) {
       const replacement = this.#oneIn(3) ? [] : [this.#oneOf(invalid)];
       args.splice(pick(this.#random, args.length + 1), pick(this.#random, 2), ...replacement);
@@ -189,11 +206,18 @@ export class RandomCommands {
   #expandWord(word: string, key: string): string[] {
     if (!word.startsWith("$")) return [word];
     if (word === "$key") return [key];
+    if (word === "$peer") return [this.#peerOf(key)];
     if (word === "$other") return [`${this.#oneOf([..."shltz"])}${pick(this.#random, 3)}`];
     const chosen = this.#oneOf(words[word.slice(1)]!);
     if (chosen.startsWith("$far")) return [chosen.replace("$far", this.#distinctTtl())];
     if (!/Option|condition|rev|take/.test(word)) return [chosen];
     return chosen === "" ? [] : chosen.split(" ").flatMap((one) => this.#expandWord(one, key));
+  }
+
+  /** Returns a key that mostly has the same type. */
+  #peerOf(key: string): string {
+    const prefix = key[0] !== "x" && this.#oneIn(10) ? this.#oneOf([..."shltz"]) : key[0];
+    return `${prefix}${pick(this.#random, 3)}`;
   }
 
   /** With equal TTLs, the result of GT and LT would depend on whether a millisecond has passed. */

@@ -13,12 +13,16 @@ export class RedisKeyFixture {
   batch(...transactions: (readonly Argv[])[]): (readonly string[])[] {
     const update = { kind: "redis", resp: 2, isReadOnly: false, prefixes: [""] } as const;
     const all = transactions.map((commands) => ({ commands, revision: undefined }));
-    const job = { key: "k", value: this.value, expiresAt: 0, revision: undefined };
+    const job = {
+      keys: [{ name: "k", value: this.value, expiresAt: 0 }],
+      bucket: "redis0",
+      revision: undefined,
+    };
     const { results, written } = runJob(
       { ...job, now: 1, bucketTtlMs: 0, seed: 1, updates: [{ ...update, transactions: all }] },
       lua,
     );
-    if (written !== undefined) this.value = written.value;
+    if (written[0] !== undefined) this.value = written[0].value;
     return results[0]!.replies.map((replies) => replies!);
   }
 

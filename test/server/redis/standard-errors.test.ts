@@ -17,6 +17,7 @@ test.each([
   ["QUORUM_UNAVAILABLE applied=no too few", "CLUSTERDOWN"],
   ["READ_TIMEOUT applied=no no answer", "CLUSTERDOWN"],
   ["OVERLOADED applied=no retry", "CLUSTERDOWN"],
+  ["CONFLICT applied=no other transactions held the keys", "CLUSTERDOWN"],
   ["QUORUM_UNAVAILABLE applied=maybe too few", "IOERR"],
   ["WRITE_TIMEOUT applied=maybe no answer", "IOERR"],
   ["INVALID_ARGUMENT applied=no bucket redis0 is an ordinary bucket", "REFUSED"],
@@ -30,9 +31,9 @@ test.each([
 test("a refusal starts with a word that clients raise, and an error of Redis keeps its own", async () => {
   const client = await connect();
   const cases: [string[], RegExp][] = [
-    [["MSET", "a", "1", "b", "2"], /^CROSSSLOT unsupported 'mset' over several keys/],
-    [["RENAME", "a", "b"], /^CROSSSLOT unsupported command 'rename'/],
-    [["EVAL", "return 1", "2", "a", "b"], /^CROSSSLOT unsupported 'eval'/],
+    [["COPY", "a", "b", "DB", "1"], /^CROSSSLOT unsupported 'copy' over several databases/],
+    [["MOVE", "a", "1"], /^CROSSSLOT unsupported command 'move'/],
+    [["SUNION", ...Array.from({ length: 101 }, (_, i) => `k${i}`)], /^REFUSED INVALID_ARGUMENT /],
     [["EVAL", "redis.call('get', 'b')", "1", "a"], /^CROSSSLOT .*unsupported key 'b'/],
     [["EVAL", "redis.call('spublish', 'a', 'b')", "0"], /^REFUSED .*unsupported 'spublish'/],
     [["EVAL", "while true do end", "0"], /^REFUSED .*time limit/],
@@ -48,7 +49,7 @@ test("a refusal starts with a word that clients raise, and an error of Redis kee
     [["NOPE"], /^ERR unknown command/],
   ];
   for (const [argv, pattern] of cases) expect(await client.call(...argv)).toEqual(error(pattern));
-  const lines = ["MULTI", "SET a 1", "SET b 2", "EXEC"];
+  const lines = ["MULTI", "SET a 1", "FLUSHDB", "EXEC"];
   expect(await Promise.all(lines.map((line) => client.call(...line.split(" "))))).toEqual([
     ok,
     queued,
@@ -68,8 +69,9 @@ test("a failure is not CLUSTERDOWN if resending its pipeline or transaction woul
       fail = () => {};
       answer(failed("DISK_FULL", "no space"));
     };
-    if (toBinary(key.bytes) === "failing") refuse();
-    else if (toBinary(key.bytes) === "slow") fail = refuse;
+    const name = "bytes" in key && toBinary(key.bytes);
+    if (name === "failing") refuse();
+    else if (name === "slow") fail = refuse;
     else
       runRedis.call(this, key, update, limits, (result) => {
         answer(result);

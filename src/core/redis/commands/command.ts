@@ -1,4 +1,4 @@
-/** The description of a command that runs at a key's leader, and the positions of its keys. */
+/** The description of a command that names keys, and the positions of those keys. */
 
 import type { Argv } from "../../updates/redis-update.ts";
 import { arityError, commandError, syntaxError } from "../errors.ts";
@@ -9,8 +9,8 @@ import type { Reply } from "../reply.ts";
 export type KeyPositions =
   /** `last` is -1 for the end of the arguments. */
   | { readonly first: number; readonly last: number; readonly step: number }
-  /** The argument at `countAt` gives the number of keys that follow it. */
-  | { readonly countAt: number };
+  /** The argument at `countAt` gives the number of keys that follow it. A destination precedes it. */
+  | { readonly countAt: number; readonly hasDestination?: boolean };
 
 export interface RedisKeyCommand {
   /** The number of arguments, with the name. A negative number is a minimum. */
@@ -18,14 +18,17 @@ export interface RedisKeyCommand {
   /** A script may write, but needs write access only if it does. */
   readonly access: "read" | "write" | "script";
   readonly keys: KeyPositions;
-  /** How the replies for different keys combine. Without it, all keys must be the same. */
+  /** How the replies combine if it runs key by key. Without it, several keys need a transaction. */
   readonly combine?: "sum" | "array" | "ok";
   /** The `op` label in the request metrics. Default: `get` for a read, and otherwise `put`. */
   readonly op?: "delete" | "increment" | "expire";
   /** Its pattern or count can make it slow even on a small value, so it runs under a time limit. */
   readonly mayBeSlow?: boolean;
-  /** `args` starts at the third argument, which for most commands is the first after the key. */
-  run(key: RedisKey, args: Argv, argv: Argv): Reply;
+  /**
+   * `args` starts at the third argument, which for most commands is the first after the key. `keys`
+   * starts with `key`, and repeats a key that the command repeats.
+   */
+  run(key: RedisKey, args: Argv, argv: Argv, keys: readonly RedisKey[]): Reply;
 }
 
 export type KeyCommands = Readonly<Record<string, RedisKeyCommand>>;
@@ -33,6 +36,7 @@ type Options = Partial<Pick<RedisKeyCommand, "keys" | "combine" | "op" | "mayBeS
 
 const oneKey: KeyPositions = { first: 1, last: 1, step: 1 };
 export const allKeys: KeyPositions = { first: 1, last: -1, step: 1 };
+export const twoKeys: Options = { keys: { first: 1, last: 2, step: 1 } };
 
 export const mayBeSlow: Options = { mayBeSlow: true };
 
@@ -65,7 +69,8 @@ export function keysOf({ keys, access }: RedisKeyCommand, argv: Argv): Argv {
   } else if (count < 0) throw commandError("Number of keys can't be negative");
   else if (first + count > argv.length)
     throw commandError("Number of keys can't be greater than number of args");
-  return argv.slice(first, first + count);
+  const counted = argv.slice(first, first + count);
+  return keys.hasDestination ? [argv[1]!].concat(counted) : counted;
 }
 
 /** Returns an option's name in lower case. A long argument is no option, and is not converted. */

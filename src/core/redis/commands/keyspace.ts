@@ -1,34 +1,43 @@
-/** The commands that apply to a key of any type: its existence, type and expiry. */
+/** The commands that apply to a key of any type: its existence, name, type and expiry. */
 import type { Millis } from "../../base/ids.ts";
 import { expiresAtMax } from "../../base/limits.ts";
 import type { Argv } from "../../updates/redis-update.ts";
-import { commandError, quote } from "../errors.ts";
-import { isInt64, parseInt64 } from "../numbers.ts";
+import { commandError, quote, severalDatabasesError, syntaxError } from "../errors.ts";
+import { isInt64, parseInt64, parseInteger } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
-import { status } from "../reply.ts";
+import { ok, type Reply, status } from "../reply.ts";
 import {
   allKeys,
   type KeyCommands,
   optionName,
   type RedisKeyCommand,
   read,
+  twoKeys,
   write,
 } from "./command.ts";
 
 /** Seconds or milliseconds, from now or since 1970. Named after the options of `SET`. */
 export type TimeUnit = "ex" | "px" | "exat" | "pxat";
 
-const exists = read(-2, (key, args) => (key.exists ? 1 + args.length : 0), {
+const exists = read(-2, (_key, _args, _argv, keys) => keys.filter((key) => key.exists).length, {
   keys: allKeys,
   combine: "sum",
 });
-const del = write(-2, deleteKey, { keys: allKeys, combine: "sum", op: "delete" });
+const del = write(-2, (_key, _args, _argv, keys) => keys.filter(deleteKey).length, {
+  keys: allKeys,
+  combine: "sum",
+  op: "delete",
+});
+const databaseCount = 16;
 
 export const keyspaceCommands: KeyCommands = {
   del,
   unlink: del,
   exists,
   touch: exists,
+  rename: write(3, rename, twoKeys),
+  renamenx: write(3, rename, twoKeys),
+  copy: write(-3, copy, twoKeys),
   type: read(2, ({ state: { value } }) =>
     status(typeof value === "object" ? value.type : value === undefined ? "none" : "string"),
   ),
@@ -61,10 +70,41 @@ export function persist(key: RedisKey): number {
   return 1;
 }
 
-function deleteKey(key: RedisKey): number {
-  const count = Number(key.exists);
+function deleteKey(key: RedisKey): boolean {
+  const { exists } = key;
   key.delete();
-  return count;
+  return exists;
+}
+
+function rename(source: RedisKey, _: Argv, [name]: Argv, keys: readonly RedisKey[]): Reply {
+  const [{ value, expiresAt }, destination] = [source.state, keys[1]!];
+  if (value === undefined) throw commandError("no such key");
+  if (name === "renamenx" && destination.exists) return 0;
+  if (destination !== source) {
+    destination.set(value, expiresAt);
+    source.delete();
+  }
+  return name === "renamenx" ? 1 : ok;
+}
+
+function copy(source: RedisKey, args: Argv, _: Argv, keys: readonly RedisKey[]): number {
+  const [{ value, expiresAt }, destination] = [source.state, keys[1]!];
+  let [replaces, { bucket }] = [false, source.environment];
+  for (let i = 1; i < args.length; i++) {
+    const name = optionName(args[i]);
+    if (name === "replace") replaces = true;
+    else if (name !== "db" || ++i === args.length) throw syntaxError();
+    else {
+      const database = parseInteger(args[i]!);
+      if (database < 0 || database >= databaseCount) throw commandError("DB index is out of range");
+      bucket = `redis${database}`;
+    }
+  }
+  if (bucket !== source.environment.bucket) throw severalDatabasesError("'copy'");
+  if (destination === source) throw commandError("source and destination objects are the same");
+  if (value === undefined || (destination.exists && !replaces)) return 0;
+  destination.set(value, expiresAt);
+  return 1;
 }
 
 function expire(unit: TimeUnit): RedisKeyCommand {

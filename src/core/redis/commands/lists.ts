@@ -6,12 +6,17 @@ import type { Items } from "../items.ts";
 import { parseAtLeast, parseCount, parseInteger } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import { nullArray, ok, type Reply } from "../reply.ts";
-import { type KeyCommands, optionName, type RedisKeyCommand, read, write } from "./command.ts";
+import {
+  type KeyCommands,
+  optionName,
+  type RedisKeyCommand,
+  read,
+  twoKeys,
+  write,
+} from "./command.ts";
 import { parseMultiPop, sliceOf, withoutPositions } from "./members.ts";
 
 type End = "left" | "right";
-
-const twoKeys = { keys: { first: 1, last: 2, step: 1 } };
 
 export const listCommands: KeyCommands = {
   llen: read(2, (key) => key.items("list").length),
@@ -40,8 +45,12 @@ export const listCommands: KeyCommands = {
     key.setItems(items.toSpliced(to, items.length - to).toSpliced(0, from));
     return ok;
   }),
-  lmove: write(5, (key, [, from, to]) => rotate(key, parseEnd(from), parseEnd(to)), twoKeys),
-  rpoplpush: write(3, (key) => rotate(key, "right", "left"), twoKeys),
+  lmove: write(
+    5,
+    (key, [, from, to], _, keys) => move(key, keys[1]!, parseEnd(from), parseEnd(to)),
+    twoKeys,
+  ),
+  rpoplpush: write(3, (key, _args, _argv, keys) => move(key, keys[1]!, "right", "left"), twoKeys),
 };
 
 function range(key: RedisKey, args: Argv): [from: number, to: number] {
@@ -79,18 +88,20 @@ function popCommand(end: End): RedisKeyCommand {
   });
 }
 
-function multiPop(key: RedisKey, [name]: Argv, argv: Argv): Reply {
+function multiPop(_key: RedisKey, names: Argv, argv: Argv, keys: readonly RedisKey[]): Reply {
   const { isFromEnd, count } = parseMultiPop(argv, ["left", "right"]);
-  return key.exists ? [name!, pop(key, isFromEnd ? "right" : "left", count)] : nullArray;
+  const at = keys.findIndex((key) => key.exists);
+  return at === -1 ? nullArray : [names[at]!, pop(keys[at]!, isFromEnd ? "right" : "left", count)];
 }
 
-/** Moves an element within the list, because the source and the destination are the same key. */
-function rotate(key: RedisKey, from: End, to: End): Reply {
-  const items = key.items("list");
-  const element = items.at(from === "left" ? 0 : -1);
+function move(source: RedisKey, destination: RedisKey, from: End, to: End): Reply {
+  const element = source.items("list").at(from === "left" ? 0 : -1);
   if (element === undefined) return null;
-  const rest = items.toSpliced(from === "left" ? 0 : items.length - 1, 1);
-  key.setItems(withElements(rest, to, [element]));
+  const { expiresAt } = source.state;
+  pop(source, from, 1);
+  push(destination, to, [element]);
+  // Popping the only element has deleted the key.
+  if (destination === source) source.setExpiry(expiresAt);
   return element;
 }
 

@@ -5,7 +5,7 @@ import { syntaxError } from "../errors.ts";
 import { parseCount } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import type { Reply } from "../reply.ts";
-import { type KeyCommands, mayBeSlow, read, write } from "./command.ts";
+import { type KeyCommands, mayBeSlow, read, twoKeys, write } from "./command.ts";
 import {
   randomMembers,
   removeMembers,
@@ -24,6 +24,7 @@ export const setCommands: KeyCommands = {
   sadd: write(-3, add),
   srem: write(-3, (key, members) => removeMembers(key, "set", members)),
   spop: write(-2, pop),
+  smove: write(4, (key, [, member], _, keys) => move(key, keys[1]!, member!), twoKeys),
 };
 
 function isMember(key: RedisKey, member: string): number {
@@ -35,6 +36,16 @@ function add(key: RedisKey, members: Argv): number {
   const added = [...new Set(members)].filter((member) => items.positionOf(member) === -1);
   if (added.length > 0) key.setItems(items.toSpliced(items.length, 0, added));
   return added.length;
+}
+
+function move(source: RedisKey, destination: RedisKey, member: string): number {
+  if (!source.exists) return 0;
+  // The destination's type is checked even if the source lacks the member.
+  destination.items("set");
+  if (destination === source) return isMember(source, member);
+  const count = removeMembers(source, "set", [member]);
+  if (count > 0) add(destination, [member]);
+  return count;
 }
 
 function pop(key: RedisKey, args: Argv): Reply {

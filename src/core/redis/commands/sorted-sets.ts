@@ -2,7 +2,7 @@
 
 import type { Argv } from "../../updates/redis-update.ts";
 import { commandError, syntaxError } from "../errors.ts";
-import type { Items } from "../items.ts";
+import { Items } from "../items.ts";
 import { formatDouble, parseCount, parseDouble, parseInteger } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import { double, nullArray, type Reply } from "../reply.ts";
@@ -12,6 +12,7 @@ import {
   optionName,
   type RedisKeyCommand,
   read,
+  twoKeys,
   write,
 } from "./command.ts";
 import {
@@ -41,6 +42,7 @@ export const sortedSetCommands: KeyCommands = {
   zrevrangebyscore: rangeCommand("score", true),
   zrangebylex: rangeCommand("lex", false),
   zrevrangebylex: rangeCommand("lex", true),
+  zrangestore: write(-5, storeRange, twoKeys),
   zrandmember: read(-2, (key, args) => randomMembers(key, "zset", args, withScores), mayBeSlow),
   zscan: read(
     -3,
@@ -153,19 +155,35 @@ function removeRangeCommand(kind: RangeKind): RedisKeyCommand {
 function rangeCommand(fixedKind?: RangeKind, fixedReverse?: boolean): RedisKeyCommand {
   return read(-4, (key, args) => {
     const options = parseRangeOptions(args.slice(2), fixedKind, fixedReverse);
-    const { kind, isReverse, hasScores, offset, limit } = options;
-    const [min, max] = isReverse && kind !== "rank" ? [args[1]!, args[0]!] : [args[0]!, args[1]!];
-    const range = parseRange(kind, min, max);
-    const items = key.items("zset");
-    let [from, to] = range(items);
-    const size = items.length / 2;
-    // From here on, ranks count in the direction of the reply.
-    if (isReverse && kind !== "rank") [from, to] = [size - to, size - from];
-    if (kind !== "rank") from = offset < 0 ? to : Math.min(to, from + offset);
-    if (limit >= 0) to = Math.min(to, from + limit);
-    const pairs = pairsOf(items, from, to, isReverse);
-    return hasScores ? { type: "pairs", items: pairs.flat() } : pairs.map(([member]) => member);
+    const pairs = pairsOf(...findRange(key, args, options), options.isReverse);
+    if (options.hasScores) return { type: "pairs", items: pairs.flat() };
+    return pairs.map(([member]) => member);
   });
+}
+
+function storeRange(destination: RedisKey, args: Argv, _: Argv, keys: readonly RedisKey[]): number {
+  const options = parseRangeOptions(args.slice(3));
+  if (options.hasScores) throw syntaxError();
+  const [items, from, to] = findRange(keys[1]!, args.slice(1), options);
+  const start = options.isReverse ? items.length - 2 * to : 2 * from;
+  return destination.store(Items.of("zset", items.slice(start, start + 2 * (to - from))));
+}
+
+/** The ranks count in the direction of the reply. */
+function findRange(
+  key: RedisKey,
+  args: Argv,
+  { kind, isReverse, offset, limit }: ReturnType<typeof parseRangeOptions>,
+): [items: Items, from: number, to: number] {
+  const [min, max] = isReverse && kind !== "rank" ? [args[1]!, args[0]!] : [args[0]!, args[1]!];
+  const range = parseRange(kind, min, max);
+  const items = key.items("zset");
+  let [from, to] = range(items);
+  const size = items.length / 2;
+  if (isReverse && kind !== "rank") [from, to] = [size - to, size - from];
+  if (kind !== "rank") from = offset < 0 ? to : Math.min(to, from + offset);
+  if (limit >= 0) to = Math.min(to, from + limit);
+  return [items, from, to];
 }
 
 function parseRangeOptions(args: Argv, fixedKind?: RangeKind, fixedReverse?: boolean) {
@@ -211,7 +229,8 @@ function popCommand(isFromEnd: boolean): RedisKeyCommand {
   });
 }
 
-function multiPop(key: RedisKey, [name]: Argv, argv: Argv): Reply {
+function multiPop(_key: RedisKey, names: Argv, argv: Argv, keys: readonly RedisKey[]): Reply {
   const { isFromEnd, count } = parseMultiPop(argv, ["min", "max"]);
-  return key.exists ? [name!, pop(key, isFromEnd, count)] : nullArray;
+  const at = keys.findIndex((key) => key.exists);
+  return at === -1 ? nullArray : [names[at]!, pop(keys[at]!, isFromEnd, count)];
 }

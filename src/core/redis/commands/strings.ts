@@ -36,14 +36,11 @@ export const stringCommands: KeyCommands = {
   substr: read(4, getRange),
   strlen: read(2, (key) => key.string()?.length ?? 0),
   set: write(-3, set),
-  setnx: write(3, setIfAbsent),
+  setnx: write(3, setAllIfAbsent),
   setex: setWithTtl("ex"),
   psetex: setWithTtl("px"),
-  mset: write(-3, (key, args) => set(key, args.slice(-1), []), {
-    keys: keyValuePairs,
-    combine: "ok",
-  }),
-  msetnx: write(-3, setIfAbsent, { keys: keyValuePairs }),
+  mset: write(-3, setAll, { keys: keyValuePairs, combine: "ok" }),
+  msetnx: write(-3, setAllIfAbsent, { keys: keyValuePairs }),
   append: write(3, (key, [suffix]) => key.append(suffix!)),
   setrange: write(4, setRange),
   incr: write(2, (key) => increment(key, 1n), isIncrement),
@@ -53,9 +50,11 @@ export const stringCommands: KeyCommands = {
   incrbyfloat: write(3, incrementByFloat, isIncrement),
 };
 
-function getMany({ state: { value, bytes } }: RedisKey, otherKeys: Argv): Reply {
-  if (otherKeys.length * bytes > replyBytesMax) throw replyTooLarge();
-  return Array(1 + otherKeys.length).fill(typeof value === "string" ? value : null);
+function getMany(_key: RedisKey, _args: Argv, _argv: Argv, keys: readonly RedisKey[]): Reply {
+  const values = keys.map(({ state: { value } }) => (typeof value === "string" ? value : null));
+  if (values.reduce((sum, value) => sum + (value?.length ?? 0), 0) > replyBytesMax)
+    throw replyTooLarge();
+  return values;
 }
 
 /** Returns the value from before `change`. */
@@ -75,9 +74,14 @@ function set(key: RedisKey, args: Argv, [name]: Argv): Reply {
   return previous === undefined ? ok : previous;
 }
 
-function setIfAbsent(key: RedisKey, args: Argv): number {
-  if (key.exists) return 0;
-  key.set(args.at(-1)!);
+function setAll(_key: RedisKey, args: Argv, _argv: Argv, keys: readonly RedisKey[]): Reply {
+  for (const [i, key] of keys.entries()) key.set(args[2 * i]!, key.defaultExpiry);
+  return ok;
+}
+
+function setAllIfAbsent(key: RedisKey, args: Argv, argv: Argv, keys: readonly RedisKey[]): number {
+  if (keys.some(({ exists }) => exists)) return 0;
+  setAll(key, args, argv, keys);
   return 1;
 }
 

@@ -1,4 +1,4 @@
-/** The commands that a key's leader runs, and that scripts can call. */
+/** The commands that name keys, and the others that scripts can call. */
 import type { Millis } from "../../base/ids.ts";
 import type { Argv } from "../../updates/redis-update.ts";
 import { arityError, commandError } from "../errors.ts";
@@ -38,9 +38,10 @@ export const keyCommands: ReadonlyMap<string, RedisKeyCommand> = new Map(
 );
 
 /** The commands that a leader before protocol 4 does not know. */
-export const sortAndAlgebraNames: ReadonlySet<string> = new Set(
-  Object.keys({ ...sortCommands, ...setAlgebraCommands, ...sortedSetAlgebraCommands }),
-);
+export const protocol4Names: ReadonlySet<string> = new Set([
+  ...Object.keys({ ...sortCommands, ...setAlgebraCommands, ...sortedSetAlgebraCommands }),
+  ...["copy", "rename", "renamenx", "smove", "zrangestore"],
+]);
 
 /** A command that needs neither a key nor a connection. */
 export interface KeylessCommand {

@@ -102,7 +102,10 @@ function describe(name: string): Reply {
   const subcommands = [...commands.keys()].filter((other) => other.startsWith(`${name}|`));
   if (command === undefined && subcommands.length === 0) return null;
   const keys = command && "keys" in command ? command.keys : undefined;
-  const positions = keys && "first" in keys ? [keys.first, keys.last, keys.step] : [0, 0, 0];
+  const positions =
+    keys && "first" in keys
+      ? [keys.first, keys.last, keys.step]
+      : Array<number>(3).fill(keys?.hasDestination ? 1 : 0);
   const flags = [
     ...(command?.access === "read" ? ["readonly"] : command?.access === "write" ? ["write"] : []),
     ...(keys && "countAt" in keys ? ["movablekeys"] : []),

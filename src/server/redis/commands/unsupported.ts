@@ -12,9 +12,8 @@ const namesByReason: Readonly<Record<string, string>> = {
   "there are no geospatial indexes": `
     geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro
     geosearch geosearchstore`,
-  "it must be atomic over several keys": `
-    copy lcs move rename renamenx sdiffstore sinterstore smove sunionstore swapdb zdiffstore
-    zinterstore zrangestore zunionstore`,
+  "it must be atomic over several databases": "move swapdb",
+  "there is no string comparison; read both values with MGET": "lcs",
   "there are no functions; use EVAL": `
     fcall fcall_ro function|delete function|dump function|help function|kill function|list
     function|load function|restore function|stats`,
