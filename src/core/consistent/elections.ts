@@ -8,6 +8,7 @@
  * 2. `promise`: a majority promises a higher ballot. Only then does the leader read or write, so an
  *    owner that loses its disk can learn from the others every ballot that it has served.
  */
+
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
@@ -16,6 +17,7 @@ import { predecessorsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
 import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
 import type { Dot } from "../versions/versions.ts";
+import { AbsentRevisions } from "./absent-revisions.ts";
 import type { Promises } from "./promises.ts";
 import type { Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
@@ -50,6 +52,7 @@ export class Term {
   readonly epoch: number;
   /** Until this time, the leader delays its reply to a claim. */
   readonly protectedUntil: Millis;
+  readonly absentRevisions: AbsentRevisions;
   isEnded = false;
   #sequence = 0;
 
@@ -57,6 +60,7 @@ export class Term {
     this.ballot = ballot;
     this.epoch = epoch;
     this.protectedUntil = protectedUntil;
+    this.absentRevisions = new AbsentRevisions(ballot);
   }
 
   nextDot(): Dot {

@@ -140,7 +140,7 @@ function arrivalOf({ command, deadlineAt }: Task): Millis {
 class LockableKey {
   lock: Lock | undefined;
   #value: Sibling | undefined;
-  /** The stamp of the tombstone, which is the revision of an absent key. */
+  /** The revision of the key if it is absent. */
   #stamp: Dot | undefined;
   #writtenAt: Millis;
   readonly #stored: Versions;
@@ -150,7 +150,7 @@ class LockableKey {
   constructor(stored: Versions, lock: Lock | undefined, options: BatchOptions) {
     this.lock = lock;
     this.#value = storedValueOf(stored);
-    this.#stamp = stampOf(stored);
+    this.#stamp = options.term.absentRevisions.get(stampOf(stored));
     this.#writtenAt = writeTimeOf(stored);
     this.#stored = stored;
     this.#options = options;
@@ -198,6 +198,7 @@ class LockableKey {
       const { values, expiresAt } = step.written;
       const [dot, time] = [lock.reserved, this.#time];
       this.#value = values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
+      this.#stamp = dot;
       this.#writtenAt = time;
     }
     return resultOf("unlocked");
@@ -207,6 +208,9 @@ class LockableKey {
   toRecord(): Versions {
     const { lock } = this;
     const dot = this.#options.term.nextDot();
+    const { absentRevisions } = this.#options.term;
+    absentRevisions.delete(stampOf(this.#stored));
+    if (this.#value === undefined) absentRevisions.set(dot, this.#stamp);
     const siblings = this.#value === undefined ? [] : [this.#value];
     if (lock !== undefined) {
       const value = lockRecord.encode(lock);

@@ -22,10 +22,15 @@ import {
   type Versions,
   withoutBallots,
 } from "../versions/versions.ts";
+import type { AbsentRevisions } from "./absent-revisions.ts";
 
 export interface BatchOptions {
   readonly leader: NodeId;
-  readonly term: { readonly ballot: Ballot; nextDot(): Dot };
+  readonly term: {
+    readonly ballot: Ballot;
+    readonly absentRevisions: AbsentRevisions;
+    nextDot(): Dot;
+  };
   readonly wallTime: Millis;
   readonly lateCheck: LateCheck;
   readonly bucketTtlMs: Millis;
@@ -77,13 +82,15 @@ export function evaluatorInputOf(
   key: Key,
   stored: Versions,
   commands: readonly OwnerCommand[],
-  { wallTime, lateCheck, bucketTtlMs }: BatchOptions,
+  { term, wallTime, lateCheck, bucketTtlMs }: BatchOptions,
 ): EvaluatorInput {
   const time = Math.floor(wallTime);
   const found = storedValueOf(stored);
   const hasExpired = found !== undefined && isExpired(found, time);
   const current = hasExpired ? undefined : found;
-  const revision = hasExpired ? undefined : revisionOf(current?.dot ?? stampOf(stored));
+  const revision = hasExpired
+    ? undefined
+    : revisionOf(current?.dot ?? term.absentRevisions.get(stampOf(stored)));
   return {
     key,
     state: current ? { values: [current.value], expiresAt: current.expiresAt } : absentKey,
@@ -138,7 +145,7 @@ export function applyBatch(
     } else if (reports === "revision") {
       // A revision must be that of the record after this batch.
       if (mustRestamp) lastWrite ??= term.nextDot();
-      version = revisionOf(current?.dot ?? lastWrite ?? stampOf(stored));
+      version = revisionOf(current?.dot ?? lastWrite ?? term.absentRevisions.get(stampOf(stored)));
     }
     const context = reports === "version" ? contextFor(current) : emptyContext;
     const trace = undefined;

@@ -51,6 +51,18 @@ test("transfers with WATCH and with scripts keep their sum in every transaction"
   expect(await a.call("MGET", ...accounts)).toEqual(accounts.map(() => "100"));
 });
 
+test("WATCH of an absent key is aborted by a write, but not by a transaction that leaves it absent", async () => {
+  const execAfter = async (lines: string): Promise<unknown> => {
+    await a.call("WATCH", "absent1");
+    await calls(c, lines);
+    return (await calls(a, "MULTI; SET watcher 1; EXEC")).at(-1);
+  };
+  expect(await execAfter("SUNION absent1 absent2")).toEqual([ok]);
+  const written = "MULTI; MSET absent1 1 absent2 1; DEL absent1 absent2; EXEC";
+  expect(await execAfter(`${written}; SUNION absent1 absent2`)).toEqual({ type: "*", text: "-1" });
+  expect(await execAfter("RENAME absent1 absent2")).toEqual([ok]);
+});
+
 test("a pipeline applies in order before and after each transaction", async () => {
   const rounds = names("", 20);
   const lines = rounds.map((n) => `RPUSH from ${n}; RPOPLPUSH from to; LLEN from; LINDEX to 0`);
@@ -73,15 +85,19 @@ test("a transaction takes 100 keys, and the error for more names the flag", asyn
 });
 
 test("a transaction with over 4 MiB of new or old values writes nothing", async () => {
+  // One node, because each step of these transactions copies 1 MiB to every replica.
+  const single = new RedisFixture();
+  onTestFinished(() => single.close());
+  const client = await (await single.startCluster([{}])).redis();
   const keys = names("large", 5);
   const tooLarge = (which: string) => error(RegExp(`^ERR VALUE_TOO_LARGE applied=no the ${which}`));
   const large = keys.flatMap((key) => [key, "x".repeat(2 ** 20)]);
-  expect(await a.call("MSET", ...large)).toEqual(tooLarge("new"));
-  expect(await a.call("EXISTS", ...keys)).toBe(0);
-  expect(await split.call("MSET", ...large)).toEqual(ok);
-  expect(await a.call("MSET", ...pairs(keys))).toEqual(tooLarge("old"));
-  expect(await a.call("RENAME", "large0", "large1")).toEqual(ok);
-  expect(await c.call("STRLEN", "large1")).toBe(2 ** 20);
+  expect(await client.call("MSET", ...large)).toEqual(tooLarge("new"));
+  expect(await client.call("EXISTS", ...keys)).toBe(0);
+  for (const key of keys) await client.call("SETRANGE", key, 2 ** 20 - 1, "x");
+  expect(await client.call("MSET", ...pairs(keys))).toEqual(tooLarge("old"));
+  expect(await client.call("RENAME", "large0", "large1")).toEqual(ok);
+  expect(await client.call("STRLEN", "large1")).toBe(2 ** 20);
 });
 
 test("a transaction covers one database, and no command on all of it", async () => {
