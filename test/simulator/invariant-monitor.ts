@@ -9,10 +9,12 @@ import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { Notice, StoreOutcome } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
+import { lockRecord } from "../../src/core/protocol/transaction.ts";
 import { storedReply } from "../../src/core/quorum/write-replies.ts";
 import { consistentBucketsOf } from "../../src/core/ring/consistent-buckets.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import type { Versions } from "../../src/core/versions/versions.ts";
+import { lockSiblingOf } from "../../src/core/versions/locks.ts";
+import type { Dot, Versions } from "../../src/core/versions/versions.ts";
 import { forEachOutcome, type TestWork } from "../core/harness/single-writes.ts";
 import { DurabilityChecker } from "./durability-checker.ts";
 import { ReplyChecker } from "./reply-checker.ts";
@@ -37,7 +39,9 @@ export class InvariantMonitor {
   /** Entries sent between data centres, in any kind of message. */
   crossDcEntries = 0;
   /** The key and value that each dot identifies. */
-  readonly #dots = new Map<string, string>();
+  readonly #dots = new Map<string, { readonly text: string; readonly time: number }>();
+  /** The dots that locks have reserved. Each leader that repeats an `unlock` gives its value a new time. */
+  readonly #reservedDots = new Set<string>();
   readonly #seen = new WeakSet<object>();
   readonly #epochs = new Map<string, string>();
   /** The partitions that each node last reported as rebuilding. */
@@ -142,6 +146,10 @@ export class InvariantMonitor {
     }
     if (message.kind === "write")
       this.#checkDots(message.key, message.versions, `node ${from} sends`);
+    if (message.kind === "ballot-requests")
+      for (const request of message.requests)
+        if (request.kind === "write")
+          this.#checkDots(request.key, request.versions, `node ${from} proposes`);
     // The pages of a listing may omit values.
     if (!("entries" in message) || ["list-reply", "range-reply"].includes(message.kind)) return;
     this.entriesSent += message.entries.length;
@@ -200,20 +208,24 @@ export class InvariantMonitor {
     }
   }
 
-  #checkDots(key: Key, { siblings }: Versions, action: string): void {
-    for (const sibling of siblings) {
+  #checkDots(key: Key, versions: Versions, action: string): void {
+    for (const sibling of versions.siblings) {
       // The same sibling object is sent to several nodes. Check it once.
       if (this.#seen.has(sibling)) continue;
       this.#seen.add(sibling);
       const { dot, value, time } = sibling;
       // A dot is unique only within a partition, because an actor has one counter per partition.
       const partition = partitionOf(key, this.#options.partitions);
-      const name = `${partition}/${dot.actor}/${dot.counter}`;
-      const text = `${toMapKey(key)}=${Buffer.from(value).toString()} at ${time}`;
+      const nameOf = ({ actor, counter }: Dot): string => `${partition}/${actor}/${counter}`;
+      const lock = sibling === lockSiblingOf(versions) ? lockRecord.decode(value) : undefined;
+      if (lock !== undefined) this.#reservedDots.add(nameOf(lock.reserved));
+      const name = nameOf(dot);
+      const text = `${toMapKey(key)}=${Buffer.from(value).toString()}`;
       const known = this.#dots.get(name);
-      if (known === undefined) this.#dots.set(name, text);
-      else if (known !== text) {
-        this.#violations.push(`${action} dot ${name} for ${text}, already used for ${known}`);
+      if (known === undefined) this.#dots.set(name, { text, time });
+      else if (known.text !== text || (known.time !== time && !this.#reservedDots.has(name))) {
+        const earlier = `already used for ${known.text} at ${known.time}`;
+        this.#violations.push(`${action} dot ${name} for ${text} at ${time}, ${earlier}`);
       }
     }
   }

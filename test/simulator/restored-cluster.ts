@@ -7,7 +7,8 @@ import { SimCluster } from "./cluster.ts";
 import { converge } from "./convergence.ts";
 import { restoreNode } from "./faults/restore.ts";
 import { describeRing } from "./inspect.ts";
-import { isWrite, ModelBucket, ModelKey } from "./model/history.ts";
+import { isWrite, type KeyCall, ModelBucket, ModelKey } from "./model/history.ts";
+import { replicationMs } from "./model/key-rules.ts";
 import { type Checkpoint, Model } from "./model/model.ts";
 import { Operator } from "./operator.ts";
 import type { Situation } from "./situation.ts";
@@ -31,7 +32,7 @@ export async function restoreCluster(
   cluster.timeline.eventsMax = old.timeline.eventsMax;
   const network = new ClientNetwork(cluster, situation.cluster.seed);
   const model = new Model(cluster.timeline, lost.conditions);
-  model.buckets.push(...checkpoint.buckets.map((bucket) => bucketAt(checkpoint, bucket)));
+  model.buckets.push(...checkpoint.buckets.map((bucket) => bucketAt(checkpoint, bucket, lost)));
   model.isFinal = true;
   await network.run(async () => {
     for (const id of cluster.ids) await restoreNode(cluster, id, copyOf(id)!, "label");
@@ -48,8 +49,18 @@ export async function restoreCluster(
   return model;
 }
 
-/** A write that overlapped the checkpoint may be in it or not. */
-function bucketAt({ start, end }: Checkpoint, { name, kind, keys }: ModelBucket): ModelBucket {
+/** A write that overlapped the checkpoint may be in it or not, and so may part of a transaction. */
+function bucketAt(
+  { start, end }: Checkpoint,
+  { name, kind, keys }: ModelBucket,
+  { conditions }: Model,
+): ModelBucket {
+  // A transaction releases its locks after its reply, or after a fault when a request meets them.
+  const mayHoldLock = (call: KeyCall): boolean =>
+    call.transaction !== undefined &&
+    isWrite(call) &&
+    (call.end + replicationMs > start ||
+      !conditions.isHealthy(call.start, call.end + replicationMs));
   const truncate = (key: ModelKey): ModelKey => {
     const copy = new ModelKey(key.name, key.encoding, key.firstAmount);
     // A conditional write needs the version of the write that it followed.
@@ -58,7 +69,7 @@ function bucketAt({ start, end }: Checkpoint, { name, kind, keys }: ModelBucket)
         ({ condition }) => typeof condition === "object" && condition.version === version,
       );
     for (const call of key.calls) {
-      if (call.end < start) copy.calls.push(call);
+      if (call.end < start && !mayHoldLock(call)) copy.calls.push(call);
       else if (call.start <= end && isWrite(call) && call.outcome !== "failed")
         copy.calls.push({
           ...call,
@@ -66,6 +77,7 @@ function bucketAt({ start, end }: Checkpoint, { name, kind, keys }: ModelBucket)
           values: undefined,
           version: isNamed(call.version) ? call.version : undefined,
           existed: undefined,
+          transaction: undefined,
         });
     }
     return copy;

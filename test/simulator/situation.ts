@@ -122,11 +122,15 @@ export function chooseSituation(options: RunOptions): Situation {
   const buckets = [
     ...new Set([pick("bucket", kinds), ...subset(kinds, focus ? 70 : 25)]),
   ] as BucketKind[];
+  // Transfers create a consistent bucket, and some runs must have none.
+  const hasConsistent = buckets.includes("consistent") || buckets.includes("redis");
   const operations = override(operationNames, [
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
     ...subset(operationNames, focus ? 100 : pick("operations", [10, 25, 50])),
-    ...subset(["increment", "drop-bucket"], 50),
-  ]).filter((name) => !isConsistent || !ordinaryOnly.includes(name));
+    ...subset(["increment", "drop-bucket", "atomic"], 50),
+  ]).filter((name) =>
+    name === "transfer" ? hasConsistent : !isConsistent || !ordinaryOnly.includes(name),
+  );
   const changes = override(changeNames, subset(changeNames, pick("changes", [0, 15, 30, 30, 60])));
   const mild = [pick("mild fault", ["outage", "outage", ...mildFaults]), ...subset(mildFaults, 15)];
   const some = [...mild, ...subset(faultNames, 12)];

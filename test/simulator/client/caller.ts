@@ -75,13 +75,31 @@ export class Caller {
     const usable = bucket.keys.filter(
       (key) => key.hasAmountsLeft && (encoding ?? key.encoding) === key.encoding,
     );
-    const key = this.pick(this.chance(70) ? usable.slice(0, hotKeys) : usable);
+    const grouped = usable.filter((key) => bucket.groups.at(-1)?.includes(key));
+    const hot = grouped.length > 0 ? grouped : usable.slice(0, hotKeys);
+    const key = this.pick(this.chance(70) ? hot : usable);
     // A write with an unknown outcome may still arrive, so its key is used again soon.
     const uncertain = usable.find(({ isUncertain }) => isUncertain);
     const chosen =
       (this.chance(50) ? uncertain : undefined) ??
       (this.chance(this.situation.newKeyPercent) ? undefined : key);
     if (chosen !== undefined && !this.#busyKeys.has(chosen)) return chosen;
+    return this.#addKey(bucket, encoding);
+  }
+
+  /** Returns the keys that transactions use. A new group starts when one of them has no amounts left. */
+  pickGroup(bucket: ModelBucket): readonly ModelKey[] {
+    const last = bucket.groups.at(-1);
+    if (last?.every((key) => key.hasAmountsLeft)) return last;
+    const grouped = bucket.groups.flat();
+    const free = bucket.keys.filter((key) => key.hasAmountsLeft && !grouped.includes(key));
+    const length = 3 + this.random.below(3);
+    const group = Array.from({ length }, (_, i) => free[i] ?? this.#addKey(bucket));
+    bucket.groups.push(group);
+    return group;
+  }
+
+  #addKey(bucket: ModelBucket, encoding?: Encoding): ModelKey {
     const encodings: Encoding[] =
       bucket.kind === "union" ? ["array"] : ["decimal", "decimal", "decimal", "padded"];
     const name = `k${this.random.below(10)}-${this.model.newId()}`;

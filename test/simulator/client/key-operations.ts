@@ -45,7 +45,7 @@ function observeResult(result: WriteResult): Observation {
 }
 
 /** The newest version of the key that any caller has seen. */
-function lastVersionOf({ calls }: ModelKey): string | undefined {
+export function lastVersionOf({ calls }: ModelKey): string | undefined {
   return calls.findLast(({ version }) => version !== undefined)?.version;
 }
 

@@ -46,6 +46,8 @@ export function connect(
   const send = async <T>(
     request: (requests: RequestService, scriptCache: ScriptCache) => Promise<T>,
   ): Promise<T> => {
+    if (cluster.hostOf(node) === undefined)
+      throw new ClusterError("CLOSED", "the machine is gone", { applied: "no" });
     requests.checkServing();
     requests.hold();
     const reply = network

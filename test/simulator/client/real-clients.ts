@@ -2,6 +2,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { currentMemberIds } from "../../../src/core/ring/ring-state.ts";
 import { randomStream } from "../faults/schedule.ts";
+import { awaitUnlocked } from "../lock-checker.ts";
 import type { Model, ModelWatcher } from "../model/model.ts";
 import type { Situation } from "../situation.ts";
 import { adminOperations, createBucket } from "./admin-operations.ts";
@@ -11,6 +12,7 @@ import { keyOperations, readKeys } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
 import { operations, weightOf } from "./operations.ts";
 import { clear, scan } from "./range-operations.ts";
+import { transactionOperations } from "./transaction-operations.ts";
 import { timeoutMs, type Workload, workloads } from "./workloads.ts";
 
 const pauseMsMax = 200;
@@ -125,11 +127,14 @@ export class RealClients {
     }
   }
 
-  /** Reads and lists every key of a converged cluster. */
+  /** Lists and reads every key of a converged cluster. The listing must release every lock. */
   async readAll(): Promise<void> {
     const caller = await this.#newReader();
     for (const bucket of this.#model.openBuckets) {
       await this.#network.settle(scan(caller, "final scan", bucket, {}));
+      const locked = bucket.keys.filter(({ calls }) => calls.some((call) => call.transaction));
+      const names = locked.map(({ name }) => `${bucket.name}/${name}`);
+      this.#model.violations.push(...(await awaitUnlocked(this.#network.cluster, names)));
       if (bucket.keys.length > 0)
         await this.#network.settle(readKeys(caller, "final get", bucket, bucket.keys));
     }
@@ -161,6 +166,8 @@ export class RealClients {
     const client = await this.#network.connect({}, this.#network.cluster.serving);
     for (const workload of this.#workloads.values())
       await this.#network.settle(workload.verify(client));
+    const names = [...this.#workloads.values()].flatMap(({ lockedKeys = [] }) => lockedKeys);
+    this.#model.violations.push(...(await awaitUnlocked(this.#network.cluster, names)));
   }
 
   #pauseMsOf({ random }: Caller): number {
@@ -173,7 +180,10 @@ export class RealClients {
   /** Sends many calls while the nodes disagree about the owners. */
   #burstWhenOwnersChange(names: readonly string[]): void {
     const { cluster } = this.#network;
-    const keyNames = names.filter((name) => name in keyOperations || name in listenerOperations);
+    const keyNames = names.filter(
+      (name) =>
+        name in keyOperations || name in listenerOperations || name in transactionOperations,
+    );
     let [owners, bursts] = [JSON.stringify(cluster.newestRing.owners), 0];
     cluster.onNewRing = () => {
       const previous = owners;

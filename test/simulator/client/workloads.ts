@@ -12,6 +12,8 @@ import { Register, unlessFailed } from "./register.ts";
 
 const lwwBucket = "lww";
 const plainBucket = "plain";
+const accountsBucket = "accounts";
+const accounts = ["a", "b", "c", "d"];
 export const timeoutMs = 2_000;
 const utf8 = { valueEncoding: "utf8" } as const;
 
@@ -26,6 +28,8 @@ export interface WorkloadDeps {
 }
 
 export interface Workload {
+  /** The keys that its transactions use, as "bucket/key". */
+  readonly lockedKeys?: readonly string[];
   prepare?(): Promise<void>;
   /** Makes a few calls. Failed calls are expected under faults. */
   step(): Promise<void>;
@@ -38,6 +42,7 @@ export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
   "call-order": (deps) => new CallOrder(deps),
   session: (deps) => new SessionReads(deps),
   "equal-results": (deps) => new EqualResults(deps),
+  transfer: (deps) => new Transfers(deps),
 };
 
 /** In an `lww` bucket, the last acknowledged write wins, provided that the nodes' clocks agree. */
@@ -244,6 +249,61 @@ class EqualResults implements Workload {
         if (!isClusterError(error, "CONFLICT")) throw error;
       }
     }
+  }
+}
+
+/** Transfers keep the sum of the accounts at 0, in each read-only transaction and in the last scan. */
+class Transfers implements Workload {
+  readonly lockedKeys = accounts.map((key) => `${accountsBucket}/${key}`);
+  readonly #deps: WorkloadDeps;
+
+  constructor(deps: WorkloadDeps) {
+    this.#deps = deps;
+  }
+
+  prepare(): Promise<void> {
+    const home = this.#deps.network.cluster.ring.members[0]?.dc;
+    return this.#deps.client.createBucket(accountsBucket, { consistent: true, home });
+  }
+
+  async step(): Promise<void> {
+    const { client, rival, random, network } = this.#deps;
+    const run = (one: Client): Promise<unknown> => {
+      const bucket = one.bucket(accountsBucket, utf8);
+      return unlessFailed(random.below(3) === 0 ? this.#audit(bucket) : this.#transfer(bucket));
+    };
+    await Promise.all([client, rival].map(run));
+    await network.cluster.pause(random.below(400));
+  }
+
+  async verify(client: Client): Promise<void> {
+    const balances: (string | undefined)[] = [];
+    for await (const [, { value }] of client.bucket(accountsBucket, utf8).scan())
+      balances.push(value);
+    this.#checkSum(balances, "the last scan");
+  }
+
+  #transfer(bucket: Bucket<string>): Promise<unknown> {
+    const { random } = this.#deps;
+    const [from, by] = [random.below(accounts.length), 1 + random.below(1_000)];
+    const to = (from + 1 + random.below(accounts.length - 1)) % accounts.length;
+    return bucket.atomic([
+      { type: "increment", key: accounts[from]!, by: -by },
+      { type: "increment", key: accounts[to]!, by },
+    ]);
+  }
+
+  async #audit(bucket: Bucket<string>): Promise<void> {
+    const results = await bucket.atomic(accounts.map((key) => ({ type: "get", key }) as const));
+    this.#checkSum(
+      results.map(({ value }) => value),
+      "a transaction",
+    );
+  }
+
+  #checkSum(balances: readonly (string | undefined)[], reader: string): void {
+    if (balances.reduce((sum, balance) => sum + Number(balance ?? 0), 0) !== 0)
+      this.#deps.violations.push(`${reader} read balances whose sum is not 0: ${balances}`);
   }
 }
 

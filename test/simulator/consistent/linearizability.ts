@@ -1,25 +1,39 @@
 /**
- * Checks that the history of one consistent key is linearizable. A depth-first search looks for an
- * order of the calls that respects real time and that `model.ts` accepts. A call with an unknown
- * outcome may take effect once, at any time after its start, or never.
+ * Checks that the history of one consistent key, or of a group of keys, is linearizable. A depth-first
+ * search looks for an order of the calls that respects real time and that `model.ts` accepts. A call
+ * with an unknown outcome may take effect once, at any time after its start, or never.
  */
-import { type Call, expire, initialState, type State, step } from "./model.ts";
+import { type Call, expire, initialState, isReadOnly, type State, step } from "./model.ts";
 
 /** A search that needs more states counts as a failure. */
 const statesMax = 300_000;
 /** A call can take no virtual time. It is still concurrent with those that start at the same instant. */
 const durationMsMin = 0.001;
 
+/** A set of keys, with one bit for each. */
+type KeyMask = number;
+
+/** A single call, or the calls of one transaction. */
+interface Action extends Pick<Call, "start" | "end" | "outcome"> {
+  readonly parts: { readonly key: number; readonly call: Call }[];
+  keys: KeyMask;
+}
+
 /** A node of the search. */
 interface Position {
-  /** All completed calls before this index are ordered, and so are those in `ahead`. */
+  /** All completed actions before this index are ordered, and so are those in `ahead`. */
   readonly first: number;
   readonly ahead: readonly number[];
-  /** For each group of unknown calls, how many have taken effect. */
+  /** For each class of unknown actions, how many have taken effect. */
   readonly used: readonly number[];
-  readonly state: State;
-  /** The last call had an unknown outcome, so it is pointless to overwrite the key next. */
-  readonly followsUnknown: boolean;
+  readonly states: readonly State[];
+  /** The keys whose last call had an unknown outcome, so it is pointless to overwrite them next. */
+  readonly followsUnknown: KeyMask;
+  /**
+   * The keys of each unknown action and expiry that no later action has used. These have no deadline,
+   * so the search orders them only directly before a completed action that depends on them.
+   */
+  readonly unused: readonly KeyMask[];
 }
 
 /**
@@ -27,60 +41,145 @@ interface Position {
  * `clockSkewMs` is the largest difference between two clocks, and bounds the error of an expiry.
  */
 export function checkLinearizable(history: readonly Call[], clockSkewMs = 0): string | undefined {
-  const sorted = [...history].sort((a, b) => a.start - b.start);
+  return checkGroupLinearizable([history], clockSkewMs);
+}
+
+/** Takes the history of each key. Calls with the same `transaction` take effect at one instant. */
+export function checkGroupLinearizable(
+  histories: readonly (readonly Call[])[],
+  clockSkewMs = 0,
+): string | undefined {
+  const sorted = actionsOf(histories).sort((a, b) => a.start - b.start);
   const completed = sorted.filter(({ outcome }) => outcome === "ok" || outcome === "refused");
-  const groups = groupUnknownWrites(sorted);
+  const classes = classifyUnknownWrites(sorted, histories);
   const visited = new Map<string, (readonly number[])[]>();
-  const used = groups.map(() => 0);
-  let deepest: Position = { first: 0, ahead: [], used, state: initialState, followsUnknown: false };
+  const [used, states] = [classes.map(() => 0), histories.map(() => initialState)];
+  let deepest: Position = { first: 0, ahead: [], used, states, followsUnknown: 0, unused: [] };
   const stack = [deepest];
   for (let count = 0, at = stack.pop(); at !== undefined; at = stack.pop()) {
     if (at.first === completed.length) return undefined;
     if (!visit(visited, at)) continue;
     if (depthOf(at) > depthOf(deepest)) deepest = at;
     if (++count > statesMax) return `the search gave up ${describe(completed, deepest)}`;
-    stack.push(...successors(at, completed, groups, clockSkewMs).reverse());
+    stack.push(...successors(at, completed, classes, clockSkewMs).reverse());
   }
   return `not linearizable ${describe(completed, deepest)}`;
+}
+
+function actionsOf(histories: readonly (readonly Call[])[]): Action[] {
+  const actions = new Map<number | Call, Action>();
+  for (const [key, history] of histories.entries()) {
+    for (const call of history) {
+      const { start, end, outcome, transaction } = call;
+      if (outcome === "unknown" && call.kind === "get") continue;
+      const action = actions.get(transaction ?? call) ?? {
+        start,
+        end,
+        outcome,
+        parts: [],
+        keys: 0,
+      };
+      action.parts.push({ key, call });
+      action.keys |= 1 << key;
+      actions.set(transaction ?? call, action);
+    }
+  }
+  return [...actions.values()];
 }
 
 /** Returns the next positions, the most promising first. */
 function successors(
   at: Position,
-  completed: readonly Call[],
-  groups: readonly (readonly Call[])[],
+  completed: readonly Action[],
+  classes: readonly (readonly Action[])[],
   skewMs: number,
 ): Position[] {
   const { indexes, until } = candidatesAt(at, completed);
-  const [lowestVersion] = indexes.flatMap((i) => completed[i]!.version ?? []).sort();
+  const candidates = indexes.map((index) => completed[index]!);
+  const lowestVersions = at.states.map(
+    (_, key) => candidates.flatMap((action) => firstVersionOf(action, key) ?? []).sort()[0],
+  );
   const next: Position[] = [];
-  for (const index of indexes) {
-    const call = completed[index]!;
-    if (call.version !== undefined && call.version !== lowestVersion) continue;
-    if (at.followsUnknown && call.kind === "set" && call.condition === undefined) continue;
-    const state = step(at.state, call, skewMs);
+  /** The keys whose state contradicts a candidate. */
+  let contradicted: KeyMask = 0;
+  for (const [i, action] of candidates.entries()) {
+    const isNext = (lowest: string | undefined, key: number): boolean =>
+      (firstVersionOf(action, key) ?? lowest) === lowest;
+    if (!lowestVersions.every(isNext) || overwritesUnknown(at, action, ["set"])) continue;
+    const states = apply(at.states, action, skewMs);
+    if (typeof states === "number") contradicted |= states;
+    if (typeof states === "number" || at.unused.some((keys) => !(keys & action.keys))) continue;
     // A call that changes nothing can always go first. One that does not report whether the key
     // existed could have changed a later value instead.
-    const mayWriteLater =
-      call.outcome === "ok" && call.kind !== "get" && call.existed === undefined;
-    if (state === at.state && !mayWriteLater) return [advance(at, index, state)];
-    if (state !== undefined) next.push(advance(at, index, state));
+    const mayWriteLater = action.parts.some(
+      ({ call }) => call.outcome === "ok" && !isReadOnly(call) && call.existed === undefined,
+    );
+    if (states === at.states && !mayWriteLater) return [advance(at, indexes[i]!, states)];
+    next.push(advance(at, indexes[i]!, states));
   }
-  const expired = expire(at.state, until);
-  if (expired !== undefined) next.push({ ...at, state: expired });
-  for (const [i, group] of groups.entries()) {
-    const call = group[at.used[i]!];
-    if (call === undefined || call.start >= until) continue;
-    const isBlind = (call.kind === "set" || call.kind === "delete") && call.condition === undefined;
-    const state = at.followsUnknown && isBlind ? undefined : step(at.state, call, skewMs);
-    if (state === undefined || state === at.state) continue;
-    next.push({ ...at, used: at.used.with(i, at.used[i]! + 1), state, followsUnknown: true });
+  const started = classes.map((actions, i) => {
+    const action = actions[at.used[i]!];
+    return action !== undefined && action.start < until ? action : undefined;
+  });
+  const reaches = candidates.map(({ keys }) => linkedKeys(keys, started));
+  const others: Position[] = [];
+  const add = (keys: KeyMask, change: Partial<Position>): void => {
+    const unused = [...at.unused.filter((one) => !(one & keys)), keys].sort();
+    if (reaches.some((reach) => unused.every((one) => one & reach)))
+      (keys & contradicted ? next : others).push({ ...at, ...change, unused });
+  };
+  for (const [key, state] of at.states.entries()) {
+    const expired = expire(state, until);
+    if (expired !== undefined) add(1 << key, { states: at.states.with(key, expired) });
   }
-  return next;
+  for (const [i, action] of started.entries()) {
+    if (action === undefined || overwritesUnknown(at, action, ["set", "delete"])) continue;
+    const states = apply(at.states, action, skewMs);
+    if (typeof states === "number" || states === at.states) continue;
+    const { keys, parts } = action;
+    const followsUnknown = (at.followsUnknown & ~keys) | (parts.length === 1 ? keys : 0);
+    add(keys, { used: at.used.with(i, at.used[i]! + 1), states, followsUnknown });
+  }
+  return [...next, ...others];
 }
 
-/** The unordered calls that started before any unordered call ended, and that end time. */
-function candidatesAt({ first, ahead }: Position, completed: readonly Call[]) {
+/** Returns the new states, or the key on which the action cannot have its outcome. */
+function apply(
+  before: readonly State[],
+  { parts }: Action,
+  skewMs: number,
+): readonly State[] | KeyMask {
+  let states = before;
+  for (const { key, call } of parts) {
+    const state = step(states[key]!, call, skewMs);
+    if (state === undefined) return 1 << key;
+    if (state !== states[key]) states = states.with(key, state);
+  }
+  return states;
+}
+
+function firstVersionOf({ parts }: Action, key: number): string | undefined {
+  return parts.find((part) => part.key === key && part.call.version !== undefined)?.call.version;
+}
+
+function overwritesUnknown(at: Position, { parts }: Action, kinds: readonly string[]): boolean {
+  return parts.some(
+    ({ key, call }, i) =>
+      at.followsUnknown & (1 << key) &&
+      kinds.includes(call.kind) &&
+      call.condition === undefined &&
+      parts.findIndex((part) => part.key === key) === i,
+  );
+}
+
+/** Adds the keys that can affect `keys` through unknown transactions. */
+function linkedKeys(keys: KeyMask, unknown: readonly (Action | undefined)[]): KeyMask {
+  const linked = unknown.reduce((all, one) => (one && one.keys & all ? all | one.keys : all), keys);
+  return linked === keys ? keys : linkedKeys(linked, unknown);
+}
+
+/** The unordered actions that started before any unordered action ended, and that end time. */
+function candidatesAt({ first, ahead }: Position, completed: readonly Action[]) {
   const indexes: number[] = [];
   let until = Number.POSITIVE_INFINITY;
   for (let i = first; i < completed.length && completed[i]!.start < until; i++) {
@@ -92,16 +191,17 @@ function candidatesAt({ first, ahead }: Position, completed: readonly Call[]) {
   return { indexes, until };
 }
 
-function advance(at: Position, index: number, state: State): Position {
+function advance(at: Position, index: number, states: readonly State[]): Position {
   const ahead = [...at.ahead, index].sort((a, b) => a - b);
   let { first } = at;
   for (; ahead[0] === first; first++) ahead.shift();
-  return { first, ahead, used: at.used, state, followsUnknown: false };
+  return { first, ahead, used: at.used, states, followsUnknown: 0, unused: [] };
 }
 
-/** Returns false if the search has been here before, with no more unknown calls used. */
+/** Returns false if the search has been here before, with no more unknown actions used. */
 function visit(visited: Map<string, (readonly number[])[]>, at: Position): boolean {
-  const name = `${at.first} ${at.ahead} ${at.followsUnknown} ${Object.values(at.state)}`;
+  const states = at.states.map((state) => Object.values(state));
+  const name = `${at.first} ${at.ahead} ${at.followsUnknown} ${at.unused} ${states}`;
   const earlier = visited.get(name) ?? [];
   if (earlier.some((used) => used.every((count, i) => count <= at.used[i]!))) return false;
   visited.set(name, [...earlier, at.used]);
@@ -109,31 +209,35 @@ function visit(visited: Map<string, (readonly number[])[]>, at: Position): boole
 }
 
 /**
- * Groups the unknown writes that no client can tell apart. The search uses each group in order of
- * start time, which avoids trying every subset.
+ * Returns the classes of unknown writes that no client can tell apart. The search uses each class in
+ * order of start time, which avoids trying every subset.
  */
-function groupUnknownWrites(history: readonly Call[]): Call[][] {
-  const seen = history.flatMap(({ result }) => result ?? []);
-  const increments = history.filter(({ kind }) => kind === "increment").length;
-  const groups = new Map<string, Call[]>();
-  for (const call of history) {
-    if (call.outcome !== "unknown" || call.kind === "get") continue;
+function classifyUnknownWrites(
+  actions: readonly Action[],
+  histories: readonly (readonly Call[])[],
+): Action[][] {
+  const effectOf = ({ key, call }: Action["parts"][number]): unknown[] => {
+    const history = histories[key]!;
     const { kind, value = 0, by, ttlMs, condition, version } = call;
-    const isUnseen =
-      call.isUnseen ??
-      (kind !== "set" || seen.every((one) => one < value || one > value + increments));
-    const name = JSON.stringify([kind, !isUnseen && (by ?? value), ttlMs, condition, version]);
-    groups.set(name, [...(groups.get(name) ?? []), call]);
+    const increments = history.filter((one) => one.kind === "increment").length;
+    const mayShowValue = ({ result = -1 }: Call) => result >= value && result <= value + increments;
+    const isUnseen = call.isUnseen ?? (kind !== "set" || !history.some(mayShowValue));
+    return [key, kind, !isUnseen && (by ?? value), ttlMs, condition, version];
+  };
+  const classes = new Map<string, Action[]>();
+  for (const action of actions.filter(({ outcome }) => outcome === "unknown")) {
+    const name = JSON.stringify(action.parts.map(effectOf));
+    classes.set(name, [...(classes.get(name) ?? []), action]);
   }
-  return [...groups.values()];
+  return [...classes.values()];
 }
 
 function depthOf({ first, ahead }: Position): number {
   return first + ahead.length;
 }
 
-function describe(completed: readonly Call[], at: Position): string {
+function describe(completed: readonly Action[], at: Position): string {
   const { indexes } = candidatesAt(at, completed);
-  const lines = indexes.map((i) => `\n  ${JSON.stringify(completed[i])}`);
-  return `after ${depthOf(at)} calls, in state ${JSON.stringify(at.state)}, at:${lines.join("")}`;
+  const lines = indexes.map((i) => `\n  ${JSON.stringify(completed[i]!.parts)}`);
+  return `after ${depthOf(at)} calls, in state ${JSON.stringify(at.states)}, at:${lines.join("")}`;
 }

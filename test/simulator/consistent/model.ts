@@ -2,7 +2,7 @@
 
 /** One call, as its client observed it. Times are the simulator's true time. */
 export interface Call {
-  readonly kind: "get" | "set" | "delete" | "increment" | "expire";
+  readonly kind: "get" | "check" | "set" | "delete" | "increment" | "expire";
   /** The value of a set. */
   readonly value?: number | undefined;
   /** The amount of an increment. Default: 1. */
@@ -14,6 +14,8 @@ export interface Call {
   readonly condition?: "absent" | "present" | { readonly version: string } | undefined;
   /** Sent as a Redis command or script. Its reply has no version. */
   readonly isRedis?: boolean | undefined;
+  /** The calls of one transaction have the same number. */
+  readonly transaction?: number | undefined;
   readonly start: number;
   readonly end: number;
   /** `refused` is a false condition, and `failed` any other error with `applied: "no"`. */
@@ -62,6 +64,8 @@ export function step(state: State, call: Call, skewMs: number): State | undefine
       if (call.result !== state.value) return undefined;
       if (!exists || call.isRedis || call.version === state.version) return state;
       return state.version === undefined ? withVersion(state, call) : undefined;
+    case "check":
+      return state;
     case "set":
       return withVersion({ ...state, value: call.value, ...expiryOf(call, skewMs) }, call);
     case "delete":
@@ -74,6 +78,10 @@ export function step(state: State, call: Call, skewMs: number): State | undefine
       return withVersion({ ...state, value, ...(!exists && expiryOf(call, skewMs)) }, call);
     }
   }
+}
+
+export function isReadOnly({ kind }: Call): boolean {
+  return kind === "get" || kind === "check";
 }
 
 /** Returns the state after the value has expired, if it can expire by `time`. */

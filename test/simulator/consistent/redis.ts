@@ -21,6 +21,7 @@ export function redisCommandFor(key: string, request: Request): string[] {
   const flag = condition === undefined ? [] : [condition === "absent" ? "nx" : "xx"];
   return {
     get: ["get", key],
+    check: ["exists", key],
     set: ["set", key, `${value}`, ...flag, ...(ttlMs === 0 ? [] : ["px", `${ttlMs}`])],
     delete: ["del", key],
     expire: ["pexpire", key, `${ttlMs}`],

@@ -18,6 +18,7 @@ export interface KeyRequest extends Pick<Call, "ttlMs" | "condition" | "isRedis"
   /** `put` has no context. `list` and `clear` stand for one key of a call on a range. */
   readonly kind:
     | "get"
+    | "check"
     | "list"
     | "set"
     | "put"
@@ -37,7 +38,10 @@ export interface Observation extends Pick<Call, "existed" | "version"> {
   readonly isDegraded?: boolean | undefined;
 }
 
-export interface KeyCall extends KeyRequest, Observation, Pick<Call, "start" | "end" | "outcome"> {
+export interface KeyCall
+  extends KeyRequest,
+    Observation,
+    Pick<Call, "start" | "end" | "outcome" | "transaction"> {
   readonly operation: string;
   readonly timeoutMs: number;
   /** A read of converged replicas. */
@@ -99,6 +103,8 @@ export class ModelBucket {
   readonly name: string;
   readonly kind: BucketKind;
   readonly keys: ModelKey[];
+  /** A transaction uses the keys of one group. No key is in two. */
+  readonly groups: ModelKey[][] = [];
   /** False while the bucket is being dropped, and afterwards. */
   isOpen = true;
   pendingCalls = 0;
@@ -137,7 +143,7 @@ export function countIn(value: number, amount: number): number {
 }
 
 export function isWrite({ kind }: KeyRequest): boolean {
-  return kind !== "get" && kind !== "list";
+  return kind !== "get" && kind !== "check" && kind !== "list";
 }
 
 export function mayBeApplied(call: KeyCall): boolean {

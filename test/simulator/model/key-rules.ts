@@ -2,7 +2,7 @@
  * The rules of docs/guarantees.md for the calls of one key. They say which writes a read must
  * contain, and which it must not. A consistent key must also be linearizable.
  */
-import { checkLinearizable } from "../consistent/linearizability.ts";
+import { checkGroupLinearizable, checkLinearizable } from "../consistent/linearizability.ts";
 import type { Call } from "../consistent/model.ts";
 import { type Condition, type Conditions, settleMs } from "./conditions.ts";
 import {
@@ -36,6 +36,12 @@ export function checkKey(bucket: ModelBucket, key: ModelKey, context: RuleContex
     if (violation !== undefined) violations.push(violation);
   }
   return violations.slice(0, 1);
+}
+
+/** The keys of a group are linearizable as one object. */
+export function checkGroup(keys: readonly ModelKey[], context: RuleContext): string | undefined {
+  if (!context.keepsWrites) return undefined;
+  return checkGroupLinearizable(keys.map(toRegisterCalls), 2 * context.conditions.clockErrorMs);
 }
 
 class KeyRules {
@@ -288,9 +294,14 @@ class KeyRules {
 /** Converts the calls of a consistent key for the linearizability checker. */
 function toRegisterCalls({ calls }: ModelKey): Call[] {
   const seen = calls.flatMap(({ values = [] }) => values);
+  const hasTtl = calls.some(({ ttlMs = 0 }) => ttlMs > 0);
   return calls.flatMap((call): Call[] => {
     const { kind, amount, values, outcome } = call;
-    if (kind === "list") return [];
+    // A scan of converged replicas shows whole transactions. It judges expiry by its own clock.
+    if (kind === "list")
+      return call.isFinal && values && !hasTtl
+        ? [{ ...call, kind: "get", result: values[0], isRedis: true }]
+        : [];
     // A `clear` deletes the key only if its scan found it.
     if (kind === "clear") return outcome === "failed" ? [] : [{ ...call, ...unknownDelete }];
     const result = values !== undefined && values.length > 1 ? Number.NaN : values?.[0];
@@ -313,6 +324,7 @@ export function describeCall(call: KeyCall): string {
       .join("+");
   return [
     operation,
+    call.transaction && `T${call.transaction} ${call.kind}`,
     amount && digitsOf(amount),
     ttlMs && `ttl ${ttlMs}`,
     condition && `if ${JSON.stringify(condition)}`,

@@ -14,7 +14,13 @@ import {
   mayBeApplied,
   type Observation,
 } from "./history.ts";
-import { checkKey, describeCall, type RuleContext, replicationMs } from "./key-rules.ts";
+import {
+  checkGroup,
+  checkKey,
+  describeCall,
+  type RuleContext,
+  replicationMs,
+} from "./key-rules.ts";
 import { type Attempt, type Failure, isDegradation, isExcused } from "./progress.ts";
 
 export type Settled<T> = { readonly start: number; readonly end: number } & (
@@ -162,10 +168,16 @@ export class Model {
     const violations = [...this.violations, ...unexcused.slice(0, 3).map(describeFailure)];
     for (const bucket of this.buckets) {
       const context = { conditions, ...contextOf(bucket) };
-      for (const key of bucket.keys) {
-        const history = () => key.calls.map((call) => `\n  ${describeCall(call)}`).join("");
+      for (const key of bucket.keys)
         for (const problem of checkKey(bucket, key, context))
-          violations.push(`${bucket.kind} key ${bucket.name}/${key.name}: ${problem}${history()}`);
+          violations.push(
+            `${bucket.kind} key ${bucket.name}/${key.name}: ${problem}${historyOf(key)}`,
+          );
+      for (const keys of violations.length === 0 ? bucket.groups : []) {
+        const problem = checkGroup(keys, context);
+        if (problem === undefined) continue;
+        const histories = keys.map((key, i) => `\nkey ${i}, ${key.name}:${historyOf(key)}`);
+        violations.push(`a group of keys in ${bucket.name}: ${problem}${histories.join("")}`);
       }
     }
     return violations;
@@ -176,6 +188,10 @@ export class Model {
     else if (!isDegradation(failure))
       this.violations.push(`after healing, ${describeFailure(failure)}`);
   }
+}
+
+function historyOf({ calls }: ModelKey): string {
+  return calls.map((call) => `\n  ${describeCall(call)}`).join("");
 }
 
 function describeFailure({ via, operation, subject, start, end, code, message }: Failure): string {

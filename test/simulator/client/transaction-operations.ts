@@ -1,0 +1,155 @@
+/** Transactions on groups of keys, through the client and over HTTP. Other calls use these keys too. */
+import type { AtomicOperation } from "../../../src/client/api.ts";
+import { isClusterError } from "../../../src/errors.ts";
+import { callerOf } from "../../../src/server/auth/authorization.ts";
+import {
+  checkedOperations,
+  type DecodedOperation,
+} from "../../../src/server/requests/atomic-operations.ts";
+import { Operations } from "../../../src/server/requests/operations.ts";
+import {
+  type KeyRequest,
+  type ModelBucket,
+  type ModelKey,
+  numberIn,
+  type Observation,
+} from "../model/history.ts";
+import type { Attempt } from "../model/progress.ts";
+import type { Caller } from "./caller.ts";
+import { grant } from "./client-network.ts";
+import { lastVersionOf, type Operation } from "./key-operations.ts";
+import { connect } from "./listener-operations.ts";
+
+interface Part extends KeyRequest {
+  readonly key: ModelKey;
+}
+
+interface PartResult {
+  readonly value?: string | Uint8Array | number | undefined;
+  readonly version?: string | undefined;
+}
+
+const kinds = ["get", "check", "set", "set", "set", "delete", "increment", "increment"] as const;
+
+/** Returns some keys of a group, in random order. */
+function pickGroupKeys(caller: Caller, bucket: ModelBucket): ModelKey[] {
+  const keys = [...caller.pickGroup(bucket)];
+  const count = caller.chance(5) ? 1 : 2 + caller.random.below(keys.length - 1);
+  return Array.from({ length: count }, () => keys.splice(caller.random.below(keys.length), 1)[0]!);
+}
+
+/** A key has at most one write or condition, and no write comes before its condition. */
+function pickParts(caller: Caller, bucket: ModelBucket): Part[] {
+  if (caller.chance(25)) return caller.pickGroup(bucket).map((key) => ({ key, kind: "get" }));
+  return pickGroupKeys(caller, bucket).flatMap((key) => {
+    const [part, get] = [pickPart(caller, key), { key, kind: "get" } as const];
+    return caller.pick([[part], [part], [get, part], [part, get]])!;
+  });
+}
+
+function pickPart(caller: Caller, key: ModelKey): Part {
+  const kind = caller.pick(key.encoding === "decimal" ? kinds : kinds.slice(0, -2))!;
+  const version = caller.chance(85) ? lastVersionOf(key) : undefined;
+  const condition = version === undefined ? "absent" : { version };
+  if (kind === "get") return { key, kind };
+  if (kind === "check") return { key, kind, condition };
+  const isConditional = kind !== "increment" && caller.chance(20);
+  if (kind === "delete") return { key, kind, ...(isConditional && version && { condition }) };
+  const [amount, ttlMs] = [key.nextAmount(), caller.pickTtlMs()];
+  return { key, kind, amount, ttlMs, ...(isConditional && { condition }) };
+}
+
+function toClientOperation({ key, kind, amount, ttlMs, condition }: Part) {
+  const fields = {
+    ...(kind === "set" && { value: key.add(undefined, amount!), ttlMs: ttlMs || Infinity }),
+    ...(kind === "increment" && { by: amount, initialTtlMs: ttlMs || undefined }),
+    ...(typeof condition === "object" && { ifVersion: condition.version }),
+    ...(condition === "absent" && { ifAbsent: true }),
+  };
+  return { type: kind, key: key.name, ...fields } as AtomicOperation<string>;
+}
+
+function toHttpOperation(part: Part): DecodedOperation {
+  const operation = toClientOperation(part);
+  const condition =
+    typeof part.condition === "object"
+      ? { kind: "version", versions: [part.condition.version] }
+      : part.condition && { kind: part.condition };
+  const value = operation.type === "set" ? Buffer.from(operation.value as string) : undefined;
+  return { ...operation, key: Buffer.from(part.key.name), value, condition } as DecodedOperation;
+}
+
+function observe({ kind }: Part, { value, version }: PartResult): Observation {
+  if (kind !== "get" && kind !== "increment") return { version };
+  if (value === undefined) return { values: [], version };
+  return { values: [typeof value === "number" ? value : numberIn(value)], version };
+}
+
+/** Runs a transaction, and adds each of its operations to the history of its key. */
+async function transact(
+  { model }: Caller,
+  attempt: Attempt,
+  bucket: ModelBucket,
+  parts: readonly Part[],
+  perform: () => Promise<readonly PartResult[]>,
+): Promise<void> {
+  const transaction = model.newId();
+  const subject = `${attempt.operation} of ${bucket.name}/{${parts.map(({ key }) => key.name)}}`;
+  let refusedAt: number | undefined;
+  const run = () =>
+    perform().catch((error) => {
+      if (isClusterError(error)) refusedAt = error.index;
+      throw error;
+    });
+  const { result, ...settled } = await model.holding([bucket], () =>
+    model.attempt({ ...attempt, subject }, run),
+  );
+  if (settled.outcome === "refused" && parts[refusedAt ?? -1]?.condition === undefined)
+    model.violations.push(`${subject} was refused at operation ${refusedAt}`);
+  for (const [index, part] of parts.entries()) {
+    const { key, ...request } = part;
+    const { condition } = request;
+    const call = { ...settled, transaction };
+    if (settled.outcome !== "refused")
+      model.record(key, attempt, {
+        ...request,
+        ...call,
+        ...(result && observe(part, result[index]!)),
+      });
+    // The conditions before the first false one were true.
+    else if (condition !== undefined && index <= refusedAt!) {
+      const outcome = index === refusedAt ? "refused" : "ok";
+      model.record(key, attempt, { kind: "check", condition, ...call, outcome });
+    }
+  }
+}
+
+const isConsistent = (bucket: ModelBucket): boolean => bucket.isConsistent;
+
+/** A transaction that only reads still stores locks, so each counts as a write. */
+export const transactionOperations: Record<string, Operation> = {
+  atomic: (caller, name) => {
+    const bucket = caller.pickBucket(isConsistent);
+    if (bucket === undefined) return undefined;
+    const [attempt, parts] = [caller.newAttempt(name, "write"), pickParts(caller, bucket)];
+    const { timeoutMs } = attempt;
+    return transact(caller, attempt, bucket, parts, () =>
+      caller.handleOf(bucket).atomic(parts.map(toClientOperation), { timeoutMs }),
+    );
+  },
+
+  "http-atomic": (caller, name) => {
+    const bucket = caller.pickBucket(isConsistent);
+    const connection = bucket && connect(caller, name, "set");
+    if (bucket === undefined || connection === undefined) return undefined;
+    const parts = pickParts(caller, bucket);
+    return transact(caller, connection.attempt, bucket, parts, () =>
+      connection.send(async (requests) => {
+        const operations = new Operations(requests, callerOf(grant.principal, "client"));
+        const decoded = checkedOperations(bucket.name, parts, toHttpOperation);
+        const results = await operations.atomic(decoded, () => false, {});
+        return results.map(({ value, count, version }) => ({ value: value ?? count, version }));
+      }),
+    );
+  },
+};
