@@ -21,6 +21,7 @@ import {
   type BatchOutcome,
   isSettled,
   recordOf,
+  restamp,
   revisionOf,
   storedValueOf,
   writeTimeOf,
@@ -105,8 +106,11 @@ export function applySteps(
   });
   // A decision is revealed only after this leader has written it, as a value is.
   const mustRestamp = !isEmpty(stored) && !isSettled(stored, options.term.ballot);
-  const mustWrite = hasChanged.includes(true) || (mustRestamp && indices.length > 0);
-  return { indices, results, hasChanged, record: mustWrite ? key.toRecord() : undefined };
+  const outcome = { indices, results, hasChanged };
+  if (hasChanged.includes(true)) return { ...outcome, record: key.toRecord() };
+  // A restamp keeps the lock's dot, so it may use the reserved space of a full disk.
+  const record = mustRestamp && indices.length > 0 ? restamp(stored, options) : undefined;
+  return { ...outcome, record };
 }
 
 /**
@@ -204,7 +208,7 @@ class LockableKey {
     return resultOf("unlocked");
   }
 
-  /** A lock gets a new dot whenever it is written, so that a dot identifies its content. */
+  /** A lock gets a new dot whenever it changes, so that a dot identifies its content. */
   toRecord(): Versions {
     const { lock } = this;
     const dot = this.#options.term.nextDot();
