@@ -26,6 +26,7 @@ import {
   latestDeadlineOf,
 } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
+import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf, homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { quorumsOf } from "../ring/move-rule.ts";
@@ -61,6 +62,7 @@ export interface LeaderDeps extends NodeContext {
   readonly rounds: Rounds;
   readonly elections: Elections;
   readonly promises: Promises;
+  readonly probes: OwnerProbes;
   isComplete(partition: Partition): boolean;
   /** True if this node could not save a newer ring, as on a disk without any space. */
   isRingOutdated(): boolean;
@@ -201,12 +203,33 @@ export class Leader {
         home,
         tasks: isResuming ? [] : this.#takeTasks(now, queue.tasks, queue.tasks.some(isStep)),
       };
+    else if (!isResuming && this.#waitsAtFormerLeader(queue, partition, home!))
+      this.#redirectWaiting(now, queue);
     else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
       elections.campaign(now, partition);
       this.#parked.push(queue);
     }
     return undefined;
+  }
+
+  /** The new leader passes a busy key from one lock to the next, so this node might never find it free. */
+  #waitsAtFormerLeader({ tasks }: KeyQueue, partition: Partition, home: string): boolean {
+    const { self, ring, promises, probes } = this.#deps;
+    return (
+      tasks.some(({ hasMetLock }) => hasMetLock) &&
+      leaderOf(promises.of(partition)) !== self &&
+      probes.prefersPeer(homeOwnersOf(ring(), partition, home))
+    );
+  }
+
+  /** Returns the tasks that have waited for a lock to their senders, which try the other owners. */
+  #redirectWaiting(now: Millis, queue: KeyQueue): void {
+    const tasks = queue.tasks.filter(({ hasMetLock }) => hasMetLock);
+    queue.tasks = queue.tasks.filter(({ hasMetLock }) => !hasMetLock);
+    for (const task of tasks) task.hasMetLock = false;
+    const failure = failed("NOT_READY", `node ${this.#deps.self} no longer leads the key; retry`);
+    this.#fail(now, { queue, tasks }, failure);
   }
 
   /**

@@ -39,6 +39,8 @@ export interface OwnerRoute {
 /** A forwarded update fails with `applied: "maybe"` after the owner has been silent for this long. */
 const silentMsMax = 1_600;
 const retryMs = 50;
+/** A lock often waits until its timeout, and only the leader's reply tells contention from an outage. */
+const lockReplyMs = 200;
 
 export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   command: OwnerCommand;
@@ -166,24 +168,14 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       );
   }
 
-  /**
-   * Picks the first usable owner that was not tried. Rebuilding nodes come last. This node ranks
-   * itself as its peers do, not by the state of the partition, so that all pick the same owner.
-   */
+  /** Picks the first usable owner that was not tried. */
   #chooseOwner(): NodeId | undefined {
     const { home, probes } = this.#route;
-    const { liveness } = this.deps;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(this.command.key);
     const owners =
       home === undefined ? ring.localOwners(partition) : homeOwnersOf(ring, partition, home);
-    let rebuilding: NodeId | undefined;
-    for (const node of owners) {
-      if (this.#triedNodes.includes(node) || !probes.isUsable(node)) continue;
-      if (!liveness.isRebuilding?.(node)) return node;
-      rebuilding ??= node;
-    }
-    return rebuilding;
+    return probes.firstUsable(owners, this.#triedNodes);
   }
 
   #runLocally(now: Millis): void {
@@ -210,10 +202,10 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     this.mayBeApplied = true;
     // The owner's timeout error arrives before this request times out.
     const remainingMs = this.deadlineAt - now;
-    const deadlineMs = Math.max(
-      deadlineMsMin,
-      Math.floor(remainingMs - Math.min(retryMs, remainingMs / 10)),
-    );
+    const marginMs = isLock(this.command)
+      ? Math.min(lockReplyMs, remainingMs / 4)
+      : Math.min(retryMs, remainingMs / 10);
+    const deadlineMs = Math.max(deadlineMsMin, Math.floor(remainingMs - marginMs));
     const { effects, started, peerClocks } = this.deps;
     const command = new LateCheck(this.deps, now).withoutWait({ ...this.command, deadlineMs });
     const fields = peerClocks.toForward(now, target, command);
@@ -253,10 +245,13 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 }
 
+function isLock(command: OwnerCommand): boolean {
+  return command.kind === "update" && command.update.kind === "lock";
+}
+
 function lockTimeoutFailure(command: OwnerCommand, when: string): Failed {
   const message = `other transactions did not release the key ${when}; retry, or raise the timeout`;
   if (isReadOnly(command)) return failed("READ_TIMEOUT", message);
-  if (command.kind === "update" && command.update.kind === "lock")
-    return failed("CONFLICT", message);
+  if (isLock(command)) return failed("CONFLICT", message);
   return failed("OVERLOADED", message, { retryAfterMs: retryMs });
 }

@@ -46,6 +46,26 @@ export class OwnerProbes {
     return node === this.#deps.self || (this.isResponsive(node) && !this.#ownerOf(node).isDraining);
   }
 
+  /**
+   * Rebuilding nodes come last. This node ranks itself as its peers do, not by the state of the
+   * partition, so that all pick the same owner.
+   */
+  firstUsable(owners: readonly NodeId[], excluded: readonly NodeId[]): NodeId | undefined {
+    let rebuilding: NodeId | undefined;
+    for (const node of owners) {
+      if (excluded.includes(node) || !this.isUsable(node)) continue;
+      if (!this.#deps.liveness.isRebuilding?.(node)) return node;
+      rebuilding ??= node;
+    }
+    return rebuilding;
+  }
+
+  /** True if the peers send new requests to another of these owners than this node. */
+  prefersPeer(owners: readonly NodeId[]): boolean {
+    const { self } = this.#deps;
+    return (this.firstUsable(owners, this.#drain === undefined ? [] : [self]) ?? self) !== self;
+  }
+
   isResponsive(node: NodeId): boolean {
     return this.#deps.liveness.isLive(node) && this.#ownerOf(node).silentMs < tuning.unresponsiveMs;
   }
