@@ -22,6 +22,7 @@ const sets = [
   "transfer",
   "tombstone-gc",
   "consistent",
+  "transactions",
   "access",
   "client",
 ];

@@ -1,31 +1,12 @@
 /** Consistent keys on disks that are below the engine's reserve, or have no space at all. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import { databaseDirectory } from "../host.ts";
 import { versionsAt } from "../inspect.ts";
 import { commandFor, keyNamed, type Request } from "./recorder.ts";
-import { get, increment, Scenario, set } from "./scenario.ts";
+import { belowReserve, fill, get, increment, Scenario, set } from "./scenario.ts";
 
-/** The reserve of a simulated node is 1 MiB, and deletes may use half of it. */
-const belowReserve = 900 << 10;
 const remove: Request = { kind: "delete" };
 let nonce = 1 << 20;
-
-/** Leaves the node's disk with `freeBytes`, and lets the engine notice. */
-async function fill({ cluster }: Scenario, node: NodeId, freeBytes = belowReserve): Promise<void> {
-  const capacity = 1 << 30;
-  cluster.setCapacity(node, capacity);
-  const free = cluster.diskOf(node).freeBytes(databaseDirectory);
-  await cluster.run(200);
-  cluster.setCapacity(node, capacity - (await free) + freeBytes);
-  // The engine measures free space after a write.
-  for (let i = 0; i < 2; i++) {
-    cluster
-      .storeOf(node)
-      .run({ kind: "save-meta", name: "test", bytes: Uint8Array.of(1) }, () => {});
-    await cluster.run(200);
-  }
-}
 
 async function fillAll(scenario: Scenario): Promise<void> {
   for (const node of scenario.cluster.ids) await fill(scenario, node);

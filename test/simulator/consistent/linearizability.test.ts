@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { checkLinearizable } from "./linearizability.ts";
+import { checkGroupLinearizable, checkLinearizable } from "./linearizability.ts";
 import type { Call } from "./model.ts";
 
 type Fields = Partial<Call>;
@@ -67,4 +67,50 @@ describe("the checker rejects", () => {
   test("an expired value that returns, whatever the clock skew", () => {
     expect(check([withTtl(50, set(10)), get(), get(10)], 1e6)).toMatch(/^not linearizable/);
   });
+});
+
+describe("in a group of keys", () => {
+  /** Each row is one transaction, with a call for some of the keys. */
+  function checkGroup(rows: readonly (Fields | undefined)[][]): string | undefined {
+    const historyOf = (key: number): Call[] =>
+      rows.flatMap((row, i) => {
+        const times = { start: 100 * i, end: 100 * i + 10 };
+        return row[key]
+          ? [{ kind: "get", outcome: "ok", transaction: i, ...times, ...row[key] }]
+          : [];
+      });
+    return checkGroupLinearizable([0, 1, 2].map(historyOf));
+  }
+  const _ = undefined;
+  const both = [set(10), set(20)];
+
+  test.each<[string, (Fields | undefined)[][]]>([
+    ["a slow transaction", [both.map(slow), [get(), get()], [get(10)], [_, get(20)]]],
+    [
+      "an unknown transaction that applies late",
+      [both.map(unknown), [get()], [_, get(20)], [get(10)]],
+    ],
+    [
+      "unknown writes of several keys",
+      [[unknown(set(10))], [_, unknown(set(20))], [get(10), get(20)]],
+    ],
+    [
+      "an unknown transaction that depends on an unknown write of another key",
+      [[set(10)], [unknown(remove)], [ifAbsent(set(30)), set(20)].map(unknown), [_, get(20)]],
+    ],
+    [
+      "the expiry of one key",
+      [
+        [withTtl(50, set(10)), set(20)],
+        [get(), get(20)],
+      ],
+    ],
+  ])("the checker accepts %s", (_name, rows) => expect(checkGroup(rows)).toBeUndefined());
+
+  test.each<[string, (Fields | undefined)[][]]>([
+    ["a read of half a transaction", [both.map(slow), [get(10), get()]]],
+    ["an old value after another key's new one", [both.map(slow), [get(10)], [_, get()]]],
+    ["half of an unknown transaction", [both.map(unknown), [get(10)], [_, get()]]],
+    ["write skew", [[get(), set(20)].map(slow), [set(10), get()].map(slow)]],
+  ])("the checker rejects %s", (_name, rows) => expect(checkGroup(rows)).toMatch(/^not linear/));
 });

@@ -2,11 +2,11 @@
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
-import type { KeyCommand, Result } from "../../../src/core/commands.ts";
+import { atomicCommand, type KeyCommand, type Result } from "../../../src/core/commands.ts";
 import type { Update } from "../../../src/core/updates/update.ts";
 import type { SimCluster } from "../cluster.ts";
 import { textOf } from "../workload.ts";
-import { checkLinearizable } from "./linearizability.ts";
+import { checkGroupLinearizable, checkLinearizable } from "./linearizability.ts";
 import type { Call } from "./model.ts";
 import { observeRedis, redisUpdateFor } from "./redis.ts";
 
@@ -38,6 +38,29 @@ export class Recorder {
     });
   }
 
+  /** Sends one transaction that applies `request` to each key. */
+  async transact(
+    node: NodeId,
+    names: readonly string[],
+    request: Request,
+    deadlineMs: number,
+  ): Promise<Result | undefined> {
+    const update = request.kind === "get" ? undefined : updateFor(request);
+    const operations = names.map((name) => ({ key: keyNamed(name), update, condition: undefined }));
+    const transaction = ++this.#nonce;
+    const id = { at: Math.floor(this.#cluster.timeline.now), nonce: transaction, retried: false };
+    const reply = this.#cluster.request(node, atomicCommand(operations, id, deadlineMs));
+    const observePart = async (index: number): Promise<Observed> => {
+      const result = await reply;
+      if (result?.kind !== "atomic") return observe(request, result);
+      const { value, version, count } = result.results[index]!;
+      return { outcome: "ok", result: value ? Number(textOf(value)) : count, version };
+    };
+    const part = { ...request, transaction };
+    await Promise.all(names.map((name, i) => this.record(name, part, () => observePart(i))));
+    return reply;
+  }
+
   async record(name: string, request: Request, perform: () => Promise<Observed>): Promise<Call> {
     const { timeline } = this.#cluster;
     const start = timeline.now;
@@ -56,6 +79,11 @@ export class Recorder {
     const cluster = this.#cluster;
     const errors = cluster.ids.map((id) => cluster.clockOf(id).wall() - cluster.timeline.now);
     this.#clockErrorMs = Math.max(this.#clockErrorMs, ...errors.map(Math.abs));
+  }
+
+  /** Checks all keys as one object. */
+  checkTogether(): string | undefined {
+    return checkGroupLinearizable([...this.histories.values()], 2 * this.#clockErrorMs);
   }
 
   check(): string[] {

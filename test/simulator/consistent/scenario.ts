@@ -4,12 +4,16 @@ import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { SimCluster } from "../cluster.ts";
 import type { SimClusterOptions } from "../cluster-options.ts";
+import { databaseDirectory } from "../host.ts";
 import type { Call } from "./model.ts";
 import { keyNamed, Recorder, type Request } from "./recorder.ts";
 
 export const get: Request = { kind: "get" };
 export const increment: Request = { kind: "increment" };
 export const set = (value: number, ttlMs = 0): Request => ({ kind: "set", value, ttlMs });
+
+/** The reserve of a simulated node is 1 MiB, and deletes may use half of it. */
+export const belowReserve = 900 << 10;
 
 export class Scenario {
   readonly cluster: SimCluster;
@@ -67,6 +71,26 @@ export class Scenario {
   /** Keeps requests and data from the node. It still gets gossip and replies. */
   bypass(node: NodeId): void {
     this.drop((_, to, message) => to === node && isRequestOrData(message));
+  }
+}
+
+/** Leaves the node's disk with `freeBytes`, and lets the engine notice. */
+export async function fill(
+  { cluster }: Pick<Scenario, "cluster">,
+  node: NodeId,
+  freeBytes = belowReserve,
+): Promise<void> {
+  const capacity = 1 << 30;
+  cluster.setCapacity(node, capacity);
+  const free = cluster.diskOf(node).freeBytes(databaseDirectory);
+  await cluster.run(200);
+  cluster.setCapacity(node, capacity - (await free) + freeBytes);
+  // The engine measures free space after a write.
+  for (let i = 0; i < 2; i++) {
+    cluster
+      .storeOf(node)
+      .run({ kind: "save-meta", name: "test", bytes: Uint8Array.of(1) }, () => {});
+    await cluster.run(200);
   }
 }
 

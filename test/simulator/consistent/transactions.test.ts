@@ -1,0 +1,146 @@
+/** Each rule of the transaction protocol, with the delayed or lost message that it guards against. */
+import { expect, test } from "vitest";
+import { lockHoldersOf } from "../lock-checker.ts";
+import { get, increment } from "./scenario.ts";
+import {
+  coordinator,
+  isAbout,
+  runTransactions,
+  stepNameOf,
+  steps,
+} from "./transaction-scenario.ts";
+
+test("a write to another key survives while the primary's lock is delayed", () =>
+  runTransactions(async (scenario) => {
+    const { cluster, recorder, names } = scenario;
+    const release = scenario.hold(steps("lock", [1]));
+    const reply = scenario.incrementAll();
+    await cluster.run(100);
+    await cluster.settle(recorder.send(2, names[1], increment, 3_000));
+    release();
+    expect(await cluster.settle(reply)).toMatchObject({ kind: "atomic" });
+    expect(await scenario.getEach()).toEqual([1, 2, 1]);
+  }));
+
+test("a lock that arrives after its transaction has committed does not apply it again", () =>
+  runTransactions(async (scenario) => {
+    const { cluster, recorder, names } = scenario;
+    let sendLateLock: (() => void) | undefined;
+    let isCommitted = false;
+    // The primary keeps its commit record, and the coordinator gives up on node 2.
+    cluster.intercept = (from, to, message, send) => {
+      if (steps("lock", [2])(from, to, message)) sendLateLock ??= send;
+      if (stepNameOf(message) === "commit") isCommitted = true;
+      if (isCommitted && steps("unlock")(from, to, message) && isAbout(names[0], message))
+        return true;
+      return sendLateLock !== undefined && from === coordinator && to === 2;
+    };
+    expect(await cluster.settle(scenario.incrementAll())).toMatchObject({ kind: "atomic" });
+    await cluster.settle(recorder.send(2, names[1], increment));
+    sendLateLock!();
+    await cluster.run(300);
+    expect(await lockHoldersOf(cluster, names[1])).not.toEqual([]);
+    expect(await cluster.settle(recorder.send(2, names[1], get, 4_000))).toMatchObject({
+      result: 2,
+    });
+    cluster.intercept = () => false;
+    expect(await scenario.getEach()).toEqual([1, 2, 1]);
+  }));
+
+test("a lock that arrives after its transaction has failed is released", () =>
+  runTransactions(async (scenario) => {
+    const { cluster, names } = scenario;
+    const release = scenario.hold(steps("lock", [2]));
+    const reply = await cluster.settle(scenario.incrementAll(coordinator, 500));
+    expect(reply).toMatchObject({ kind: "failed", applied: "no" });
+    await cluster.run(200);
+    release();
+    await cluster.run(200);
+    expect(await lockHoldersOf(cluster, names[1])).not.toEqual([]);
+    expect(await scenario.getEach()).toEqual([0, 0, 0]);
+  }));
+
+test("reads finish a committed transaction whose coordinator has died, and count one recovery", () =>
+  runTransactions(async (scenario) => {
+    await scenario.abandon("committed");
+    expect(await scenario.getEach()).toEqual([1, 1, 1]);
+    expect(scenario.recoveredCount).toBe(1);
+  }));
+
+test("a scan shows all of a committed transaction whose coordinator has died", () =>
+  runTransactions(async (scenario) => {
+    await scenario.abandon("committed");
+    expect(await scenario.scan()).toEqual([1, 1, 1]);
+  }));
+
+test("a listing of keys omits those that only an uncommitted transaction has locked", () =>
+  runTransactions(async (scenario) => {
+    await scenario.abandon("uncommitted");
+    const keys = (await scenario.connect()).keys();
+    expect(await scenario.cluster.settle(keys.next())).toMatchObject({ done: true });
+    expect(scenario.recoveredCount).toBeGreaterThan(0);
+  }));
+
+test("a read-only transaction starts again if its locks were released as stale", () =>
+  runTransactions(async (scenario) => {
+    const { cluster, recorder, names } = scenario;
+    const release = scenario.hold(
+      (...sent) => steps("lock", [2])(...sent) || steps("renew")(...sent),
+    );
+    const reply = recorder.transact(coordinator, names, get, 8_000);
+    await cluster.run(100);
+    expect(await cluster.settle(scenario.incrementAll(1))).toMatchObject({ kind: "atomic" });
+    await cluster.run(200);
+    release();
+    const results = names.map(() => ({ value: expect.toSatisfy((bytes) => bytes?.[0] === 0x31) }));
+    expect(await cluster.settle(reply)).toMatchObject({ results });
+  }));
+
+test("a commit whose reply is lost applies once, although another node has finished it", () =>
+  runTransactions(async (scenario) => {
+    const { cluster } = scenario;
+    let isCommitSent = false;
+    cluster.intercept = (from, to, message) => {
+      isCommitSent ||= stepNameOf(message) === "commit";
+      return isCommitSent && from === 1 && to === coordinator;
+    };
+    const reply = scenario.incrementAll(coordinator, 8_000);
+    await cluster.run(200);
+    expect(await scenario.getEach(2)).toEqual([1, 1, 1]);
+    expect(await cluster.settle(reply)).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
+    cluster.intercept = () => false;
+    expect(await scenario.getEach()).toEqual([1, 1, 1]);
+  }));
+
+test("a transaction fails with CONFLICT if a live one holds its keys until the timeout", () =>
+  runTransactions(async (scenario) => {
+    const { cluster } = scenario;
+    const release = scenario.hold(steps("lock", [3]));
+    const holder = scenario.incrementAll(coordinator, 10_000);
+    await cluster.run(100);
+    for (const node of [1, 2]) {
+      const reply = await cluster.settle(scenario.incrementAll(node, 2_000));
+      expect(reply).toMatchObject({ code: "CONFLICT", applied: "no" });
+    }
+    release();
+    expect(await cluster.settle(holder)).toMatchObject({ kind: "atomic" });
+    expect(await scenario.getEach()).toEqual([1, 1, 1]);
+    expect(scenario.recoveredCount).toBe(0);
+  }));
+
+test("the locks of a dropped bucket have no effect in a new bucket of that name", () =>
+  runTransactions(async (scenario) => {
+    const { cluster, recorder } = scenario;
+    await scenario.abandon("committed");
+    await cluster.admin(1, "bucket-drop", { name: "locks" });
+    await cluster.admin(1, "bucket-create", { name: "locks", consistent: true });
+    await cluster.pollUntil(() => cluster.isStable, 10_000);
+    recorder.histories.clear();
+    expect(await cluster.settle(recorder.send(1, scenario.names[1], get))).toMatchObject({
+      outcome: "ok",
+      result: undefined,
+    });
+    expect(await cluster.settle(scenario.incrementAll())).toMatchObject({ kind: "atomic" });
+    expect(await scenario.getEach()).toEqual([1, 1, 1]);
+    expect(scenario.recoveredCount).toBe(0);
+  }));
