@@ -1,7 +1,7 @@
 /**
  * Runs redis-cli, redis-benchmark and Redis libraries against three node processes. The arguments
  * select languages; the default is all. Only node 1 has `--redis-errors standard`. Only node 2 has
- * `--redis-split-multi`, which the batch methods of some libraries need.
+ * `--redis-split-multi`, so batch writes through the other nodes are transactions.
  *
  * A language's program gets a phase in `PHASE`, and the URLs of the running nodes as arguments. It
  * prints a line that starts with "ok" or "FAILED" for each check. In a phase with a fault, it prints
@@ -98,7 +98,8 @@ const nodes = await startNodes(directory);
 const urls = nodes.map(({ announcement }) => announcement.redisUrl);
 report(checkTools(urls));
 // Run these one at a time, because a large pipeline uses a whole core.
-for (const name of ["php", "ruby", "java", "go"]) await runPhase("healthy", [name], urls);
+for (const name of ["php", "ruby", "java", "java-frameworks", "go"])
+  await runPhase("healthy", [name], urls);
 await runPhase("failover", languages, urls.slice(0, 2), () => nodes[2].end("SIGKILL"));
 // A frozen node keeps its connections, so node 1 cannot know whether a write reached it.
 await runPhase("outage", ["php", "go"], urls.slice(0, 1), () => nodes[1].child.kill("SIGSTOP"));

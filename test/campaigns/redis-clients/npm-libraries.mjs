@@ -140,7 +140,7 @@ const checks = {
       createCache({ ttl: 600_000, stores: [createKeyv(url, { namespace: "cache" })] }),
     );
     await checkCache(ready, caches);
-    await caches[1].mset(keys.map((key) => ({ key, value: key })));
+    await caches[0].mset(keys.map((key) => ({ key, value: key })));
     assert.deepEqual(await caches[0].mget(keys), keys);
     await caches[1].mdel(keys.slice(1));
     await caches[0].clear();

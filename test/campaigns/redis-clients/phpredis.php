@@ -58,9 +58,11 @@ function healthy(array $urls): void
         expect([$second->eval(UNLOCK, ['lock', 'b'], 1), $second->eval(UNLOCK, ['lock', 'a'], 1)], [0, 1]);
         expect($first->multi()->hSet('hash', 'f', '1')->hIncrBy('hash', 'f', 2)->exec(), [1, 3]);
     });
-    check('MULTI over two keys throws', function () use ($urls, $second) {
-        expectThrow(fn () => connect($urls[0])->multi()->set('a', '1')->set('b', '2')->exec(), '/^CROSSSLOT /');
+    check('MULTI over two keys applies, and over two databases throws', function () use ($urls, $first, $second) {
+        expectThrow(fn () => connect($urls[0])->multi()->set('a', '1')->select(0)->set('b', '2')->exec(), '/^CROSSSLOT /');
         expect($second->exists('a', 'b'), 0);
+        expect($first->multi()->set('a', '1')->set('b', '2')->exec(), [true, true]);
+        expect($second->mget(['a', 'b']), ['1', '2']);
     });
 }
 

@@ -50,6 +50,15 @@ function installFromDebian([probe, ...args], packages) {
   run([...aptGet, "install", "-y", "-qq", "--no-install-recommends", ...packages]);
 }
 
+/** Installs the dependencies in the folder's pom.xml, and returns the command that runs `program`. */
+function installFromMaven(folder, program) {
+  const jars = join(cache, `${folder}-jars`);
+  const goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+  const pom = source(`${folder}/pom.xml`);
+  runOnce(folder, ["mvn", "-B", "-q", "-f", pom, goal, `-DoutputDirectory=${jars}`]);
+  return ["java", "-cp", join(jars, "*"), source(`${folder}/${program}`)];
+}
+
 /** Each function installs what its program needs, and returns the program's command. */
 const installers = {
   node() {
@@ -70,16 +79,14 @@ const installers = {
     return ["php", source("phpredis.php")];
   },
   ruby() {
-    installFromDebian(["ruby", "-e", "require 'redis'"], ["ruby-redis"]);
+    installFromDebian(
+      ["ruby", "-rredis", "-ractive_support", "-e", ""],
+      ["ruby-redis", "ruby-activesupport"],
+    );
     return ["ruby", source("redis-rb.rb")];
   },
-  java() {
-    const jars = join(cache, "jars");
-    const goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
-    const pom = source("jedis/pom.xml");
-    runOnce("maven", ["mvn", "-B", "-q", "-f", pom, goal, `-DoutputDirectory=${jars}`]);
-    return ["java", "-cp", join(jars, "*"), source("jedis/JedisChecks.java")];
-  },
+  java: () => installFromMaven("jedis", "JedisChecks.java"),
+  "java-frameworks": () => installFromMaven("java-frameworks", "FrameworkChecks.java"),
   go() {
     run(["go", "build", "-o", join(cache, "go-redis")], source("go-redis"));
     return [join(cache, "go-redis")];

@@ -74,8 +74,10 @@ def check_cache(ready, first, second):
     ready()
     killed.wait()
     assert [second.get(key) for key in KEYS] == [1] * len(KEYS)
-    second.set_many({key: key for key in KEYS}, 600)
-    assert [first.get(key) for key in KEYS] == KEYS
+    # Only the second node has --redis-split-multi.
+    for number, (writer, reader) in enumerate([(first, second), (second, first)]):
+        writer.set_many({key: [key, number] for key in KEYS}, 600)
+        assert [reader.get(key) for key in KEYS] == [[key, number] for key in KEYS]
 
 
 def check_lock(ready, new_lock):

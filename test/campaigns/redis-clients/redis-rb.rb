@@ -1,4 +1,6 @@
-# Checks redis-rb. main.mjs describes the phases.
+# Checks redis-rb and Rails's cache. main.mjs describes the phases.
+require "active_support"
+require "active_support/cache"
 require "redis"
 
 UNLOCK = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1]) or 0"
@@ -25,6 +27,16 @@ def healthy
     expect [first.set("lock", "a", nx: true, ex: 600), second.set("lock", "b", nx: true, ex: 600)], [true, false]
     expect %w[b a].map { |holder| second.eval(UNLOCK, keys: ["lock"], argv: [holder]) }, [0, 1]
     expect first.multi { |multi| 2.times { multi.hincrby("hash", "f", 2) } }, [2, 4]
+  end
+  check("Rails #{ActiveSupport.version}'s write_multi replaces the old values") do
+    caches = ARGV.map { |url| ActiveSupport::Cache.lookup_store(:redis_cache_store, url: url, timeout: 20) }
+    keys = Array.new(20) { |i| "rails#{i}" }
+    keys.each { |key| caches[0].write(key, "old") }
+    caches.product([{}, { expires_in: 600 }]).each_with_index do |(cache, options), round|
+      entries = keys.to_h { |key| [key, [key, round]] }
+      cache.write_multi(entries, options)
+      expect caches[2].read_multi(*keys), entries
+    end
   end
 end
 

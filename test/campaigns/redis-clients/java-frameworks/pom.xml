@@ -1,7 +1,7 @@
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>everwrite</groupId>
-  <artifactId>spring-redisson-checks</artifactId>
+  <artifactId>framework-checks</artifactId>
   <version>0</version>
   <packaging>pom</packaging>
   <dependencies>
