@@ -184,7 +184,7 @@ function batchLoop(callers: number, operate: (caller: number) => Promise<unknown
 async function measure(
   plan: ClientPlan,
   client: StoreClient,
-  load: () => Promise<LoadResult>,
+  load: () => ReturnType<Workload["run"]>,
 ): Promise<ClusterMeasurement> {
   const countsBefore = (await client.counts?.()) ?? {};
   const before = sampleUsage(plan);

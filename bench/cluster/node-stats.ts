@@ -22,7 +22,7 @@ export interface NodeStatsReply {
   readonly notices: Readonly<Record<string, number>>;
 }
 
-const requests = ["requests.get", "requests.put", "requests.update"];
+const requests = ["requests.get", "requests.put", "requests.update", "requests.atomic"];
 const peerMessageCounters = [
   ...["sent.read", "sent.read-reply", "sent.write", "sent.write-reply"],
   ...["sent.forward", "sent.forward-reply", "sent.ballot-requests", "sent.ballot-replies"],

@@ -5,7 +5,13 @@ import {
   parseIntegerList,
   UsageError,
 } from "../lib/arguments.ts";
-import { batchCallers, type ClusterWorkload, keysPerBatch, speedWorkloads } from "./plan.ts";
+import {
+  batchCallers,
+  type ClusterWorkload,
+  keysPerBatch,
+  speedWorkloads,
+  transactionWorkloads,
+} from "./plan.ts";
 import { allStores } from "./stores/all.ts";
 
 /** The benchmark groups that `bench cluster` accepts as arguments. */
@@ -60,6 +66,7 @@ bench cluster [PART…]  benchmark local clusters (default: every part except pr
 --baseline D           also run each selected Everwrite store with the build in package
                        directory D, as baseline and baseline-sync
 --workloads a,b        for speed: any of ${speedWorkloads.join(", ")}
+                       (the default), or the transactions ${transactionWorkloads.join(", ")}
 --n 300000             number of keys (default for costs and profile: 20000)
 --value 100            value size in bytes
 --rounds 3             number of rounds; stores are interleaved
@@ -121,12 +128,11 @@ export function parseClusterOptions(argv: readonly string[]): ClusterBenchOption
 
 function parseWorkloads(list: string | undefined): readonly ClusterWorkload[] {
   if (list === undefined) return speedWorkloads;
+  const known = [...speedWorkloads, ...transactionWorkloads];
   return [...new Set(list.split(","))].map((name) => {
-    const workload = speedWorkloads.find((candidate) => candidate === name);
+    const workload = known.find((candidate) => candidate === name);
     if (workload !== undefined) return workload;
-    throw new UsageError(
-      `--workloads: unknown workload ${name}; choose from ${speedWorkloads.join(", ")}`,
-    );
+    throw new UsageError(`--workloads: unknown workload ${name}; choose from ${known.join(", ")}`);
   });
 }
 

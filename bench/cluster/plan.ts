@@ -1,7 +1,12 @@
 /** Input and output of the client process, which benchmarks one store for one round. */
 import type { Percentiles } from "../lib/latency.ts";
 
-const updateWorkloads = ["set", "cas", "increment"] as const;
+const singleKeyUpdates = ["set", "cas", "increment"] as const;
+/** The number of keys in a transaction of each uncontended workload. */
+export const keysPerTransaction = { "atomic-2": 2, "atomic-10": 10, "atomic-100": 100 } as const;
+/** These run only if `--workloads` names them. */
+export const transactionWorkloads = ["atomic-2", "atomic-10", "atomic-100", "atomic-hot"] as const;
+const updateWorkloads = [...singleKeyUpdates, ...transactionWorkloads] as const;
 export type UpdateWorkload = (typeof updateWorkloads)[number];
 export const speedWorkloads = [
   "write",
@@ -9,9 +14,9 @@ export const speedWorkloads = [
   "read",
   "read-one",
   "getMany",
-  ...updateWorkloads,
+  ...singleKeyUpdates,
 ] as const;
-export type ClusterWorkload = (typeof speedWorkloads)[number] | "paced";
+export type ClusterWorkload = (typeof speedWorkloads)[number] | UpdateWorkload | "paced";
 
 export const keysPerBatch = 100;
 /** Concurrent callers of the batch workloads and of the preload. */
@@ -57,6 +62,8 @@ export interface ClusterMeasurement {
   readonly latency: Percentiles;
   readonly failures: number;
   readonly errorMessages: readonly string[];
+  /** The operations of the caller that completed the fewest. Set only for `atomic-hot`. */
+  readonly fewestOfCaller?: number;
   readonly clientCpuMs: number;
   /** CPU time of each server process, in the order of `ClientPlan.pids`. */
   readonly serverCpuMs: readonly number[];
@@ -85,5 +92,9 @@ export const workloadDescriptions: Readonly<Record<ClusterWorkload, string>> = {
   set: "overwrites without a context or a condition",
   cas: "overwrites on the condition that the key is at its last version",
   increment: "increments of one key by all callers",
+  "atomic-2": "transactions that overwrite 2 keys, which no other caller uses",
+  "atomic-10": "transactions that overwrite 10 keys, which no other caller uses",
+  "atomic-100": "transactions that overwrite 100 keys, which no other caller uses",
+  "atomic-hot": "transfers in both directions between two keys that all callers share",
   paced: "50 % reads, 50 % writes at a fixed rate; latency from the scheduled start",
 };

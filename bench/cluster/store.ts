@@ -48,6 +48,13 @@ export interface StoreUpdates {
   compareAndSet?(index: number, value: Buffer, version: string): Promise<string | undefined>;
   /** Adds 1 to a counter that all callers share, and returns its total. */
   increment?(): Promise<number>;
+  /** Overwrites distinct keys in one transaction. */
+  setAtomically?(entries: readonly StoreEntry[]): Promise<unknown>;
+  /**
+   * Moves `amount` from the first to the second of two accounts that all callers share, in one
+   * transaction. Returns their new balances. An absent account has a balance of 0.
+   */
+  transfer?(amount: number): Promise<readonly number[]>;
 }
 
 export interface StoreClient {

@@ -114,6 +114,7 @@ const rateGoals: readonly RateGoal[] = [
     percentMin: 80,
   },
   { everwriteStore: "everwrite-consistent", peer: "etcd", workload: "cas", percentMin: 400 },
+  { everwriteStore: "everwrite-consistent", peer: "etcd", workload: "atomic-2", percentMin: 200 },
   ...["everwrite-sync", "everwrite-consistent"].map(
     (store): RateGoal => ({
       everwriteStore: store,
@@ -191,7 +192,24 @@ export function computePeerRatios(
       metric(`${workload} ×1: p50 by redis's`, "×", { most }, ratio);
     }
   }
+  facts.push(...roundResults.flatMap(fairnessMetrics));
   return { scene: "cluster", ...dataset, facts, failures: [] };
+}
+
+/** Shows whether every caller of a contended workload makes progress. */
+function fairnessMetrics({ store, workload, callers, measurement }: RoundResult): BenchMetric[] {
+  if (measurement?.fewestOfCaller === undefined) return [];
+  const { fewestOfCaller, operations, failures } = measurement;
+  return Object.entries({
+    "fewest transactions of a caller": fewestOfCaller,
+    "mean transactions of a caller": operations / callers,
+    failures,
+  }).map(([name, value]) => ({
+    engine: store,
+    name: `${workload} ×${callers}: ${name}`,
+    unit: "",
+    value,
+  }));
 }
 
 export function toMeasurement(measured: ClusterMeasurement): Measurement {

@@ -1,11 +1,16 @@
-/** The workloads `set`, `cas` and `increment`. Each checks the stored result after it is measured. */
+/** The workloads of updates and transactions. Each checks the stored result after it is measured. */
 import type { ValuePool, Xorshift32 } from "../lib/keys.ts";
 import { closedLoop, type LoadResult } from "./load-generator.ts";
-import { keysPerBatch, type UpdateWorkload } from "./plan.ts";
+import {
+  type ClusterMeasurement,
+  keysPerBatch,
+  keysPerTransaction,
+  type UpdateWorkload,
+} from "./plan.ts";
 import type { StoreUpdates } from "./store.ts";
 
 export interface Workload {
-  run(seconds: number): Promise<LoadResult>;
+  run(seconds: number): Promise<LoadResult & Pick<ClusterMeasurement, "fewestOfCaller">>;
   /** Throws if the store does not hold what the runs have written. */
   verify?(): Promise<void>;
 }
@@ -32,6 +37,10 @@ export async function createUpdateWorkload(
       return conditionalWrites(options);
     case "increment":
       return increments(options);
+    case "atomic-hot":
+      return transfers(options);
+    default:
+      return transactions(options, keysPerTransaction[workload]);
   }
 }
 
@@ -49,15 +58,22 @@ function overwrites(
   };
   return {
     run: (seconds) => closedLoop({ callers, seconds, operate, onResult: () => undefined }),
-    verify: async () => {
-      const indexes = [...lastWritten.keys()].slice(0, verifiedKeysMax);
-      for (const [i, { value }] of (await readAll(updates, indexes)).entries()) {
-        const index = indexes[i]!;
-        if (value === undefined || !values.valueAt(index, lastWritten.get(index)).equals(value))
-          throw new Error(`key ${index} does not hold its last written value`);
-      }
-    },
+    verify: () => verifyLastWrites(updates, values, lastWritten),
   };
+}
+
+/** `lastWritten` has the number of each key's last write. */
+async function verifyLastWrites(
+  updates: StoreUpdates,
+  values: ValuePool,
+  lastWritten: ReadonlyMap<number, number>,
+): Promise<void> {
+  const indexes = [...lastWritten.keys()].slice(0, verifiedKeysMax);
+  for (const [i, { value }] of (await readAll(updates, indexes)).entries()) {
+    const index = indexes[i]!;
+    if (value === undefined || !values.valueAt(index, lastWritten.get(index)).equals(value))
+      throw new Error(`key ${index} does not hold its last written value`);
+  }
 }
 
 async function conditionalWrites(options: UpdateWorkloadOptions): Promise<Workload> {
@@ -96,6 +112,58 @@ async function increments({ updates, callers }: UpdateWorkloadOptions): Promise<
         .sort()
         .findIndex((total, i) => total !== start + i + 1);
       if (wrong >= 0) throw new Error(`the counter skipped or repeated ${start + wrong + 1}`);
+    },
+  };
+}
+
+/**
+ * Each caller cycles through its own keys. Consecutive transactions share none, because a store may
+ * release its locks after the reply.
+ */
+function transactions(
+  { updates, values, n, callers }: UpdateWorkloadOptions,
+  length: number,
+): Workload {
+  const keysPerCaller = Math.floor(n / callers);
+  if (keysPerCaller < 2 * length) {
+    const problem = `${callers} callers need ${2 * length * callers} keys`;
+    throw new Error(`${problem} for transactions of ${length}, got ${n}; raise --n`);
+  }
+  const lastWritten = new Map<number, number>();
+  const writesOf = new Array<number>(callers).fill(0);
+  const nextEntry = (caller: number) => {
+    const write = ++writesOf[caller]!;
+    const index = (write % keysPerCaller) * callers + caller;
+    lastWritten.set(index, write);
+    return { index, value: values.valueAt(index, write) };
+  };
+  const operate = (caller: number) =>
+    updates.setAtomically!(Array.from({ length }, () => nextEntry(caller)));
+  return {
+    run: (seconds) => closedLoop({ callers, seconds, operate, onResult: () => undefined }),
+    verify: () => verifyLastWrites(updates, values, lastWritten),
+  };
+}
+
+/** Even callers move 1 in one direction, and odd callers move 2 in the other. */
+async function transfers({ updates, callers }: UpdateWorkloadOptions): Promise<Workload> {
+  let expected = (await updates.transfer!(0))[1]!;
+  return {
+    run: async (seconds) => {
+      const completed = new Array<number>(callers).fill(0);
+      const operate = async (caller: number): Promise<void> => {
+        const amount = caller % 2 === 0 ? 1 : -2;
+        const [first, second] = await updates.transfer!(amount);
+        if (first! + second! !== 0) throw new Error(`the balances are ${first} and ${second}`);
+        expected += amount;
+        completed[caller]! += 1;
+      };
+      const result = await closedLoop({ callers, seconds, operate, onResult: () => undefined });
+      return { ...result, fewestOfCaller: Math.min(...completed) };
+    },
+    verify: async () => {
+      const [, balance] = await updates.transfer!(0);
+      if (balance !== expected) throw new Error(`the balance is ${balance}, expected ${expected}`);
     },
   };
 }

@@ -8,6 +8,7 @@ import { ValuePool, Xorshift32 } from "../../bench/lib/keys.ts";
 function memoryStore() {
   const entries = new Map<number, { value: Buffer; version: string }>();
   let writes = 0;
+  let balance = 0;
   const set = (index: number, value: Buffer) => {
     entries.set(index, { value: Buffer.from(value), version: `${++writes}` });
     return `${writes}`;
@@ -19,6 +20,11 @@ function memoryStore() {
     compareAndSet: async (index, value, version) =>
       entryAt(index).version === version ? set(index, value) : undefined,
     increment: async () => ++writes,
+    setAtomically: async (written) => written.map(({ index, value }) => set(index, value)),
+    transfer: async (amount) => {
+      balance += amount;
+      return [-balance, balance];
+    },
   } satisfies StoreUpdates;
 }
 
@@ -30,9 +36,12 @@ async function runAndVerify(workload: UpdateWorkload, updates: StoreUpdates): Pr
   await verify?.();
 }
 
-test.each(["set", "cas", "increment"] as const)("%s accepts a correct store", async (workload) => {
-  await expect(runAndVerify(workload, memoryStore())).resolves.toBeUndefined();
-});
+test.each(["set", "cas", "increment", "atomic-2", "atomic-hot"] as const)(
+  "%s accepts a correct store",
+  async (workload) => {
+    await expect(runAndVerify(workload, memoryStore())).resolves.toBeUndefined();
+  },
+);
 
 test("set detects lost writes", async () => {
   const store = { ...memoryStore(), set: () => undefined };
@@ -48,4 +57,22 @@ test("cas detects an ignored condition", async () => {
 test("increment detects a repeated total", async () => {
   const store = { ...memoryStore(), increment: async () => 1 };
   await expect(runAndVerify("increment", store)).rejects.toThrow("skipped or repeated 2");
+});
+
+test("atomic-2 detects half a transaction", async () => {
+  const store = memoryStore();
+  store.setAtomically = async ([first]) => [store.set(first!.index, first!.value)];
+  await expect(runAndVerify("atomic-2", store)).rejects.toThrow("last written value");
+});
+
+test("atomic-10 refuses a data set that is too small for its callers", async () => {
+  await expect(runAndVerify("atomic-10", memoryStore())).rejects.toThrow("need 40 keys");
+});
+
+test("atomic-hot detects a lost transfer", async () => {
+  const store = memoryStore();
+  const { transfer } = store;
+  let calls = 0;
+  store.transfer = (amount) => transfer(++calls === 2 ? 0 : amount);
+  await expect(runAndVerify("atomic-hot", store)).rejects.toThrow("the balance is");
 });

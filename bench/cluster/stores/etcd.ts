@@ -1,8 +1,9 @@
 /** Adapter for etcd: three servers, a WAL sync before each reply, and linearizable reads. */
 import { join } from "node:path";
 import { loadPeer } from "../../lib/peers.ts";
+import { transactionWorkloads } from "../plan.ts";
 import { freePorts, startServer, stopAll, waitUntilReady } from "../servers.ts";
-import type { RunningStore, StoreAdapter, StoreClient } from "../store.ts";
+import type { RunningStore, StoreAdapter, StoreClient, StoreEntry } from "../store.ts";
 
 interface EtcdModule {
   readonly Etcd3: new (options: object) => Connection;
@@ -11,7 +12,9 @@ interface EtcdModule {
 interface Connection {
   put(key: string): { value(value: Buffer): Promise<unknown> };
   get(key: string): { buffer(): Promise<Buffer | null> };
-  readonly kv: { txn(request: { compare?: object[]; success: object[] }): Promise<TxnResult> };
+  readonly kv: {
+    txn(request: { compare?: object[]; success: object[]; failure?: object[] }): Promise<TxnResult>;
+  };
   close(): void;
 }
 
@@ -45,8 +48,9 @@ export const etcdStore: StoreAdapter = {
   notes: [
     ...etcdServers.notes,
     "a batch is one transaction; cas is one that compares mod_revision",
+    "atomic-hot reads both keys, compares their mod_revision, and retries until it succeeds",
   ],
-  updateWorkloads: ["set", "cas"],
+  updateWorkloads: ["set", "cas", ...transactionWorkloads],
   supportsBatches: true,
   connect: async ({ endpoints, keys }): Promise<StoreClient> => {
     const { Etcd3 } = await loadPeer<EtcdModule>("etcd3");
@@ -57,8 +61,16 @@ export const etcdStore: StoreAdapter = {
       connection.kv.txn({
         success: indexes.map((index) => ({ request_range: { key: keyBytes(index) } })),
       });
+    const writeMany = (entries: readonly StoreEntry[]) =>
+      connection.kv.txn({
+        success: entries.map(({ index, value }) => ({
+          request_put: { key: keyBytes(index), value },
+        })),
+      });
     return {
       updates: {
+        setAtomically: writeMany,
+        transfer: (amount) => transfer(connection, amount),
         set: (index, value) => connection.put(keys[index] ?? "").value(value),
         readVersioned: async (indexes) =>
           (await readRanges(indexes)).responses.map(({ response_range: range }) => ({
@@ -68,7 +80,7 @@ export const etcdStore: StoreAdapter = {
         compareAndSet: async (index, value, version) => {
           const key = keyBytes(index);
           const { succeeded, header } = await connection.kv.txn({
-            compare: [{ key, target: "Mod", result: "Equal", mod_revision: version }],
+            compare: [isAtRevision(key, version)],
             success: [{ request_put: { key, value } }],
           });
           return succeeded ? header.revision : undefined;
@@ -77,12 +89,7 @@ export const etcdStore: StoreAdapter = {
       // The put builder is a lazy thenable: it sends the request only when awaited.
       write: ({ index }, value) => connection.put(keys[index] ?? "").value(value),
       read: ({ index }) => connection.get(keys[index] ?? "").buffer(),
-      writeMany: (entries) => {
-        const success = entries.map(({ index, value }) => ({
-          request_put: { key: keyBytes(index), value },
-        }));
-        return connection.kv.txn({ success });
-      },
+      writeMany,
       readMany: async (indexes) => {
         const { responses } = await readRanges(indexes);
         return responses.map((response) => response.response_range?.kvs[0]?.value);
@@ -92,6 +99,29 @@ export const etcdStore: StoreAdapter = {
     };
   },
 };
+
+/** A failed comparison returns the current values, which saves a read before the next attempt. */
+async function transfer({ kv }: Connection, amount: number): Promise<number[]> {
+  const keys = ["account-1", "account-2"].map((name) => Buffer.from(name));
+  const reads = keys.map((key) => ({ request_range: { key } }));
+  let reply = await kv.txn({ success: reads });
+  for (;;) {
+    const found = reply.responses.map(({ response_range: range }) => range?.kvs[0]);
+    const balances = [-amount, amount].map((by, i) => Number(found[i]?.value ?? 0) + by);
+    reply = await kv.txn({
+      compare: keys.map((key, i) => isAtRevision(key, found[i]?.mod_revision ?? "0")),
+      success: keys.map((key, i) => ({
+        request_put: { key, value: Buffer.from(`${balances[i]}`) },
+      })),
+      failure: reads,
+    });
+    if (reply.succeeded) return balances;
+  }
+}
+
+function isAtRevision(key: Buffer, revision: string): object {
+  return { key, target: "Mod", result: "Equal", mod_revision: revision };
+}
 
 async function start(directory: string): Promise<RunningStore> {
   const ports = await freePorts(2 * serverCount);

@@ -10,6 +10,7 @@ import {
   type SetOptions,
 } from "../../../src/index.ts";
 import { fetchNodeStats, sumCounters } from "../node-stats.ts";
+import { transactionWorkloads } from "../plan.ts";
 import { type ServerProcess, startServer, stopAll } from "../servers.ts";
 import type {
   StoreAdapter,
@@ -46,6 +47,8 @@ export interface StartedNode {
 const stableTimeoutMs = 60_000;
 const stablePollMs = 100;
 const contextReadConcurrency = 64;
+/** On a slow machine, 64 transactions of 100 keys can queue for longer than the default timeout. */
+const uncontendedTimeoutMs = 60_000;
 
 export const syncStore = createStore("everwrite-sync", "sync");
 
@@ -54,7 +57,7 @@ const consistentStore: StoreAdapter = {
   name: "everwrite-consistent",
   notes: ["a consistent bucket; write and putMany pass a context, which acts as a condition"],
   unsupportedWorkloads: ["read-one"],
-  updateWorkloads: ["set", "cas", "increment"],
+  updateWorkloads: ["set", "cas", "increment", ...transactionWorkloads],
   connect: async (request) => {
     const client = await connect(request.endpoints);
     await client.createBucket("bench", { consistent: true });
@@ -245,6 +248,21 @@ export class EverwriteClient implements StoreClient {
         return undefined;
       }),
     increment: () => this.#bucket.increment("counter"),
+    setAtomically: (entries) => {
+      // A transaction returns no context, and a later `write` with the old one would be refused.
+      for (const { index } of entries) this.#contexts[index] = undefined;
+      return this.#bucket.atomic(
+        entries.map(({ index, value }) => ({ type: "set", key: this.#key(index), value }) as const),
+        { timeoutMs: uncontendedTimeoutMs },
+      );
+    },
+    transfer: async (amount) => {
+      const results = await this.#bucket.atomic([
+        { type: "increment", key: "account-1", by: -amount },
+        { type: "increment", key: "account-2", by: amount },
+      ]);
+      return results.map(({ value }) => value);
+    },
   };
 
   async write({ index }: Pick<StoreOperation, "index">, value: Buffer): Promise<void> {
