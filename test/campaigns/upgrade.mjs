@@ -13,6 +13,11 @@ import { Build, waitForConvergence } from "../compat/build.mjs";
 import { incrementWith } from "../compat/increment.mjs";
 import { freePorts } from "../compat/ports.mjs";
 import { buildReleased, releasedVersions, releases } from "../compat/released.mjs";
+import {
+  checkHttpTransactionRefused,
+  checkTransactionsRefused,
+  checkTransactionsWork,
+} from "../compat/transactions.mjs";
 import { checkWatchesRefused, checkWatchesWork } from "../compat/watches.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
@@ -91,6 +96,7 @@ async function run() {
     await checkSharedCounter();
     await checkConsistentBucket();
     await checkWatch();
+    await checkTransactions();
   }
 
   await checkLateRollback();
@@ -254,6 +260,24 @@ async function checkWatch() {
     const { stderr } = await builds.new.kvctl(["-e", address, "watch", "key", "--json"]);
     assert.equal(JSON.parse(stderr).error.code, "PROTOCOL_UNSUPPORTED");
   }
+}
+
+/**
+ * Checks that transactions are refused until every member is upgraded, and then work in a new bucket
+ * and in one that 0.3.0 has created.
+ */
+async function checkTransactions() {
+  const oldBuckets = releaseHasProtocol3() ? ["consistent"] : [];
+  if (isUpgraded()) {
+    await clients.new.createBucket("transactions", { consistent: true });
+    for (const name of ["transactions", ...oldBuckets])
+      await checkTransactionsWork(clients.new.bucket(name), clients.old.bucket(name));
+    return;
+  }
+  const [name = "absent"] = oldBuckets;
+  await checkTransactionsRefused(clients.new.bucket(name));
+  for (const { address, version } of nodes.values())
+    if (version === "new") await checkHttpTransactionRefused(address, name);
 }
 
 /**

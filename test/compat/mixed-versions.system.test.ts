@@ -12,6 +12,11 @@ import { waitFor } from "../support/wait-for.mjs";
 import { incrementWith } from "./increment.mjs";
 import { freePorts } from "./ports.mjs";
 import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
+import {
+  checkHttpTransactionRefused,
+  checkTransactionsRefused,
+  checkTransactionsWork,
+} from "./transactions.mjs";
 import { checkWatchesRefused, checkWatchesWork } from "./watches.mjs";
 
 const importRelease = (version) =>
@@ -58,6 +63,7 @@ test("a cluster switches protocol when its last 0.1.0 node is upgraded", async (
     nodes: [{ version: "0.1.0" }, { version: releaseVersion }],
   });
   await checkWatchesRefused(client);
+  await checkTransactionsRefused(client);
 
   await old.close();
   const upgraded = await world.start("n1", { listen: old.address, partitions: 4 });
@@ -263,6 +269,27 @@ test("watches are refused until the last 0.3.0 node is upgraded", async () => {
     .poll(() => oldClient.admin("status"))
     .toMatchObject({ clusterProtocol: protocolVersionMax, transfers: 0, missingLinks: [] });
   for (const client of clients) await checkWatchesWork(client, oldClient);
+});
+
+test("transactions start after the last upgrade from 0.3.0, in a bucket that it created", async () => {
+  const library = libraries["0.3.0"];
+  const settings = { partitions: 4, n: 2 };
+  const old = await startReleased("atomic-1", settings, library);
+  const options = { timeoutMs: 30_000 };
+  const oldClient = await owned(library.connect(old.address, options));
+  await oldClient.createBucket("accounts", { consistent: true });
+  const current = await world.start("atomic-2", { ...settings, join: [old.address] });
+  await current.joined;
+  const bucket = (await owned(connect(current.address, options))).bucket("accounts");
+  await checkTransactionsRefused(bucket);
+  await checkHttpTransactionRefused(current.address, "accounts");
+
+  await old.close();
+  await world.start("atomic-1", { ...settings, listen: old.address });
+  await expect
+    .poll(() => oldClient.admin("status"))
+    .toMatchObject({ clusterProtocol: protocolVersionMax, transfers: 0, missingLinks: [] });
+  await checkTransactionsWork(bucket, oldClient.bucket("accounts"));
 });
 
 test("kvctl backs up, drops and restores on a 0.2.0 node, which cannot audit these jobs", async () => {
