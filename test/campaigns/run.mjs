@@ -21,6 +21,7 @@ const usingBuild = {
   prometheus: "./prometheus.mjs",
   "redis-clients": "./redis-clients/main.mjs",
   runtimes: "../runtimes/run.mjs",
+  transfers: "./transfers/main.mjs",
   upgrade: "./upgrade.mjs",
 };
 const scripts = {

@@ -47,10 +47,15 @@ export function clockVariables(timeMs) {
 }
 
 /** Waits until an idle cluster has every node live, no pending work and identical replicas. */
-export function waitForConvergence(client) {
-  return waitFor("replicas to converge", async () => {
-    const { nodes, hintsPending, transfers, rebuilding, rootsAgree } = await client.admin("status");
-    const pending = hintsPending + transfers + rebuilding;
-    return nodes.every(({ live }) => live) && pending === 0 && rootsAgree;
-  });
+export function waitForConvergence(client, waitOptions) {
+  return waitFor(
+    "replicas to converge",
+    async () => {
+      const { nodes, hintsPending, transfers, rebuilding, rootsAgree } =
+        await client.admin("status");
+      const pending = hintsPending + transfers + rebuilding;
+      return nodes.every(({ live }) => live) && pending === 0 && rootsAgree;
+    },
+    waitOptions,
+  );
 }

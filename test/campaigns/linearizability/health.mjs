@@ -4,7 +4,7 @@ import { waitFor } from "../../support/wait-for.mjs";
  * Waits until every node sees all others as live, with no transfer or rebuild. Unlike
  * `kvctl status --wait`, it does not wait for anti-entropy, so the next fault meets stale replicas.
  */
-export function waitUntilHealthy(connect, addresses) {
+export function waitUntilHealthy(connect, addresses, wait = {}) {
   const isHealthy = async (address) => {
     const client = await connect(address, { routing: "any" });
     const { nodes, transfers, rebuilding } = await client
@@ -20,6 +20,6 @@ export function waitUntilHealthy(connect, addresses) {
   return waitFor(
     () => `a healthy cluster; last error: ${lastError}`,
     async () => (await Promise.all(addresses.map(isHealthy)).catch(onError))?.every(Boolean),
-    { intervalMs: 250 },
+    { intervalMs: 250, ...wait },
   );
 }

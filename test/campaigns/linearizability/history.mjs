@@ -23,30 +23,41 @@ export class HistoryLoad {
   async stop(bucket) {
     this.#isStopping = true;
     await Promise.all(this.#callers);
-    for (const key of new Set(this.history.map(({ key }) => key))) await this.#get(bucket, key);
+    for (const key of this.usedKeys()) await this.#get(bucket, key);
+  }
+
+  usedKeys() {
+    return new Set(this.history.map(({ key }) => key));
   }
 
   async #runCaller(bucket) {
     while (!this.#isStopping) {
-      const id = ++this.#started;
-      const slot = randomBelow(activeKeys);
-      const key = `${Math.floor(id / (activeKeys * operationsPerKey))}-${slot}`;
-      if (randomBelow(3) === 0) await this.#get(bucket, key);
-      else if (slot === 0) await this.#increment(bucket, key);
-      else await this.#write(bucket, key, `v${id}`);
+      await this.operate(bucket, ++this.#started);
       await sleep(randomBelow(pauseMsMax));
     }
   }
 
+  /** Runs one random operation. `id` is unique, and counts from 1. */
+  operate(bucket, id) {
+    const slot = randomBelow(activeKeys);
+    const key = `${Math.floor(id / (activeKeys * operationsPerKey))}-${slot}`;
+    return this.operateOnKey(bucket, id, key, slot === 0);
+  }
+
+  operateOnKey(bucket, id, key, isCounter) {
+    if (randomBelow(3) === 0) return this.#get(bucket, key);
+    return isCounter ? this.#increment(bucket, key) : this.#write(bucket, key, `v${id}`);
+  }
+
   #get(bucket, key) {
-    return this.#record({ key, kind: "get" }, async () => {
+    return this.record({ key, kind: "get" }, async () => {
       const { value = "", version } = await bucket.get(key);
       return { value, version };
     });
   }
 
   #increment(bucket, key) {
-    return this.#record({ key, kind: "increment" }, async () => ({
+    return this.record({ key, kind: "increment" }, async () => ({
       value: `${await bucket.increment(key)}`,
     }));
   }
@@ -58,14 +69,14 @@ export class HistoryLoad {
     const condition = read && (expected === "" ? { ifAbsent: true } : { ifVersion: read.version });
     const isDelete = expected !== "" && randomBelow(5) === 0;
     const operation = isDelete ? { kind: "delete", value: "" } : { kind: "set", value };
-    await this.#record({ key, expected, ...operation }, async () => {
+    await this.record({ key, expected, ...operation }, async () => {
       const stored = isDelete ? bucket.delete(key, condition) : bucket.set(key, value, condition);
       return { version: (await stored).version };
     });
   }
 
   /** Omits failed reads, and writes with `applied: "no"`. The checker rejects a read of the latter. */
-  async #record(operation, send) {
+  async record(operation, send) {
     const call = nowMicroseconds();
     const add = (fields) =>
       this.history.push({ ...operation, ...fields, call, return: nowMicroseconds() });
@@ -74,7 +85,7 @@ export class HistoryLoad {
       add({ outcome: "ok", ...result });
       return result;
     } catch (error) {
-      if (error.code === "PRECONDITION_FAILED") add({ outcome: "refused" });
+      if (error.code === "PRECONDITION_FAILED") add({ outcome: "refused", index: error.index });
       else {
         this.failures.push(`${operation.kind}: ${error.code}: ${error.message}`);
         if (operation.kind !== "get" && error.applied !== "no") add({ outcome: "maybe" });
@@ -88,6 +99,6 @@ function nowMicroseconds() {
   return Math.round(performance.now() * 1000);
 }
 
-function randomBelow(limit) {
+export function randomBelow(limit) {
   return Math.floor(Math.random() * limit);
 }

@@ -5,7 +5,7 @@
  * are only printed.
  */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -13,6 +13,7 @@ import { Build } from "../../compat/build.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
 import { ProcessCluster } from "./cluster.mjs";
 import { HistoryLoad } from "./history.mjs";
+import { conclude, log } from "./output.mjs";
 import { buildChecker, withStaleRead } from "./porcupine.mjs";
 import { raceForNames, raceForNumbers } from "./races.mjs";
 
@@ -28,30 +29,22 @@ const historyClients = 8;
 const failoverKeys = 32;
 
 const build = new Build();
-const { connect } = await build.import();
 const directory = mkdtempSync(join(tmpdir(), "everwrite-linearizability-"));
-const cluster = new ProcessCluster(build, directory);
-const clients = [];
+const cluster = new ProcessCluster(build, directory, { EVERWRITE_PARTITIONS: "16" });
 /** Failed checks. The campaign continues after one, so that the history is still checked. */
 const problems = [];
 
 await run().catch((error) => problems.push(error));
-await cluster.killAll();
-await Promise.all(clients.map((client) => client.close()));
-for (const problem of problems) console.error(problem);
-if (problems.length > 0) {
-  console.error(`linearizability failed; the history, node data and logs are in ${directory}`);
-  process.exit(1);
-}
-rmSync(directory, { recursive: true });
-log("linearizability passed");
+await cluster.close();
+conclude("linearizability", directory, problems);
 
 async function run() {
   const check = buildChecker(directory);
   log("bootstrap three nodes");
   await cluster.add(3);
-  const [bucket] = await connectClients(1);
-  await clients[0].createBucket("consistent", { consistent: true });
+  const [admin] = await cluster.connect(1);
+  await admin.createBucket("consistent", { consistent: true });
+  const bucket = admin.bucket("consistent");
   const load = new HistoryLoad(await connectClients(historyClients));
   const step = async (name, action) => {
     log(name);
@@ -65,10 +58,10 @@ async function run() {
     log(`  ${failures.length} requests of the history failed`);
     return failures;
   };
-  const failures = await step("restart one node at a time", restartEach);
+  const failures = await step("restart one node at a time", () => cluster.restartEach());
   if (failures.length > 0) problems.push(`the rolling restart failed:\n${failures.join("\n")}`);
   await step("kill one node, then freeze one", () => measureFailovers(bucket));
-  await step(`race ${racers} clients through two kills and a join`, race);
+  await step(`race ${racers} clients through two kills and a join`, () => race(admin));
   await step("wipe a node", wipeNode);
   await step("freeze nodes, alone and in pairs", freezeNodes);
   await step("kill every node", killAll);
@@ -77,26 +70,8 @@ async function run() {
   checkHistory(check, load.history);
 }
 
-/** Every second client sends requests to any node, which then forwards them to the leader. */
-function connectClients(count) {
-  return Promise.all(
-    Array.from({ length: count }, async (_, i) => {
-      const routing = i % 2 === 0 ? "aware" : "any";
-      const client = await connect(cluster.addresses, { valueEncoding: "utf8", routing });
-      clients.push(client);
-      return client.bucket("consistent");
-    }),
-  );
-}
-
-async function restartEach() {
-  for (const node of cluster.nodes) await restart(node, "SIGTERM");
-}
-
-async function restart(node, signal) {
-  await cluster.stop(node, signal);
-  await sleep(500);
-  await cluster.start(node);
+async function connectClients(count) {
+  return (await cluster.connect(count)).map((client) => client.bucket("consistent"));
 }
 
 async function measureFailovers(bucket) {
@@ -126,18 +101,14 @@ async function timeUntilWritable(bucket) {
   return Math.round(performance.now() - startedAt);
 }
 
-async function race() {
+async function race(admin) {
   const buckets = await connectClients(racers);
   let isRacing = true;
   const injectFaults = async () => {
     await sleep(500);
-    await restart(cluster.nodes[1], "SIGKILL");
-    await restart(cluster.nodes[2], "SIGKILL");
-    await cluster.add(1);
-    await waitFor("the new node to own partitions", async () => {
-      const { nodes, transfers } = await clients[0].admin("status");
-      return transfers === 0 && nodes.every(({ partitions }) => partitions > 0);
-    });
+    await cluster.restart(cluster.nodes[1], "SIGKILL");
+    await cluster.restart(cluster.nodes[2], "SIGKILL");
+    await cluster.join(admin);
   };
   const raceInRounds = async () => {
     let round = 0;
@@ -160,10 +131,7 @@ async function race() {
 
 async function wipeNode() {
   const [node] = cluster.nodes;
-  await cluster.stop(node, "SIGKILL");
-  cluster.wipe(node);
-  await sleep(500);
-  await cluster.start(node);
+  await cluster.restart(node, "SIGKILL", () => cluster.wipe(node));
 }
 
 /** A pair is a majority of some keys' owners. A thawed leader does not know that it was replaced. */
@@ -192,8 +160,4 @@ function checkHistory(check, history) {
   const corrupted = withStaleRead(history);
   assert.deepEqual(check(corrupted).illegal, [corrupted[0].key], "a stale read was accepted");
   log("  Porcupine rejects it with one stale read");
-}
-
-function log(text) {
-  console.log(`${process.uptime().toFixed(0).padStart(4)} s  ${text}`);
 }

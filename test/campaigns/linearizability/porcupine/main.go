@@ -1,5 +1,6 @@
-// Reads a JSON array of operations from standard input, and checks each key's history for
-// linearizability. Prints a JSON object with the keys that are illegal, and those that timed out.
+// Reads a JSON array of operations from standard input, and checks each object's history for
+// linearizability. An object is one key, or a group whose keys are named GROUP/0 to GROUP/4. Prints a
+// JSON object with the objects that are illegal, and those that timed out.
 package main
 
 import (
@@ -8,23 +9,27 @@ import (
 	"math"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 )
 
-const timeoutPerKey = 10 * time.Second
+const timeoutPerObject = 10 * time.Second
 
 // Every written value is unique, so a value stands for its version in a condition. "" means absent.
 type operation struct {
 	Key      string
-	Kind     string  // get, set, delete or increment
+	Kind     string  // get, check, set, delete, increment or atomic
 	Expected *string // the condition, if any
 	Value    string  // the value that was written or read, or the total of an increment
 	Version  string  // "" if the reply had none
 	Outcome  string  // ok, refused or maybe
 	Call     int64
 	Return   int64
+
+	Steps []operation // the operations of a transaction, on distinct keys
+	Index int         // the step that a refused transaction has named
 }
 
 type register struct {
@@ -34,6 +39,9 @@ type register struct {
 	isVersionKnown bool
 }
 
+type group [5]register
+
+// Applies an operation whose condition is true.
 func step(state register, op operation) (bool, register) {
 	if op.Kind == "get" {
 		if op.Value != state.value {
@@ -47,11 +55,8 @@ func step(state register, op operation) (bool, register) {
 		}
 		return op.Version > state.version, register{op.Value, op.Version, true}
 	}
-	if op.Expected != nil && *op.Expected != state.value {
-		return op.Outcome != "ok", state
-	}
-	if op.Outcome == "refused" {
-		return false, state
+	if op.Kind == "check" {
+		return true, state
 	}
 	value := op.Value
 	if op.Kind == "increment" {
@@ -67,9 +72,40 @@ func step(state register, op operation) (bool, register) {
 	return op.Version > state.version, register{value, op.Version, true}
 }
 
+// A single-key call is a transaction of one step.
+func stepGroup(before group, op operation) (bool, group) {
+	steps := op.Steps
+	if op.Kind != "atomic" {
+		steps = []operation{op}
+	}
+	after := before
+	for index, one := range steps {
+		_, slot := locate(one.Key)
+		if one.Expected != nil && *one.Expected != after[slot].value {
+			return op.Outcome == "maybe" || (op.Outcome == "refused" && op.Index == index), before
+		}
+		// Only an acknowledged transaction returns what it has read.
+		if op.Outcome == "refused" || (op.Outcome == "maybe" && one.Kind == "get") {
+			continue
+		}
+		one.Outcome = op.Outcome
+		var isLegal bool
+		if isLegal, after[slot] = step(after[slot], one); !isLegal {
+			return false, before
+		}
+	}
+	return op.Outcome != "refused", after
+}
+
+func locate(key string) (object string, slot int) {
+	object, suffix, _ := strings.Cut(key, "/")
+	slot, _ = strconv.Atoi(suffix) // A key outside a group has slot 0.
+	return object, slot
+}
+
 var model = porcupine.Model{
-	Init: func() any { return register{} },
-	Step: func(state, input, _ any) (bool, any) { return step(state.(register), input.(operation)) },
+	Init: func() any { return group{} },
+	Step: func(state, input, _ any) (bool, any) { return stepGroup(state.(group), input.(operation)) },
 }
 
 func main() {
@@ -84,15 +120,16 @@ func main() {
 		if op.Outcome == "maybe" {
 			end = math.MaxInt64
 		}
-		histories[op.Key] = append(histories[op.Key], porcupine.Operation{Input: op, Call: op.Call, Return: end})
+		object, _ := locate(op.Key)
+		histories[object] = append(histories[object], porcupine.Operation{Input: op, Call: op.Call, Return: end})
 	}
 	result := map[string][]string{"illegal": {}, "timedOut": {}}
-	for key, history := range histories {
-		switch porcupine.CheckOperationsTimeout(model, history, timeoutPerKey) {
+	for object, history := range histories {
+		switch porcupine.CheckOperationsTimeout(model, history, timeoutPerObject) {
 		case porcupine.Illegal:
-			result["illegal"] = append(result["illegal"], key)
+			result["illegal"] = append(result["illegal"], object)
 		case porcupine.Unknown:
-			result["timedOut"] = append(result["timedOut"], key)
+			result["timedOut"] = append(result["timedOut"], object)
 		}
 	}
 	if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {

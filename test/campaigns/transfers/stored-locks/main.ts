@@ -1,0 +1,22 @@
+/** Finds the locks in the records of a stopped node. The product's offline tools hide them. */
+import type { Engine } from "../../../../native-free-engine/index.ts";
+import { lockSiblingOf } from "../../../../src/core/versions/locks.ts";
+import { ActorTable } from "../../../../src/store/actor-table.ts";
+import { decodeRecordKey, kindData, rangeOfKind } from "../../../../src/store/keyspace.ts";
+import { decodeRecord } from "../../../../src/store/record.ts";
+
+export async function findLocks(
+  engine: Engine,
+): Promise<{ recordCount: number; lockedKeys: string[] }> {
+  const actors = await ActorTable.load(engine);
+  const lockedKeys: string[] = [];
+  let recordCount = 0;
+  for await (const [engineKey, record] of engine.scan(rangeOfKind(kindData))) {
+    const key = Buffer.from(decodeRecordKey(engineKey)!.bytes).toString();
+    const decoded = decodeRecord(record, actors);
+    if (decoded.kind === "invalid") throw new Error(`the record of ${key} is ${decoded.why}`);
+    recordCount += 1;
+    if (lockSiblingOf(decoded.versions) !== undefined) lockedKeys.push(key);
+  }
+  return { recordCount, lockedKeys };
+}
