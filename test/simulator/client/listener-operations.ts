@@ -89,10 +89,14 @@ async function dispatch(dispatcher: Dispatcher, commands: readonly string[][]): 
   let reply = "";
   for (const argv of commands)
     reply = await (async () => dispatcher.prepare(argv).run())().catch(errorReply);
+  throwIfClusterError(reply);
+  return reply;
+}
+
+export function throwIfClusterError(reply: string): void {
   const [, code = "", applied] = /^-ERR (\w+) applied=(\w+)/.exec(reply) ?? [];
   if (isClusterCode(code))
     throw new ClusterError(code, reply.trim(), { applied: applied === "no" ? "no" : "maybe" });
-  return reply;
 }
 
 const isRedis = ({ kind }: { readonly kind: string }): boolean => kind === "redis";

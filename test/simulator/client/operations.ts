@@ -4,6 +4,7 @@ import { keyOperations, type Operation } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
 import { pubsubOperations } from "./pubsub-operations.ts";
 import { rangeOperations } from "./range-operations.ts";
+import { redisTransactionOperations } from "./redis-transactions.ts";
 import { transactionOperations } from "./transaction-operations.ts";
 import { watchOperations } from "./watchers.ts";
 import { workloads } from "./workloads.ts";
@@ -16,6 +17,7 @@ export const operations: Record<string, Operation> = {
   ...watchOperations,
   ...pubsubOperations,
   ...transactionOperations,
+  ...redisTransactionOperations,
 };
 
 /** `contexts` stands for the clients of ../workload.ts, which send single attempts to any node. */
@@ -24,6 +26,6 @@ export const operationNames = [...Object.keys(operations), ...Object.keys(worklo
 /** How often an operation is chosen. The others leave time for the calls that observe their effect. */
 export function weightOf(name: string): number {
   if (name in adminOperations || name === "clear" || name === "backup") return 1;
-  if (name in transactionOperations) return name === "atomic" ? 24 : 8;
+  if (name.endsWith("atomic")) return name === "atomic" ? 16 : 8;
   return name in rangeOperations || name === "watch" || name.startsWith("redis-") ? 4 : 16;
 }

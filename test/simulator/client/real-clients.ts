@@ -12,7 +12,6 @@ import { keyOperations, readKeys } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
 import { operations, weightOf } from "./operations.ts";
 import { clear, scan } from "./range-operations.ts";
-import { transactionOperations } from "./transaction-operations.ts";
 import { timeoutMs, type Workload, workloads } from "./workloads.ts";
 
 const pauseMsMax = 200;
@@ -181,8 +180,7 @@ export class RealClients {
   #burstWhenOwnersChange(names: readonly string[]): void {
     const { cluster } = this.#network;
     const keyNames = names.filter(
-      (name) =>
-        name in keyOperations || name in listenerOperations || name in transactionOperations,
+      (name) => name in keyOperations || name in listenerOperations || name.endsWith("atomic"),
     );
     let [owners, bursts] = [JSON.stringify(cluster.newestRing.owners), 0];
     cluster.onNewRing = () => {

@@ -20,7 +20,7 @@ import { grant } from "./client-network.ts";
 import { lastVersionOf, type Operation } from "./key-operations.ts";
 import { connect } from "./listener-operations.ts";
 
-interface Part extends KeyRequest {
+export interface Part extends KeyRequest {
   readonly key: ModelKey;
 }
 
@@ -32,7 +32,7 @@ interface PartResult {
 const kinds = ["get", "check", "set", "set", "set", "delete", "increment", "increment"] as const;
 
 /** Returns some keys of a group, in random order. */
-function pickGroupKeys(caller: Caller, bucket: ModelBucket): ModelKey[] {
+export function pickGroupKeys(caller: Caller, bucket: ModelBucket): ModelKey[] {
   const keys = [...caller.pickGroup(bucket)];
   const count = caller.chance(5) ? 1 : 2 + caller.random.below(keys.length - 1);
   return Array.from({ length: count }, () => keys.splice(caller.random.below(keys.length), 1)[0]!);
@@ -86,12 +86,12 @@ function observe({ kind }: Part, { value, version }: PartResult): Observation {
 }
 
 /** Runs a transaction, and adds each of its operations to the history of its key. */
-async function transact(
+export async function transact(
   { model }: Caller,
   attempt: Attempt,
   bucket: ModelBucket,
   parts: readonly Part[],
-  perform: () => Promise<readonly PartResult[]>,
+  perform: () => Promise<readonly Observation[]>,
 ): Promise<void> {
   const transaction = model.newId();
   const subject = `${attempt.operation} of ${bucket.name}/{${parts.map(({ key }) => key.name)}}`;
@@ -104,7 +104,12 @@ async function transact(
   const { result, ...settled } = await model.holding([bucket], () =>
     model.attempt({ ...attempt, subject }, run),
   );
-  if (settled.outcome === "refused" && parts[refusedAt ?? -1]?.condition === undefined)
+  // A Redis reply does not say which condition was false.
+  if (
+    settled.outcome === "refused" &&
+    !parts[0]!.isRedis &&
+    parts[refusedAt ?? -1]?.condition === undefined
+  )
     model.violations.push(`${subject} was refused at operation ${refusedAt}`);
   for (const [index, part] of parts.entries()) {
     const { key, ...request } = part;
@@ -114,7 +119,7 @@ async function transact(
       model.record(key, attempt, {
         ...request,
         ...call,
-        ...(result && observe(part, result[index]!)),
+        ...result?.[index],
       });
     // The conditions before the first false one were true.
     else if (condition !== undefined && index <= refusedAt!) {
@@ -133,9 +138,12 @@ export const transactionOperations: Record<string, Operation> = {
     if (bucket === undefined) return undefined;
     const [attempt, parts] = [caller.newAttempt(name, "write"), pickParts(caller, bucket)];
     const { timeoutMs } = attempt;
-    return transact(caller, attempt, bucket, parts, () =>
-      caller.handleOf(bucket).atomic(parts.map(toClientOperation), { timeoutMs }),
-    );
+    return transact(caller, attempt, bucket, parts, async () => {
+      const results = await caller
+        .handleOf(bucket)
+        .atomic(parts.map(toClientOperation), { timeoutMs });
+      return results.map((result, i) => observe(parts[i]!, result));
+    });
   },
 
   "http-atomic": (caller, name) => {
@@ -148,7 +156,9 @@ export const transactionOperations: Record<string, Operation> = {
         const operations = new Operations(requests, callerOf(grant.principal, "client"));
         const decoded = checkedOperations(bucket.name, parts, toHttpOperation);
         const results = await operations.atomic(decoded, () => false, {});
-        return results.map(({ value, count, version }) => ({ value: value ?? count, version }));
+        return results.map(({ value, count, version }, i) =>
+          observe(parts[i]!, { value: value ?? count, version }),
+        );
       }),
     );
   },

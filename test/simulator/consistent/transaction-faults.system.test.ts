@@ -200,7 +200,7 @@ test("a drop deletes the keys of an abandoned transaction", () =>
     expect(await scenario.getEach()).toEqual([0, 0, 0]);
   }));
 
-/** Runs callers that transfer between two keys, half of them in each direction. Returns the errors. */
+/** Runs transfers in both directions between two keys, and reads of each. Returns the errors. */
 async function transferWhile(
   scenario: TransactionScenario,
   callers: number,
@@ -221,9 +221,12 @@ async function transferWhile(
       balance += to === keys[0] ? 1 : -1;
     }
   };
+  const readLoop = async (bucket: Bucket<string>, key: string): Promise<void> => {
+    while (!isDone) await bucket.get(key).catch((error) => errors.push(error));
+  };
   const buckets: Bucket<string>[] = [];
   for (let i = 0; i < callers; i++) buckets.push(await scenario.connect());
-  const loops = buckets.map(loop);
+  const loops = [...buckets.map(loop), ...keys.map((key, i) => readLoop(buckets[i]!, key))];
   await during();
   isDone = true;
   await cluster.settle(Promise.all(loops));
