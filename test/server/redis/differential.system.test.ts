@@ -33,6 +33,12 @@ function comparable(reply: unknown, name: string): unknown {
       ? all.sort((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1))
       : all;
   };
+  // Redis may store the result of a command on several sorted sets as a hash table.
+  if (/^zscan$/i.test(name) && Array.isArray(reply) && Array.isArray(reply[1])) {
+    const items = each(reply[1]);
+    const pairs = items.flatMap((member, i) => (i % 2 === 0 ? `${member} ${items[i + 1]}` : []));
+    return [reply[0], pairs.sort()];
+  }
   if (Array.isArray(reply)) return each(reply);
   // Redis writes a large score in either of two ways here, depending on the size of the set.
   if (/^zscan$/i.test(name) && typeof reply === "string" && Number(reply) > 1e16)
@@ -220,6 +226,14 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
         ZINTER 2 z t WEIGHTS 0 1 WITHSCORES; ZINTER 2 t z WEIGHTS 1 0 WITHSCORES; ZUNIONSTORE b 0 z;
         ZUNIONSTORE b 2 z t WEIGHTS -1 0; ZRANGE b 0 -1 WITHSCORES; COMMAND GETKEYS zunionstore b 2 z t`;
       await compare(lines.split(";").map((line) => line.trim().split(" ")));
+    });
+
+    // Any random key may hold a set, whose order Redis does not specify.
+    test("SORT BY nosort keeps the order of a list", async () => {
+      await start(resp);
+      const options = ["ASC", "ALPHA", "DESC", "LIMIT 1 2", "DESC LIMIT 1 -1", "GET # GET x"];
+      const sorts = options.map((option) => `SORT_RO l BY nosort ${option}`.split(" "));
+      await compare([["RPUSH", "l", "b", "2", "c", "a"], ...sorts]);
     });
 
     test(`${commandCount} random commands get the same replies`, async () => {

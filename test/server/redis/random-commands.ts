@@ -107,7 +107,7 @@ const templates: Readonly<Record<string, string>> = {
     LPOP $count; RPOP $count; LSET $index $member; LINSERT BEFORE $member $member; LTRIM $index $index;
     LINSERT after $member $member; LREM $index $member; LMOVE $key $side $side; RPOPLPUSH $key;
     LMPOP! 1 $key $side $take; RPUSH $member $member $member $member;
-    SORT $sortOption $sortOption; SORT_RO $sortOption ALPHA; SORT_RO! $key BY nosort $sortOption;
+    SORT $sortOption $sortOption; SORT_RO $sortOption ALPHA;
     LMOVE $peer $side $side; RPOPLPUSH $peer; LMPOP! 3 $peer $key $peer $side $take`,
   t: `SCARD; SMEMBERS; SISMEMBER $member; SMISMEMBER $member $member; SRANDMEMBER; SRANDMEMBER $index;
     SSCAN 0 MATCH $pattern COUNT 1000; SADD $member $member $member; SADD $member; SREM $member $member;
