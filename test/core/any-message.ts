@@ -212,6 +212,7 @@ const step = fc.oneof(
     attempt,
     primary: bound,
     waits: fc.boolean(),
+    valueBytesMax: fc.nat(),
     ageMs: fc.nat(),
   }),
   fc.record({ kind: fc.constant("unlock" as const), attempt, written: writtenState }),

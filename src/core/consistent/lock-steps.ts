@@ -96,13 +96,16 @@ export function applySteps(
     if (step?.kind === "decide") run(index, () => key.decide(step));
     else if (step?.kind === "unlock") run(index, () => key.unlock(step));
   });
-  const next = key.lock === undefined ? nextHolderIn(now, tasks) : undefined;
+  const mustRefuse = (step: StepOf<"lock">, task: Task): boolean =>
+    step.waits
+      ? hasWaitedTooLong(now, task)
+      : key.lock !== undefined || key.valueBytes > step.valueBytesMax;
+  const next = key.lock === undefined ? nextHolderIn(tasks, mustRefuse) : undefined;
   if (next !== undefined)
     run(next.index, () => key.acquire(next.step, tasks[next.index]!.hasMetLock));
   steps.forEach((step, index) => {
     if (step?.kind !== "lock" || index === next?.index) return;
-    if ((key.lock !== undefined && !step.waits) || hasWaitedTooLong(now, tasks[index]!))
-      run(index, () => resultOf("refused"));
+    if (mustRefuse(step, tasks[index]!)) run(index, () => resultOf("refused"));
   });
   // A decision is revealed only after this leader has written it, as a value is.
   const mustRestamp = !isEmpty(stored) && !isSettled(stored, options.term.ballot);
@@ -119,14 +122,14 @@ export function applySteps(
  * request starves, because only transactions that began before its arrival can pass it.
  */
 function nextHolderIn(
-  now: Millis,
   tasks: readonly Task[],
+  mustRefuse: (step: StepOf<"lock">, task: Task) => boolean,
 ): { readonly index: number; readonly step: StepOf<"lock"> } | undefined {
   let oldest: { index: number; step: StepOf<"lock">; beganAt: Millis } | undefined;
   for (const [index, task] of tasks.entries()) {
     const step = stepOf(task.command);
     if (step === undefined && oldest === undefined) return undefined;
-    if (step?.kind !== "lock" || hasWaitedTooLong(now, task)) continue;
+    if (step?.kind !== "lock" || mustRefuse(step, task)) continue;
     const beganAt = arrivalOf(task) - step.ageMs;
     if (oldest === undefined || beganAt < oldest.beganAt) oldest = { index, step, beganAt };
   }
@@ -159,6 +162,10 @@ class LockableKey {
     this.#stored = stored;
     this.#options = options;
     this.#time = Math.floor(options.wallTime);
+  }
+
+  get valueBytes(): number {
+    return this.#value?.value.length ?? 0;
   }
 
   acquire({ attempt, primary }: StepOf<"lock">, hasWaited: boolean): StepResult {

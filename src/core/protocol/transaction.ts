@@ -76,6 +76,7 @@ export function writeStep(writer: WireWriter, step: TransactionStep): void {
   else if (step.kind === "lock") {
     writer.block(step.primary);
     waits.write(writer, step.waits);
+    writer.varint(step.valueBytesMax);
     writer.varint(step.ageMs);
   } else {
     decision.write(writer, step.decision);
@@ -87,8 +88,8 @@ export function readStep(reader: WireReader, kind: TransactionStep["kind"]): Tra
   const attempt: AttemptId = readOperation(reader, false);
   if (kind === "unlock") return { kind, attempt, written: written.read(reader) };
   if (kind === "lock") {
-    const primary = reader.block();
-    return { kind, attempt, primary, waits: waits.read(reader), ageMs: reader.varint() };
+    const fields = { primary: reader.block(), waits: waits.read(reader) };
+    return { kind, attempt, ...fields, valueBytesMax: reader.varint(), ageMs: reader.varint() };
   }
   return { kind, attempt, decision: decision.read(reader), writes: keyWrites.read(reader) };
 }

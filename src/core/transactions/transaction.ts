@@ -13,7 +13,7 @@
 import { type Failed, failed, retryableCodes } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
-import { deadlineMsMin } from "../base/limits.ts";
+import { deadlineMsMin, transactionLimits } from "../base/limits.ts";
 import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
 import { staleLockMs } from "../consistent/lock-steps.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -63,6 +63,11 @@ const renewIntervalMs = 0.3 * staleLockMs;
 const retryMs = 25;
 /** Locking ends this long before the deadline, so that the commit or the error is in time. */
 const commitMarginMsMax = 150;
+/**
+ * A lock rewrites and returns its key's value. Locks that are sent together share this size. Larger
+ * values are locked one by one, which stops at the limit on old values.
+ */
+const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;
 
 export class Transaction {
   /** Sorted. The first is the primary. */
@@ -127,7 +132,15 @@ export class Transaction {
     const now = this.#deps.now();
     const ageMs = Math.max(0, Math.round(now - (this.#deadlineAt - this.#command.deadlineMs)));
     const primary = keys[0]!.bytes;
-    const step = { kind: "lock", attempt: attempt.id, primary, waits, ageMs } as const;
+    const valueBytesMax = Math.floor(concurrentValueBytesMax / keys.length);
+    const step = {
+      kind: "lock",
+      attempt: attempt.id,
+      primary,
+      waits,
+      valueBytesMax,
+      ageMs,
+    } as const;
     const timeoutMs = this.lockDeadlineAt - now;
     this.#deps.send(keys[index]!, step, timeoutMs, (result) => {
       const locked = result.kind === "step" ? result.locked : undefined;

@@ -13,6 +13,8 @@ export type TransactionStep = { readonly attempt: AttemptId } & (
       readonly primary: Uint8Array;
       /** If false, a key that is locked refuses at once, and otherwise after `lockWaitMsMax`. */
       readonly waits: boolean;
+      /** Unless the lock waits, a key with a larger value refuses. */
+      readonly valueBytesMax: number;
       /** The time since the transaction began. A free key goes to the oldest one that waits. */
       readonly ageMs: Millis;
     }
