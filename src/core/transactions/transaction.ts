@@ -48,6 +48,8 @@ class Attempt {
   readonly locked: LockedKey[] = [];
   lockedCount = 0;
   oldValueBytes = 0;
+  /** By this time on the coordinator's clock, a locked value has expired at its leader. */
+  expiresAt: Millis = Infinity;
   phase: "locking" | "committing" | "aborted" = "locking";
   /** Undefined until the primary is locked, and while a renewal is running. */
   renewAt: Millis | undefined;
@@ -82,6 +84,7 @@ export class Transaction {
   /** Set after a key has refused. Each lock then waits, and follows the previous one's reply. */
   #locksInOrder = false;
   #hasWaited = false;
+  #hasRestartedForExpiry = false;
   #retry: { readonly at: Millis; run(): void } | undefined;
 
   constructor(deps: TransactionDeps, command: AtomicCommand, answer: ResultCallback) {
@@ -171,12 +174,26 @@ export class Transaction {
     attempt.lockedCount += 1;
     this.#hasWaited ||= locked.hasWaited;
     attempt.oldValueBytes += locked.state.values[0]?.length ?? 0;
+    const ttlMs = (locked.state.expiresAt || Infinity) - locked.lockedAt;
+    attempt.expiresAt = Math.min(attempt.expiresAt, this.#deps.now() + ttlMs);
     if (index === 0) attempt.renewAt = this.#deps.now() + renewIntervalMs;
     const refusal = checkValueBytes("old", attempt.oldValueBytes);
     if (refusal !== undefined) this.#abort(attempt, refusal);
-    else if (attempt.lockedCount === length) this.#evaluate(attempt);
+    else if (attempt.lockedCount === length) this.#onAllLocked(attempt);
     else if (this.#locksInOrder) this.#lock(attempt, index + 1);
     else if (index === 0) for (let other = 1; other < length; other++) this.#lock(attempt, other);
+  }
+
+  /**
+   * If a value has expired since its lock, `timeOf` is in the past, and so may be the end of a new TTL.
+   * Starts again only once, because others may keep writing values with a short TTL.
+   */
+  #onAllLocked(attempt: Attempt): void {
+    const hasExpired = this.#deps.now() >= attempt.expiresAt;
+    if (hasExpired && !this.#hasRestartedForExpiry && this.#hasTime(this.lockDeadlineAt)) {
+      this.#hasRestartedForExpiry = true;
+      this.#abort(attempt, undefined);
+    } else this.#evaluate(attempt);
   }
 
   #evaluate(attempt: Attempt): void {

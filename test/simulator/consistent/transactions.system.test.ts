@@ -164,3 +164,18 @@ test("a transaction locks few keys before it finds that their values are over it
     expect(lockedCount).toBeLessThanOrEqual(7);
     await cluster.settle(bucket.clear());
   }));
+
+test("a value that expires during a wait for another key is absent, and shortens no new TTL", () =>
+  runTransactions(async (scenario) => {
+    const { cluster, names } = scenario;
+    const bucket = await scenario.connect();
+    const held = names[2].slice("locks/".length);
+    await scenario.abandon("uncommitted");
+    await cluster.settle(bucket.set("0", "1", { ttlMs: 100 }));
+    const call = bucket.atomic([
+      { type: "get", key: "0" },
+      { type: "set", key: held, value: "1", ttlMs: 300 },
+    ]);
+    expect((await cluster.settle(call))[0].value).toBeUndefined();
+    expect((await cluster.settle(bucket.get(held))).value).toBe("1");
+  }));
