@@ -11,9 +11,10 @@ import {
   type KeySelection,
   toLatin1,
 } from "../../native-free-engine/base/change-log.ts";
-import type { Partition } from "../core/base/ids.ts";
+import type { Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
 import type { LogPosition, Poll } from "../core/base/watch-poll.ts";
+import { staleLockMs } from "../core/consistent/lock-steps.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { RingView } from "../core/ring/ring.ts";
 
@@ -36,6 +37,9 @@ export interface SavedChangeLog {
 interface ChangeFeedDeps {
   readonly partitions: number;
   readonly capacityBytes: number;
+  /** Monotonic time. */
+  elapsed(): Millis;
+  sleep(ms: Millis): Promise<void>;
   newId(): string;
 }
 
@@ -58,6 +62,9 @@ export class ChangeFeed {
   #ownedSince = new Map<Partition, number>();
   #ring: RingView | undefined;
   readonly #endWaitByWatch = new Map<string, () => void>();
+  /** The locked keys of watched buckets, in the order in which their locks become stale. */
+  readonly #locked = new Map<string, { readonly key: Key; readonly staleAt: Millis }>();
+  #isAwaitingStaleLocks = false;
 
   constructor(deps: ChangeFeedDeps) {
     this.#deps = deps;
@@ -71,6 +78,30 @@ export class ChangeFeed {
     if (bucket.waitingCount === 0 && bucket.polledAt < log.first) this.#stopAbandonedBuckets(log);
     else if (this.#ownedSince.has(partitionOf(key, this.#deps.partitions)))
       log.append(toLatin1Name(key));
+  }
+
+  /**
+   * Call when a write completes. A lock changes no value, so it is logged only once it is stale. The
+   * watcher's read then finishes a transaction whose coordinator has failed.
+   */
+  trackLock(key: Key, isLocked: boolean): void {
+    if (this.#locked.size > 0) this.#locked.delete(toMapKey(key));
+    if (!isLocked || !this.#buckets.has(key.bucket)) return;
+    this.#locked.set(toMapKey(key), { key, staleAt: this.#deps.elapsed() + staleLockMs });
+    if (!this.#isAwaitingStaleLocks) void this.#logStaleLocks();
+  }
+
+  async #logStaleLocks(): Promise<void> {
+    const { elapsed, sleep } = this.#deps;
+    this.#isAwaitingStaleLocks = true;
+    for (const [name, entry] of this.#locked) {
+      const waitMs = Math.ceil(entry.staleAt - elapsed());
+      if (waitMs > 0) await sleep(waitMs);
+      if (this.#locked.get(name) !== entry) continue;
+      this.#locked.delete(name);
+      this.record(entry.key);
+    }
+    this.#isAwaitingStaleLocks = false;
   }
 
   /** Call before the partition's records are deleted, which is not a change of their keys. */
@@ -127,6 +158,8 @@ export class ChangeFeed {
 
   /** Returns undefined if no bucket is watched. No write may be pending or follow. */
   save(): SavedChangeLog | undefined {
+    for (const { key } of this.#locked.values()) this.record(key);
+    this.#locked.clear();
     const log = this.#log;
     if (log === undefined) return undefined;
     const own = this.#id === undefined ? [] : [{ log: this.#id, offset: log.head }];

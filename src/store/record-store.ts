@@ -14,7 +14,14 @@ import type { NodeId, Partition } from "../core/base/ids.ts";
 import { hasOwnToken, type Key, partitionOf } from "../core/base/key.ts";
 import { stampOf } from "../core/versions/ballots.ts";
 import { digestOf } from "../core/versions/digest.ts";
-import { isEmpty, isTombstone, noVersions, type Versions } from "../core/versions/versions.ts";
+import { lockSiblingOf, withoutLock } from "../core/versions/locks.ts";
+import {
+  compareDots,
+  isEmpty,
+  isTombstone,
+  noVersions,
+  type Versions,
+} from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { ActorTable } from "./actor-table.ts";
 import { headerRecordBytesMin } from "./key-index.ts";
@@ -106,7 +113,9 @@ export class RecordStore {
     this.#applyChange(cached, { versions, digest, bytes: record.length });
     if (previous !== undefined) previous.hasSuccessor = true;
     const keepsValues =
-      cause === "gc" && versions.siblings.length === before.versions.siblings.length;
+      cause === "gc"
+        ? versions.siblings.length === before.versions.siblings.length
+        : keepsConsistentValue(before.versions, versions);
     const isUnreported = cached.target === selfTarget && !keepsValues;
     cached.lastWrite = {
       record: cached,
@@ -130,12 +139,14 @@ export class RecordStore {
       write.isUnreported = false;
       write.previous = undefined;
       if (record.lastWrite === write) record.lastWrite = undefined;
-      return;
+    } else {
+      for (let last = record.lastWrite; last?.commit.hasFailed; last = last.previous) {
+        this.#applyChange(record, this.#stripState(record, last.before));
+        record.lastWrite = last.previous;
+      }
     }
-    for (let last = record.lastWrite; last?.commit.hasFailed; last = last.previous) {
-      this.#applyChange(record, this.#stripState(record, last.before));
-      record.lastWrite = last.previous;
-    }
+    if (record.target === selfTarget)
+      this.#deps.changes.trackLock(record.key, lockSiblingOf(record.state.versions) !== undefined);
   }
 
   /** Throws DISK_FULL if the disk is known to be too full for `write` to store `next`. */
@@ -295,4 +306,14 @@ const noBytes = new Uint8Array(0);
 function writeOptionsFor(versions: Versions, usesReserve: boolean): WriteOptions | undefined {
   if (stampOf(versions) !== undefined) return { sync: true, useReservedSpace: usesReserve };
   return usesReserve ? reservedSpaceOptions : undefined;
+}
+
+/** True for a restamp of a consistent key, and for a step of a transaction that does not write it. */
+function keepsConsistentValue(before: Versions, after: Versions): boolean {
+  if (stampOf(after) === undefined) return false;
+  const [old, stored] = [withoutLock(before).siblings, withoutLock(after).siblings];
+  return (
+    old.length === stored.length &&
+    old.every(({ dot }, i) => compareDots(dot, stored[i]!.dot) === 0)
+  );
 }

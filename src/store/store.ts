@@ -52,7 +52,7 @@ export interface StoreOptions {
   readonly newActor: () => Actor;
   /** Default: the system's clocks. */
   readonly clock?: StoreClock;
-  /** Paces the startup scan. Default: the system's timers. */
+  /** Paces the startup scan, and waits for stale locks. Default: the system's timers. */
   readonly sleep?: (ms: number) => Promise<void>;
   /** A smaller store saves no summary, because a scan costs about as much. Default: 8 MiB. */
   readonly summaryStoreBytesMin?: number;
@@ -154,6 +154,8 @@ export class Store {
       changes: new ChangeFeed({
         partitions,
         capacityBytes: options.changeLogBytes ?? changeLogBytesDefault,
+        elapsed: () => context.clock.elapsed(),
+        sleep: options.sleep ?? sleep,
         newId: newActor,
       }),
       decode: (record) => this.#records.decode(record),

@@ -8,6 +8,7 @@ import {
   runTransactions,
   stepNameOf,
   steps,
+  type TransactionScenario,
 } from "./transaction-scenario.ts";
 
 test("a write to another key survives while the primary's lock is delayed", () =>
@@ -178,4 +179,37 @@ test("a value that expires during a wait for another key is absent, and shortens
     ]);
     expect((await cluster.settle(call))[0].value).toBeUndefined();
     expect((await cluster.settle(bucket.get(held))).value).toBe("1");
+  }));
+
+/** Returns a function that resolves with the next event of a watch of all changes. */
+async function watchChanges(scenario: TransactionScenario): Promise<() => Promise<unknown>> {
+  const watch = (await scenario.connect()).watch({ prefix: "", changesOnly: true });
+  const next = async () => (await scenario.cluster.settle(watch.next())).value;
+  while ((await next())?.type !== "ready");
+  return next;
+}
+
+test("a watch has no event for a key that a transaction only reads, or fails to write", () =>
+  runTransactions(async (scenario) => {
+    const { cluster } = scenario;
+    const bucket = await scenario.connect();
+    await cluster.settle(bucket.set("present", "1"));
+    await cluster.run(200);
+    const next = await watchChanges(scenario);
+    const call = bucket.atomic([
+      { type: "set", key: "absent", value: "1" },
+      { type: "check", key: "present", ifAbsent: true },
+    ]);
+    await expect(cluster.settle(call)).rejects.toMatchObject({ code: "PRECONDITION_FAILED" });
+    await cluster.run(2_000);
+    await cluster.settle(bucket.set("written", "2"));
+    expect(await next()).toMatchObject({ type: "put", value: "2" });
+  }));
+
+test("a watch shows a committed transaction whose coordinator has died", () =>
+  runTransactions(async (scenario) => {
+    const next = await watchChanges(scenario);
+    await scenario.abandon("committed");
+    const puts = [await next(), await next(), await next()];
+    expect(puts).toMatchObject(scenario.names.map(() => ({ type: "put", value: "1" })));
   }));
