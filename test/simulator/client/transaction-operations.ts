@@ -17,7 +17,7 @@ import {
 import type { Attempt } from "../model/progress.ts";
 import type { Caller } from "./caller.ts";
 import { grant } from "./client-network.ts";
-import { lastVersionOf, type Operation } from "./key-operations.ts";
+import { lastVersionOf, type Operation, readKeys } from "./key-operations.ts";
 import { connect } from "./listener-operations.ts";
 
 export interface Part extends KeyRequest {
@@ -87,12 +87,13 @@ function observe({ kind }: Part, { value, version }: PartResult): Observation {
 
 /** Runs a transaction, and adds each of its operations to the history of its key. */
 export async function transact(
-  { model }: Caller,
+  caller: Caller,
   attempt: Attempt,
   bucket: ModelBucket,
   parts: readonly Part[],
   perform: () => Promise<readonly Observation[]>,
 ): Promise<void> {
+  const { model } = caller;
   const transaction = model.newId();
   const subject = `${attempt.operation} of ${bucket.name}/{${parts.map(({ key }) => key.name)}}`;
   let refusedAt: number | undefined;
@@ -127,6 +128,9 @@ export async function transact(
       model.record(key, attempt, { kind: "check", condition, ...call, outcome });
     }
   }
+  // The keys may still be locked.
+  if (bucket.isOpen && caller.chance(30))
+    await readKeys(caller, "get after atomic", bucket, [...new Set(parts.map(({ key }) => key))]);
 }
 
 const isConsistent = (bucket: ModelBucket): boolean => bucket.isConsistent;

@@ -79,7 +79,7 @@ describe("in a group of keys", () => {
           ? [{ kind: "get", outcome: "ok", transaction: i, ...times, ...row[key] }]
           : [];
       });
-    return checkGroupLinearizable([0, 1, 2].map(historyOf));
+    return checkGroupLinearizable([0, 1, 2].map(historyOf), 0, true);
   }
   const _ = undefined;
   const both = [set(10), set(20)];

@@ -13,6 +13,8 @@ const durationMsMin = 0.001;
 /** A set of keys, with one bit for each. */
 type KeyMask = number;
 
+type Readers = Map<number, number[]>;
+
 /** A single call, or the calls of one transaction. */
 interface Action extends Pick<Call, "start" | "end" | "outcome"> {
   readonly parts: { readonly key: number; readonly call: Call }[];
@@ -44,14 +46,19 @@ export function checkLinearizable(history: readonly Call[], clockSkewMs = 0): st
   return checkGroupLinearizable([history], clockSkewMs);
 }
 
-/** Takes the history of each key. Calls with the same `transaction` take effect at one instant. */
+/**
+ * Takes the history of each key. Calls with the same `transaction` take effect at one instant.
+ * `hasUniqueValues` means that a key never returns to an earlier value, which shortens the search.
+ */
 export function checkGroupLinearizable(
   histories: readonly (readonly Call[])[],
   clockSkewMs = 0,
+  hasUniqueValues = false,
 ): string | undefined {
   const sorted = actionsOf(histories).sort((a, b) => a.start - b.start);
   const completed = sorted.filter(({ outcome }) => outcome === "ok" || outcome === "refused");
   const classes = classifyUnknownWrites(sorted, histories);
+  const readers = histories.map((_, key) => readersOf(hasUniqueValues ? completed : [], key));
   const visited = new Map<string, (readonly number[])[]>();
   const [used, states] = [classes.map(() => 0), histories.map(() => initialState)];
   let deepest: Position = { first: 0, ahead: [], used, states, followsUnknown: 0, unused: [] };
@@ -61,7 +68,8 @@ export function checkGroupLinearizable(
     if (!visit(visited, at)) continue;
     if (depthOf(at) > depthOf(deepest)) deepest = at;
     if (++count > statesMax) return `the search gave up ${describe(completed, deepest)}`;
-    stack.push(...successors(at, completed, classes, clockSkewMs).reverse());
+    const next = successors(at, completed, classes, clockSkewMs);
+    stack.push(...next.filter((one) => !losesValue(at, one, readers)).reverse());
   }
   return `not linearizable ${describe(completed, deepest)}`;
 }
@@ -85,6 +93,29 @@ function actionsOf(histories: readonly (readonly Call[])[]): Action[] {
     }
   }
   return [...actions.values()];
+}
+
+/** For each value of the key, the indexes of the actions that found it. */
+function readersOf(completed: readonly Action[], key: number): Readers {
+  const readers: Readers = new Map();
+  for (const [index, { parts }] of completed.entries()) {
+    const { kind, result, by = 1 } = parts.find((part) => part.key === key)?.call ?? {};
+    if (result === undefined) continue;
+    const value = kind === "increment" ? result - by : result;
+    readers.set(value, [...(readers.get(value) ?? []), index]);
+  }
+  return readers;
+}
+
+/** True if the step to `to` replaces a value that an unordered action has found. */
+function losesValue(from: Position, to: Position, readers: readonly Readers[]): boolean {
+  const isUnordered = (index: number): boolean => index >= to.first && !to.ahead.includes(index);
+  return from.states.some(
+    ({ value }, key) =>
+      value !== undefined &&
+      value !== to.states[key]!.value &&
+      readers[key]!.get(value)?.some(isUnordered),
+  );
 }
 
 /** Returns the next positions, the most promising first. */
@@ -188,7 +219,8 @@ function candidatesAt({ first, ahead }: Position, completed: readonly Action[]) 
     const { start, end } = completed[i]!;
     until = Math.min(until, Math.max(end, start + durationMsMin));
   }
-  return { indexes, until };
+  // A call usually takes effect shortly before its reply.
+  return { indexes: indexes.sort((a, b) => completed[a]!.end - completed[b]!.end), until };
 }
 
 function advance(at: Position, index: number, states: readonly State[]): Position {

@@ -41,7 +41,11 @@ export function checkKey(bucket: ModelBucket, key: ModelKey, context: RuleContex
 /** The keys of a group are linearizable as one object. */
 export function checkGroup(keys: readonly ModelKey[], context: RuleContext): string | undefined {
   if (!context.keepsWrites) return undefined;
-  return checkGroupLinearizable(keys.map(toRegisterCalls), 2 * context.conditions.clockErrorMs);
+  return checkGroupLinearizable(
+    keys.map(toRegisterCalls),
+    2 * context.conditions.clockErrorMs,
+    true,
+  );
 }
 
 class KeyRules {
