@@ -162,7 +162,7 @@ export class NodeMonitor {
       ),
       counter(
         "everwrite_transactions_recovered_total",
-        "Times that this node finished or aborted a transaction whose lock had become stale.",
+        "Stale locks whose transaction this node finished or aborted. One transaction can leave several.",
         () => read("transactionsRecovered"),
       ),
       gauge("everwrite_watches", "Watches that follow this node's change log.", () =>

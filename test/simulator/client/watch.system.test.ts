@@ -149,12 +149,16 @@ test("a watch has no cursor while it waits for its first positions", () =>
 
 test("an isolated watcher gets stale", () =>
   runInBucket("lww", {}, async (scenario) => {
-    const { events } = await follow(scenario, await scenario.via([1]), { prefix: "" });
+    const db = await scenario.via([1]);
+    const { events } = await follow(scenario, db, { prefix: "" });
+    // Only requests are held. After this write, no poll is due to reply and so prolong a connection.
+    await scenario.settle(db.put("k", 1));
+    await scenario.cluster.run(1_000);
     for (const node of [1, 2, 3]) scenario.network.holdRequests(node, 20_000);
     await scenario.cluster.run(15_000);
-    expect(events).toEqual(["reset", "ready", "stale"]);
+    expect(events).toEqual(["reset", "ready", "put k 1", "stale"]);
     await scenario.cluster.run(25_000);
-    expect(events.slice(3)).toEqual(["ready"]);
+    expect(events.slice(4)).toEqual(["ready"]);
   }));
 
 test.each([1, 2, 3])("a write that only node %d has is listed or reported", (owner) =>
