@@ -8,8 +8,8 @@
  * - Porcupine rejects the history of a group of keys
  *
  * The time for which a kill blocks keys depends on the machine's load, so it is only printed.
- * An audit locks busy keys one by one. If that takes longer than the clients' default timeout on a
- * slow or busy machine, raise the timeout with `--timeout-ms`.
+ * The 50 clients queue for the same keys, for up to 5 s on two cores. Their timeout is therefore 20 s,
+ * so that a failure shows a fault. `--timeout-ms` changes it.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, writeFileSync } from "node:fs";
@@ -58,13 +58,13 @@ function parseFlags() {
   try {
     const options = {
       minutes: { type: "string", default: "10" },
-      "timeout-ms": { type: "string" },
+      "timeout-ms": { type: "string", default: "20000" },
     };
     const { values } = parseArgs({ options });
     for (const [name, text] of Object.entries(values))
       assert(text > 0 && text < Infinity, `--${name} takes a positive number, got "${text}"`);
     const { minutes, "timeout-ms": timeoutMs } = values;
-    return { minutes: Number(minutes), timeoutMs: timeoutMs && Number(timeoutMs) };
+    return { minutes: Number(minutes), timeoutMs: Number(timeoutMs) };
   } catch ({ message }) {
     console.error(
       `${message}\nusage: npm run campaign -- transfers [--minutes 10] [--timeout-ms MS]`,
