@@ -83,6 +83,11 @@ test("a transaction takes 1,000 operations on 100 keys, and no more", async () =
 });
 
 test("the old values, and the new ones, may have 4 MiB", async () => {
+  // One node, because each step of these transactions copies 1 MiB to every replica.
+  const node = await fixture.start("single", {});
+  await using single = await connect(node.address, { timeoutMs: 60_000 });
+  await single.createBucket("c", { consistent: true });
+  const db = single.bucket("c");
   const [value, options] = [new Uint8Array(1 << 20), { valueEncoding: "view" }] as const;
   const keys = range(5).map((i) => `large/${i}`);
   const tooLarge = { code: "VALUE_TOO_LARGE", applied: "no" };

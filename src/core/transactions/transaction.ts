@@ -44,6 +44,7 @@ export interface TransactionDeps extends NodeContext, StepSender {
 
 class Attempt {
   readonly id: AttemptId;
+  readonly startedAt: Millis;
   /** Indexed like the transaction's keys. */
   readonly locked: LockedKey[] = [];
   lockedCount = 0;
@@ -56,8 +57,9 @@ class Attempt {
   /** A commit has failed, but may have been stored. */
   mayBeCommitted = false;
 
-  constructor(id: AttemptId) {
+  constructor(id: AttemptId, startedAt: Millis) {
     this.id = id;
+    this.startedAt = startedAt;
   }
 }
 
@@ -106,7 +108,7 @@ export class Transaction {
       return;
     }
     const id = { at: random.below(2 ** 31), nonce: random.below(2 ** 32), retried: false };
-    this.#attempt = new Attempt(id);
+    this.#attempt = new Attempt(id, this.#deps.now());
     this.#lock(this.#attempt, 0);
   }
 
@@ -255,6 +257,7 @@ export class Transaction {
 
   /** Releases the locks, and starts another attempt if one can succeed. No failure means contention. */
   #abort(attempt: Attempt, failure: Failed | undefined): void {
+    const wasStale = attempt.phase === "committing";
     attempt.phase = "aborted";
     attempt.locked.forEach((_, index) => {
       unlock(this.#deps, this.keys[index]!, attempt.id, undefined);
@@ -262,16 +265,29 @@ export class Transaction {
     if (failure !== undefined && !(mayTryAgain(failure) && this.#hasTime(this.lockDeadlineAt)))
       this.fail(notApplied(failure));
     else if (failure !== undefined) this.#retryLater(() => this.start());
-    else if (this.#hasTime(this.lockDeadlineAt)) this.start();
-    else this.fail(keysHeldFailure(this.#command.deadlineMs));
+    else if (!this.#hasTime(this.lockDeadlineAt))
+      this.fail(keysHeldFailure(this.#command.deadlineMs));
+    else if (wasStale) this.#retryLater(() => this.start(), this.#backoffMsAfter(attempt));
+    else this.start();
+  }
+
+  /**
+   * While steps take longer than `staleLockMs`, competing transactions release each other's locks.
+   * A random delay lets one of them run alone. It leaves time for another attempt of the same length.
+   */
+  #backoffMsAfter({ startedAt }: Attempt): Millis {
+    const now = this.#deps.now();
+    const attemptMs = now - startedAt;
+    const limitMs = Math.min(4 * attemptMs, (this.lockDeadlineAt - now - attemptMs) / 2);
+    return this.#deps.random.below(Math.max(1, Math.floor(limitMs)));
   }
 
   #hasTime(deadlineAt: Millis): boolean {
     return deadlineAt - this.#deps.now() > retryMs + deadlineMsMin;
   }
 
-  #retryLater(run: () => void): void {
-    this.#retry = { at: this.#deps.now() + retryMs, run };
+  #retryLater(run: () => void, delayMs = retryMs): void {
+    this.#retry = { at: this.#deps.now() + delayMs, run };
   }
 }
 

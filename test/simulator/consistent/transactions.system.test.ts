@@ -1,5 +1,6 @@
 /** Each rule of the transaction protocol, with the delayed or lost message that it guards against. */
 import { expect, test } from "vitest";
+import { staleLockMs } from "../../../src/core/consistent/lock-steps.ts";
 import { lockHoldersOf } from "../lock-checker.ts";
 import { get, increment } from "./scenario.ts";
 import {
@@ -95,6 +96,21 @@ test("a read-only transaction starts again if its locks were released as stale",
     release();
     const results = names.map(() => ({ value: expect.toSatisfy((bytes) => bytes?.[0] === 0x31) }));
     expect(await cluster.settle(reply)).toMatchObject({ results });
+  }));
+
+test("competing transactions all finish although a lock is stale before its next step arrives", () =>
+  runTransactions(async (scenario) => {
+    const { cluster } = scenario;
+    cluster.intercept = (from, _to, message, send) => {
+      const isDelayed = from === coordinator && stepNameOf(message) !== undefined;
+      if (isDelayed) void cluster.pause(1.5 * staleLockMs).then(send);
+      return isDelayed;
+    };
+    const replies = [1, 2, 3].map(() => scenario.incrementAll(coordinator, 60_000));
+    for (const reply of replies)
+      expect(await cluster.settle(reply)).toMatchObject({ kind: "atomic" });
+    cluster.intercept = () => false;
+    expect(await scenario.getEach()).toEqual([3, 3, 3]);
   }));
 
 test("a commit whose reply is lost applies once, although another node has finished it", () =>
