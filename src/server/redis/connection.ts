@@ -53,7 +53,7 @@ const pauseBytes = scaleToMemory(8 << 20);
 /** A subscriber with this many bytes of unsent messages is disconnected. */
 const unreadMessageBytesMax = 8 << 20;
 /** A burst can exceed that limit before the subscriber had a chance to read. It gets this allowance. */
-const burst = { ms: 1_000, bytes: 32 << 20 };
+const burst = { ms: 5_000, bytes: 32 << 20 };
 /** The memory of a reply apart from its text. */
 const pendingReplyBytes = 64;
 /** Input that may wait for a free slot before the socket is paused, without read-ahead. */
