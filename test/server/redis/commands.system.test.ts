@@ -204,7 +204,7 @@ describe("limits", () => {
   });
 
   test.each([
-    ["the memory limit", "return ('x'):rep(2^27)", /memory limit/],
+    ["the memory limit", "local s = 'x' while true do s = s .. s end", /memory limit/],
     ["an undeclared key", "redis.call('set', 'other', 1)", /unsupported key 'other'/],
   ])("a script without a key that reaches %s undoes its transaction", async (_, body, pattern) => {
     const client = await fixture.redis();

@@ -37,7 +37,7 @@ test("a refusal starts with a word that clients raise, and an error of Redis kee
     [["EVAL", "redis.call('get', 'b')", "1", "a"], /^CROSSSLOT .*unsupported key 'b'/],
     [["EVAL", "redis.call('spublish', 'a', 'b')", "0"], /^REFUSED .*unsupported 'spublish'/],
     [["EVAL", "while true do end", "0"], /^REFUSED .*time limit/],
-    [["EVAL", "return ('x'):rep(2^27)", "0"], /^REFUSED .*memory limit/],
+    [["EVAL", "local s = 'x' while true do s = s .. s end", "0"], /^REFUSED .*memory limit/],
     [["EVAL", "local t = {} t[1] = t return t", "0"], /^REFUSED .*nested/],
     [["EVAL", "return cjson.encode({})", "0"], /^REFUSED unsupported library 'cjson'/],
     [["EVAL", "error('unsupported currency')", "0"], /^ERR user_script:1: unsupported currency/],
