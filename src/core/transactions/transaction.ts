@@ -263,7 +263,7 @@ export class Transaction {
       unlock(this.#deps, this.keys[index]!, attempt.id, undefined);
     });
     if (failure !== undefined && !(mayTryAgain(failure) && this.#hasTime(this.lockDeadlineAt)))
-      this.fail(notApplied(failure));
+      this.fail(notApplied(failure, this.#command.deadlineMs));
     else if (failure !== undefined) this.#retryLater(() => this.start());
     else if (!this.#hasTime(this.lockDeadlineAt))
       this.fail(keysHeldFailure(this.#command.deadlineMs));
@@ -314,7 +314,9 @@ function mayRepeatCommit({ code }: Failed): boolean {
 }
 
 /** A step may have been applied, but the transaction was not. */
-function notApplied(failure: Failed): Failed {
+function notApplied(failure: Failed, deadlineMs: Millis): Failed {
+  // The error of a lock states only the part of the timeout that was left for it.
+  if (failure.code === "CONFLICT") return keysHeldFailure(deadlineMs);
   if (failure.applied === "no") return failure;
   const code = failure.code === "WRITE_TIMEOUT" ? "QUORUM_UNAVAILABLE" : failure.code;
   return failed(code, `the transaction was aborted, because a step failed with ${failure.code}`);
