@@ -186,7 +186,7 @@ export class InvariantMonitor {
   }
 
   onRingInstalled(node: NodeId, state: RingState): void {
-    if (state.epoch > (this.#rings.get(node)?.epoch ?? state.epoch) + 2)
+    if (state.epoch > (this.#rings.get(node)?.epoch ?? state.epoch) + 1)
       this.#haveSkippedEpochs.add(node);
     else if (this.rebuildingAt(node).length === 0) this.#haveSkippedEpochs.delete(node);
     // The node may have lost ownership of partitions that it was rebuilding. Stop tracking those

@@ -7,7 +7,7 @@ import { SimCluster } from "./cluster.ts";
 import { converge } from "./convergence.ts";
 import { restoreNode } from "./faults/restore.ts";
 import { describeRing } from "./inspect.ts";
-import { isWrite, type KeyCall, ModelBucket, ModelKey } from "./model/history.ts";
+import { isWrite, type KeyCall, ModelBucket, ModelKey, mayBeApplied } from "./model/history.ts";
 import { replicationMs } from "./model/key-rules.ts";
 import { type Checkpoint, Model } from "./model/model.ts";
 import { Operator } from "./operator.ts";
@@ -70,9 +70,11 @@ function bucketAt(
       );
     for (const call of key.calls) {
       if (call.end < start && !mayHoldLock(call)) copy.calls.push(call);
-      else if (call.start <= end && isWrite(call) && call.outcome !== "failed")
+      else if (call.start <= end && isWrite(call) && mayBeApplied(call))
         copy.calls.push({
           ...call,
+          // Only a read that overlaps the checkpoint may have revealed the version.
+          condition: typeof call.condition === "object" ? undefined : call.condition,
           outcome: "unknown",
           values: undefined,
           version: isNamed(call.version) ? call.version : undefined,

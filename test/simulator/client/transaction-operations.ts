@@ -96,6 +96,7 @@ export async function transact(
   const { model } = caller;
   const transaction = model.newId();
   const subject = `${attempt.operation} of ${bucket.name}/{${parts.map(({ key }) => key.name)}}`;
+  const earlierCalls = bucket.pendingCalls;
   let refusedAt: number | undefined;
   const run = () =>
     perform().catch((error) => {
@@ -103,7 +104,7 @@ export async function transact(
       throw error;
     });
   const { result, ...settled } = await model.holding([bucket], () =>
-    model.attempt({ ...attempt, subject }, run),
+    model.attempt({ ...attempt, subject, earlierCalls }, run),
   );
   // A Redis reply does not say which condition was false.
   if (

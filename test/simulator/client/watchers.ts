@@ -141,7 +141,20 @@ class SimWatcher implements ModelWatcher {
       conditions.clockErrorMs === 0 &&
       ((this.#bucket.isConsistent && this.#bucket.isOpen && !this.#caller.model.mayLoseDisks) ||
         conditions.isHealthy(this.#startedAt, this.#now));
-    if (isOrdered && writes.some((one) => replaced.includes(one))) this.#fail(`${key} went back`);
+    if (isOrdered && writes.some((one) => replaced.includes(one)) && !this.#mayBeRewritten(key))
+      this.#fail(`${key} went back`);
+  }
+
+  /** An `expire` rewrites the value that its data centre has, which another one may have replaced. */
+  #mayBeRewritten(name: string): boolean {
+    const { conditions } = this.#caller.model;
+    const calls = this.#bucket.keys.find((key) => key.name === name)?.calls ?? [];
+    return (
+      !this.#bucket.isConsistent &&
+      calls.some(
+        ({ kind, start, end }) => kind === "expire" && conditions.held("several-dcs", start, end),
+      )
+    );
   }
 
   /** The read of an event is somewhere between the start of the watch and the event. */

@@ -12,6 +12,8 @@ export interface Attempt {
   readonly timeoutMs: number;
   /** The nodes that the caller can use. Undefined if it follows the ring. */
   readonly via: readonly NodeId[] | undefined;
+  /** For a transaction, the calls of its bucket that were pending when it began. */
+  readonly earlierCalls?: number;
 }
 
 export interface Failure extends Attempt {
@@ -48,6 +50,14 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   const followsCrash = ({ node, from: began }: Span): boolean =>
     conditions.during(["down"], began - settleMs, began).some((down) => down.node === node);
   if (message.includes("required owners answered") && rebuilds.some(followsCrash)) return true;
+  // During a move between data centres, each earlier transaction can hold a key for 0.5 s.
+  const isQueued = code === "CONFLICT" && (failure.earlierCalls ?? 0) >= 10;
+  if (
+    isQueued &&
+    conditions.held("moving", start, end) &&
+    conditions.held("several-dcs", start, end)
+  )
+    return true;
   const faults = conditions.during(faultConditions, from, end);
   if (faults.length === 0) return timeoutMs < deadlineMsDefault;
   const isSteady = (span: Span): boolean => span.from <= from && span.to >= end;
