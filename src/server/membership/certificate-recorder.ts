@@ -17,6 +17,8 @@ const proposalTimeoutMs = 2_000;
 export class CertificateRecorder {
   readonly #deps: RecorderDeps;
   #isProposing = false;
+  /** A proposal that has timed out may still be decided. */
+  #hasUnconfirmedProposal = false;
   #loggedRefusal: string | undefined;
 
   constructor(deps: RecorderDeps) {
@@ -28,6 +30,11 @@ export class CertificateRecorder {
     const { self, log, request } = this.#deps;
     const record = certificate && { name: certificate.name, keyHash: certificate.keyHash };
     const next = bindCertificate(ring, self, record);
+    const onRecorded = (): void => {
+      this.#hasUnconfirmedProposal = false;
+      log.info("certificate.recorded", { certificate: record ?? null });
+    };
+    if (this.#hasUnconfirmedProposal && !this.#isProposing && next === ring) onRecorded();
     if (this.#isProposing || next === ring || "kind" in next) return;
     // Connections outlive a reload. Do not use them to record a certificate that peers would refuse.
     const why = checkMemberCertificate(ring, self, certificate)?.message;
@@ -38,8 +45,8 @@ export class CertificateRecorder {
     const command = { name: "bind-certificate", arguments: JSON.stringify(record ?? {}) };
     request({ kind: "admin", ...command, deadlineMs: proposalTimeoutMs }, (result) => {
       this.#isProposing = false;
-      if (result.kind === "answer")
-        log.info("certificate.recorded", { certificate: record ?? null });
+      if (result.kind === "answer") onRecorded();
+      else this.#hasUnconfirmedProposal = true;
     });
   }
 }

@@ -2,6 +2,8 @@
 import { X509Certificate } from "node:crypto";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { issueCertificate, validFor } from "../../../bin/certificates/authority.ts";
+import { bindCertificate } from "../../../src/core/admin/certificates.ts";
+import { failed } from "../../../src/core/base/failure.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { CredentialFiles } from "../../../src/server/auth/credential-files.ts";
 import {
@@ -10,6 +12,7 @@ import {
   parseNodeCertificate,
 } from "../../../src/server/auth/member-certificates.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
+import { CertificateRecorder } from "../../../src/server/membership/certificate-recorder.ts";
 import { AuthFixture } from "../auth-fixture.ts";
 
 const fixture = new AuthFixture();
@@ -67,4 +70,22 @@ test("the expiry warning starts without a reload and repeats hourly", async () =
     files.reloadChanged();
   }
   expect(events).toEqual(["certificate.expires", "certificate.expires", "certificate.expired"]);
+});
+
+test("a certificate is logged as recorded once, even if its proposal is decided after the timeout", () => {
+  const info = vi.fn();
+  const recorder = new CertificateRecorder({
+    self: 1,
+    log: { ...silentLog, info },
+    request: (_command, reply) => reply(failed("WRITE_TIMEOUT", "no answer", { applied: "maybe" })),
+  });
+  const members = [{ id: 1, address: "a.db.example:7400", state: "member" }];
+  const ring = { epoch: 1, protocol: 2, members } as unknown as RingState;
+  recorder.update(ring, own);
+  expect(info).not.toHaveBeenCalled();
+  const certificate = { name: own.name, keyHash: own.keyHash };
+  const decided = bindCertificate(ring, 1, certificate) as RingState;
+  recorder.update(decided, own);
+  recorder.update(decided, own);
+  expect(info.mock.calls).toEqual([["certificate.recorded", { certificate }]]);
 });
