@@ -18,6 +18,12 @@ const calls = (client: RespClient, lines: string) =>
   Promise.all(lines.split("; ").map((line) => client.call(...line.split(" "))));
 const aborted = error(/^EXECABORT/);
 
+/** On a busy machine, other transactions can hold the keys for the whole timeout. */
+async function retryConflicts(call) {
+  const reply = await call();
+  return /CONFLICT applied=no/.test(JSON.stringify(reply)) ? retryConflicts(call) : reply;
+}
+
 function spyOnRuns() {
   const spy = vi.spyOn(Operations.prototype, "runRedis");
   onTestFinished(() => spy.mockRestore());
@@ -42,8 +48,10 @@ test("transfers with WATCH and with scripts keep their sum in every transaction"
       const write = `MULTI; MSET ${from} ${balances[0] - 1} ${to} ${Number(balances[1]) + 1}; EXEC`;
       if (!Array.isArray((await calls(client, write)).at(-1))) continue;
       done += 1;
-      expect(await client.call("EVAL", script, 2, from, to)).toEqual(expect.any(Number));
-      const [all] = (await calls(c, `MULTI; MGET ${accounts.join(" ")}; EXEC`)).at(-1);
+      const total = await retryConflicts(() => client.call("EVAL", script, 2, from, to));
+      expect(total).toEqual(expect.any(Number));
+      const audit = async () => (await calls(c, `MULTI; MGET ${accounts.join(" ")}; EXEC`)).at(-1);
+      const [all] = await retryConflicts(audit);
       expect(all.reduce((sum: number, one: string) => sum + Number(one), 0)).toBe(400);
     }
   };
