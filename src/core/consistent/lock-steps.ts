@@ -1,14 +1,13 @@
 /** Applies the steps of transactions to the record of one key. Has no effects. */
 
 import type { Millis } from "../base/ids.ts";
-import type { OwnerCommand, Result } from "../commands.ts";
+import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
 import { type LockContent, lockRecord } from "../protocol/transaction.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import {
   isTransactionStep,
   type KeyWrite,
   type LockedKey,
-  type StepResult,
   type TransactionStep,
 } from "../updates/transaction-step.ts";
 import { absentKey } from "../updates/update.ts";
@@ -33,6 +32,7 @@ export interface Lock extends LockContent {
   readonly time: Millis;
 }
 
+type StepResult = ResultOf<"step">;
 type Task = Pick<KeyTask, "command" | "deadlineAt" | "hasMetLock">;
 type StepOf<K> = Extract<TransactionStep, { readonly kind: K }>;
 
@@ -50,7 +50,15 @@ export function lockOf(stored: Versions, bucketEpoch: number): Lock | undefined 
   const sibling = lockSiblingOf(stored);
   const content = sibling && lockRecord.decode(sibling.value);
   if (content?.bucketEpoch !== bucketEpoch) return undefined;
-  return { ...content, attempt: sibling!.operation!, time: sibling!.time };
+  const { primary, reserved, writes } = content;
+  return {
+    bucketEpoch,
+    primary,
+    reserved,
+    writes,
+    attempt: sibling!.operation!,
+    time: sibling!.time,
+  };
 }
 
 /** A time in the future comes from a wrong clock. */
@@ -88,7 +96,7 @@ export function applySteps(
   const run = (index: number, apply: () => StepResult): void => {
     const before = key.lock;
     indices.push(index);
-    results.push({ kind: "step", ...apply() });
+    results.push(apply());
     hasChanged.push(key.lock !== before);
   };
   const steps = tasks.map(({ command }) => stepOf(command));
@@ -109,11 +117,10 @@ export function applySteps(
   });
   // A decision is revealed only after this leader has written it, as a value is.
   const mustRestamp = !isEmpty(stored) && !isSettled(stored, options.term.ballot);
-  const outcome = { indices, results, hasChanged };
-  if (hasChanged.includes(true)) return { ...outcome, record: key.toRecord() };
+  if (hasChanged.includes(true)) return { indices, results, hasChanged, record: key.toRecord() };
   // A restamp keeps the lock's dot, so it may use the reserved space of a full disk.
   const record = mustRestamp && indices.length > 0 ? restamp(stored, options) : undefined;
-  return { ...outcome, record };
+  return { indices, results, hasChanged, record };
 }
 
 /**
@@ -240,5 +247,5 @@ function resultOf(
   locked?: LockedKey,
   writes = noWrites,
 ): StepResult {
-  return { outcome, locked, writes };
+  return { kind: "step", outcome, locked, writes };
 }

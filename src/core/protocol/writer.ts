@@ -7,7 +7,7 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { writeU32 } from "../../../native-free-engine/base/bytes.ts";
 import { writeLongVarint, writeU32BE } from "../base/bytes.ts";
 import { frameBytesMax } from "../base/limits.ts";
-import { copyRange } from "../base/slab.ts";
+import { copyRange, copyToSlab, slabAllocationBytesMax } from "../base/slab.ts";
 
 /** Maximum elements per list. Far above normal use; it bounds a decoder's allocations. */
 export const listLengthMax = 1 << 16;
@@ -142,10 +142,16 @@ export class WireWriter {
   }
 }
 
+/** Reused, because each step of a transaction encodes a lock. Undefined while it is in use. */
+let spareWriter: WireWriter | undefined;
+
 /** Encodes a stored record: a version byte, then the fields that `write` adds. */
 export function encodeVersioned(version: number, write: (writer: WireWriter) => void): Uint8Array {
-  const writer = new WireWriter();
+  const writer = spareWriter ?? new WireWriter();
+  spareWriter = undefined;
+  writer.at = 0;
   writer.u8(version);
   write(writer);
-  return writer.bytes.slice(0, writer.at);
+  if (writer.bytes.length <= slabAllocationBytesMax) spareWriter = writer;
+  return copyToSlab(writer.bytes, writer.at);
 }
