@@ -51,6 +51,8 @@ class Attempt {
   oldValueBytes = 0;
   /** By this time on the coordinator's clock, a locked value has expired at its leader. */
   expiresAt: Millis = Infinity;
+  /** The duration of the latest lock that did not wait. A commit takes about as long. */
+  stepMs: Millis = 0;
   phase: "locking" | "committing" | "aborted" = "locking";
   /** Undefined until the primary is locked, and while a renewal is running. */
   renewAt: Millis | undefined;
@@ -150,6 +152,7 @@ export class Transaction {
     this.#deps.send(keys[index]!, step, timeoutMs, (result) => {
       const locked = result.kind === "step" ? result.locked : undefined;
       if (locked !== undefined && attempt.phase === "locking") {
+        if (!locked.hasWaited) attempt.stepMs = this.#deps.now() - now;
         this.#onLocked(attempt, index, locked);
         return;
       }
@@ -212,7 +215,7 @@ export class Transaction {
       }));
       const bytes = writes.reduce((sum, one) => sum + (one.written?.values[0]?.length ?? 0), 0);
       const refusal = written.size === 0 ? undefined : late;
-      const failure = checkValueBytes("new", bytes) ?? refusal;
+      const failure = checkValueBytes("new", bytes) ?? refusal ?? this.#checkTimeToCommit(attempt);
       if (failure === undefined) this.#commit(attempt, writes, result);
       else this.#abort(attempt, failure);
     });
@@ -224,6 +227,12 @@ export class Transaction {
     const check = new LateCheck(this.#deps, this.#deps.now());
     const writtenAt = Math.max(...locked.map((one) => one.writtenAt));
     return sent && check.refusesConsistentWrite(sent, writtenAt) ? check.refusal(sent) : undefined;
+  }
+
+  /** A commit that outlasts the timeout would leave the caller with `applied: "maybe"`. */
+  #checkTimeToCommit({ stepMs }: Attempt): Failed | undefined {
+    const isTooLate = this.#hasWaited && this.#deps.now() + stepMs > this.#deadlineAt;
+    return isTooLate ? keysHeldFailure(this.#command.deadlineMs) : undefined;
   }
 
   /** Runs without writes too, because only a commit shows that no lock was released as stale. */

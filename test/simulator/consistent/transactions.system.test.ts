@@ -229,3 +229,25 @@ test("a watch shows a committed transaction whose coordinator has died", () =>
     const puts = [await next(), await next(), await next()];
     expect(puts).toMatchObject(scenario.names.map(() => ({ type: "put", value: "1" })));
   }));
+
+test("a transaction that has waited starts no commit that would outlast its timeout", async () => {
+  const outcomes = new Set<string>();
+  for (let timeoutMs = 1_000; timeoutMs <= 2_000; timeoutMs += 100)
+    await runTransactions(async (scenario) => {
+      const { cluster } = scenario;
+      const held = scenario.names[0];
+      await cluster.settle(scenario.incrementAll());
+      cluster.intercept = (from, _to, message, send) => {
+        const isDelayed = stepNameOf(message) !== undefined;
+        if (isDelayed) cluster.timeline.after(from === coordinator ? 300 : 500, send);
+        return isDelayed;
+      };
+      await cluster.run(100);
+      void scenario.recorder.transact(1, [held, scenario.names[1]], increment, 5_000);
+      await cluster.run(200);
+      const result = await cluster.settle(scenario.incrementAll(coordinator, timeoutMs));
+      outcomes.add(result.kind === "failed" ? `applied: ${result.applied}` : "committed");
+      cluster.intercept = () => false;
+    });
+  expect([...outcomes]).toEqual(["applied: no", "committed"]);
+});

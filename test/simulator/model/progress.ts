@@ -50,8 +50,9 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   const followsCrash = ({ node, from: began }: Span): boolean =>
     conditions.during(["down"], began - settleMs, began).some((down) => down.node === node);
   if (message.includes("required owners answered") && rebuilds.some(followsCrash)) return true;
-  // During a move between data centres, each earlier transaction can hold a key for 0.5 s.
-  const isQueued = code === "CONFLICT" && (failure.earlierCalls ?? 0) >= 10;
+  // During a move between data centres, each step needs a majority in both. An earlier transaction
+  // then holds its primary for up to eight round trips, which is 1.7 s.
+  const isQueued = code === "CONFLICT" && (failure.earlierCalls ?? 0) >= 3;
   if (
     isQueued &&
     conditions.held("moving", start, end) &&
