@@ -1,7 +1,19 @@
 /** Reads `GET /v1/watch` with Chromium's EventSource, from a cluster of three nodes. */
 import type { Browser, Page } from "playwright-core";
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  onTestFinished,
+  test,
+  vi,
+} from "vitest";
+import { ClusterError } from "../../src/errors.ts";
 import type { Client, RunningNode } from "../../src/index.ts";
+import { RequestService } from "../../src/server/requests/request-service.ts";
 import { waitUntilSettled } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { timeouts } from "../support/timeouts.mjs";
@@ -66,10 +78,18 @@ describe.skipIf(shouldSkipBrowserTests())("an EventSource", () => {
     const { address } = nodes[0]!;
     await nodes[0]!.close();
     await client.set("r2", "missed");
-    const accepted = page.waitForResponse((one) => one.url().includes("/v1/watch"));
+    const nextResponse = () => page.waitForResponse((one) => one.url().includes("/v1/watch"));
+    // A node listens before it is ready. The browser's first request arrives in that period.
+    const starting = vi.spyOn(RequestService.prototype, "checkServing").mockImplementation(() => {
+      throw new ClusterError("NOT_READY", "the node is starting");
+    });
+    onTestFinished(() => starting.mockRestore());
+    const early = nextResponse();
     nodes[0] = await fixture.start("n0", { listen: address });
+    expect((await early).status()).toBe(200);
+    const accepted = nextResponse();
+    starting.mockRestore();
     const response = await accepted;
-    expect(response.status()).toBe(200);
     expect(await response.request().headerValue("last-event-id")).toMatch(/^[\w-]+$/);
     expect(await source.takeUntil("put r2 missed", "ready")).not.toContain("reset");
     await client.set("r3", "later");

@@ -10,6 +10,7 @@ import {
   putBatch,
 } from "./batch-handlers.ts";
 import { bucketBody, createBucket, dropBucket, setBucket } from "./bucket-handlers.ts";
+import { askToReconnect } from "./event-streams.ts";
 import { expireKey, incrementBody, incrementKey, readKey, writeKey } from "./key-handlers.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
 import { parseQuery, type Query } from "./parameters.ts";
@@ -19,7 +20,7 @@ import { jsonResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
 import { watchKeys } from "./watch-handler.ts";
 
-interface ApiRoute extends Operation {
+interface ApiRoute extends Operation, Pick<Route, "refuse"> {
   readonly op: NonNullable<Route["op"]>;
   handle(request: AuthenticatedRequest, query: Query): Promise<HttpResponse>;
 }
@@ -153,6 +154,7 @@ const table: readonly ApiRoute[] = [
     parameters: ["key", "prefix", "changesOnly", "cursor", "valueEncoding", "bucket"],
     responses: responses.watch,
     handle: watchKeys,
+    refuse: askToReconnect,
   },
   {
     method: "GET",
@@ -238,6 +240,7 @@ export function apiRoutes(): Route[] {
     method: route.method,
     path: route.path,
     op: route.op,
+    refuse: route.refuse,
     describe: () => describeOperation(route),
     handle: (request: AuthenticatedRequest) => {
       if (

@@ -1,6 +1,6 @@
 /** Sends watches as server-sent events, and limits the streams of a node. */
 
-import type { ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import type { WatchBudget } from "../../../native-free-engine/base/delivered-keys.ts";
 import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
 import { watchReadsMax } from "../../../native-free-engine/base/watcher.ts";
@@ -18,7 +18,21 @@ const checksPerTickMax = 250;
 /** Every second check sends the cursor or a comment, so that proxies keep the connection. */
 const checksPerHeartbeat = 2;
 const reconnectMs = 1_000;
+const streamType = "text/event-stream";
 const aheadBytesMax = scaleToMemory(64 << 20);
+
+/**
+ * An error status closes an EventSource for good, so a node that is starting or stopping sends it a
+ * stream without events. That has no blank line, which could clear the browser's last event ID.
+ */
+export function askToReconnect(
+  { code, message }: ClusterError,
+  { headers }: IncomingMessage,
+): HttpResponse | undefined {
+  if (code !== "NOT_READY" || !headers.accept?.includes(streamType)) return undefined;
+  const body = `retry: ${reconnectMs}\n: ${code}: ${message}\n`;
+  return { status: 200, headers: contentHeaders(streamType), body, code };
+}
 
 export class EventStreams {
   readonly budget: WatchBudget = {
@@ -54,7 +68,7 @@ export class EventStreams {
     });
     if (first.done)
       throw new ClusterError("NOT_READY", "the watch ended before its first event; retry");
-    const headers = { ...contentHeaders("text/event-stream"), "X-Accel-Buffering": "no" };
+    const headers = { ...contentHeaders(streamType), "X-Accel-Buffering": "no" };
     const send = (response: ServerResponse): void => void stream.send(response, first.value);
     return { status: 200, headers, stream: { send, cancel: stream.end } };
   }

@@ -1,6 +1,7 @@
 /** The entries of the HTTP route table, and the requests and responses of their handlers. */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { WatchBudget } from "../../../native-free-engine/base/delivered-keys.ts";
+import type { ClusterError } from "../../errors.ts";
 import type { Principal } from "../auth/authorization.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
 import type { Operations } from "../requests/operations.ts";
@@ -57,6 +58,10 @@ interface RouteBase {
   readonly path: string;
   /** The operation under which the request metrics count this route. Default: not counted. */
   readonly op?: RequestOp;
+  /** Answers an error, also one that precedes `handle`. Default, or if undefined: an error status. */
+  readonly refuse?:
+    | ((error: ClusterError, message: IncomingMessage) => HttpResponse | undefined)
+    | undefined;
   /** Builds the route's OpenAPI operation object. Default: omitted from the document. */
   readonly describe?: () => object;
 }

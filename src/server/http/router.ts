@@ -93,10 +93,9 @@ export class Router {
         result = problemResponse({ code: "OVERLOADED", message: refusal.message });
       }
       if (match.route?.method === "GET") result = applyPreconditions(message.headers, result);
-    } catch (error) {
-      result = problemResponse(
-        isClusterError(error) ? error : new ClusterError("INTERNAL", messageOf(error)),
-      );
+    } catch (cause) {
+      const error = isClusterError(cause) ? cause : new ClusterError("INTERNAL", messageOf(cause));
+      result = match.route?.refuse?.(error, message) ?? problemResponse(error);
     }
     this.#bodies.release(id);
     this.#send(response, result);

@@ -1,7 +1,8 @@
 /** `GET /v1/watch`, and the access rules of watches. */
 import { createHash } from "node:crypto";
-import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import type { Client, RunningNode } from "../../../src/index.ts";
+import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { eventsUntil } from "../../support/watch-events.ts";
 import { AuthFixture } from "../auth-fixture.ts";
 import { send } from "./http-client.ts";
@@ -137,4 +138,16 @@ test("a stop ends the stream, and its cursor continues after the restart", async
   await send(restarted, "PUT /v1/kv/later", { headers: bearer(admin), body: "1" });
   const second = await open("prefix=", { "last-event-id": id }, restarted);
   expect(await second()).toMatchObject({ event: "put", key: "later" });
+});
+
+test("a stopping node tells an EventSource to reconnect, and gives other requests a 503", async () => {
+  const draining = vi.spyOn(RequestService.prototype, "isDraining", "get").mockReturnValue(true);
+  onTestFinished(() => draining.mockRestore());
+  const headers = { ...bearer(admin), accept: "text/event-stream" };
+  expect(await send(node, "GET /v1/watch?key=a", { headers })).toMatchObject({
+    status: 200,
+    text: "retry: 1000\n: NOT_READY: the node is shutting down; use another node\n",
+  });
+  expect((await send(node, "GET /v1/watch?key=a", { headers: bearer(admin) })).status).toBe(503);
+  expect((await send(node, "GET /v1/kv/a", { headers })).status).toBe(503);
 });
