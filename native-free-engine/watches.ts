@@ -112,7 +112,7 @@ class EngineFeed implements ChangeFeed<StoredEntry> {
   resume(): void {
     if (this.#started === undefined || this.#endWait !== undefined) return;
     const { sink, log } = this.#started;
-    while (sink.hasRoom && this.#position < log.head) {
+    while (sink.hasRoom() && this.#position < log.head) {
       const page = log.read(this.#position, this.#selection);
       if (page === undefined) {
         this.start(sink);

@@ -28,7 +28,7 @@ export type WatcherEvent<State> =
 /** What a feed tells its watcher. */
 export interface ChangeSink {
   /** False while the feed must not report more keys. The watcher then calls `resume`. */
-  readonly hasRoom: boolean;
+  hasRoom(): boolean;
   /** Changes may have been missed. `begin` must follow. */
   reset(): void;
   /** The feed reports every change from now on, so the current state can be listed. */
@@ -191,13 +191,10 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
 
   #start(): void {
     const fail = (error: unknown): void => this.#fail(error);
-    const hasRoom = (): boolean => this.#hasRoom;
     try {
       this.#onEnd = this.#options.onStart({ fail });
       this.#feed.start({
-        get hasRoom() {
-          return hasRoom();
-        },
+        hasRoom: () => this.#hasRoom,
         reset: () => this.#reset(),
         begin: () => this.#begin(),
         report: (keys, commit) => this.#report(keys, commit, false),

@@ -135,7 +135,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     if (cursor !== undefined) this.#restore(this.#cursors.parse(cursor));
     this.#followerDeps = {
       poll: (follower, mode, answer) => host.poll(this.#pollOf(follower, mode), answer),
-      mayPoll: () => this.#sink.hasRoom,
+      mayPoll: () => this.#sink.hasRoom(),
       epoch: () => host.ring().epoch,
       onChanges: (follower, changes) => this.#onChanges(follower, changes),
       onFailure: (_, failure) => this.#onFailure(failure),

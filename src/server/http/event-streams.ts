@@ -125,8 +125,8 @@ class EventStream {
       return;
     }
     // The listener keeps a half-closed connection open, so `close` alone would come late.
-    socket.once("end", this.end);
-    response.once("close", this.end).on("drain", () => this.#onDrain?.());
+    socket.on("end", this.end);
+    response.on("close", this.end).on("drain", () => this.#onDrain?.());
     response.write(`retry: ${reconnectMs}\n`);
     try {
       for (let event: ServerEvent | undefined = first; event !== undefined && !this.#hasEnded; ) {

@@ -24,8 +24,10 @@ export async function watchKeys(
   const lastEventId = message.headers["last-event-id"];
   // An empty ID is that of the events between `reset` and `ready`.
   const cursor = lastEventId === undefined ? query.cursor : lastEventId || undefined;
+  const { feed, selection } = nodeFeed(operations, bucket, { keys, prefix }, cursor);
   const watcher = new Watcher({
-    ...nodeFeed(operations, bucket, { keys, prefix }, cursor),
+    feed,
+    selection,
     changesOnly,
     budget: streams.budget,
     decode: (event) => describeEvent(operations, event, query),

@@ -34,7 +34,7 @@ export class ConnectionLimit {
   add(socket: Connection): boolean {
     const { connectionsMax, reservedConnections } = this.#budget;
     this.#openCount += 1;
-    socket.once("close", () => this.#openCount--);
+    socket.on("close", () => this.#openCount--);
     if (this.#descriptorCount > connectionsMax) this.#onReached(connectionsMax);
     for (const idle of this.#idle) {
       if (this.#descriptorCount <= connectionsMax) break;
@@ -48,7 +48,7 @@ export class ConnectionLimit {
   onHttpRequest(socket: Connection, response: EventEmitter): void {
     if (!this.#httpConnections.has(socket)) {
       this.#httpConnections.add(socket);
-      socket.once("close", () => this.#idle.delete(socket));
+      socket.on("close", () => this.#idle.delete(socket));
     }
     this.#idle.delete(socket);
     response.on("finish", () => socket.destroyed || this.#idle.add(socket));
@@ -64,7 +64,7 @@ export class ConnectionLimit {
       return { status: 503, code: "OVERLOADED", message: `${problem}; close unused clients` };
     }
     counts[protocol] += 1;
-    socket.once("close", () => counts[protocol]--);
+    socket.on("close", () => counts[protocol]--);
     return undefined;
   }
 

@@ -126,7 +126,7 @@ export class HttpConnections {
   #track(socket: Socket, lastResponse: ServerResponse): ConnectionState {
     const state = { connection: this.#open(socket), lastResponse, queuedCount: 0 };
     this.#states.set(socket, state);
-    socket.once("close", () => this.#states.delete(socket));
+    socket.on("close", () => this.#states.delete(socket));
     return state;
   }
 

@@ -93,8 +93,10 @@ export class Port {
       if (next === "authenticated") this.pending.deleteAndRaiseCap(id);
       else this.pending.extend(id, idleTimeoutMs);
     };
+    const { remote, presented } = sourceOf(socket);
     return {
-      ...sourceOf(socket),
+      remote,
+      presented,
       markServed: () => advanceTo("served"),
       markAuthenticated: () => advanceTo("authenticated"),
       keepOpen: () => this.connectionLimit.addLongLived(socket, "client"),
@@ -133,7 +135,7 @@ export class Port {
       start();
     };
     socket.once("end", closeUnused);
-    socket.once("close", () => {
+    socket.on("close", () => {
       pending.delete(id);
       this.#limiter.cancel(address, begin);
     });
