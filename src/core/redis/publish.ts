@@ -25,8 +25,8 @@ export function checkPublicationSize({ channel, message: { length } }: Publicati
 }
 
 /** Returns the strings that follow the replies of a transaction. */
-export function encodePublications(publications: readonly ScriptPublication[]): string[] {
-  return publications.flatMap(({ command, channel, message }) => [`${command}`, channel, message]);
+export function encodePublication({ command, channel, message }: ScriptPublication): string[] {
+  return [`${command}`, channel, message];
 }
 
 /** Reads the publications that follow the replies to `commandCount` commands. */

@@ -28,7 +28,7 @@ import {
   replyTooLarge,
 } from "./errors.ts";
 import { Items } from "./items.ts";
-import { checkPublicationSize, encodePublications, type ScriptPublication } from "./publish.ts";
+import { checkPublicationSize, encodePublication, type ScriptPublication } from "./publish.ts";
 import { type KeyEnvironment, RedisKey, type RedisState } from "./redis-key.ts";
 import { encodeError, encodeReply, type Reply } from "./reply.ts";
 import { parseScript, type ScriptEngine } from "./script.ts";
@@ -169,7 +169,8 @@ export class RedisRun {
         workBytes += bytesIn(keys);
         if (output.bytes > replyBytesMax) throw replyTooLarge();
       }
-      const replies = output.replies.concat(encodePublications(output.publications));
+      const { replies, publications } = output;
+      for (const publication of publications) replies.push(...encodePublication(publication));
       const isChanged = keys.some(({ state }, i) => state !== before[i]);
       const states = isChanged ? keys.map(({ state }) => state) : before;
       this.#finished.push({ replies, states, workBytes: workBytes + output.bytes });
