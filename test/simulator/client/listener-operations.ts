@@ -183,6 +183,8 @@ export const listenerOperations: Record<string, Operation> = {
     // Without sharing, the second node must fetch the script, as it does after a restart.
     const isShared = caller.chance(50);
     const via = [...loader.attempt.via!, ...user.attempt.via!];
+    const { cluster } = caller.network;
+    const isLoaderReady = !cluster.coreOf(via[0]!).isConnecting;
     await caller.model.attempt({ ...loader.attempt, access: "admin", via }, async () => {
       const sha1 = await loader.send(async (requests, cache) => {
         const added = cache.add(source);
@@ -190,10 +192,10 @@ export const listenerOperations: Record<string, Operation> = {
         return added;
       });
       const reply = await user.send((...node) => runRedis(...node, [["script", "exists", sha1]]));
-      // Members do not fetch scripts from a node that has left.
-      const { members } = caller.network.cluster.newestRing;
+      // Members do not fetch scripts from a node that has left, or that they still see as down.
+      const { members } = cluster.newestRing;
       const hasLeft = members.some(({ id, state }) => id === via[0] && state === "left");
-      if (reply !== "*1\r\n:1\r\n" && !hasLeft)
+      if (reply !== "*1\r\n:1\r\n" && !hasLeft && isLoaderReady)
         throw new ClusterError("NOT_FOUND", "the script is missing");
     });
   },
