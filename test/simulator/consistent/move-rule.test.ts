@@ -72,6 +72,17 @@ test("the fence of a second move waits for the write of a leader that the first 
   expect(await scenario.settle(write)).toMatchObject({ outcome: "ok", result: 2 });
 });
 
+test("an election does not wait for a former owner that has left but still runs", async () => {
+  const scenario = await start("aaaa");
+  const { cluster } = scenario;
+  scenario.name = scenario.keyIn(cluster.ring.owners.findIndex((owners) => owners.includes(4)));
+  await cluster.admin(1, "leave", { node: 4 });
+  const hasLeft = () => cluster.live.every((id) => !cluster.coreOf(id).ring.isMember(4));
+  expect(await cluster.pollUntil(hasLeft, 20_000)).toBe(true);
+  expect(cluster.live).toContain(4);
+  expect(await scenario.call(1, set(1), 500)).toMatchObject({ outcome: "ok" });
+});
+
 test("a leave after a removal keeps a write that one of two owners has", async () => {
   const scenario = await start("aaa");
   const { cluster } = scenario;
