@@ -118,8 +118,9 @@ export class Model {
       !bucket.isConsistent && (needsOneValue || attempt.operation === "getNumber");
     const answers = mayConflict ? ["CONFLICT", "WRONG_TYPE", "INVALID_ARGUMENT"] : [];
     const operation = `${attempt.operation} of ${bucket.name}/${key.name}`;
+    const keyCalls = bucket.isConsistent ? undefined : key.calls;
     const { result, ...settled } = await this.holding([bucket], () =>
-      this.attempt({ ...attempt, subject: operation }, perform, answers),
+      this.attempt({ ...attempt, subject: operation, keyCalls }, perform, answers),
     );
     this.record(key, attempt, { ...request, ...settled, ...result });
   }

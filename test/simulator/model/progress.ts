@@ -2,6 +2,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { type Conditions, catchUpMs, faultConditions, type Span, settleMs } from "./conditions.ts";
+import { isWrite, type KeyCall } from "./history.ts";
 
 export interface Attempt {
   readonly operation: string;
@@ -14,6 +15,8 @@ export interface Attempt {
   readonly via: readonly NodeId[] | undefined;
   /** For a transaction, the calls of its bucket that were pending when it began. */
   readonly earlierCalls?: number;
+  /** The history of the call's key, if it is in an ordinary bucket. */
+  readonly keyCalls?: readonly KeyCall[] | undefined;
 }
 
 export interface Failure extends Attempt {
@@ -67,7 +70,15 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   if (has("disturbed") || has("delayed") || has("paused")) return true;
   if (has("down") && conditions.during(["no-majority", "rebuilding"], from, end).length > 0)
     return true;
-  return has("full") && access === "write" && `${code} ${message}`.includes("DISK_FULL");
+  const storesValue = access === "write" || (access === "delete" && meetsWrite(failure));
+  return has("full") && storesValue && `${code} ${message}`.includes("DISK_FULL");
+}
+
+/** A delete keeps the value of a concurrent write, and sends it to the other replicas. */
+function meetsWrite({ keyCalls = [], start, end }: Failure): boolean {
+  return keyCalls.some(
+    (call) => isWrite(call) && call.kind !== "delete" && call.start <= end && call.end >= start,
+  );
 }
 
 /** `clear` reports a degraded delete as an error. */
