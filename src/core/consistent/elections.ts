@@ -109,7 +109,7 @@ export class Elections {
   campaign(now: Millis, partition: Partition): void {
     const state = this.#stateOf(partition);
     if (state.election !== undefined || now < state.notBefore) return;
-    const { rounds, ring, self, effects } = this.#deps;
+    const { rounds, ring, self, effects, probes } = this.#deps;
     const election: Leadership["election"] = { phase: "claim" };
     const deadlineAt = now + tuning.electionMs;
     state.election = election;
@@ -139,7 +139,7 @@ export class Elections {
       request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
       others: [...predecessorsOf(ring(), partition), ...this.formerOwnersOf(now, partition)],
       deadlineAt,
-      isDone: (at, round) => round.hasMajority(ring()) && hasAllReplies(at, round, this.#deps),
+      isDone: (at, round) => round.hasMajority(ring()) && hasAllReplies(at, round, probes),
       onEnd: (at, round, isMet) => {
         if (!isMet || state.election !== election) return lose(at);
         const { epoch } = ring().state;
@@ -218,18 +218,10 @@ export class Elections {
   }
 }
 
-/**
- * True once every usable owner has replied to a claim, or has had enough time. A node that has left
- * may still count as live, but its replies are refused.
- */
-export function hasAllReplies(
-  now: Millis,
-  round: Round,
-  { ring, probes }: Pick<ElectionsDeps, "ring" | "probes">,
-): boolean {
+/** True once every usable owner has replied to a claim, or has had enough time. */
+export function hasAllReplies(now: Millis, round: Round, probes: OwnerProbes): boolean {
   if (now - round.startedAt >= tuning.claimMs) return true;
-  const isAwaited = (node: NodeId): boolean => ring().isMember(node) && probes.isResponsive(node);
-  return round.votes.every(({ node, reply }) => reply !== undefined || !isAwaited(node));
+  return round.votes.every(({ node, reply }) => reply !== undefined || !probes.isResponsive(node));
 }
 
 export function promisedIn({ votes }: Round): Ballot {

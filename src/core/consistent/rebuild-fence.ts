@@ -44,7 +44,7 @@ export class RebuildFence {
   }
 
   #claim(now: Millis, rebuild: UnfencedRebuild): void {
-    const { rounds, elections, ring, self } = this.#deps;
+    const { rounds, elections, probes, ring, self } = this.#deps;
     const { partition } = rebuild;
     const { epoch } = ring().state;
     this.#running.add(partition);
@@ -53,7 +53,7 @@ export class RebuildFence {
       others: [self, ...rebuild.sources, ...elections.formerOwnersOf(now, partition)],
       deadlineAt: now + attemptMs,
       isDone: (at, round) =>
-        (this.#meetsEveryMajority(round) && hasAllReplies(at, round, this.#deps)) || undefined,
+        (this.#meetsEveryMajority(round) && hasAllReplies(at, round, probes)) || undefined,
       onEnd: (at, round, isMet) => {
         if (isMet) this.#promise(at, rebuild, fenceAbove(promisedIn(round)), epoch);
         else this.#running.delete(partition);

@@ -66,8 +66,11 @@ export class OwnerProbes {
     return (this.firstUsable(owners, this.#drain === undefined ? [] : [self]) ?? self) !== self;
   }
 
+  /** A node that has left can still be live, but this node refuses its replies. */
   isResponsive(node: NodeId): boolean {
-    return this.#deps.liveness.isLive(node) && this.#ownerOf(node).silentMs < tuning.unresponsiveMs;
+    const { ring, liveness } = this.#deps;
+    if (!ring().isMember(node) || !liveness.isLive(node)) return false;
+    return this.#ownerOf(node).silentMs < tuning.unresponsiveMs;
   }
 
   /** Returns the node's start time if it has replied recently. Otherwise call `probe`. */
