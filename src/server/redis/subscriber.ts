@@ -28,8 +28,6 @@ export class SessionSubscriber implements Subscriber {
   };
   /** Undefined once the connection takes no more messages. */
   sink: MessageSink | undefined;
-  /** The number of channels and patterns. */
-  count = 0;
   subscribedAt: Millis = 0;
   /** Counts towards the listener's buffer budget. */
   bytes = 0;
@@ -39,9 +37,13 @@ export class SessionSubscriber implements Subscriber {
     this.#session = session;
   }
 
+  get count(): number {
+    return this.names.channel.size + this.names.pattern.size;
+  }
+
   /** In RESP2, replies and messages look alike, so a subscriber may send only a few commands. */
   get isInSubscriberMode(): boolean {
-    return this.count > 0 && this.#session.resp === 2;
+    return this.#session.resp === 2 && this.count > 0;
   }
 
   add(kind: SubscriptionKind, given: string): void {
@@ -51,14 +53,12 @@ export class SessionSubscriber implements Subscriber {
     const name = toBinary(toBytes(given));
     if (this.count === 0) this.subscribedAt = pubsub.now();
     this.names[kind].add(name);
-    this.count += 1;
     this.bytes += name.length + subscriptionBytes;
     pubsub.subscriptions().add(kind, name, this);
   }
 
   remove(kind: SubscriptionKind, name: string): void {
     if (!this.names[kind].delete(name)) return;
-    this.count -= 1;
     this.bytes -= name.length + subscriptionBytes;
     this.#session.server.requests.node.pubsub.subscriptions().remove(kind, name, this);
   }
