@@ -24,7 +24,7 @@ export function checkPublicationSize({ channel, message: { length } }: Publicati
   throw limitError(`VALUE_TOO_LARGE applied=no ${problem}; split it into several messages`);
 }
 
-/** Returns the strings that follow the replies of a transaction. */
+/** Returns the three strings that represent a publication after its transaction's replies. */
 export function encodePublication({ command, channel, message }: ScriptPublication): string[] {
   return [`${command}`, channel, message];
 }

@@ -20,7 +20,7 @@ import { jsonResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
 import { watchKeys } from "./watch-handler.ts";
 
-interface ApiRoute extends Operation, Pick<Route, "refuse"> {
+interface ApiRoute extends Operation, Pick<Route, "onError"> {
   readonly op: NonNullable<Route["op"]>;
   handle(request: AuthenticatedRequest, query: Query): Promise<HttpResponse>;
 }
@@ -154,7 +154,7 @@ const table: readonly ApiRoute[] = [
     parameters: ["key", "prefix", "changesOnly", "cursor", "valueEncoding", "bucket"],
     responses: responses.watch,
     handle: watchKeys,
-    refuse: askToReconnect,
+    onError: askToReconnect,
   },
   {
     method: "GET",
@@ -240,7 +240,7 @@ export function apiRoutes(): Route[] {
     method: route.method,
     path: route.path,
     op: route.op,
-    refuse: route.refuse,
+    onError: route.onError,
     describe: () => describeOperation(route),
     handle: (request: AuthenticatedRequest) => {
       if (

@@ -22,8 +22,8 @@ const streamType = "text/event-stream";
 const aheadBytesMax = scaleToMemory(64 << 20);
 
 /**
- * An error status closes an EventSource for good, so a node that is starting or stopping sends it a
- * stream without events. That has no blank line, which could clear the browser's last event ID.
+ * An EventSource does not reconnect after an error status, so a node that is starting or stopping
+ * sends an empty stream instead. A blank line in that stream could clear the last event ID.
  */
 export function askToReconnect(
   { code, message }: ClusterError,

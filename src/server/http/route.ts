@@ -58,8 +58,11 @@ interface RouteBase {
   readonly path: string;
   /** The operation under which the request metrics count this route. Default: not counted. */
   readonly op?: RequestOp;
-  /** Answers an error, also one that precedes `handle`. Default, or if undefined: an error status. */
-  readonly refuse?:
+  /**
+   * Builds the response for an error, including one from the checks before `handle`. Returns
+   * undefined to send the standard error response.
+   */
+  readonly onError?:
     | ((error: ClusterError, message: IncomingMessage) => HttpResponse | undefined)
     | undefined;
   /** Builds the route's OpenAPI operation object. Default: omitted from the document. */

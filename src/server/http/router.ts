@@ -95,7 +95,7 @@ export class Router {
       if (match.route?.method === "GET") result = applyPreconditions(message.headers, result);
     } catch (cause) {
       const error = isClusterError(cause) ? cause : new ClusterError("INTERNAL", messageOf(cause));
-      result = match.route?.refuse?.(error, message) ?? problemResponse(error);
+      result = match.route?.onError?.(error, message) ?? problemResponse(error);
     }
     this.#bodies.release(id);
     this.#send(response, result);

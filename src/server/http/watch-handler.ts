@@ -24,6 +24,7 @@ export async function watchKeys(
   const lastEventId = message.headers["last-event-id"];
   // An empty ID is that of the events between `reset` and `ready`.
   const cursor = lastEventId === undefined ? query.cursor : lastEventId || undefined;
+  // A spread would give each stream's options their own hidden class in V8.
   const { feed, selection } = nodeFeed(operations, bucket, { keys, prefix }, cursor);
   const watcher = new Watcher({
     feed,

@@ -93,6 +93,7 @@ export class Port {
       if (next === "authenticated") this.pending.deleteAndRaiseCap(id);
       else this.pending.extend(id, idleTimeoutMs);
     };
+    // A spread would give each connection its own hidden class in V8.
     const { remote, presented } = sourceOf(socket);
     return {
       remote,

@@ -303,7 +303,7 @@ class Transfers implements Workload {
 
   #checkSum(balances: readonly (string | undefined)[], reader: string): void {
     if (balances.reduce((sum, balance) => sum + Number(balance ?? 0), 0) !== 0)
-      this.#deps.violations.push(`${reader} read balances whose sum is not 0: ${balances}`);
+      this.#deps.violations.push(`${reader} read the balances ${balances}; their sum must be 0`);
   }
 }
 

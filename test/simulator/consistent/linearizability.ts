@@ -29,7 +29,7 @@ interface Position {
   /** For each class of unknown actions, how many have taken effect. */
   readonly used: readonly number[];
   readonly states: readonly State[];
-  /** The keys whose last call had an unknown outcome, so it is pointless to overwrite them next. */
+  /** Keys that were last changed by a call with an unknown outcome. The search does not overwrite them next. */
   readonly followsUnknown: KeyMask;
   /**
    * The keys of each unknown action and expiry that no later action has used. These have no deadline,
@@ -131,7 +131,7 @@ function successors(
     (_, key) => candidates.flatMap((action) => firstVersionOf(action, key) ?? []).sort()[0],
   );
   const next: Position[] = [];
-  /** The keys whose state contradicts a candidate. */
+  /** Keys on which a candidate action cannot apply in this state. */
   let contradicted: KeyMask = 0;
   for (const [i, action] of candidates.entries()) {
     const isNext = (lowest: string | undefined, key: number): boolean =>

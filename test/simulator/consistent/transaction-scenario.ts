@@ -105,7 +105,7 @@ export class TransactionScenario {
     };
   }
 
-  /** Leaves each key locked by a transaction whose coordinator has restarted. */
+  /** Starts a transaction and restarts its coordinator, so that every key stays locked. */
   async abandon(state: "committed" | "uncommitted"): Promise<void> {
     const { cluster } = this;
     cluster.intercept = state === "committed" ? steps("unlock", [2, 3]) : steps("commit");

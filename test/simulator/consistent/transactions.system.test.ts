@@ -62,14 +62,14 @@ test("a lock that arrives after its transaction has failed is released", () =>
     expect(await scenario.getEach()).toEqual([0, 0, 0]);
   }));
 
-test("reads finish a committed transaction whose coordinator has died, and count one recovery", () =>
+test("after the coordinator crashes, reads finish its committed transaction and count one recovery", () =>
   runTransactions(async (scenario) => {
     await scenario.abandon("committed");
     expect(await scenario.getEach()).toEqual([1, 1, 1]);
     expect(scenario.recoveredCount).toBe(1);
   }));
 
-test("a scan shows all of a committed transaction whose coordinator has died", () =>
+test("after the coordinator crashes, a scan shows all of its committed transaction", () =>
   runTransactions(async (scenario) => {
     await scenario.abandon("committed");
     expect(await scenario.scan()).toEqual([1, 1, 1]);
@@ -113,7 +113,7 @@ test("competing transactions all finish although a lock is stale before its next
     expect(await scenario.getEach()).toEqual([3, 3, 3]);
   }));
 
-test("a commit whose reply is lost applies once, although another node has finished it", () =>
+test("a commit applies once if its reply is lost and another node finishes it", () =>
   runTransactions(async (scenario) => {
     const { cluster } = scenario;
     let isCommitSent = false;
@@ -222,7 +222,7 @@ test("a watch has no event for a key that a transaction only reads, or fails to 
     expect(await next()).toMatchObject({ type: "put", value: "2" });
   }));
 
-test("a watch shows a committed transaction whose coordinator has died", () =>
+test("after the coordinator crashes, a watch shows its committed transaction", () =>
   runTransactions(async (scenario) => {
     const next = await watchChanges(scenario);
     await scenario.abandon("committed");

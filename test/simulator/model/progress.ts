@@ -70,12 +70,12 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   if (has("disturbed") || has("delayed") || has("paused")) return true;
   if (has("down") && conditions.during(["no-majority", "rebuilding"], from, end).length > 0)
     return true;
-  const storesValue = access === "write" || (access === "delete" && meetsWrite(failure));
+  const storesValue = access === "write" || (access === "delete" && hasConcurrentWrite(failure));
   return has("full") && storesValue && `${code} ${message}`.includes("DISK_FULL");
 }
 
 /** A delete keeps the value of a concurrent write, and sends it to the other replicas. */
-function meetsWrite({ keyCalls = [], start, end }: Failure): boolean {
+function hasConcurrentWrite({ keyCalls = [], start, end }: Failure): boolean {
   return keyCalls.some(
     (call) => isWrite(call) && call.kind !== "delete" && call.start <= end && call.end >= start,
   );
