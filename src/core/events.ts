@@ -24,7 +24,13 @@ export type Event = { readonly now: Millis } & EventBody;
 
 type EventBody =
   /** `everyMs` is the delay until the next tick. `wallOffsetMs` is wall-clock time minus `now`. */
-  | { readonly kind: "tick"; readonly everyMs: Millis; readonly wallOffsetMs?: Millis }
+  | {
+      readonly kind: "tick";
+      readonly everyMs: Millis;
+      readonly wallOffsetMs?: Millis;
+      /** The CPU time that all threads of the process have used since the previous tick. */
+      readonly cpuMs?: Millis;
+    }
   | {
       readonly kind: "message";
       readonly from: NodeId;

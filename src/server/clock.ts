@@ -38,6 +38,12 @@ export class NodeClock {
   }
 }
 
+/** Returns the user and system CPU time that the process has used. */
+export function processCpuMs(): Millis {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1_000;
+}
+
 let lastActorTimestampMs = 0;
 
 /**

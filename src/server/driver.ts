@@ -41,6 +41,8 @@ export interface DriverDeps {
   readonly self: NodeId;
   readonly core: Core;
   readonly clock: NodeClock;
+  /** Returns the total CPU time of the process. */
+  cpuMs(): Millis;
   readonly log: Log;
   readonly counters: NodeCounters;
   readonly store: {
@@ -74,6 +76,7 @@ export class Driver {
     (delayMs) => this.#deps.counters.recordTickDelay(delayMs),
   );
   #isStopped = false;
+  #cpuMsAtLastTick: Millis = 0;
   #cachedTime: Millis = 0;
   #isTimeCached = false;
 
@@ -90,6 +93,7 @@ export class Driver {
     this.#isHandlingEvent = true;
     this.#executeEffects(core.start(this.#now(), clock.measureWallOffset()));
     this.#drainEventQueue();
+    this.#cpuMsAtLastTick = this.#deps.cpuMs();
     this.#ticker.start();
   }
 
@@ -141,8 +145,11 @@ export class Driver {
 
   #tick(everyMs: Millis): void {
     const wallOffsetMs = this.#deps.clock.measureWallOffset();
+    const totalCpuMs = this.#deps.cpuMs();
+    const cpuMs = totalCpuMs - this.#cpuMsAtLastTick;
+    this.#cpuMsAtLastTick = totalCpuMs;
     this.#isTimeCached = false;
-    this.#dispatch({ kind: "tick", now: this.#now(), everyMs, wallOffsetMs });
+    this.#dispatch({ kind: "tick", now: this.#now(), everyMs, wallOffsetMs, cpuMs });
   }
 
   /** Returns the time, cached until the next microtask to avoid a clock read for every event. */

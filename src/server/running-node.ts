@@ -22,7 +22,7 @@ import type { RunningNode } from "./api.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
 import type { ContextKeys } from "./auth/context-keys.ts";
 import { checkRevocation } from "./auth/member-certificates.ts";
-import { type NodeClock, newActor } from "./clock.ts";
+import { type NodeClock, newActor, processCpuMs } from "./clock.ts";
 import { extractTuning, type Settings } from "./config/config.ts";
 import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
@@ -274,6 +274,7 @@ export class NodeServer implements RunningNode {
       core,
       counters,
       clock,
+      cpuMs: processCpuMs,
       log,
       store: deps.healer,
       evaluate: (job) => deps.scripts.evaluate(job),

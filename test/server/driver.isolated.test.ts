@@ -25,6 +25,7 @@ function createDriver(
     readonly run?: (work: StoreWork, done: (outcome: StoreOutcome) => void) => void;
     readonly deliverOutcomes?: () => void;
     readonly beforeFlush?: (action: () => void) => void;
+    readonly cpuMs?: () => number;
     readonly log?: Log;
   } = {},
 ): DriverFixture {
@@ -43,6 +44,7 @@ function createDriver(
     core,
     counters,
     clock: new NodeClock(),
+    cpuMs: options.cpuMs ?? (() => 0),
     log: options.log ?? silentLog,
     store: {
       run: options.run ?? ((_work, answer) => answer({ kind: "durable" })),
@@ -164,6 +166,16 @@ test("ticks arrive every 10 ms with monotonic time", () => {
   expect(events).toHaveLength(10);
   const times = events.map(({ now }) => now);
   expect(times).toEqual([...times].sort((a, b) => a - b));
+});
+
+test("a tick reports the CPU time since the previous tick", () => {
+  useFakeTimers();
+  const totals = [500, 503, 510];
+  const { driver, events } = createDriver(() => [], { cpuMs: () => totals.shift()! });
+  driver.start();
+  vi.advanceTimersByTime(20);
+  driver.stop();
+  expect(events).toMatchObject([{ cpuMs: 3 }, { cpuMs: 7 }]);
 });
 
 test("ticks slow to 50 ms and then 200 ms when idle and return to 10 ms on activity", () => {
