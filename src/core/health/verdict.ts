@@ -1,0 +1,90 @@
+/** The causes for which a node is unhealthy, and what the other state machines may ask about them. */
+import type { Millis, NodeId } from "../base/ids.ts";
+
+/** In wire order. */
+export const healthCauses = [
+  /** It reaches some peer only through a third node. */
+  "partly-connected",
+  /** It works again, and waits for the end of its hold-down. */
+  "recovering",
+  "slow-disk",
+  /** Its process pauses, or its round trips to all peers are long. */
+  "slow-node",
+  /** Requests queue on its connections. */
+  "slow-link",
+  /** Like `recovering`, after repeated outages. */
+  "flapping",
+  "stalled-disk",
+  "unresponsive",
+] as const;
+
+export type HealthCause = (typeof healthCauses)[number];
+
+/** Of a key's owners, the first with the lowest rank applies its updates. A healthy node has rank 0. */
+export const ranks: Readonly<Record<HealthCause | "rebuilding", number>> = {
+  "partly-connected": 0,
+  recovering: 1,
+  "slow-disk": 2,
+  "slow-node": 2,
+  "slow-link": 2,
+  flapping: 3,
+  rebuilding: 4,
+  "stalled-disk": 5,
+  unresponsive: 6,
+};
+
+export function rankOfCause(cause: HealthCause | undefined): number {
+  return cause === undefined ? 0 : ranks[cause];
+}
+
+export function isDiskCause(cause: HealthCause | undefined): boolean {
+  return cause === "slow-disk" || cause === "stalled-disk";
+}
+
+/** What a node tells one peer in each ping and pong. */
+export interface HealthReport {
+  /** With `sequence`, orders the sender's reports. */
+  readonly started: Millis;
+  readonly sequence: number;
+  /** The sender's verdict on itself. */
+  readonly cause: HealthCause | undefined;
+  /** The sender's recent times, with which the receiver compares its own. */
+  readonly latencyMs: Millis;
+  readonly diskMs: Millis;
+  /** The peers whose replies to the sender are overdue. */
+  readonly missing: readonly NodeId[];
+  /** Those of the receiver's missing peers that the sender reaches. */
+  readonly reached: readonly { readonly node: NodeId; readonly cause: HealthCause | undefined }[];
+  /** True if the receiver's messages do not arrive. */
+  readonly isSilent: boolean;
+  /** How often the sender has lost contact with the receiver. */
+  readonly contactLosses: number;
+  /** For how long the receiver must not lead, because of its outages. */
+  readonly holdDownMs: Millis;
+  readonly isFlapping: boolean;
+  /** True if the sender's requests queue on the link to the receiver, but not on its other links. */
+  readonly isCongested: boolean;
+  /** The `clock` of the receiver's latest probe, or 0. */
+  readonly probeClock: Millis;
+}
+
+export interface HealthView {
+  /** Undefined for a healthy node. */
+  causeOf(node: NodeId): HealthCause | undefined;
+  /** The rank of the node's cause. Always 0 until every member exchanges verdicts. */
+  rankOf(node: NodeId): number;
+  /** True for a live member that gets this node's messages and answers them. */
+  isResponsive(node: NodeId): boolean;
+  /** False if a call should not wait for the node when the other nodes suffice. */
+  isAwaited(node: NodeId): boolean;
+  /** Returns a peer that reaches the node, if this one does not. */
+  relayFor(node: NodeId): NodeId | undefined;
+  /** Records that a reply is due. Returns how long the node has been silent. */
+  expectReply(now: Millis, node: NodeId): Millis;
+  /** The round trip of the latest ping. */
+  roundTripMs(node: NodeId): Millis | undefined;
+  /** The peers that this node reaches only through a relay. */
+  unreachablePeers(): readonly NodeId[];
+  /** Rises whenever another owner may have taken over from this node unnoticed. */
+  readonly contactVersion: number;
+}
