@@ -10,6 +10,7 @@ import {
   setInterval,
 } from "../../native-free-engine/base/real-timers.ts";
 import { type Failed, isLateWriteRefusal } from "../core/base/failure.ts";
+import { silentMsMax } from "../core/base/silence.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {
@@ -36,7 +37,6 @@ import type { NodeReply } from "./connection.ts";
 import { Hedging } from "./hedging.ts";
 import type { OutageRetries } from "./outage-retries.ts";
 import { isLate } from "./request-window.ts";
-import { silentMsMax } from "./silence.ts";
 
 /** Interval of the single timer that checks all calls for timeouts and hedging. */
 const tickIntervalMs = 5;

@@ -9,6 +9,7 @@ import { dateNow, performance, setImmediate } from "../../native-free-engine/bas
 import { failed } from "../core/base/failure.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { NumberTable } from "../core/base/number-table.ts";
+import { SilenceTimer } from "../core/base/silence.ts";
 import {
   type Command,
   type CommandOf,
@@ -30,7 +31,6 @@ import {
 import { RequestBatcher } from "./request-batcher.ts";
 import { RequestWindow } from "./request-window.ts";
 import { routingCostOf } from "./routing.ts";
-import { SilenceTimer } from "./silence.ts";
 
 export interface NodeReply {
   readonly result: Result;
