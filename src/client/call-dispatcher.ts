@@ -10,7 +10,7 @@ import {
   setInterval,
 } from "../../native-free-engine/base/real-timers.ts";
 import { type Failed, isLateWriteRefusal } from "../core/base/failure.ts";
-import { silentMsMax } from "../core/base/silence.ts";
+import { silentMsMax } from "../core/base/timeouts.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {

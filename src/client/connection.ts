@@ -59,6 +59,8 @@ export interface ConnectionDeps {
 const bufferedBytesMax = 8 << 20;
 /** The latency estimate of an unused node decays, so that routing eventually tries it again. */
 const latencyHalfLifeMs = 1_000;
+/** A silent node is pinged once, because it answers whenever it resumes. */
+const pingAfterMs = 300;
 
 export class Connection {
   readonly address: string;
@@ -74,7 +76,7 @@ export class Connection {
   readonly #socket: Socket;
   readonly #inFlightLimit = new RequestWindow();
   /** `watch-ring` serves as the ping. It omits the time, which a frozen node would read late. */
-  readonly #silence = new SilenceTimer(() => this.#enqueue({ kind: "watch-ring" }));
+  readonly #silence = new SilenceTimer(() => this.#enqueue({ kind: "watch-ring" }), pingAfterMs);
   #sendProgress = 0;
   #lastRequestId = 0;
   /** Messages that wait for the flush at the end of this event-loop turn. */

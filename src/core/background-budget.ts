@@ -29,6 +29,10 @@ export class BackgroundBudget {
     this.#hasNewRequests = true;
   }
 
+  isServing(now: Millis): boolean {
+    return now < this.#servingUntil;
+  }
+
   /** Returns the fraction of time available to background work, in (0, 1]. */
   share(): number {
     return this.#timeShare;
@@ -41,7 +45,7 @@ export class BackgroundBudget {
     this.#nextTickAt = now + everyMs;
     if (this.#hasNewRequests) this.#servingUntil = now + tuning.servingMs;
     this.#hasNewRequests = false;
-    if (isLate && now < this.#servingUntil) this.#halveTimeShare(now);
+    if (isLate && this.isServing(now)) this.#halveTimeShare(now);
     else
       this.#timeShare = Math.min(1, this.#timeShare + (tuning.growthPerSecond * elapsedMs) / 1_000);
   }

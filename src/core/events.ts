@@ -11,6 +11,7 @@ import type { KeyCounts } from "./base/key-counts.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
+import type { HealthCause } from "./health/verdict.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { PubSubCall } from "./pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";
@@ -80,7 +81,7 @@ export type Effect =
   | { readonly kind: "schedule-flush" }
   /** The node has switched to a new ring: update peer addresses and notify clients. */
   | { readonly kind: "ring"; readonly state: RingState }
-  /** Lists unreachable members (`nodes`) and rebuilding members. Clients query both last. */
+  /** Lists unreachable members (`nodes`), and rebuilding or unhealthy ones. Clients query all last. */
   | {
       readonly kind: "down";
       readonly nodes: readonly NodeId[];
@@ -416,6 +417,8 @@ export type Notice =
   /** The peer's clock is `skewMs` ahead of this node's, and has just crossed `skewMsMax`. */
   | { readonly kind: "clock-skew"; readonly node: NodeId; readonly skewMs: Millis }
   | { readonly kind: "clock-synchronized"; readonly node: NodeId; readonly skewMs: Millis }
+  /** The verdict on a node, which may be this one, has changed. Without a cause, it is healthy. */
+  | { readonly kind: "health"; readonly node: NodeId; readonly cause: HealthCause | undefined }
   | { readonly kind: "hint-kept"; readonly target: NodeId }
   | { readonly kind: "hints-delivered"; readonly target: NodeId; readonly keys: number }
   | {

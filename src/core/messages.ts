@@ -4,6 +4,7 @@ import type { Actor, Hash, Millis, NodeId, Partition, RequestId } from "./base/i
 import type { Key } from "./base/key.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { Command, RangeQuery, Result } from "./commands.ts";
+import type { HealthReport } from "./health/verdict.ts";
 import type { PubSubMessage } from "./pubsub-messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
@@ -320,10 +321,12 @@ export type GossipMessage =
   /** Push-pull gossip: the receiver replies with the heartbeats that the sender lacks. */
   | { readonly kind: "gossip"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "gossip-reply"; readonly heartbeats: readonly Heartbeat[] }
-  | { readonly kind: "ping"; readonly sequence: number }
+  /** `sequence` is 0 outside the regular rounds. `health` is sent from protocol 5. */
+  | { readonly kind: "ping"; readonly sequence: number; readonly health?: HealthReport | undefined }
   | {
       readonly kind: "pong";
       readonly sequence: number;
+      readonly health?: HealthReport | undefined;
       /** The sender's wall-clock time. Releases before 0.3.0 omit it. */
       readonly wallTime?: Millis;
       /** The sender's monotonic time. Releases before 0.4.0 omit it. */

@@ -4,6 +4,7 @@ import type { Failed } from "./base/failure.ts";
 import type { Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Random } from "./base/random.ts";
 import type { EffectSink } from "./events.ts";
+import type { HealthView } from "./health/verdict.ts";
 import type { ReplicaStatus } from "./messages.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";
@@ -16,6 +17,7 @@ export interface NodeContext {
   readonly effects: EffectSink;
   readonly random: Random;
   readonly liveness: LivenessView;
+  readonly health: HealthView;
   /**
    * Converts an event's monotonic time to wall-clock time, which may step in either direction. Use
    * it for expiry and for any time that is stored.
@@ -53,8 +55,8 @@ export type Propose = (
 export interface LivenessView {
   isLive(node: NodeId): boolean;
   /**
-   * Returns the moving average of reply latency, or 1 if unknown. For a rebuilding node the result
-   * includes a penalty, so reads query that node last.
+   * Returns the moving average of reply latency, or 1 if unknown. For a rebuilding or unhealthy node
+   * the result includes a penalty, so reads query that node last.
    */
   latencyMs(node: NodeId): number;
   /** Records a latency sample, which also shows that the node is live. */

@@ -14,6 +14,7 @@ import { failed } from "./base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
+import { pauseMsMin } from "./base/timeouts.ts";
 import { type Command, type Result, versionRequiredByCommand } from "./commands.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
@@ -33,6 +34,8 @@ import { Gossip } from "./failure-detector/gossip.ts";
 import { Incarnations } from "./failure-detector/incarnations.ts";
 import { Liveness } from "./failure-detector/liveness.ts";
 import { StartupContact } from "./failure-detector/startup-contact.ts";
+import { Health } from "./health/health.ts";
+import type { HealthView } from "./health/verdict.ts";
 import { HeldMessages } from "./held-messages.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
 import type {
@@ -56,6 +59,7 @@ import type { RedisOutcome } from "./redis/run.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { OwnerProbes } from "./requests/owner-probes.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
+import { unionOf } from "./ring/check-ring.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
@@ -90,8 +94,6 @@ export interface NodeOptions {
 
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
-/** A longer gap between two events means that the process was paused. */
-const pauseMsMin = 250;
 const noEffects: readonly Effect[] = [];
 const loggedClockStepMsMin = 1_000;
 const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
@@ -99,6 +101,14 @@ const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind
   "replicate",
   "merge",
   "renew-actor",
+]);
+
+/** These wait for one commit of the WAL, so their times show the health of the disk. */
+const timedWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
+  "write-batch",
+  "replicate",
+  "store-hints",
+  "save-meta",
 ]);
 
 export class Node implements EffectSink {
@@ -113,6 +123,7 @@ export class Node implements EffectSink {
   #resumedAt: Millis = Number.NEGATIVE_INFINITY;
   #wallOffsetMs: Millis = 0;
   readonly #liveness: Liveness;
+  readonly #health: Health;
   readonly #gossip: Gossip;
   readonly #startupContact: StartupContact;
   /** Records process runs, to detect that the data directory was replaced by an older copy. */
@@ -139,12 +150,22 @@ export class Node implements EffectSink {
     this.#self = self;
     this.#ring = new Ring(ring, self);
     this.#liveness = new Liveness(self);
+    this.#health = new Health({
+      self,
+      started,
+      effects: this,
+      liveness: this.#liveness,
+      ring: () => this.#ring,
+      isServing: (now) => this.#backgroundBudget.isServing(now),
+      onChange: () => this.#onHealthChange(),
+    });
     const context = {
       self,
       started,
       effects: this,
       random,
       liveness: this.#liveness,
+      health: this.#health,
       wallTime: (now) => now + this.#wallOffsetMs,
       clockSkewMs: () => this.#gossip.clockSkew.largestMs(),
       resumedAt: () => this.#resumedAt,
@@ -167,6 +188,7 @@ export class Node implements EffectSink {
     });
     this.#replicaState = replicaState;
     this.#gossip = new Gossip({
+      pings: this.#health,
       report: () => ({
         hints: this.#handoff.pendingHintCount(),
         rebuilding: replicaState.rebuildingCount(),
@@ -289,6 +311,10 @@ export class Node implements EffectSink {
     return this.#ring;
   }
 
+  get health(): HealthView {
+    return this.#health;
+  }
+
   /** True after a restart, until every reachable peer sees this node as live. */
   get isConnecting(): boolean {
     return !this.#startupContact.isDone;
@@ -343,8 +369,10 @@ export class Node implements EffectSink {
   /** Loads persistent state. Call once, before the first event. */
   start(now: Millis, wallOffsetMs: Millis = 0): readonly Effect[] {
     this.#wallOffsetMs = wallOffsetMs;
+    this.#health.setTime(now);
     this.#effects.push({ kind: "ring", state: this.#ring.state });
     this.#gossip.registerPeers(now);
+    this.#health.onRingChanged();
     this.#startupContact.update(now, this.#ring);
     this.#epochs.start();
     this.#replicaState.start(now);
@@ -358,6 +386,7 @@ export class Node implements EffectSink {
     const ringBefore = this.#ring;
     if (now - this.#lastEventAt > pauseMsMin) this.#resumedAt = now;
     this.#lastEventAt = now;
+    this.#health.setTime(now);
     this.#coordinator.flushIfOverdue(now);
     switch (event.kind) {
       case "message":
@@ -385,6 +414,7 @@ export class Node implements EffectSink {
         break;
       case "tick":
         this.#setWallOffset(event.wallOffsetMs ?? 0);
+        this.#health.tick(now, event.everyMs, event.cpuMs ?? 0);
         this.#tick(now, event.everyMs);
         break;
       case "damage":
@@ -410,6 +440,7 @@ export class Node implements EffectSink {
         this.#pubsub.onLinkChanged(event.peer);
         this.#antiEntropy.markActive();
         this.#liveness.linkChanged(event.peer, event.up, now);
+        this.#health.onLinkChanged(event.peer, event.up);
         if (event.up) this.#tombstoneGc.watermarks.onPeerConnected(event.peer);
         else this.#coordinator.watches.onLinkDown(event.peer);
         break;
@@ -421,6 +452,7 @@ export class Node implements EffectSink {
         this.#receive(now, from, message, epoch),
       );
     }
+    this.#health.update(this.#liveness.hasChanged);
     this.#transactions.advance();
     this.#consistentKeys.sendRequests(now);
     if (this.#liveness.takeChanged()) this.#onLivenessChange();
@@ -437,6 +469,7 @@ export class Node implements EffectSink {
     if (writingWorkKinds.has(work.kind)) this.#antiEntropy.markActive();
     const ticket = ++this.#lastTicket;
     this.#storeCallbacks.add(ticket, callback);
+    if (timedWorkKinds.has(work.kind)) this.#health.onWriteStarted(ticket);
     this.#effects.push({ kind: "store", ticket, work: withMergeRules(work, this.#ring.state) });
   }
 
@@ -484,7 +517,8 @@ export class Node implements EffectSink {
       this.#epochs.onPeerEpoch(now, from, 0);
       return;
     }
-    if (from !== this.#self) this.#liveness.onMessage(from, now);
+    if (from !== this.#self && this.#health.onMessage(now, from, message))
+      this.#liveness.onMessage(from, now);
     switch (message.kind) {
       case "read":
       case "read-batch":
@@ -569,6 +603,7 @@ export class Node implements EffectSink {
   #onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
     const isLast = outcome.kind !== "write-results" || outcome.isLast;
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
+    if (isLast) this.#health.delays.onStoreOutcome(now, ticket);
     callback?.(outcome, now);
   }
 
@@ -606,11 +641,18 @@ export class Node implements EffectSink {
     this.#publishDownNodes();
   }
 
+  #onHealthChange(): void {
+    this.#liveness.passedOver = this.#health.passedOverNodes();
+    this.#publishDownNodes();
+  }
+
   #publishDownNodes(): void {
     const isMember = (node: NodeId): boolean => this.#ring.isMember(node);
     const nodes = this.#liveness.suspects().filter(isMember);
     const isUp = (node: NodeId): boolean => isMember(node) && !nodes.includes(node);
-    const rebuilding = this.#liveness.rebuildingNodes().filter(isUp);
+    const rebuilding = unionOf(this.#liveness.rebuildingNodes(), this.#liveness.passedOver).filter(
+      isUp,
+    );
     this.#effects.push({ kind: "down", nodes, rebuilding });
   }
 
@@ -653,6 +695,7 @@ export class Node implements EffectSink {
     this.#ring = new Ring(state, this.#self);
     // Mark new members as live now, so that the next write can already use them as replicas.
     this.#gossip.registerPeers(now);
+    this.#health.onRingChanged();
     for (const partition of this.#ring.heldPartitions()) {
       if (!before.has(partition)) this.#renewActor(partition);
     }

@@ -1,37 +1,41 @@
 /**
  * Measures how long a node has been silent while a reply is due. A write that cannot be repeated is
- * lost on a frozen node, so the client must detect one sooner than the keep-alive does.
+ * lost on a frozen node, so clients and peers must detect one sooner than the keep-alive does.
  */
-
-const pingAfterMs = 300;
-/** A longer gap between two checks is a stall of this process, and does not count as silence. */
-const checkGapMsMax = 150;
-/** New calls avoid a node that has been silent for this long. */
-const unresponsiveMs = 800;
-/** A write that cannot be repeated fails after its node has been silent for this long. */
-export const silentMsMax = 1_600;
+import type { Millis } from "./ids.ts";
+import { idleTickMs, unresponsiveMs } from "./timeouts.ts";
 
 export class SilenceTimer {
   readonly #ping: () => void;
+  readonly #pingAfterMs: Millis;
+  readonly #repeatMs: Millis;
   #silentMs = 0;
-  #hasPinged = false;
-  #checkedAt: number | undefined;
+  #nextPingMs: Millis;
+  #checkedAt: Millis | undefined;
 
-  constructor(ping: () => void) {
+  /** Calls `ping` after a silence of `pingAfterMs`, and then every `repeatMs`. */
+  constructor(ping: () => void, pingAfterMs: Millis, repeatMs = Number.POSITIVE_INFINITY) {
     this.#ping = ping;
+    this.#pingAfterMs = pingAfterMs;
+    this.#repeatMs = repeatMs;
+    this.#nextPingMs = pingAfterMs;
+  }
+
+  get silentMs(): Millis {
+    return this.#silentMs;
   }
 
   get isUnresponsive(): boolean {
     return this.#silentMs >= unresponsiveMs;
   }
 
-  /** Call regularly while a reply is due. Returns the length of the silence in ms. */
-  check(now: number): number {
-    this.#silentMs += Math.min(checkGapMsMax, now - (this.#checkedAt ?? now));
+  /** Call regularly while a reply is due. Returns the length of the silence. */
+  check(now: Millis): Millis {
+    // A longer gap is a pause of this process, which may have left replies unread.
+    this.#silentMs += Math.min(idleTickMs, now - (this.#checkedAt ?? now));
     this.#checkedAt = now;
-    if (this.#silentMs >= pingAfterMs && !this.#hasPinged) {
-      // The node answers this ping whenever it resumes, so one is enough.
-      this.#hasPinged = true;
+    if (this.#silentMs >= this.#nextPingMs) {
+      this.#nextPingMs = this.#silentMs + this.#repeatMs;
       this.#ping();
     }
     return this.#silentMs;
@@ -39,7 +43,7 @@ export class SilenceTimer {
 
   reset(): void {
     this.#silentMs = 0;
-    this.#hasPinged = false;
+    this.#nextPingMs = this.#pingAfterMs;
     this.#checkedAt = undefined;
   }
 }

@@ -5,6 +5,7 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { Health } from "../health/health.ts";
 import type { GossipMessage, Heartbeat, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
@@ -31,6 +32,8 @@ const pendingProbesPerPeerMax = 8;
 
 export interface GossipDeps extends NodeContext {
   readonly liveness: Liveness;
+  /** Health verdicts travel in the pings and pongs. */
+  readonly pings: Pick<Health, "reportFor" | "watchedPeers" | "onPingSent" | "onPong">;
   /** Returns the number of hints and of rebuilding replicas, to publish in the heartbeat. */
   report(): { readonly hints: number; readonly rebuilding: number };
   /** Returns the highest heartbeat counter that this node may gossip; 0 forbids any heartbeat. */
@@ -91,7 +94,8 @@ export class Gossip {
         return;
       case "ping": {
         const wallTime = Math.max(0, Math.round(this.#deps.wallTime(now)));
-        effects.send(from, { kind: "pong", sequence: message.sequence, wallTime, clock: now });
+        const [{ sequence }, health] = [message, this.#deps.pings.reportFor(from)];
+        effects.send(from, { kind: "pong", sequence, wallTime, clock: now, health });
         return;
       }
       case "pong":
@@ -189,7 +193,7 @@ export class Gossip {
   }
 
   #sendProbes(now: Millis): void {
-    const { self, liveness, effects } = this.#deps;
+    const { self, liveness, effects, pings } = this.#deps;
     const peers = this.#peers();
     const after = peers.filter((peer) => peer > self);
     const successors = [...after, ...peers.filter((peer) => peer < self)];
@@ -201,7 +205,7 @@ export class Gossip {
     for (const peer of [...liveness.suspects(), ...liveness.awaitedPeers(), ...reported]) {
       if (peers.includes(peer)) probed.add(peer);
     }
-    for (const peer of this.clockSkew.skewedPeers()) probed.add(peer);
+    for (const peer of [...this.clockSkew.skewedPeers(), ...pings.watchedPeers()]) probed.add(peer);
     for (const peer of probed) {
       if (reported.has(peer)) liveness.onSuspectReported(peer, now);
       liveness.onRequestSent(peer, now);
@@ -209,7 +213,9 @@ export class Gossip {
       const sent = this.#pendingProbes.get(peer) ?? [];
       sent.push({ sequence: this.#probeSequence, at: now });
       this.#pendingProbes.set(peer, sent.slice(-pendingProbesPerPeerMax));
-      effects.send(peer, { kind: "ping", sequence: this.#probeSequence });
+      pings.onPingSent(peer);
+      const health = pings.reportFor(peer);
+      effects.send(peer, { kind: "ping", sequence: this.#probeSequence, health });
     }
   }
 
@@ -231,6 +237,7 @@ export class Gossip {
     const newer = sent.filter((one) => one.sequence > sequence);
     this.#pendingProbes.set(from, newer);
     this.#deps.liveness.onProbeReply(from, now, now - probe.at);
+    this.#deps.pings.onPong(now, from, probe.at);
     this.peerClocks.onPong(now, from, pong, probe.at);
     if (wallTime !== undefined) this.clockSkew.onProbeReply(from, wallTime, probe.at, now);
     if (wallTime === undefined) this.#olderPeers.add(from);

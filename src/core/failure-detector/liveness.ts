@@ -35,7 +35,7 @@ export type PeerState = "live" | "suspect" | "down";
 const minuteMs = 60_000;
 /** Weight of the newest sample in the moving average of latency. */
 const latencySmoothing = 0.1;
-/** Minimum latency reported for a stalled peer, so that it is queried last. */
+/** Minimum latency reported for a stalled or unhealthy peer, so that it is queried last. */
 const stalledLatencyMs = 1_000;
 /** Added to the latency of a rebuilding node, so that complete replicas are queried first. */
 const rebuildingPenaltyMs = 500;
@@ -62,6 +62,8 @@ export class Liveness implements LivenessView {
   readonly #peers = new Map<NodeId, Peer>();
   /** Nodes that are queried last because they are rebuilding. See `updateRebuilding`. */
   readonly #rebuildingNodes = new Set<NodeId>();
+  /** Nodes that are queried last because of their health. */
+  passedOver: readonly NodeId[] = [];
   #hasStateChanged = false;
   #version = 0;
 
@@ -118,7 +120,8 @@ export class Liveness implements LivenessView {
     if (peer === undefined) return node === this.#self ? 0 : 1;
     const isRebuilding = node !== this.#self && this.#rebuildingNodes.has(node);
     const estimate = isRebuilding ? peer.latencyMs + rebuildingPenaltyMs : peer.latencyMs;
-    return peer.isStalled ? Math.max(stalledLatencyMs, estimate) : estimate;
+    const isLast = peer.isStalled || (node !== this.#self && this.passedOver.includes(node));
+    return isLast ? Math.max(stalledLatencyMs, estimate) : estimate;
   }
 
   /**
@@ -275,6 +278,10 @@ export class Liveness implements LivenessView {
     const found: NodeId[] = [];
     for (const [node, peer] of this.#peers) if (peer.state !== "live") found.push(node);
     return found.sort((a, b) => a - b);
+  }
+
+  get hasChanged(): boolean {
+    return this.#hasStateChanged;
   }
 
   /** Returns true if any peer's state changed since the last call. */

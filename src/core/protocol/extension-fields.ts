@@ -12,6 +12,7 @@ import type { Message, MessageOf } from "../messages.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
 import { hash, varints } from "./background-messages.ts";
+import { healthReport } from "./health.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";
 import type { MessageKind } from "./kinds.ts";
 import { block, list, oneOf, struct, text, varint } from "./layout.ts";
@@ -147,6 +148,7 @@ export const extensionFields: readonly Field[] = [
   }),
   field(53, ring, hasCreationEpochs, { write: writeCreationEpochs, read: readCreationEpochs }),
   property(55, result("failed"), "index", varint),
+  property(81, message("ping", "pong"), "health", healthReport),
 ];
 
 function field<T>(

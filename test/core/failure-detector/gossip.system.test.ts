@@ -28,6 +28,7 @@ class GossipCluster extends Network<{ gossip: Gossip; liveness: Liveness; stoppe
       const liveness = new Liveness(id);
       const ring = new Ring(state, id);
       const gossip = new Gossip({
+        pings: { reportFor: () => undefined, watchedPeers: () => [], onPingSent() {}, onPong() {} },
         ...stubContext(),
         self: id,
         effects: { ...stubEffects([]), send: (to, message) => this.#send(id, to, message) },

@@ -13,11 +13,28 @@ export function stubContext(): Omit<NodeContext, "ring"> {
     random: seededRandom(1),
     effects: stubEffects([]),
     liveness: stubLiveness(),
+    health: stubHealth(),
     wallTime: (now) => now,
     clockSkewMs: () => 0,
     resumedAt: () => Number.NEGATIVE_INFINITY,
     startedOf: () => undefined,
     share: () => 1,
+  };
+}
+
+export function stubHealth(
+  isResponsive: (node: NodeId) => boolean = () => true,
+): NodeContext["health"] {
+  return {
+    isResponsive,
+    isAwaited: isResponsive,
+    causeOf: () => undefined,
+    rankOf: () => 0,
+    relayFor: () => undefined,
+    expectReply: () => 0,
+    roundTripMs: () => undefined,
+    unreachablePeers: () => [],
+    contactVersion: 0,
   };
 }
 

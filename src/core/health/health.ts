@@ -1,0 +1,413 @@
+/**
+ * Keeps one verdict on each node. A node judges itself, from its own delays and its peers' reports,
+ * and sends the verdict in its pings and pongs. So the nodes agree without a vote, and the node that
+ * must hand over its queues is the first to know. Only silence is judged by the observer.
+ *
+ * Verdicts choose where requests go. Safety never depends on them.
+ */
+import type { Millis, NodeId, Ticket } from "../base/ids.ts";
+import { unresponsiveMs } from "../base/timeouts.ts";
+import type { Message } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
+import { supports } from "../ring/features.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
+import { HoldDown } from "./hold-down.ts";
+import { LocalDelays } from "./local-delays.ts";
+import { PeerHealth } from "./peer-health.ts";
+import { SendDelay } from "./send-delay.ts";
+import {
+  type HealthCause,
+  type HealthReport,
+  type HealthView,
+  rankOfCause,
+  ranks,
+} from "./verdict.ts";
+
+export interface HealthDeps
+  extends Pick<NodeContext, "self" | "started" | "effects" | "liveness" | "ring"> {
+  /** True if the node has recently served a client, also as a replica. */
+  isServing(now: Millis): boolean;
+  /** Called when a verdict or the contact with a peer has changed. */
+  onChange(): void;
+}
+
+const tuning = {
+  sampleMs: 1_000,
+  /** A node compares itself with this many of its data centre's nodes. */
+  neighbours: 4,
+  /** A node that is passed over has this long to finish its writes. Then calls stop waiting for it. */
+  handoverMs: 3_000,
+  /** A node that starts can reach one peer this much earlier than another. */
+  connectMs: 2_000,
+} as const;
+
+export class Health implements HealthView {
+  readonly delays = new LocalDelays();
+  contactVersion = 0;
+  readonly #deps: HealthDeps;
+  readonly #peers = new Map<NodeId, PeerHealth>();
+  /** The peers that owe a reply. */
+  readonly #due = new Set<PeerHealth>();
+  readonly #holdDown = new HoldDown();
+  #neighbours: readonly PeerHealth[] = [];
+  #missing: readonly NodeId[] = [];
+  #isShared = false;
+  #isOutdated = false;
+  #now: Millis = 0;
+  #sampledAt: Millis | undefined;
+  #sequence = 0;
+  #cause: HealthCause | undefined;
+  #rankChangedAt: Millis = Number.NEGATIVE_INFINITY;
+  /** The hold-down that peers have asked for. */
+  #heldUntil: Millis = 0;
+  #flappingUntil: Millis = 0;
+  #hasSlowLink = false;
+  #hasFreeLink = false;
+
+  constructor(deps: HealthDeps) {
+    this.#deps = deps;
+  }
+
+  causeOf(node: NodeId): HealthCause | undefined {
+    return node === this.#deps.self ? this.#cause : this.#peers.get(node)?.cause;
+  }
+
+  rankOf(node: NodeId): number {
+    return this.#isShared ? rankOfCause(this.causeOf(node)) : 0;
+  }
+
+  isResponsive(node: NodeId): boolean {
+    return node === this.#deps.self || this.#peers.get(node)?.hasContact === true;
+  }
+
+  isAwaited(node: NodeId): boolean {
+    if (!this.isResponsive(node)) return false;
+    const rank = this.rankOf(node);
+    if (rank === 0) return true;
+    const peer = this.#peers.get(node);
+    const since = Math.max(peer?.passedOverAt ?? 0, this.#rankChangedAt);
+    if (this.#now - since < tuning.handoverMs) return true;
+    return peer === undefined ? !this.#isPassedOver(node) : rank <= this.rankOf(this.#deps.self);
+  }
+
+  relayFor(node: NodeId): NodeId | undefined {
+    return this.#peers.get(node)?.relay;
+  }
+
+  roundTripMs(node: NodeId): Millis | undefined {
+    return this.#peers.get(node)?.roundTripMs;
+  }
+
+  unreachablePeers(): readonly NodeId[] {
+    return this.#missing.filter((node) => this.relayFor(node) !== undefined);
+  }
+
+  /** The nodes that clients should avoid, because their data centre has a healthier one. */
+  passedOverNodes(): readonly NodeId[] {
+    return [this.#deps.self, ...this.#peers.keys()].filter((node) => this.#isPassedOver(node));
+  }
+
+  /** The peers to ping each second: the neighbours, and those whose reports this node depends on. */
+  watchedPeers(): readonly NodeId[] {
+    const watched = this.#neighbours.map(({ id }) => id);
+    for (const { id, cause, relay, report } of this.#peers.values()) {
+      if (cause !== undefined || report?.isCongested) watched.push(id);
+      if (relay !== undefined) watched.push(relay);
+    }
+    return watched;
+  }
+
+  expectReply(now: Millis, node: NodeId): Millis {
+    const peer = this.#peers.get(node);
+    if (peer === undefined) return 0;
+    peer.awaitedAt = now;
+    this.onPingSent(node);
+    return peer.isOneWay ? unresponsiveMs + now - peer.contactChangedAt : peer.silence.silentMs;
+  }
+
+  onPingSent(node: NodeId): void {
+    const peer = this.#peers.get(node);
+    if (peer === undefined || peer.isReplyDue) return;
+    peer.isReplyDue = true;
+    peer.silence.check(this.#now);
+    this.#due.add(peer);
+  }
+
+  onPong(now: Millis, node: NodeId, sentAt: Millis): void {
+    const peer = this.#peers.get(node);
+    if (peer?.hasContact && sentAt >= peer.contactChangedAt) peer.roundTripMs = now - sentAt;
+  }
+
+  /** Call for every message of a peer. Returns false if the peer does not get this node's messages. */
+  onMessage(now: Millis, from: NodeId, message: Message): boolean {
+    const peer = this.#peers.get(from);
+    // Without reports, only a pong shows that the link works in both directions.
+    if (peer === undefined || (!this.#isShared && message.kind !== "pong")) return true;
+    this.#isOutdated ||= peer.isMissing;
+    peer.onMessage(now);
+    if (message.kind === "ping" || message.kind === "pong") {
+      if (message.health !== undefined) this.#onReport(now, peer, message.health);
+    } else if (message.kind === "probe") {
+      if (message.isDraining) peer.stopping = message.started;
+      peer.probeClock = message.clock ?? 0;
+      this.#deps.effects.send(from, { kind: "pong", sequence: 0, health: this.reportFor(from) });
+    }
+    return !peer.isOneWay;
+  }
+
+  onWriteStarted(ticket: Ticket): void {
+    this.delays.onWriteStarted(this.#now, ticket);
+  }
+
+  onLinkChanged(node: NodeId, isUp: boolean): void {
+    const peer = this.#peers.get(node);
+    peer?.onLinkChanged();
+    if (peer !== undefined && isUp) this.#ping(peer);
+  }
+
+  /** Call at the start, too. */
+  onRingChanged(): void {
+    const { self, ring } = this.#deps;
+    const ids = currentMemberIds(ring().state).filter((id) => id !== self);
+    for (const id of this.#peers.keys()) if (!ring().isMember(id)) this.#peers.delete(id);
+    for (const id of ids) {
+      if (this.#peers.has(id)) continue;
+      const peer: PeerHealth = new PeerHealth(id, () => {
+        // Gossip pings a suspect once a second.
+        if (this.#deps.liveness.isLive(id)) this.#ping(peer);
+      });
+      this.#peers.set(id, peer);
+    }
+    const local = [...this.#peers.values()].filter(({ id }) => this.#isLocal(id));
+    const successors = [
+      ...local.filter(({ id }) => id > self),
+      ...local.filter(({ id }) => id < self),
+    ];
+    this.#neighbours = successors.slice(0, tuning.neighbours);
+    this.#isShared = supports(ring().state, "nodeHealth");
+    this.#isOutdated = true;
+  }
+
+  /** Call before each event. */
+  setTime(now: Millis): void {
+    if (now - this.#now > unresponsiveMs / 2) this.contactVersion += 1;
+    this.#now = now;
+  }
+
+  tick(now: Millis, everyMs: Millis, cpuMs: Millis): void {
+    const { cause } = this.delays;
+    this.delays.tick(now, everyMs, cpuMs);
+    this.#isOutdated ||= this.delays.cause !== cause;
+    for (const peer of this.#due) {
+      if (!peer.isReplyDue || !this.#peers.has(peer.id)) this.#due.delete(peer);
+      else {
+        peer.silence.check(now);
+        this.#isOutdated ||= peer.hasContact && peer.isMissing;
+      }
+    }
+    this.#sampledAt ??= now;
+    if (now - this.#sampledAt >= tuning.sampleMs) this.#sample(now, now - this.#sampledAt);
+  }
+
+  /** Derives the verdicts again if their inputs have changed, and tells the peers what is new. */
+  update(hasLivenessChanged: boolean): void {
+    if (!this.#isOutdated && !hasLivenessChanged) return;
+    this.#isOutdated = false;
+    const peers = [...this.#peers.values()];
+    let hasChanged = false;
+    for (const peer of peers) if (this.#updateContact(peer)) hasChanged = true;
+    this.#missing = peers.filter(({ isMissing }) => isMissing).map(({ id }) => id);
+    for (const peer of peers) if (this.#judgePeer(peer, peers)) hasChanged = true;
+    if (this.#judgeSelf()) hasChanged = true;
+    if (this.#isShared)
+      for (const peer of peers)
+        if (peer.hasContact && peer.announced !== this.#newsFor(peer)) this.#ping(peer);
+    if (hasChanged) this.#deps.onChange();
+  }
+
+  /** Returns the report for a ping or pong that is about to be sent. */
+  reportFor(node: NodeId): HealthReport | undefined {
+    const peer = this.#peers.get(node);
+    if (peer === undefined || !this.#isShared) return undefined;
+    peer.announced = this.#newsFor(peer);
+    return {
+      started: this.#deps.started,
+      sequence: ++this.#sequence,
+      cause: this.#cause,
+      latencyMs: this.delays.totalLatency.reported,
+      diskMs: this.delays.disk.reported,
+      missing: this.#missing,
+      reached: this.#reachedFor(peer),
+      isSilent: peer.silence.isUnresponsive,
+      contactLosses: peer.contactLosses,
+      holdDownMs: Math.ceil(peer.holdDown.remainingMs(this.#now)),
+      isFlapping: peer.holdDown.isRepeated,
+      isCongested: peer.sendDelay.isCongested && this.#hasFreeLink,
+      probeClock: peer.probeClock,
+    };
+  }
+
+  /** Only neighbours learn of a missing peer at once, so that a failure costs each node a few pings. */
+  #newsFor(peer: PeerHealth): string {
+    const missing = this.#neighbours.includes(peer) ? this.#missing : [];
+    const reached = this.#reachedFor(peer);
+    const losses = peer.contactLosses;
+    if (this.#cause === undefined && missing.length + reached.length + losses === 0) return "";
+    return JSON.stringify([this.#cause, missing, reached, losses]);
+  }
+
+  /** A message from before the peer's report does not show that the missing node still runs. */
+  #reachedFor({ missingSince }: PeerHealth): HealthReport["reached"] {
+    if (missingSince.size === 0) return [];
+    return [...missingSince].flatMap(([node, since]) => {
+      const peer = this.#peers.get(node);
+      return peer && !peer.isMissing && peer.heardAt > since ? { node, cause: peer.cause } : [];
+    });
+  }
+
+  #onReport(now: Millis, peer: PeerHealth, report: HealthReport): void {
+    const previous = peer.report;
+    if (!peer.accept(now, report)) return;
+    if (report.contactLosses !== (previous?.contactLosses ?? 0)) this.contactVersion += 1;
+    if (report.holdDownMs > 0) {
+      this.#heldUntil = Math.max(this.#heldUntil, now + report.holdDownMs);
+      if (report.isFlapping) this.#flappingUntil = this.#heldUntil;
+    }
+    for (const node of report.missing) {
+      const missing = this.#peers.get(node);
+      if (missing?.hasContact && !previous?.missing.includes(node)) this.#ping(missing);
+    }
+    // The pong of a peer that another node misses makes this node a relay.
+    const isMissed = (other: PeerHealth): boolean => other.missingSince.has(peer.id);
+    this.#isOutdated ||=
+      !isQuiet(report) || !isQuiet(previous ?? report) || [...this.#peers.values()].some(isMissed);
+  }
+
+  #ping({ id }: PeerHealth): void {
+    this.onPingSent(id);
+    this.#deps.effects.send(id, { kind: "ping", sequence: 0, health: this.reportFor(id) });
+  }
+
+  #updateContact(peer: PeerHealth): boolean {
+    const hasContact =
+      this.#deps.liveness.isLive(peer.id) && !peer.silence.isUnresponsive && !peer.isOneWay;
+    if (hasContact === peer.hasContact) return false;
+    peer.hasContact = hasContact;
+    peer.contactChangedAt = this.#now;
+    peer.roundTripMs = undefined;
+    peer.sendDelay = new SendDelay();
+    if (this.#isLocal(peer.id)) {
+      this.contactVersion += 1;
+      if (!hasContact) peer.contactLosses += 1;
+    }
+    return true;
+  }
+
+  #judgePeer(peer: PeerHealth, all: readonly PeerHealth[]): boolean {
+    const { id, holdDown, report } = peer;
+    const witnesses = peer.hasContact ? [] : all.filter(({ isMissing }) => !isMissing);
+    const entryOf = (one?: PeerHealth) => one?.report?.reached.find(({ node }) => node === id);
+    const [relay] = witnesses
+      .filter(entryOf)
+      .sort((a, b) => this.#distanceOf(a) - this.#distanceOf(b));
+    peer.relay = relay?.id;
+    let cause: HealthCause | undefined = "unresponsive";
+    if (peer.hasContact || relay !== undefined) {
+      holdDown.onRecovery(this.#now);
+      cause = peer.hasContact ? peer.reportedCause(this.#now) : entryOf(relay)?.cause;
+    } else if (this.#isLocal(id) && report !== undefined && report.started !== peer.stopping) {
+      // Without a second observer, the outage may be this node's own.
+      if (witnesses.some(({ missingSince }) => missingSince.has(id))) holdDown.onFailure(this.#now);
+    }
+    if (cause === peer.cause) return false;
+    if (rankOfCause(peer.cause) <= rankOfCause(this.#cause)) peer.passedOverAt = this.#now;
+    peer.cause = cause;
+    this.#deps.effects.notice({ kind: "health", node: id, cause });
+    return true;
+  }
+
+  /** Orders relays: healthy ones first, and of those the local ones. */
+  #distanceOf({ id, cause }: PeerHealth): number {
+    return 2 * rankOfCause(cause) + Number(!this.#isLocal(id));
+  }
+
+  #judgeSelf(): boolean {
+    const fault = this.delays.cause ?? (this.#hasSlowLink ? "slow-link" : undefined);
+    if (fault === undefined) this.#holdDown.onRecovery(this.#now);
+    else this.#holdDown.onFailure(this.#now);
+    const cause = fault ?? this.#causeWithoutFault(this.#now);
+    if (cause === this.#cause) return false;
+    if (rankOfCause(cause) !== rankOfCause(this.#cause)) {
+      this.#rankChangedAt = this.#now;
+      this.contactVersion += 1;
+    }
+    this.#cause = cause;
+    this.#deps.effects.notice({ kind: "health", node: this.#deps.self, cause });
+    return true;
+  }
+
+  #causeWithoutFault(now: Millis): HealthCause | undefined {
+    if (now < this.#flappingUntil) return "flapping";
+    if (now < this.#heldUntil || this.#holdDown.remainingMs(now) > 0) return "recovering";
+    const isCutOff = (node: NodeId): boolean =>
+      now - this.#peers.get(node)!.contactChangedAt >= tuning.connectMs;
+    return this.unreachablePeers().some(isCutOff) ? "partly-connected" : undefined;
+  }
+
+  #sample(now: Millis, elapsedMs: Millis): void {
+    this.#sampledAt = now;
+    this.#isOutdated = true;
+    const near = this.#neighbours.filter(({ hasContact }) => hasContact);
+    const roundTrips = near.flatMap(({ roundTripMs }) => roundTripMs ?? []);
+    const reports = near.filter(isWorking).flatMap(({ report }) => report ?? []);
+    this.delays.sample(elapsedMs, roundTrips.length === 0 ? 0 : Math.min(...roundTrips), reports);
+    if (this.delays.needsDiskProbe) {
+      const bytes = new Uint8Array(1);
+      this.#deps.effects.store({ kind: "save-meta", name: "disk-probe", bytes }, () => {});
+    }
+    if (this.#isShared) this.#sampleLinks(now, near);
+  }
+
+  #sampleLinks(now: Millis, near: readonly PeerHealth[]): void {
+    const { effects, started, isServing } = this.#deps;
+    const clock = Math.floor(now);
+    let isReported = false;
+    for (const peer of this.#peers.values()) {
+      const { id, sendDelay, awaitedAt } = peer;
+      if (!peer.hasContact || !this.#isLocal(id)) continue;
+      isReported ||= isWorking(peer) && peer.report?.isCongested === true;
+      sendDelay.sample(now, peer.roundTripMs ?? 0);
+      const isUsed = near.includes(peer) ? isServing(now) : now - awaitedAt < tuning.sampleMs;
+      if (!isUsed && sendDelay.isShort) continue;
+      sendDelay.onProbeSent(clock);
+      effects.send(id, { kind: "probe", started, isDraining: false, clock });
+    }
+    const congested = near.filter((peer) => peer.sendDelay.isCongested && isWorking(peer)).length;
+    this.#hasFreeLink = congested < 2 && near.some(({ sendDelay }) => sendDelay.isShort);
+    this.#hasSlowLink = !this.delays.isBusy && (isReported || congested >= 2);
+  }
+
+  #isPassedOver(node: NodeId): boolean {
+    const rank = this.rankOf(node);
+    if (rank === 0) return false;
+    const ring = this.#deps.ring();
+    const isBetter = (other: NodeId): boolean =>
+      this.rankOf(other) < rank && ring.dcOf(other) === ring.dcOf(node);
+    return [ring.self, ...this.#peers.keys()].some(isBetter);
+  }
+
+  #isLocal(node: NodeId): boolean {
+    const ring = this.#deps.ring();
+    return ring.dcOf(node) === ring.dcOf(ring.self);
+  }
+}
+
+/** Only a working peer is a standard for this node, so some node always counts as fast enough. */
+function isWorking({ cause }: PeerHealth): boolean {
+  return rankOfCause(cause) <= ranks.recovering || cause === "flapping";
+}
+
+/** True if the report has nothing that changes a verdict before the next sample. */
+function isQuiet({ cause, missing, reached, isSilent, holdDownMs }: HealthReport): boolean {
+  return cause === undefined && !isSilent && missing.length + reached.length + holdDownMs === 0;
+}

@@ -1,0 +1,100 @@
+/**
+ * Measures this node's disk and event loop, and compares them with its peers'. Delays that the node's
+ * own work explains do not count, because that work would follow the leadership to another node.
+ */
+import type { Millis, Ticket } from "../base/ids.ts";
+import { Samples, upperMedianOf } from "./samples.ts";
+import type { HealthReport } from "./verdict.ts";
+
+const tuning = {
+  /** A delay is slow above this multiple of the peers' median, plus a margin. */
+  peerFactor: 3,
+  /** A transaction has up to six round trips, which must add under 300 ms. */
+  latencyMarginMs: 50,
+  diskMarginMs: 100,
+  stallMs: 2_000,
+  /** On shared cores, work takes up to this multiple of its CPU time. */
+  cpuFactor: 3,
+  /** From this share of a core, long queues are the node's own load. */
+  busyShare: 0.25,
+} as const;
+
+export class LocalDelays {
+  readonly disk = new Samples();
+  /** Includes the delays that load explains. */
+  readonly totalLatency = new Samples();
+  readonly #latency = new Samples();
+  isBusy = false;
+  /** True if the last write was slow, so that an idle node must write to learn whether that lasts. */
+  needsDiskProbe = false;
+  #isNodeSlow = false;
+  #isDiskSlow = false;
+  /** One write at a time is timed. Its time leaves out pauses and long turns of the event loop. */
+  #write: { readonly ticket: Ticket; countedTo: Millis; ms: Millis } | undefined;
+  #tickDueAt: Millis = Number.POSITIVE_INFINITY;
+  #interval = new Interval();
+
+  get cause(): "stalled-disk" | "slow-node" | "slow-disk" | undefined {
+    if (this.#write !== undefined && this.#write.ms >= tuning.stallMs) return "stalled-disk";
+    if (this.#isDiskSlow) return "slow-disk";
+    return this.#isNodeSlow ? "slow-node" : undefined;
+  }
+
+  onWriteStarted(now: Millis, ticket: Ticket): void {
+    this.#write ??= { ticket, countedTo: now, ms: 0 };
+  }
+
+  onStoreOutcome(now: Millis, ticket: Ticket): void {
+    if (this.#write?.ticket !== ticket) return;
+    this.#timeWrite(now);
+    this.#write = undefined;
+  }
+
+  tick(now: Millis, everyMs: Millis, cpuMs: Millis): void {
+    const interval = this.#interval;
+    const lateMs = Math.max(0, now - this.#tickDueAt);
+    this.#timeWrite(now);
+    this.#tickDueAt = now + everyMs;
+    interval.cpuMs += cpuMs;
+    interval.lateMsMax = Math.max(interval.lateMsMax, lateMs);
+    interval.lateSquares += lateMs ** 2;
+    interval.pauseSquares += Math.max(0, lateMs - tuning.cpuFactor * cpuMs) ** 2;
+  }
+
+  /** `roundTripMs` is that to the nearest peer. `peers` are the reports to compare with. */
+  sample(elapsedMs: Millis, roundTripMs: Millis, peers: readonly HealthReport[]): void {
+    const { cpuMs, lateMsMax, lateSquares, pauseSquares, writeMsMax } = this.#interval;
+    this.#interval = new Interval();
+    // A request meets a pause in proportion to its length, and then waits for half of it.
+    const meanWaitMs = (squares: number): Millis => squares / 2 / elapsedMs;
+    this.totalLatency.add(Math.max(roundTripMs, meanWaitMs(lateSquares)));
+    this.#latency.add(Math.max(roundTripMs - 2 * lateMsMax, meanWaitMs(pauseSquares)));
+    if (writeMsMax !== undefined) this.disk.add(writeMsMax);
+    const limitOf = (name: "latencyMs" | "diskMs"): Millis =>
+      tuning.peerFactor * upperMedianOf(peers.map((report) => report[name]));
+    const latencyLimitMs = limitOf("latencyMs") + tuning.latencyMarginMs;
+    const diskLimitMs = limitOf("diskMs") + tuning.diskMarginMs;
+    this.#isNodeSlow = this.#latency.exceeds(latencyLimitMs, this.#isNodeSlow);
+    this.#isDiskSlow = this.disk.exceeds(diskLimitMs, this.#isDiskSlow);
+    this.isBusy = cpuMs >= tuning.busyShare * elapsedMs;
+    this.needsDiskProbe =
+      this.#write === undefined && (this.#isDiskSlow || this.disk.latest > diskLimitMs);
+  }
+
+  #timeWrite(now: Millis): void {
+    const write = this.#write;
+    if (write === undefined) return;
+    write.ms += Math.max(0, Math.min(now, this.#tickDueAt) - write.countedTo);
+    write.countedTo = now;
+    this.#interval.writeMsMax = Math.max(this.#interval.writeMsMax ?? 0, write.ms);
+  }
+}
+
+/** The sums since the last sample. */
+class Interval {
+  cpuMs = 0;
+  lateMsMax = 0;
+  lateSquares = 0;
+  pauseSquares = 0;
+  writeMsMax: Millis | undefined;
+}

@@ -1,0 +1,38 @@
+/** The latest samples of a delay, one a second. */
+import type { Millis } from "../base/ids.ts";
+
+export class Samples {
+  readonly #values: Millis[] = [0, 0, 0, 0, 0];
+  #median: Millis = 0;
+
+  add(ms: Millis): void {
+    this.#values.pop();
+    this.#values.unshift(ms);
+    this.#median = upperMedianOf(this.#values);
+  }
+
+  get latest(): Millis {
+    return this.#values[0]!;
+  }
+
+  /** Rises before `exceeds` can, so that nodes that slow down together do not seem slow to each other. */
+  get reported(): Millis {
+    return Math.round(Math.max(this.latest, this.#median));
+  }
+
+  /** A delay that has exceeded the limit must fall to half of it, so that the result is stable. */
+  exceeds(limitMs: Millis, hasExceeded: boolean): boolean {
+    if (hasExceeded) return this.#median > limitMs / 2;
+    return this.#median > limitMs && this.latest > limitMs;
+  }
+
+  /** True if the last four samples exceed the limit and are not falling, as they do after a burst. */
+  staysAbove(limitMs: Millis): boolean {
+    return this.#values.slice(0, 4).every((ms) => ms > limitMs && this.latest >= 0.9 * ms);
+  }
+}
+
+/** Infinity for an empty list. */
+export function upperMedianOf(values: readonly Millis[]): Millis {
+  return values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.POSITIVE_INFINITY;
+}
