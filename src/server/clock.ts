@@ -3,7 +3,12 @@
  * Expiry, write times and credentials use the wall clock, so they follow a correction at once.
  */
 import { randomBytes } from "node:crypto";
-import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
+import {
+  clearInterval,
+  dateNow,
+  performance,
+  setInterval,
+} from "../../native-free-engine/base/real-timers.ts";
 import type { Actor, Millis } from "../core/base/ids.ts";
 
 /** A smaller change of the offset between the two clocks counts as measurement error. */
@@ -36,6 +41,12 @@ export class NodeClock {
       this.#wallOffsetMs = wall - after;
     return this.#wallOffsetMs;
   }
+}
+
+/** Calls `action` every `everyMs`. Returns a function that cancels the timer. */
+export function repeat(everyMs: Millis, action: () => void): () => void {
+  const timer = setInterval(action, everyMs);
+  return () => clearInterval(timer);
 }
 
 /** Returns the user and system CPU time that the process has used. */

@@ -1,15 +1,9 @@
 /**
  * Feeds events to the core, the node's I/O-free state machine, and performs the I/O (effects) that
- * the core requests. Messages to the node itself bypass the network. An exception in the core is
- * logged and fails only the current event, so remote input cannot crash the node.
+ * the core requests. Messages to the node itself bypass the network. An exception stops the
+ * driver, because it may have left the core's state half-changed.
  */
 
-import {
-  clearInterval,
-  performance,
-  setInterval,
-} from "../../native-free-engine/base/real-timers.ts";
-import { failed } from "../core/base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
 import type { Command, Result } from "../core/commands.ts";
 import type {
@@ -25,7 +19,6 @@ import type { Message } from "../core/messages.ts";
 import type { PubSubCall } from "../core/pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "../core/redis/run.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
-import { isError } from "../errors.ts";
 import type { NodeClock } from "./clock.ts";
 import { ClusterLog } from "./logging/cluster-log.ts";
 import { type Log, throttleLog } from "./logging/log.ts";
@@ -43,6 +36,8 @@ export interface DriverDeps {
   readonly clock: NodeClock;
   /** Returns the total CPU time of the process. */
   cpuMs(): Millis;
+  /** Calls `action` every `everyMs`. Returns a function that cancels the timer. */
+  repeat(everyMs: Millis, action: () => void): () => void;
   readonly log: Log;
   readonly counters: NodeCounters;
   readonly store: {
@@ -59,10 +54,16 @@ export interface DriverDeps {
   ringChanged(state: RingState): void;
   /** Reports the nodes that clients should query last: those unreachable or rebuilding. */
   downChanged(nodes: readonly NodeId[]): void;
+  /** Reports that the core or an effect has thrown. The driver has already stopped. */
+  onFailure(error: unknown, during: Event["kind"] | "start"): void;
+  /** Lets the simulator observe each effect, and stop the driver before it. */
+  beforeEffect?(effect: Effect): void;
 }
 
 /** Used to schedule microtasks: `then` is 1 µs faster than `queueMicrotask`. */
 const resolvedPromise = Promise.resolve();
+
+const refusalLogIntervalMs = 10_000;
 
 export class Driver {
   readonly #deps: DriverDeps;
@@ -71,10 +72,7 @@ export class Driver {
   #eventQueue: Event[] = [];
   #isHandlingEvent = false;
   readonly #logRefusal: (refused: { readonly what: string; readonly why: string }) => void;
-  readonly #ticker = new Ticker(
-    (everyMs) => this.#tick(everyMs),
-    (delayMs) => this.#deps.counters.recordTickDelay(delayMs),
-  );
+  readonly #ticker: Ticker;
   #isStopped = false;
   #cpuMsAtLastTick: Millis = 0;
   #cachedTime: Millis = 0;
@@ -83,18 +81,25 @@ export class Driver {
   constructor(deps: DriverDeps) {
     this.#deps = deps;
     this.#clusterLog = new ClusterLog(deps.log, deps.self);
-    this.#logRefusal = throttleLog((refused, suppressed) =>
-      deps.log.warn("core.refused", { ...refused, suppressed }),
+    this.#ticker = new Ticker(deps, (everyMs) => this.#tick(everyMs));
+    this.#logRefusal = throttleLog(
+      (refused, suppressed) => deps.log.warn("core.refused", { ...refused, suppressed }),
+      refusalLogIntervalMs,
+      () => this.#now(),
     );
   }
 
   start(): void {
     const { core, clock } = this.#deps;
-    this.#isHandlingEvent = true;
-    this.#executeEffects(core.start(this.#now(), clock.measureWallOffset()));
-    this.#drainEventQueue();
     this.#cpuMsAtLastTick = this.#deps.cpuMs();
     this.#ticker.start();
+    this.#isHandlingEvent = true;
+    try {
+      this.#executeEffects(core.start(this.#now(), clock.measureWallOffset()));
+    } catch (error) {
+      this.#fail(error, "start");
+    }
+    this.#drainEventQueue();
   }
 
   /** Stops the tick timer and ignores all later events. */
@@ -197,29 +202,28 @@ export class Driver {
     while (this.#eventQueue.length > 0) {
       const events = this.#eventQueue;
       this.#eventQueue = [];
-      const effects = events.map((event) => this.#step(event));
-      for (let i = 0; i < events.length && !this.#isStopped; i++) {
-        try {
-          this.#executeEffects(effects[i]!);
-        } catch (error) {
-          this.#onCoreError(events[i]!, error);
-        }
+      let i = 0;
+      try {
+        const effects: (readonly Effect[])[] = [];
+        for (; i < events.length && !this.#isStopped; i++)
+          effects.push(this.#deps.core.step(events[i]!));
+        for (i = 0; i < effects.length && !this.#isStopped; i++) this.#executeEffects(effects[i]!);
+      } catch (error) {
+        this.#fail(error, events[i]!.kind);
       }
     }
     this.#isHandlingEvent = false;
   }
 
-  #step(event: Event): readonly Effect[] {
-    try {
-      if (!this.#isStopped) return this.#deps.core.step(event);
-    } catch (error) {
-      this.#onCoreError(event, error);
-    }
-    return [];
+  #fail(error: unknown, during: Event["kind"] | "start"): void {
+    this.stop();
+    this.#deps.onFailure(error, during);
   }
 
   #executeEffects(effects: readonly Effect[]): void {
     for (const effect of effects) {
+      this.#deps.beforeEffect?.(effect);
+      if (this.#isStopped) return;
       switch (effect.kind) {
         case "send":
           if (effect.to === this.#deps.self) this.onMessage(effect.to, effect.message);
@@ -268,15 +272,6 @@ export class Driver {
   async #evaluate(ticket: number, job: RedisJob): Promise<void> {
     const outcome = await this.#deps.evaluate(job);
     this.#dispatchInBatch({ kind: "evaluated", now: this.#now(), ticket, outcome });
-  }
-
-  #onCoreError(event: Event, error: unknown): void {
-    const what = isError(error) ? (error.stack ?? error.message) : String(error);
-    this.#deps.log.error("core.failed", { during: event.kind, what });
-    if (event.kind !== "request" && event.kind !== "request-batch") return;
-    const message = "internal error; see the node's log for details";
-    for (const { id } of event.kind === "request" ? [event] : event.requests)
-      this.#deps.reply(id, failed("INTERNAL", message, { applied: "maybe" }));
   }
 
   #logNotice(notice: Notice): void {
@@ -344,21 +339,20 @@ function isPoll(message: Message): boolean {
   return message.kind === "forward-reply" && message.result.kind === "changes";
 }
 
+type TickerDeps = Pick<DriverDeps, "clock" | "repeat" | "counters">;
+
 class Ticker {
+  readonly #deps: TickerDeps;
   readonly #tick: (everyMs: Millis) => void;
-  #timer: NodeJS.Timeout | undefined;
-  readonly #onDelay: (ms: Millis) => void;
+  #cancelTimer: (() => void) | undefined;
   #intervalMs = 0;
   #dueAt = 0;
   #ticksSinceActivity = 0;
 
-  /**
-   * Calls `tick` periodically. `everyMs` is the time until the next call. `onDelay` receives how late
-   * each call is.
-   */
-  constructor(tick: (everyMs: Millis) => void, onDelay: (ms: Millis) => void) {
+  /** Calls `tick` periodically. `everyMs` is the time until the next call. */
+  constructor(deps: TickerDeps, tick: (everyMs: Millis) => void) {
+    this.#deps = deps;
     this.#tick = tick;
-    this.#onDelay = onDelay;
   }
 
   start(): void {
@@ -366,7 +360,7 @@ class Ticker {
   }
 
   stop(): void {
-    clearInterval(this.#timer);
+    this.#cancelTimer?.();
     this.#intervalMs = 0;
   }
 
@@ -376,15 +370,15 @@ class Ticker {
   }
 
   #schedule(everyMs: Millis): void {
-    clearInterval(this.#timer);
+    this.#cancelTimer?.();
     this.#intervalMs = everyMs;
-    this.#dueAt = performance.now() + everyMs;
-    this.#timer = setInterval(() => this.#onTimer(), everyMs);
+    this.#dueAt = this.#deps.clock.now() + everyMs;
+    this.#cancelTimer = this.#deps.repeat(everyMs, () => this.#onTimer());
   }
 
   #onTimer(): void {
-    const now = performance.now();
-    this.#onDelay(now - this.#dueAt);
+    const now = this.#deps.clock.now();
+    this.#deps.counters.recordTickDelay(now - this.#dueAt);
     this.#dueAt = now + this.#intervalMs;
     this.#ticksSinceActivity += 1;
     const idleTickMs = idleTickMsByCount.get(this.#ticksSinceActivity);

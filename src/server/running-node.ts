@@ -4,7 +4,7 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { performance, sleep } from "../../native-free-engine/base/real-timers.ts";
+import { performance, queueMicrotask, sleep } from "../../native-free-engine/base/real-timers.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
 import type { NodeId } from "../core/base/ids.ts";
@@ -13,7 +13,7 @@ import type { DrainRole } from "../core/events.ts";
 import { Node } from "../core/node.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { gcDefaults } from "../core/tombstone-gc/collector.ts";
-import { ClusterError, messageOf } from "../errors.ts";
+import { ClusterError, isError, messageOf } from "../errors.ts";
 import type { Healer } from "../store/healing/healer.ts";
 import { decodeHello, encodeHello, isJoiningHello } from "../transport/handshake.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
@@ -22,7 +22,7 @@ import type { RunningNode } from "./api.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
 import type { ContextKeys } from "./auth/context-keys.ts";
 import { checkRevocation } from "./auth/member-certificates.ts";
-import { type NodeClock, newActor, processCpuMs } from "./clock.ts";
+import { type NodeClock, newActor, processCpuMs, repeat } from "./clock.ts";
 import { extractTuning, type Settings } from "./config/config.ts";
 import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
@@ -111,7 +111,7 @@ export class NodeServer implements RunningNode {
   readonly #membershipStatus: MembershipStatus;
   #resolveDied: (error: ClusterError) => void = () => undefined;
   #ring: RingState;
-  #hasLogFailed = false;
+  #failure: "log-failed" | "core-failed" | undefined;
   #closePromise: Promise<void> | undefined;
 
   static async start(deps: NodeServerDeps): Promise<NodeServer> {
@@ -275,6 +275,7 @@ export class NodeServer implements RunningNode {
       counters,
       clock,
       cpuMs: processCpuMs,
+      repeat,
       log,
       store: deps.healer,
       evaluate: (job) => deps.scripts.evaluate(job),
@@ -283,6 +284,7 @@ export class NodeServer implements RunningNode {
       reply: (id, result) => requests.reply(id, result),
       ringChanged: (state) => this.#onRingChanged(state),
       downChanged: (nodes) => this.#clients.setDown(nodes),
+      onFailure: (error, during) => this.#onCoreFailed(error, during),
     });
     deps.monitor.attach({
       phase: () => this.#phase(),
@@ -352,7 +354,7 @@ export class NodeServer implements RunningNode {
   }
 
   #phase(): NodePhase {
-    if (this.#hasLogFailed) return "log-failed";
+    if (this.#failure !== undefined) return this.#failure;
     if (this.#closePromise !== undefined) return "stopping";
     if (!this.#deps.barrier.isOpen) return "starting";
     return this.#core.isConnecting ? "connecting" : this.state;
@@ -392,11 +394,26 @@ export class NodeServer implements RunningNode {
   }
 
   #onEngineFailed(error: unknown): void {
-    if (this.#hasLogFailed) return;
-    this.#hasLogFailed = true;
+    if (this.#failure !== undefined) return;
+    this.#failure = "log-failed";
     const why = messageOf(error);
     this.#deps.log.error("node.died", { why });
     this.#abort(new ClusterError("LOG_FAILED", why, { cause: error, applied: "no" }));
+  }
+
+  #onCoreFailed(error: unknown, during: string): void {
+    const { log, requests } = this.#deps;
+    const why = `the node stopped after an internal error: ${messageOf(error)}`;
+    log.error("core.failed", { during, what: (isError(error) && error.stack) || messageOf(error) });
+    if (this.#failure === undefined) log.error("node.died", { why });
+    this.#failure ??= "core-failed";
+    // The driver's caller may still be starting the node or reading a frame.
+    queueMicrotask(() => {
+      this.#abort(new ClusterError("INTERNAL", why, { cause: error }));
+      // The core sends no more replies, so clients and peers must not wait for the drain.
+      requests.close();
+      this.#peers.close();
+    });
   }
 
   /** Closes the node after a fatal error, then resolves `died`. */
@@ -429,7 +446,11 @@ export class NodeServer implements RunningNode {
   /** Stops accepting work in `role`, and waits until `deadline` for the work in flight. */
   async #drainCore(role: DrainRole, deadline: number): Promise<void> {
     this.#driver.drain(role);
-    while (!this.#core.isDrained(role) && !this.#hasLogFailed && performance.now() < deadline)
+    while (
+      this.#failure === undefined &&
+      !this.#core.isDrained(role) &&
+      performance.now() < deadline
+    )
       await sleep(drainPollIntervalMs);
   }
 

@@ -5,9 +5,9 @@
 import { expect, test, vi } from "vitest";
 import type { Result } from "../../src/core/commands.ts";
 import type { Effect, Event, StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import { NodeClock, newActor } from "../../src/server/clock.ts";
+import { NodeClock, newActor, repeat } from "../../src/server/clock.ts";
 import { type Core, Driver } from "../../src/server/driver.ts";
-import { type Log, silentLog } from "../../src/server/logging/log.ts";
+import { silentLog } from "../../src/server/logging/log.ts";
 import { NodeCounters } from "../../src/server/metrics/counters.ts";
 import { useFakeTimers } from "../support/fake-timers.ts";
 
@@ -26,7 +26,7 @@ function createDriver(
     readonly deliverOutcomes?: () => void;
     readonly beforeFlush?: (action: () => void) => void;
     readonly cpuMs?: () => number;
-    readonly log?: Log;
+    readonly onFailure?: (error: unknown, during: string) => void;
   } = {},
 ): DriverFixture {
   const events: Event[] = [];
@@ -45,7 +45,9 @@ function createDriver(
     counters,
     clock: new NodeClock(),
     cpuMs: options.cpuMs ?? (() => 0),
-    log: options.log ?? silentLog,
+    repeat,
+    log: silentLog,
+    onFailure: options.onFailure ?? ((error) => expect.unreachable(String(error))),
     store: {
       run: options.run ?? ((_work, answer) => answer({ kind: "durable" })),
       deliverOutcomes: options.deliverOutcomes ?? (() => {}),
@@ -202,25 +204,24 @@ test("ticks slow to 50 ms and then 200 ms when idle and return to 10 ms on activ
   expect(ticksWithin(1_000)).toBe(0);
 });
 
-test("an exception in the core fails only the current request", async () => {
-  const errors: unknown[] = [];
-  const log = { ...silentLog, error: (...line: unknown[]) => errors.push(line) };
-  const { driver, done } = createDriver(
-    (event) => {
-      if (event.kind === "request" && event.id === 1) throw new Error("a bug");
-      return event.kind === "request"
-        ? [{ kind: "reply", id: event.id, result: { kind: "answer", json: "{}" } }]
-        : [];
-    },
-    { log },
-  );
-  for (const id of [1, 2]) {
+test.each(["the core", "an effect"])("an exception in %s stops the driver", async (place) => {
+  useFakeTimers();
+  const bug = new Error("a bug");
+  const fail = (): never => {
+    throw bug;
+  };
+  const onFailure = vi.fn();
+  const effects: Effect[] = [{ kind: "store", ticket: 1, work: { kind: "count-hints" } }, ping(2)];
+  const step = place === "the core" ? fail : () => effects;
+  const { driver, events, done } = createDriver(step, { run: fail, onFailure });
+  driver.start();
+  for (const id of [1, 2])
     driver.onRequest(id, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
-  }
   await Promise.resolve();
-  expect(done).toEqual(["reply 1 failed", "reply 2 answer"]);
-  // A field named `event` would duplicate the key that holds the event's name.
-  expect(errors).toEqual([["core.failed", { during: "request", what: expect.any(String) }]]);
+  events.length = 0;
+  driver.onLinkChanged(2, true);
+  expect({ events, done, timers: vi.getTimerCount() }).toEqual({ events: [], done: [], timers: 0 });
+  expect(onFailure.mock.calls).toEqual([[bug, "request"]]);
 });
 
 test("startup effects run before the events they cause", () => {

@@ -5,7 +5,7 @@ import { putCommand } from "./scenario-steps.ts";
 
 async function startCluster(): Promise<SimCluster> {
   const quorumTuning = { replicaBacklogMax: 16, backgroundRequestsMax: 128 };
-  const cluster = new SimCluster({ seed: 3, nodes: 3, diskMsMax: 1, tickMs: 10, quorumTuning });
+  const cluster = new SimCluster({ seed: 3, nodes: 3, diskMsMax: 1, quorumTuning });
   await cluster.start();
   return cluster;
 }

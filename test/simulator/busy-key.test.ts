@@ -7,7 +7,7 @@ import { convergedValues, get, put } from "./scenario-steps.ts";
 
 test("a busy key's context stays bounded while its coordinator restarts", async () => {
   const gcTuning = { intervalMs: 1_000, retryMs: 300, restMs: 1_000 };
-  const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 2, tickMs: 100, gcTuning });
+  const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 2, gcTuning });
   await cluster.start();
   let context = emptyContext;
   let writes = 0;

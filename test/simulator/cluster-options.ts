@@ -25,11 +25,6 @@ export interface SimClusterOptions {
   readonly diskMsMax?: number;
   /** Memtable size of each node. Use a small value to produce SSTables from little data. */
   readonly memtableBytes?: number;
-  /**
-   * Interval between a node's timer ticks. Default: 50. Real nodes use 10, but ticks dominate the
-   * cost of simulating an idle cluster.
-   */
-  readonly tickMs?: number;
   /** With "os", a power cut can lose acknowledged ordinary writes. Default: "sync". */
   readonly durability?: "sync" | "os";
   /** Runs the scrub, table repair and the engine's other periodic work. Default: false. */
@@ -54,7 +49,6 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
   const engine = {
     memtableBytes: 256 << 10,
     changeLogBytes: 64 << 10,
-    tickMs: 50,
     selfHealing: false,
     durability: "sync" as const,
   };

@@ -51,8 +51,10 @@ export class SimCluster {
    * the hook crashes the node, the node's remaining effects are discarded.
    */
   beforeEffect: (node: NodeId, effect: Effect) => void = () => {};
-  /** Passes each effect to the nodes' client listeners, which need ring and liveness changes. */
+  /** Passes each effect to the nodes' client listeners, which need ring changes. */
   onEffect: (node: NodeId, effect: Effect) => void = () => {};
+  /** Tells the client network that `incarnation.downNodes` has changed. */
+  onDownChanged: (incarnation: SimIncarnation) => void = () => {};
   /** Tells the client network that a node's process has ended. */
   onExit: (incarnation: SimIncarnation) => void = () => {};
   /** Called when the first node installs a ring. */
@@ -96,7 +98,7 @@ export class SimCluster {
       timeline: this.timeline,
       trace: this.trace,
       monitor: this.monitor,
-      tickMs: resolved.tickMs,
+      onDownChanged: (incarnation) => this.onDownChanged(incarnation),
       beforeEffect: (node, effect) => {
         if (effect.kind === "ring" && isNewer(effect.state, this.newestRing)) {
           this.newestRing = effect.state;
@@ -525,6 +527,7 @@ export class SimCluster {
   /** Stops the delivery of events to the process, and closes its connections. */
   #detach(host: Host): void {
     if (host.incarnation !== undefined) this.onExit(host.incarnation);
+    host.incarnation?.driver?.stop();
     host.incarnation = undefined;
     host.backlog = undefined;
     this.monitor.onCrash(host.id);

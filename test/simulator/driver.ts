@@ -1,12 +1,16 @@
 /**
- * Passes events to the core of a simulated node and performs the resulting effects. Unlike the
- * server's driver, it does not catch exceptions: a bug in the core ends the run.
+ * Runs the server's `Driver` for each simulated node, with virtual timers and the simulated network.
+ * An exception in the core ends the run.
  */
 
+import { unreachable } from "../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import type { Effect, Event } from "../../src/core/events.ts";
+import type { Effect } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { runJob } from "../../src/core/redis/run.ts";
+import { type Core, Driver } from "../../src/server/driver.ts";
+import { silentLog } from "../../src/server/logging/log.ts";
+import { NodeCounters } from "../../src/server/metrics/counters.ts";
 import { Lua } from "../../src/server/redis/lua.ts";
 import type { Host, SimIncarnation, UntimedEvent } from "./host.ts";
 import type { InvariantMonitor } from "./invariant-monitor.ts";
@@ -14,7 +18,6 @@ import type { Timeline } from "./timeline.ts";
 import type { Trace } from "./trace.ts";
 
 export interface SimDriverDeps {
-  readonly tickMs: number;
   readonly timeline: Timeline;
   readonly trace: Trace;
   readonly monitor: InvariantMonitor;
@@ -24,12 +27,16 @@ export interface SimDriverDeps {
    */
   beforeEffect(node: NodeId, effect: Effect): void;
   onNotice(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
+  onDownChanged(incarnation: SimIncarnation): void;
   /** Sends a message to another node. */
   post(from: NodeId, to: NodeId, message: Message): void;
 }
 
 /** Length of a simulated event-loop turn. Replica requests within one turn are batched. */
 const turnMs = 0.2;
+
+/** A node that handles more events at one instant is in a loop, which the timeline cannot see. */
+const stepsPerInstantMax = 1_000_000;
 
 /** Created before any run, because it reads a file. */
 const lua = new Lua();
@@ -42,98 +49,118 @@ export class SimDriver {
   }
 
   start(host: Host, incarnation: SimIncarnation): void {
-    const { node, clock } = incarnation;
-    this.#performEffects(host, incarnation, node.start(clock.now(), clock.measureWallOffset()));
-    const { timeline, tickMs } = this.#deps;
-    const tick = (): void => {
-      if (host.incarnation !== incarnation) return;
-      timeline.afterSync(tickMs, tick);
-      if (host.backlog !== undefined) return;
-      const wallOffsetMs = clock.measureWallOffset();
-      this.step(host, incarnation, { kind: "tick", everyMs: tickMs, wallOffsetMs });
-    };
-    timeline.afterSync(tickMs, tick);
-  }
-
-  /**
-   * Delivers an event. Drops it if the process has crashed, and queues it if the process is frozen.
-   */
-  step(host: Host, incarnation: SimIncarnation, untimed: UntimedEvent): void {
-    if (host.incarnation !== incarnation) return;
-    if (host.backlog !== undefined) {
-      host.backlog.push(() => this.step(host, incarnation, untimed));
-      return;
-    }
-    // Add the timestamp in place, which is safe because each event is delivered once. Copying the
-    // event took 3 % of the run time.
-    const event = untimed as { now?: number };
-    event.now = incarnation.clock.now();
-    this.#performEffects(host, incarnation, incarnation.node.step(event as Event));
-  }
-
-  #performEffects(host: Host, incarnation: SimIncarnation, effects: readonly Effect[]): void {
-    for (const effect of effects) {
-      this.#deps.beforeEffect(host.id, effect);
-      if (host.incarnation !== incarnation) return;
-      this.#performEffect(host, incarnation, effect);
-    }
-  }
-
-  #performEffect(host: Host, incarnation: SimIncarnation, effect: Effect): void {
-    const { timeline, trace, monitor } = this.#deps;
-    switch (effect.kind) {
-      case "send":
-        this.#send(host, incarnation, effect.to, effect.message);
-        break;
-      case "store":
-        timeline.markAsyncWork();
-        incarnation.store.run(effect.work, (outcome) => {
-          if (host.incarnation === incarnation)
-            monitor.onStoreResult(host.id, effect.work, outcome);
-          timeline.afterSync(0, () =>
-            this.step(host, incarnation, { kind: "stored", ticket: effect.ticket, outcome }),
-          );
-        });
-        break;
-      case "evaluate": {
-        const { ticket, job } = effect;
+    const { timeline, monitor } = this.#deps;
+    const { clock, store, pendingReplies } = incarnation;
+    const run = (action: () => void): void => this.#run(host, incarnation, action);
+    const after = (ms: number, action: () => void): void =>
+      timeline.afterSync(ms, () => run(action));
+    incarnation.driver = new Driver({
+      self: host.id,
+      core: withLoopCheck(incarnation.node),
+      clock,
+      cpuMs: () => 0,
+      repeat: (everyMs, action) => {
+        let isCancelled = false;
+        const fire = (): void => {
+          if (isCancelled) return;
+          after(everyMs, fire);
+          action();
+        };
+        after(everyMs, fire);
+        return () => {
+          isCancelled = true;
+        };
+      },
+      log: silentLog,
+      counters: new NodeCounters(),
+      store: {
+        run: (work, done) =>
+          store.run(work, (outcome) => {
+            if (host.incarnation === incarnation) monitor.onStoreResult(host.id, work, outcome);
+            run(() => done(outcome));
+          }),
+        deliverOutcomes: () => store.deliverOutcomes(),
+      },
+      evaluate: (job) => {
         const outcome = runJob(job, lua);
         // Some scripts outlast a leader's term, or the deadline of their request.
         const delayMs = job.seed % 16 === 0 ? job.seed % 997 : job.seed % 3;
-        timeline.afterSync(delayMs, () =>
-          this.step(host, incarnation, { kind: "evaluated", ticket, outcome }),
-        );
-        break;
-      }
-      case "reply": {
-        const onReply = incarnation.pendingReplies.get(effect.id);
-        incarnation.pendingReplies.delete(effect.id);
-        timeline.markAsyncWork();
-        onReply?.(effect.result);
-        break;
-      }
-      case "schedule-flush":
-        timeline.afterSync(turnMs, () => this.step(host, incarnation, { kind: "flush" }));
-        break;
-      case "notice":
-        trace.recordNotice(timeline.now, host.id, effect.notice);
-        monitor.onNotice(host.id, effect.notice);
-        this.#deps.onNotice(host.id, effect);
-        break;
-      case "ring":
-        monitor.onRingInstalled(host.id, effect.state);
-        break;
-      case "down":
-        break;
-    }
+        return new Promise((resolve) => after(delayMs, () => resolve(outcome)));
+      },
+      send: (to, message) => this.#deps.post(host.id, to, message),
+      beforeFlush: (action) => after(turnMs, action),
+      reply: (id, result) => {
+        const onReply = pendingReplies.get(id);
+        pendingReplies.delete(id);
+        onReply?.(result);
+      },
+      ringChanged: (state) => monitor.onRingInstalled(host.id, state),
+      downChanged: (nodes) => {
+        incarnation.downNodes = nodes;
+        this.#deps.onDownChanged(incarnation);
+      },
+      onFailure: (error) =>
+        timeline.afterTurn(() => {
+          throw error;
+        }),
+      beforeEffect: (effect) => {
+        this.#deps.beforeEffect(host.id, effect);
+        if (host.incarnation === incarnation) this.#observe(host.id, effect);
+      },
+    });
+    timeline.markAsyncWork();
+    incarnation.driver.start();
   }
 
-  #send(host: Host, incarnation: SimIncarnation, to: NodeId, message: Message): void {
-    this.#deps.monitor.onSend(host.id, to, message);
-    if (to === host.id) {
-      this.#deps.timeline.afterSync(0, () =>
-        this.step(host, incarnation, { kind: "message", from: to, message }),
-      );
-    } else this.#deps.post(host.id, to, message);
+  /** Passes an event to the node's driver, as the server layer does. */
+  step(host: Host, incarnation: SimIncarnation, event: UntimedEvent): void {
+    this.#run(host, incarnation, () => deliver(incarnation.driver!, event));
   }
+
+  /** Drops `action` if the process has crashed, and queues it if the process is frozen. */
+  #run(host: Host, incarnation: SimIncarnation, action: () => void): void {
+    if (host.incarnation !== incarnation) return;
+    if (host.backlog !== undefined) {
+      host.backlog.push(() => this.#run(host, incarnation, action));
+      return;
+    }
+    // The driver uses microtasks to batch events and to expire its cached time.
+    this.#deps.timeline.markAsyncWork();
+    action();
+  }
+
+  #observe(node: NodeId, effect: Effect): void {
+    const { timeline, trace, monitor } = this.#deps;
+    if (effect.kind === "send") monitor.onSend(node, effect.to, effect.message);
+    if (effect.kind !== "notice") return;
+    trace.recordNotice(timeline.now, node, effect.notice);
+    monitor.onNotice(node, effect.notice);
+    this.#deps.onNotice(node, effect);
+  }
+}
+
+function deliver(driver: Driver, event: UntimedEvent): void {
+  if (event.kind === "message") driver.onMessage(event.from, event.message, event.epoch);
+  else if (event.kind === "request") driver.onRequest(event.id, event.command, event.by ?? "");
+  else if (event.kind === "request-batch") driver.onRequestBatch(event.requests);
+  else if (event.kind === "pubsub") driver.onPubSubCall(event.call);
+  else if (event.kind === "damage") driver.onDamage(event.partition);
+  else if (event.kind === "drain") driver.drain(event.role);
+  else if (event.kind === "link") driver.onLinkChanged(event.peer, event.up);
+  else if (event.kind === "addresses") driver.onAddresses(event.addresses);
+  else unreachable(event);
+}
+
+function withLoopCheck(core: Core): Core {
+  let instant = 0;
+  let steps = 0;
+  return {
+    start: (now, wallOffsetMs) => core.start(now, wallOffsetMs),
+    step: (event) => {
+      steps = event.now === instant ? steps + 1 : 0;
+      instant = event.now;
+      if (steps > stepsPerInstantMax) throw new Error(`a node loops on ${event.kind} events`);
+      return core.step(event);
+    },
+  };
 }

@@ -35,7 +35,7 @@ async function measureReads(
 test.each([1, 2, 3])("hedging keeps reads under 50 ms with node %i frozen", async (frozen) => {
   // A node sends hedged requests only on timer ticks, so use the 10 ms tick interval of a real
   // node.
-  const cluster = new SimCluster({ seed: 7, nodes: 3, conditions: healthyNetwork, tickMs: 10 });
+  const cluster = new SimCluster({ seed: 7, nodes: 3, conditions: healthyNetwork });
   await cluster.start();
   for (const key of keys) await put(cluster, frozen, key, "value");
   const others = cluster.ids.filter((id) => id !== frozen);

@@ -19,6 +19,7 @@ import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { NodeClock } from "../../src/server/clock.ts";
+import type { Driver } from "../../src/server/driver.ts";
 import { ScriptCache } from "../../src/server/redis/script-cache.ts";
 import { nodeTuning } from "../../src/server/storage/data-directory.ts";
 import { Healer } from "../../src/store/healing/healer.ts";
@@ -74,6 +75,10 @@ export interface SimIncarnation {
   readonly clock: NodeClock;
   readonly scriptCache: ScriptCache;
   readonly pendingReplies: Map<number, (result: Result) => void>;
+  /** Undefined until the node starts. */
+  driver?: Driver;
+  /** The nodes that this node's clients should query last. */
+  downNodes?: readonly NodeId[];
 }
 
 export interface IncarnationDeps {
@@ -259,15 +264,13 @@ async function takeCheckpoint(disk: MemoryDisk, engine: Engine, name: string) {
   }
 }
 
-/**
- * An event without its `now` timestamp. The driver adds the timestamp from the receiving node's
- * clock.
- */
-export type UntimedEvent = Event extends infer Each
-  ? Each extends Event
-    ? Omit<Each, "now">
-    : never
-  : never;
+/** An event from the server layer. The driver adds `now` from the receiving node's clock. */
+export type UntimedEvent =
+  Exclude<Event, { kind: "tick" | "flush" | "stored" | "evaluated" }> extends infer Each
+    ? Each extends Event
+      ? Omit<Each, "now">
+      : never
+    : never;
 
 function run(store: Store | Healer, work: StoreWork): Promise<StoreOutcome> {
   return new Promise((resolve) => store.run(work, resolve));

@@ -49,7 +49,7 @@ test("a wiped node reports no key as missing while it rebuilds", async () => {
 });
 
 test("wiping nodes under load loses no acknowledged write and reuses no dot", async () => {
-  const cluster = new SimCluster({ seed: 62, nodes: 4, tickMs: 10 });
+  const cluster = new SimCluster({ seed: 62, nodes: 4 });
   await cluster.start();
   const { client, history } = startClient(cluster, { keys, seed: 8, ms: 40_000 });
   await cluster.run(5_000);
@@ -67,7 +67,7 @@ test("wiping nodes under load loses no acknowledged write and reuses no dot", as
 });
 
 test("a node that was down for ten minutes resurrects no deleted value", async () => {
-  const cluster = new SimCluster({ seed: 63, nodes: 4, tickMs: 10 });
+  const cluster = new SimCluster({ seed: 63, nodes: 4 });
   await cluster.start();
   for (const [i, key] of keys.entries()) await put(cluster, (i % 4) + 1, key, "before");
   await cluster.run(10_000);
@@ -93,7 +93,7 @@ test("a node that was down for ten minutes resurrects no deleted value", async (
 
 test("a rolled-back node returns no deleted value if its first messages are lost", async () => {
   const gcTuning = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
-  const cluster = new SimCluster({ seed: 64, nodes: 3, gcTuning, tickMs: 10 });
+  const cluster = new SimCluster({ seed: 64, nodes: 3, gcTuning });
   await cluster.start();
   for (const key of keys) await put(cluster, 1, key, "before");
   await cluster.run(2_000);

@@ -44,7 +44,7 @@ function movedKeys(before: RingState, after: RingState, names: readonly string[]
 describe("under load", () => {
   test("a join and a leave fail no request and keep the ring balanced", async () => {
     const loadMs = sized({ short: 30_000, long: 60_000 });
-    const cluster = new SimCluster({ seed: 41, nodes: 4, partitions: 32, tickMs: 10 });
+    const cluster = new SimCluster({ seed: 41, nodes: 4, partitions: 32 });
     await cluster.start();
     const { client, history } = startClient(cluster, { keys, seed: 1, ms: loadMs });
     await cluster.run(5_000);

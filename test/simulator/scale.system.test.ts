@@ -19,7 +19,7 @@ const keys = Array.from({ length: 240 }, (_, i) => `key ${i}`);
 const hedgeBytes = 167;
 
 async function startCluster(nodes: number, conditions = healthyNetwork): Promise<SimCluster> {
-  const cluster = new SimCluster({ seed: 70 + nodes, nodes, conditions, tickMs: 10 });
+  const cluster = new SimCluster({ seed: 70 + nodes, nodes, conditions });
   await cluster.start();
   return cluster;
 }

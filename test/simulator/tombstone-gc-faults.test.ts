@@ -118,7 +118,7 @@ function brief(kind: SimFaultKind): SimFaultKind {
 
 for (const seed of seeds) {
   test(`seed ${seed}: tombstone GC neither resurrects nor loses values`, async () => {
-    const cluster = new SimCluster({ seed, nodes: 5, partitions: 4, gcTuning, tickMs: 10 });
+    const cluster = new SimCluster({ seed, nodes: 5, partitions: 4, gcTuning });
     await cluster.start();
     cluster.network.conditions = lossyNetwork;
     const history: ObservedWrite[] = [];

@@ -18,7 +18,7 @@ const gcCycleMs = 13 * minuteMs;
 async function start(nodes: number, seed = 1) {
   const quorum = Math.min(nodes, 2);
   const replication = { n: nodes, r: quorum, w: quorum, partitions: 2 };
-  const cluster = new SimCluster({ seed, nodes, tickMs: 400, ...replication });
+  const cluster = new SimCluster({ seed, nodes, ...replication });
   await cluster.start();
   const checker = new ExpiryChecker(cluster);
   const writeKeys = async (ttlMs: number): Promise<void> => {

@@ -62,11 +62,12 @@ function withMessage(event: string, fields: object | undefined): object {
 export function throttleLog<Fields extends object>(
   emit: (fields: Fields, suppressed: number) => void,
   intervalMs = 10_000,
+  readClock: () => number = () => performance.now(),
 ): (fields: Fields) => void {
   let nextAt = 0;
   let suppressed = 0;
   return (fields) => {
-    const now = performance.now();
+    const now = readClock();
     if (now < nextAt) {
       suppressed += 1;
       return;

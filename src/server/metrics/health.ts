@@ -5,7 +5,13 @@
 import type { Member } from "../../core/ring/ring-state.ts";
 
 /** A node's lifecycle phase. While the node runs, this is its membership state. */
-export type NodePhase = "starting" | "connecting" | Member["state"] | "stopping" | "log-failed";
+export type NodePhase =
+  | "starting"
+  | "connecting"
+  | Member["state"]
+  | "stopping"
+  | "log-failed"
+  | "core-failed";
 
 /** The probes are public, so the reasons contain no paths or addresses. */
 const unreadyReasons: Readonly<Record<NodePhase, string | undefined>> = {
@@ -17,11 +23,12 @@ const unreadyReasons: Readonly<Record<NodePhase, string | undefined>> = {
   left: "NOT_READY: the node is no longer a member of the cluster",
   stopping: "NOT_READY: the node is stopping",
   "log-failed": "LOG_FAILED: the node cannot write its data; check the disk and restart the node",
+  "core-failed": "INTERNAL: the node is stopping after an internal error; restart the node",
 };
 
 /** Returns why the node needs a restart, or undefined if it does not. */
 export function livenessFailure(phase: NodePhase): string | undefined {
-  return phase === "log-failed" ? unreadyReasons[phase] : undefined;
+  return phase === "log-failed" || phase === "core-failed" ? unreadyReasons[phase] : undefined;
 }
 
 /** Returns why the node cannot serve requests, or undefined if it can. */

@@ -52,12 +52,13 @@ export class ClientNetwork {
     this.globals = new VirtualGlobals(cluster.timeline, randomStream(seed, "client globals"));
     this.#random = randomStream(seed, "client network");
     cluster.onEffect = (node, effect) => {
-      if (effect.kind !== "ring" && effect.kind !== "down") return;
+      if (effect.kind !== "ring") return;
       const incarnation = cluster.hostOf(node)?.incarnation;
       const clients = incarnation && this.#listeners.get(incarnation)?.clients;
-      if (effect.kind === "ring") clients?.setRing(effect.state);
-      else clients?.setDown([...effect.nodes, ...effect.rebuilding]);
+      clients?.setRing(effect.state);
     };
+    cluster.onDownChanged = (incarnation) =>
+      this.#listeners.get(incarnation)?.clients.setDown(incarnation.downNodes ?? []);
     cluster.onExit = (incarnation) => {
       for (const reset of this.#listeners.get(incarnation)?.resets ?? []) reset();
     };
@@ -247,6 +248,7 @@ export class ClientNetwork {
         revalidateClient: () => grant,
       },
     });
+    clients.setDown(incarnation.downNodes ?? []);
     const listener = { clients, requests, gate, resets: [] };
     this.#listeners.set(incarnation, listener);
     return listener;

@@ -198,7 +198,7 @@ describe("after tombstone GC, a session", () => {
   ])(
     "uses the keys that it wrote, read or deleted, with $nodes nodes",
     ({ idleDays, ...options }) =>
-      run({ ...options, tickMs: 100 }, async (s) => {
+      run(options, async (s) => {
         const bucket = (await s.via([1])).bucket("plain", utf8);
         const session = bucket.session();
         const keys = Array.from({ length: 24 }, (_, i) => `key ${i}`);

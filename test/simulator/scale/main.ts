@@ -1,6 +1,6 @@
 /**
  * `npm run campaign -- scale`: measures clusters of several sizes (see measure.ts). Large clusters
- * are slow to simulate. Raise `--tick`, or run each size with `--json` and combine the results with
+ * are slow to simulate. Run each size with `--json` and combine the results with
  * `--from`.
  */
 import { readFileSync, writeFileSync } from "node:fs";
@@ -15,8 +15,6 @@ const { values } = parseArgs({
     seed: { type: "string", default: "1" },
     requests: { type: "string", default: "200" },
     partitions: { type: "string" },
-    /** Tick interval in milliseconds. */
-    tick: { type: "string" },
     json: { type: "boolean", default: false },
     /**
      * Comma-separated JSON files from earlier runs. If set, prints their results and measures
@@ -34,7 +32,7 @@ const shown = values.json ? JSON.stringify(measured, undefined, 2) : renderScale
 process.stdout.write(`${shown}\n`);
 
 async function measureAll(): Promise<readonly ScaleResult[]> {
-  const { partitions, tick, seed, requests } = values;
+  const { partitions, seed, requests } = values;
   const figures: ScaleResult[] = [];
   for (const nodes of values.nodes.split(",").map(Number)) {
     const startedAt = performance.now();
@@ -43,7 +41,6 @@ async function measureAll(): Promise<readonly ScaleResult[]> {
       seed: Number(seed),
       requests: Number(requests),
       ...(partitions === undefined ? {} : { partitions: Number(partitions) }),
-      ...(tick === undefined ? {} : { tickMs: Number(tick) }),
     });
     figures.push(await scale.measure());
     const seconds = ((performance.now() - startedAt) / 1_000).toFixed(1);

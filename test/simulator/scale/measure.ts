@@ -17,8 +17,6 @@ export interface ScaleOptions {
   /** Number of requests to send in each put or get measurement. */
   readonly requests: number;
   readonly partitions?: number;
-  /** Tick interval. Ticks dominate the cost of simulating a large cluster. */
-  readonly tickMs?: number;
 }
 
 /** The cost of one request. `messages` includes the client's request and reply. */
@@ -60,8 +58,6 @@ export interface ScaleResult {
   readonly joinedMs: number;
 }
 
-/** The tick interval of a real node. */
-const tickMsDefault = 10;
 const idleMs = 10_000;
 /** Virtual time limit for one measurement. A measurement that times out is reported as NaN. */
 const timeoutMs = 120_000;
@@ -75,9 +71,9 @@ export class ScaleBenchmark {
   #live: ReadonlySet<NodeId> = new Set();
 
   constructor(options: ScaleOptions) {
-    this.#options = { partitions: partitionsDefault, tickMs: tickMsDefault, ...options };
-    const { nodes, seed, partitions, tickMs } = this.#options;
-    this.cluster = new SimCluster({ nodes, seed, partitions, tickMs });
+    this.#options = { partitions: partitionsDefault, ...options };
+    const { nodes, seed, partitions } = this.#options;
+    this.cluster = new SimCluster({ nodes, seed, partitions });
     this.observer = new Observer(this.cluster);
   }
 
