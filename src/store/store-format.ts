@@ -20,7 +20,7 @@ const magic = "everwrite-store";
 /** The store version written under cluster protocol 1. Release 0.1.0 can read this version. */
 const versionMin = 2;
 /** Each cluster protocol has its own store version, because it changes the ring's encoding. */
-const versionMax = 5;
+const versionMax = 6;
 /** The first store version that only releases with each feature can open. */
 const storeVersionOfFeature = { engineFormat2: 4, keyIndex: 4, engineFormat3: 5, indexHeaders: 5 };
 
@@ -114,7 +114,7 @@ export async function saveRing(
 }
 
 function storeVersionOf(ring: Uint8Array): number {
-  const storeVersionByProtocol = [versionMin, 3, 4, 5];
+  const storeVersionByProtocol = [versionMin, 3, 4, 5, 6];
   return storeVersionByProtocol[savedRingVersion(ring) - 1] ?? versionMax;
 }
 

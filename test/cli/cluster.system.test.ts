@@ -217,7 +217,7 @@ describe("admin commands", () => {
         id: expect.any(Number),
         address: expect.any(String),
         version: expect.stringMatching(/^\d+\.\d+\.\d+/),
-        protocol: 4,
+        protocol: 5,
         dc: "dc1",
         rack: "rack1",
         weight: 1,
