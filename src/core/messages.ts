@@ -183,6 +183,17 @@ export interface BallotReply {
   readonly failure: string | undefined;
 }
 
+/**
+ * Finds out whether a lane still holds earlier messages (markers.ts). A reply repeats the requester's
+ * start time and monotonic time. Needs protocol 5.
+ */
+export type MarkerMessage = { readonly started: Millis; readonly sentAt: Millis } & (
+  | { readonly kind: "data-marker" }
+  | { readonly kind: "bulk-marker" }
+  | { readonly kind: "data-marker-reply"; readonly isStalled: boolean }
+  | { readonly kind: "bulk-marker-reply"; readonly isStalled: boolean }
+);
+
 /** Hinted handoff. If `keepFor` is set, the receiver stores the entries as hints for that node. */
 export type HintMessage =
   | {
@@ -386,6 +397,7 @@ export type Message =
   | ReadBatchMessage
   | OwnerMessage
   | PubSubMessage
+  | MarkerMessage
   | HintMessage
   | TreeMessage
   | GcMessage

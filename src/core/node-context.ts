@@ -17,6 +17,7 @@ export interface NodeContext {
   readonly effects: EffectSink;
   readonly random: Random;
   readonly liveness: LivenessView;
+  readonly markers: MarkerView;
   readonly health: HealthView;
   /**
    * Converts an event's monotonic time to wall-clock time, which may step in either direction. Use
@@ -69,6 +70,20 @@ export interface LivenessView {
   recordTimeout(node: NodeId, now: number): void;
   /** True if the node is rebuilding most of its partitions. */
   isRebuilding?(node: NodeId): boolean;
+}
+
+export type MarkedLane = "data" | "bulk";
+
+/**
+ * `pending`: the connections or the peer may still hold the request or its reply. `cleared`: they do
+ * not, so a missing reply is lost. `stalled`: the peer's store has not finished for several seconds.
+ */
+export type LaneStatus = "pending" | "cleared" | "stalled";
+
+/** Decides when a request may be sent again (markers.ts). */
+export interface MarkerView {
+  /** Call regularly while a reply is missing. Sends markers from `dueAt`, the request's timeout. */
+  poll(now: Millis, node: NodeId, lane: MarkedLane, dueAt: Millis): LaneStatus;
 }
 
 /** The replica state of each local partition. */

@@ -38,6 +38,7 @@ import { Health } from "./health/health.ts";
 import type { HealthView } from "./health/verdict.ts";
 import { HeldMessages } from "./held-messages.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
+import { Markers } from "./markers.ts";
 import type {
   Heartbeat,
   Message,
@@ -123,6 +124,7 @@ export class Node implements EffectSink {
   #resumedAt: Millis = Number.NEGATIVE_INFINITY;
   #wallOffsetMs: Millis = 0;
   readonly #liveness: Liveness;
+  readonly #markers: Markers;
   readonly #health: Health;
   readonly #gossip: Gossip;
   readonly #startupContact: StartupContact;
@@ -159,6 +161,7 @@ export class Node implements EffectSink {
       isServing: (now) => this.#backgroundBudget.isServing(now),
       onChange: () => this.#onHealthChange(),
     });
+    this.#markers = new Markers({ started, effects: this, ring: () => this.#ring });
     const context = {
       self,
       started,
@@ -166,6 +169,7 @@ export class Node implements EffectSink {
       random,
       liveness: this.#liveness,
       health: this.#health,
+      markers: this.#markers,
       wallTime: (now) => now + this.#wallOffsetMs,
       clockSkewMs: () => this.#gossip.clockSkew.largestMs(),
       resumedAt: () => this.#resumedAt,
@@ -468,7 +472,7 @@ export class Node implements EffectSink {
       this.#backgroundBudget.onClientRequest();
     if (writingWorkKinds.has(work.kind)) this.#antiEntropy.markActive();
     const ticket = ++this.#lastTicket;
-    this.#storeCallbacks.add(ticket, callback);
+    this.#storeCallbacks.add(ticket, this.#markers.track(work, callback));
     if (timedWorkKinds.has(work.kind)) this.#health.onWriteStarted(ticket);
     this.#effects.push({ kind: "store", ticket, work: withMergeRules(work, this.#ring.state) });
   }
@@ -527,7 +531,8 @@ export class Node implements EffectSink {
         this.#replicaHandler.receive(now, from, message);
         return;
       case "write":
-        if (message.relay.length > 0) this.#coordinator.receive(now, from, message);
+        if (message.relay.length > 0 && !message.repair)
+          this.#coordinator.receive(now, from, message);
         else this.#replicaHandler.receive(now, from, message);
         this.#tombstoneGc.onPeerWrite(now, from, message);
         return;
@@ -594,6 +599,7 @@ export class Node implements EffectSink {
     else if (isInGroup(message, "gc")) this.#tombstoneGc.receive(now, from, message);
     else if (isInGroup(message, "admin")) this.#admin.receive(now, from, message);
     else if (isInGroup(message, "pubsub")) this.#pubsub.receive(now, from, message);
+    else if (isInGroup(message, "marker")) this.#markers.receive(now, from, message);
     else if (isInGroup(message, "client")) {
       this.notice({ kind: "refused", what: message.kind, why: "client message from a peer" });
     } else unreachable(message);

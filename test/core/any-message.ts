@@ -36,6 +36,7 @@ const value = fc.oneof(
   fc.nat({ max: 9000 }).map((length) => new Uint8Array(length).fill(length)),
 );
 const binary = fc.uint8Array({ maxLength: 20 }).map((bytes) => String.fromCharCode(...bytes));
+const marker = { started: safeInteger, sentAt: safeInteger };
 const pubsubHeader = { started: safeInteger, request: safeInteger };
 const bucket = fc.constantFrom("", "", "carts", "Körbe");
 export const anyKey = fc
@@ -592,6 +593,10 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
     idleMs: safeInteger,
     publications: fc.array(fc.record({ channel: binary, message: binary }), { maxLength: 3 }),
   },
+  "data-marker": marker,
+  "data-marker-reply": { ...marker, isStalled: fc.boolean() },
+  "bulk-marker": marker,
+  "bulk-marker-reply": { ...marker, isStalled: fc.boolean() },
   "pubsub-query": {
     ...pubsubHeader,
     subject: fc.constantFrom("channels", "patterns", "subscribers"),

@@ -1,12 +1,13 @@
 /**
  * Runs the peer requests and store operations of one exchange, one at a time. Each request has a
- * unique ID and is resent on timeout, so late and duplicate replies can be ignored. No callback
+ * unique ID, so late and duplicate replies can be ignored. A lost request is resent. No callback
  * runs after the exchange ends.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../events.ts";
 import type { TreeBody, TreeMessage } from "../messages.ts";
+import type { MarkerView } from "../node-context.ts";
 
 export type ExchangeResult =
   /** The replicas matched at some point during the exchange. */
@@ -23,6 +24,7 @@ export interface ExchangeChannelDeps {
   readonly peer: NodeId;
   readonly partition: Partition;
   readonly effects: EffectSink;
+  readonly markers: MarkerView;
   nextRequestId(): number;
   /** Returns the fraction of time that the exchange may spend working. */
   share(): number;
@@ -38,7 +40,7 @@ interface OutstandingRequest {
   attemptCount: number;
 }
 
-const resendMs = 3_000;
+const replyTimeoutMs = 3_000;
 const sendAttemptsMax = 3;
 const throttlePauseMsMax = 1_000;
 
@@ -73,12 +75,15 @@ export class ExchangeChannel {
       timer.then(now);
     }
     const pending = this.#pendingRequest;
-    if (pending === undefined || now - pending.sentAt < resendMs) return;
-    if (pending.attemptCount >= sendAttemptsMax) this.fail(now, "timeout");
+    if (pending === undefined) return;
+    const { markers, peer } = this.#deps;
+    const status = markers.poll(now, peer, "bulk", pending.sentAt + replyTimeoutMs);
+    if (status === "pending") return;
+    if (status === "stalled" || pending.attemptCount >= sendAttemptsMax) this.fail(now, "timeout");
     else {
       pending.attemptCount += 1;
       pending.sentAt = now;
-      this.#deps.effects.send(this.#deps.peer, pending.message);
+      this.#deps.effects.send(peer, pending.message);
     }
   }
 

@@ -219,7 +219,7 @@ export class Exchanges {
 
   /** Returns false if the exchange cannot start now. */
   #tryStart(now: Millis, pair: ExchangePair, options: ExchangeOptions): boolean {
-    const { effects, random, liveness } = this.#deps;
+    const { effects, markers, random, liveness } = this.#deps;
     const { partition, peer } = pair;
     const name = pairKey(pair);
     if (!liveness.isLive(peer) || this.#runningByPair.has(name) || this.#backoffUntil.has(name)) {
@@ -235,6 +235,7 @@ export class Exchanges {
       isExhaustive,
       isPushOnly,
       effects,
+      markers,
       random,
       nextRequestId: () => this.#nextRequestId(running),
       share: () => (isUnthrottled ? 1 : Math.max(dutyCycleMin, shareMax * this.#deps.share())),

@@ -11,6 +11,7 @@ import { Elections } from "./elections.ts";
 import { Leader, type LeaderDeps } from "./leader.ts";
 import { Promises } from "./promises.ts";
 import { RebuildFence } from "./rebuild-fence.ts";
+import { RemoteCopies } from "./remote-copies.ts";
 import { Rounds } from "./rounds.ts";
 
 export interface ConsistentDeps
@@ -33,6 +34,7 @@ export class ConsistentKeys {
   readonly #rounds: Rounds;
   readonly #elections: Elections;
   readonly #leader: Leader;
+  readonly #remoteCopies: RemoteCopies;
   readonly #fence: RebuildFence;
   #isRollbackChecked = false;
 
@@ -60,7 +62,9 @@ export class ConsistentKeys {
       onElected: () => this.#leader.retryParked(),
       ...deps,
     });
+    this.#remoteCopies = new RemoteCopies(deps);
     this.#leader = new Leader({
+      remoteCopies: this.#remoteCopies,
       rounds,
       promises,
       elections: this.#elections,
@@ -128,6 +132,7 @@ export class ConsistentKeys {
     this.#leader.checkLocks(now);
     this.#leader.startBatches(now);
     this.#fence.tick(now);
+    this.#remoteCopies.tick(now);
   }
 
   drain(): void {

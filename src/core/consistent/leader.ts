@@ -55,11 +55,13 @@ import {
   mayResumeWrite,
   restamp,
 } from "./register.ts";
+import type { RemoteCopies } from "./remote-copies.ts";
 import { hasJointMajority, type Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
 
 export interface LeaderDeps extends NodeContext {
   readonly rounds: Rounds;
+  readonly remoteCopies: RemoteCopies;
   readonly elections: Elections;
   readonly promises: Promises;
   readonly probes: OwnerProbes;
@@ -99,7 +101,6 @@ interface InterruptedWrite {
 type Stored = Extract<StoreOutcome, { kind: "versions" }>;
 
 const noTargets: readonly NodeId[] = [];
-const copyDeadlineMs = 10_000;
 const staleKeysMax = 256;
 /** After a write has failed for lack of space, the disks count as full for this long. */
 const shortOfSpaceMs = 60_000;
@@ -508,7 +509,7 @@ export class Leader {
         if (round.isFenced || (!isMet && !isRefusedByAll(round))) term.isEnded = true;
         if (isMet) {
           this.#trackLocalWrite(batch, round.voteOf(self)?.reply?.status === "ok");
-          this.#copyToOtherDataCentres(batch, versions, gcRound);
+          this.#deps.remoteCopies.send(at, partition, { key: queue.key, versions, round: gcRound });
           this.#succeed(at, batch, outcome);
         } else if (
           round.isFenced &&
@@ -540,23 +541,6 @@ export class Leader {
         }
       },
     });
-  }
-
-  /** The copies are not acknowledged. Anti-entropy delivers those that are lost. */
-  #copyToOtherDataCentres({ partition, queue }: Batch, versions: Versions, round: number): void {
-    const { effects, liveness, ring } = this.#deps;
-    for (const group of ring().remoteReplicas(partition)) {
-      const write = {
-        kind: "write",
-        request: 0,
-        key: queue.key,
-        versions,
-        round,
-        repair: true,
-      } as const;
-      const copy = { ...write, hintFor: noTargets, relay: noTargets, deadlineMs: copyDeadlineMs };
-      for (const node of group) if (liveness.isLive(node)) effects.send(node, copy);
-    }
   }
 
   #succeed(now: Millis, { queue, tasks }: Batch, { results }: BatchOutcome): void {

@@ -8,6 +8,8 @@ import type { RingView } from "../ring/ring.ts";
 export interface Vote {
   readonly node: NodeId;
   sentAt: Millis;
+  /** No reply has arrived since `sentAt`. `reply` may answer an earlier send. */
+  isInFlight: boolean;
   reply: BallotReply | undefined;
   /** The owner's ring epoch when it replied. */
   epoch: number;

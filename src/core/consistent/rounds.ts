@@ -18,9 +18,10 @@ export interface RoundsDeps extends NodeContext {
   readonly acceptor: Pick<BallotAcceptor, "serve">;
 }
 
-/** Resend delays for an owner that is not ready, and for one that has not replied. */
+/** Resend delay for an owner that is not ready. */
 const notReadyRetryMs = 100;
-const resendMs = 500;
+/** After this time without a reply, a marker checks whether the request was lost. */
+const replyTimeoutMs = 500;
 /** After this time, a round that has asked only a majority asks the other owners too. */
 const askAllAfterMs = 10;
 
@@ -53,6 +54,7 @@ export class Rounds {
       const vote = round?.voteOf(from);
       if (round === undefined || vote === undefined) continue;
       vote.reply = reply;
+      vote.isInFlight = false;
       vote.epoch = epoch;
       this.#check(now, round);
     }
@@ -117,24 +119,25 @@ export class Rounds {
     }
     for (const node of asked) {
       if (round.voteOf(node) !== undefined || !liveness.isLive(node)) continue;
-      round.votes.push({ node, sentAt: now, reply: undefined, epoch: 0 });
+      round.votes.push({ node, sentAt: now, isInFlight: true, reply: undefined, epoch: 0 });
       this.#send(node, request);
     }
   }
 
   #resendIfDue(now: Millis, round: Round, vote: Vote): void {
-    const { self, liveness, probes } = this.#deps;
+    const { self, liveness, probes, markers } = this.#deps;
     const { node, reply, sentAt } = vote;
     if (!liveness.isLive(node) || now - sentAt < notReadyRetryMs) return;
     if (reply === undefined && node !== self) probes.watch(now, node);
     // Only a current owner needs a complete replica.
     const { owners } = round.quorumsIn(this.#deps.ring());
     const isIncomplete = reply?.status === "ok" && !reply.isComplete && owners.includes(node);
-    const isDue =
-      reply === undefined
-        ? node !== self && now - sentAt >= resendMs
-        : reply.status === "not-ready" || isIncomplete;
-    if (!isDue) return;
+    if (reply !== undefined && reply.status !== "not-ready" && !isIncomplete) return;
+    if (vote.isInFlight) {
+      if (node === self) return;
+      if (markers.poll(now, node, "data", sentAt + replyTimeoutMs) !== "cleared") return;
+    }
+    vote.isInFlight = true;
     vote.sentAt = now;
     this.#send(node, round.spec.request);
   }

@@ -33,6 +33,8 @@ const tuning = {
   /** Maximum random delay before delivery to a recovered target, to stagger the senders. */
   jitterMs: 2_000,
   timeoutMs: 5_000,
+  /** A batch waits for the writes that have been queued for its target for longer than this. */
+  writeQueueMsMax: 1_000,
   /** Exponential backoff after a failed delivery. */
   retryMs: 500,
   retryMsMax: 30_000,
@@ -62,6 +64,8 @@ export interface HintedHandoffDeps extends NodeContext {
 
 class HintTargetState {
   hintCount = 0;
+  /** When a count last found no hints. */
+  lastEmptyAt: Millis = 0;
   isLive = false;
   processStartedAt: Millis | undefined;
   /** When the target last became reachable or restarted. */
@@ -84,6 +88,7 @@ class HintTargetState {
 
 interface HintBatch {
   readonly to: NodeId;
+  readonly isForFallback: boolean;
   readonly request: RequestId;
   readonly entries: readonly Entry[];
   readonly sentAt: Millis;
@@ -132,19 +137,31 @@ export class HintedHandoff {
     }
     if (now >= this.#nextHintCountAt && !this.#isCountingHints) this.#countHints(now);
     for (const [node, target] of this.#targets) {
-      const { batchInFlight } = target;
-      if (batchInFlight !== undefined) {
-        const isLate = now - batchInFlight.sentAt >= tuning.timeoutMs;
-        if (isLate) this.#deps.liveness.recordTimeout(batchInFlight.to, now);
-        if (isLate || !this.#deps.liveness.isLive(batchInFlight.to)) this.#backOff(now, target);
-      }
+      if (target.batchInFlight !== undefined) this.#checkBatch(now, target, target.batchInFlight);
       this.#deliverIfReady(now, node, target);
     }
   }
 
+  #checkBatch(
+    now: Millis,
+    target: HintTargetState,
+    { to, sentAt, isForFallback }: HintBatch,
+  ): void {
+    const { liveness, markers } = this.#deps;
+    const status = markers.poll(now, to, "bulk", sentAt + tuning.timeoutMs);
+    // A stalled recipient still holds the batch. Only a fallback node can be replaced by another.
+    const hasFailed = status === "cleared" || (status === "stalled" && isForFallback);
+    if (hasFailed) liveness.recordTimeout(to, now);
+    if (hasFailed || !liveness.isLive(to)) this.#backOff(now, target);
+  }
+
   #deliverIfReady(now: Millis, node: NodeId, target: HintTargetState): void {
     const isReady = target.hintCount > 0 && !target.isBusy && now >= target.nextSendAt;
-    if (isReady && this.#mayAttemptDelivery(node)) this.#readBatch(now, node, target);
+    if (!isReady || !this.#mayAttemptDelivery(node)) return;
+    // A slow replica gets hints for writes that are still queued for it. Let those arrive first.
+    const dueAt = Math.max(target.nextSendAt, target.lastEmptyAt) - tuning.writeQueueMsMax;
+    if (target.isLive && this.#deps.markers.poll(now, node, "data", dueAt) !== "cleared") return;
+    this.#readBatch(now, node, target);
   }
 
   /** Resets the hint delivery state for a member that has become reachable or has restarted. */
@@ -186,6 +203,7 @@ export class HintedHandoff {
       for (const node of keys.keys()) this.#getOrAddTarget(node);
       for (const [node, target] of this.#targets) {
         target.hintCount = keys.get(node) ?? 0;
+        if (target.hintCount === 0) target.lastEmptyAt = now;
         if (target.hintCount > 0) target.restartNoHints(now);
         else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
         // Send `no-hints` only if the hint count started after the target became reachable. An
@@ -254,7 +272,14 @@ export class HintedHandoff {
     const entries = batch.filter(({ key }) => findRecipients(ring, node, key).includes(to));
     const keepFor = recipient === undefined ? node : undefined;
     const request = ++this.#lastRequestId;
-    target.batchInFlight = { to, request, entries, sentAt: now, canGrow };
+    target.batchInFlight = {
+      to,
+      isForFallback: keepFor !== undefined,
+      request,
+      entries,
+      sentAt: now,
+      canGrow,
+    };
     this.#deps.effects.send(to, { kind: "hints", request, entries, keepFor });
   }
 

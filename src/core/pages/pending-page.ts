@@ -157,14 +157,16 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
 
   #checkTimeout(now: Millis, query: Query): void {
     const { deadlineMs } = this.command;
-    const { liveness, tuning } = this.deps;
+    const { liveness, markers, tuning } = this.deps;
     const waitedMs = now - query.sentAt;
     const isLive = liveness.isLive(query.node);
     if (query.reply !== undefined) {
       if (query.reply.isStarting && waitedMs >= tuning.notReadyRetryMs) this.#send(now, query);
     } else if (query.isUnresponsive) {
       // A restart or a closed connection may have dropped the request or its reply.
-      if (isLive && waitedMs > deadlineMs / requestsPerReplicaMax) this.#send(now, query);
+      const dueAt = query.sentAt + deadlineMs / requestsPerReplicaMax;
+      if (isLive && markers.poll(now, query.node, "bulk", dueAt) === "cleared")
+        this.#send(now, query);
     } else if (!isLive || waitedMs >= Math.min(tuning.replicaTimeoutMs, deadlineMs / 2)) {
       if (isLive) liveness.recordTimeout(query.node, now);
       query.isUnresponsive = true;

@@ -23,7 +23,16 @@ import { readRing, writeRing } from "./ring.ts";
 import { readEntries, watermarkCounters, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
-type Group = "hint" | "tree" | "epoch" | "gossip" | "admin" | "transfer" | "gc" | "pubsub";
+type Group =
+  | "hint"
+  | "tree"
+  | "epoch"
+  | "gossip"
+  | "admin"
+  | "transfer"
+  | "gc"
+  | "pubsub"
+  | "marker";
 type Kind = MessagesByGroup[Group]["kind"];
 
 const macKeyBytes = 16;
@@ -84,6 +93,8 @@ const paxosHeader = { epoch: varint, ballot };
 const transferHeader = { transfer: varint, partition: varint };
 const gcHeader = { partition: varint, attempt: varint };
 const pubsubHeader = { started: varint, request: varint };
+const marker = { started: varint, sentAt: varint };
+const markerReply = { ...marker, isStalled: flag("stalled flag") };
 
 /** Optional properties are extension fields (extension-fields.ts). */
 const layouts: { readonly [K in Kind]: Layout<Omit<MessageOf<K>, "kind">> } = {
@@ -158,6 +169,11 @@ const layouts: { readonly [K in Kind]: Layout<Omit<MessageOf<K>, "kind">> } = {
   publish: { ...pubsubHeader, sequence: varint, idleMs: varint, publications },
   "pubsub-query": { ...pubsubHeader, subject: oneOf(querySubjects, "subject"), names: strings },
   "pubsub-reply": { ...pubsubHeader, isOverLimit: flag("limit flag"), counts, names: strings },
+
+  "data-marker": marker,
+  "data-marker-reply": markerReply,
+  "bulk-marker": marker,
+  "bulk-marker-reply": markerReply,
 };
 
 const codecs = new Map(Object.entries(layouts).map(([kind, one]) => [kind, struct<object>(one)]));

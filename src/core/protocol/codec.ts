@@ -231,6 +231,7 @@ const codecs: readonly MessageGroupCodec[] = [
   { write: encodeReadBatch, read: decodeReadBatch },
   { write: writeOwnerMessage, read: readOwnerMessage },
   backgroundCodec, // pubsub
+  backgroundCodec, // marker
 ];
 
 function writeMessage(writer: WireWriter, message: Message): void {

@@ -35,6 +35,7 @@ export function versionRequiredBy(message: Message): number {
   if (message.kind === "request-batch" || isInGroup(message, "owner")) return 3;
   if (message.kind === "range" || message.kind === "range-reply") return 3;
   if (isInGroup(message, "pubsub")) return 4;
+  if (isInGroup(message, "marker")) return 5;
   const command = commandOf(message);
   if (command !== undefined) return versionRequiredByCommand(command);
   const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);

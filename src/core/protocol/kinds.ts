@@ -74,6 +74,10 @@ export const kinds = {
   publish: 0xc0,
   "pubsub-query": 0xc1,
   "pubsub-reply": 0xc2,
+  "data-marker": 0xd0,
+  "data-marker-reply": 0xd1,
+  "bulk-marker": 0xd2,
+  "bulk-marker-reply": 0xd3,
 } as const satisfies Record<MessageKind, number>;
 
 /** Inverts a table of wire codes. A decoder that switches on the kind is checked for missing cases. */
@@ -96,6 +100,7 @@ const groups = [
   { name: "reads", lane: "data" },
   { name: "owner", lane: "data" },
   { name: "pubsub", lane: "data" },
+  { name: "marker", lane: "data" },
 ] as const;
 
 export interface MessagesByGroup {
@@ -112,6 +117,7 @@ export interface MessagesByGroup {
   reads: messages.ReadBatchMessage;
   owner: messages.OwnerMessage;
   pubsub: PubSubMessage;
+  marker: messages.MarkerMessage;
 }
 
 export function isInGroup<G extends keyof MessagesByGroup>(
@@ -125,5 +131,6 @@ export function laneOf(kind: MessageKind): Lane {
   // Scan pages are large, so use the bulk connection, where they cannot delay point reads.
   if (kind === "list" || kind === "list-reply") return "bulk";
   if (kind === "range" || kind === "range-reply") return "bulk";
+  if (kind === "bulk-marker" || kind === "bulk-marker-reply") return "bulk";
   return groups[kinds[kind] >> 4]?.lane ?? "data";
 }

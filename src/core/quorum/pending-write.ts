@@ -20,7 +20,7 @@ import type { Trace } from "../requests/trace.ts";
 
 export type Write = MessageOf<"write">;
 
-/** Resend interval for a pending owner, which may still be starting or lack the new ring. */
+/** Minimum resend interval for a pending owner, which may still be starting or lack the new ring. */
 const resendMs = 200;
 
 export abstract class PendingWrite extends PendingBatch {
@@ -35,7 +35,6 @@ export abstract class PendingWrite extends PendingBatch {
   /** If true, failed writes become local hints instead of going to fallback nodes. */
   protected areFallbacksStopped = false;
   private sentAt: Millis = 0;
-  private resentAt: Millis = 0;
 
   /** Called after a replica's reply or a hint's outcome, which may complete the batch. */
   protected abstract checkProgress(now: Millis): void;
@@ -79,7 +78,6 @@ export abstract class PendingWrite extends PendingBatch {
   protected replicate(now: Millis): void {
     const { writes, localHintTargets, localHintSets } = this.placement;
     this.sentAt = now;
-    this.resentAt = now;
     // Share one message object between owners, so that it is encoded once.
     const plain = messageOf(this.writes);
     for (const write of writes) {
@@ -99,11 +97,8 @@ export abstract class PendingWrite extends PendingBatch {
     if (this.writes.length === 0) return;
     const { liveness } = this.deps;
     const isSlow = now - this.sentAt >= slowAfterMs;
-    if (now - this.resentAt >= resendMs) {
-      this.resentAt = now;
-      for (const write of this.awaited()) if (this.#isForNewOwner(write)) this.send(write);
-    }
     for (const write of this.awaited()) {
+      if (this.#isForNewOwner(write)) this.#resendIfCleared(now, write);
       const isDown = !liveness.isLive(write.node);
       if (!isDown && (!isSlow || write.isReplaced || this.areFallbacksStopped)) continue;
       // Each key has its own fallback nodes.
@@ -148,6 +143,13 @@ export abstract class PendingWrite extends PendingBatch {
       this.deps.liveness.recordTimeout(write.node, now);
       this.markFailed(write);
     }
+  }
+
+  #resendIfCleared(now: Millis, write: ReplicaWrite): void {
+    const dueAt = (write.resentAt ?? this.sentAt) + resendMs;
+    if (this.deps.markers.poll(now, write.node, "data", dueAt) !== "cleared") return;
+    write.resentAt = now;
+    this.send(write);
   }
 
   /** A joining node can seem down while it starts. Without a fallback node, the quorum needs it. */

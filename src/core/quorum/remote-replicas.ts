@@ -54,16 +54,17 @@ export class PendingRemoteWrite extends PendingRequest {
     } else if (from === this.#triedRelays.at(-1)) this.#tryNextRelay(now);
   }
 
-  /** Retries the write through another owner if the relay node is down or has timed out. */
+  /** Retries the write through another owner if the relay node is down or the write is lost. */
   onTimer(now: Millis): Millis {
-    const { liveness, tuning } = this.deps;
+    const { liveness, markers, tuning } = this.deps;
     const relay = this.#triedRelays.at(-1)!;
     const isDead = !liveness.isLive(relay);
-    if (isDead || now - this.#sentAt >= tuning.relayTimeoutMs) {
+    const dueAt = this.#sentAt + tuning.relayTimeoutMs;
+    if (isDead || markers.poll(now, relay, "data", dueAt) === "cleared") {
       if (!isDead) liveness.recordTimeout(relay, now);
       this.#trace?.add(now, relay, isDead ? "is down" : "timed out");
       this.#tryNextRelay(now);
-    }
+    } else if (now >= dueAt + tuning.relayTimeoutMs) this.finishEarly(now);
     return now + timeoutCheckIntervalMs;
   }
 

@@ -69,8 +69,12 @@ export class ReplicaHandler {
     if (message.kind === "read-batch") this.#read(now, from, message.reads);
     else if (message.kind === "read") this.#read(now, from, [message]);
     else if (message.kind === "write-batch") this.#write(from, message.writes);
-    else if (message.kind === "write") this.#write(from, [message]);
-    else if (message.kind === "list") servePartitionPage(this.#deps, from, message);
+    else if (message.kind === "write") {
+      // The copy of a consistent write reaches one owner in each other data centre.
+      for (const node of message.relay)
+        this.#deps.effects.send(node, { ...message, relay: noNodes });
+      this.#write(from, [message]);
+    } else if (message.kind === "list") servePartitionPage(this.#deps, from, message);
     else if (message.kind === "range") serveRangePage(this.#deps, from, message);
   }
 

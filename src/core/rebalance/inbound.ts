@@ -162,10 +162,14 @@ export class InboundTransfer {
   tick(now: Millis): void {
     if (this.#isThrottled) this.#resume(now);
     const request = this.#request;
-    if (request === undefined || this.#isMerging || this.#isThrottled) return;
-    if (now - request.lastActivityAt < this.#deps.tuning.timeoutMs) return;
+    const { source } = this;
+    if (request === undefined || source === undefined || this.#isMerging || this.#isThrottled)
+      return;
+    const { markers, tuning } = this.#deps;
+    const status = markers.poll(now, source, "bulk", request.lastActivityAt + tuning.timeoutMs);
+    if (status === "pending") return;
     this.#timeoutCount += 1;
-    if (this.#timeoutCount >= requestAttemptsMax) this.#end(now, "timeout");
+    if (status === "stalled" || this.#timeoutCount >= requestAttemptsMax) this.#end(now, "timeout");
     else this.#sendRequest(now);
   }
 

@@ -30,6 +30,8 @@ export interface ReplicaWrite {
   state: "waiting" | "acked" | "failed";
   /** The write was redirected to a fallback node or stored as a local hint. */
   isReplaced: boolean;
+  /** When a pending owner was last sent the write again. */
+  resentAt?: number;
 }
 
 /** The nodes that receive one write, as owners or as holders of hints. */

@@ -42,11 +42,17 @@ const protocolOfFeature = {
   watches: 4,
   redisPubSub: 4,
   transactions: 4,
+  /** A request is sent again only after a later marker on its lane was answered. */
+  markers: 5,
+  /** An owner relays the copy of a consistent write within its data centre. */
+  relayedCopies: 5,
+  /** A node sends pongs while it reads, and keeps a connection until its successor is used. */
+  redials: 5,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;
 
-const firstReleaseOfProtocol = { 2: "0.2.0", 3: "0.3.0", 4: "0.4.0" } as const;
+const firstReleaseOfProtocol = { 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0" } as const;
 
 /** False for a client that has no ring yet. */
 export function supports(ring: RingState | undefined, feature: Feature): boolean {

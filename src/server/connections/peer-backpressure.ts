@@ -9,7 +9,7 @@ import { clearInterval, setInterval } from "../../../native-free-engine/base/rea
 import type { MessageKind } from "../../core/protocol/kinds.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 
-/** Small requests whose replies, on the same lane, can be large. */
+/** Small requests whose replies, on the same lane, can be large, and markers, which must follow them. */
 const readKinds: ReadonlySet<MessageKind> = new Set<MessageKind>([
   "read",
   "read-batch",
@@ -18,9 +18,11 @@ const readKinds: ReadonlySet<MessageKind> = new Set<MessageKind>([
   "tree-leaves",
   "tree-pull",
   "transfer-ask",
+  "data-marker",
+  "bulk-marker",
 ]);
 
-export function hasLargeReply(kind: MessageKind): boolean {
+export function isDeferrable(kind: MessageKind): boolean {
   return readKinds.has(kind);
 }
 

@@ -34,7 +34,7 @@ import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import type { ForeignClusterPeer } from "../membership/duplicate-cluster.ts";
 import { InboundPeers } from "./inbound-peers.ts";
-import { hasLargeReply, OverflowBudget } from "./peer-backpressure.ts";
+import { isDeferrable, OverflowBudget } from "./peer-backpressure.ts";
 import { PeerConnection } from "./peer-connection.ts";
 
 export type PeerAuthenticator = OutboundAuth &
@@ -291,7 +291,7 @@ export class Peers {
   /** Delivers a message. A read waits while the connection for its reply is congested. */
   #deliver(from: NodeId, message: Message, epoch: number): void {
     const { kind } = message;
-    const link = hasLargeReply(kind) ? this.#peers.get(from)?.links[laneOf(kind)] : undefined;
+    const link = isDeferrable(kind) ? this.#peers.get(from)?.links[laneOf(kind)] : undefined;
     if (link?.isCongested) link.deferredReads.add(() => this.#deps.deliver(from, message, epoch));
     else this.#deps.deliver(from, message, epoch);
   }

@@ -13,6 +13,7 @@ export function stubContext(): Omit<NodeContext, "ring"> {
     random: seededRandom(1),
     effects: stubEffects([]),
     liveness: stubLiveness(),
+    markers: { poll: (now, _node, _lane, dueAt) => (now < dueAt ? "pending" : "cleared") },
     health: stubHealth(),
     wallTime: (now) => now,
     clockSkewMs: () => 0,
