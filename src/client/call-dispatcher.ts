@@ -9,7 +9,7 @@ import {
   performance,
   setInterval,
 } from "../../native-free-engine/base/real-timers.ts";
-import { type Failed, isLateWriteRefusal } from "../core/base/failure.ts";
+import type { Failed } from "../core/base/failure.ts";
 import { silentMsMax } from "../core/base/timeouts.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
@@ -169,7 +169,7 @@ export class CallDispatcher {
     if (failed.applied !== "no") call.mayBeApplied = true;
     const maySendAgain = !call.mayBeApplied || isRepeatableCall(call);
     // Do not wait for the other attempts, because their nodes may be paused.
-    if (maySendAgain && isLateWriteRefusal(failed) && !attempt.isRepeat) {
+    if (maySendAgain && failed.retry === "repeat" && !attempt.isRepeat) {
       this.#send(call, attempt.connection, now, true);
       return;
     }

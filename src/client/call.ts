@@ -3,7 +3,7 @@
  * "no"` if any attempt may have been applied.
  */
 
-import { type Failed, retryableCodes } from "../core/base/failure.ts";
+import { type Failed, failed, isTransient } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
@@ -157,10 +157,12 @@ function withItem<T>(items: readonly T[], item: T): readonly T[] {
 /** `later`: retry with backoff. `elsewhere`: retry on another node. `none`: fail the call. */
 export type RetryPolicy = "later" | "elsewhere" | "none";
 
-export function retryPolicyOf({ code }: Failed, remainingMs: number): RetryPolicy {
+export function retryPolicyOf(failure: Failed, remainingMs: number): RetryPolicy {
   // An early WRITE_TIMEOUT means that the coordinator lost its replicas. Another may reach them.
-  if (code === "WRITE_TIMEOUT") return remainingMs > 2 * replyMarginMsMax ? "elsewhere" : "none";
-  return retryableCodes.get(code) ?? "none";
+  if (failure.code === "WRITE_TIMEOUT")
+    return remainingMs > 2 * replyMarginMsMax ? "elsewhere" : "none";
+  if (failure.retry === "none") return "none";
+  return isTransient(failure) ? "later" : "elsewhere";
 }
 
 /**
@@ -225,7 +227,7 @@ export function hasSideEffects({ request: { command } }: Call): boolean {
 
 export function connectionLostFailure(call: Call, message: string): Failed {
   const applied = hasSideEffects(call) ? "maybe" : "no";
-  return { kind: "failed", code: "CONNECTION_LOST", message, applied, retryAfterMs: 0 };
+  return failed("CONNECTION_LOST", message, { applied });
 }
 
 /** Converts a failure reply to an error. The error's `applied` field accounts for all attempts. */

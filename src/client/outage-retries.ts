@@ -6,7 +6,7 @@
  */
 
 import { performance } from "../../native-free-engine/base/real-timers.ts";
-import { type Failed, retryableCodes } from "../core/base/failure.ts";
+import { type Failed, isTransient } from "../core/base/failure.ts";
 import { type Call, hasSideEffects, isRepeatableCall } from "./call.ts";
 
 const outageCodes = new Set(["READ_TIMEOUT", "WRITE_TIMEOUT", "QUORUM_UNAVAILABLE"]);
@@ -22,9 +22,10 @@ export class OutageRetries {
     this.#attemptMs = attemptMs;
   }
 
-  shouldRetry({ code }: Failed, now: number): boolean {
+  shouldRetry(failure: Failed, now: number): boolean {
+    const { code } = failure;
     if (code === "QUORUM_UNAVAILABLE" && now - this.#startedAt < startupMs) return false;
-    return outageCodes.has(code) || retryableCodes.get(code) === "later";
+    return outageCodes.has(code) || isTransient(failure);
   }
 
   /** Limits an attempt, so that a lost message leaves time for a retry. Some calls get no retry. */

@@ -4,7 +4,7 @@
  */
 
 import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
-import type { Failed } from "./base/failure.ts";
+import type { Failure } from "./base/failure.ts";
 import type { Actor, Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyCounts } from "./base/key-counts.ts";
@@ -269,7 +269,7 @@ export interface RejectedWrite {
   readonly reason:
     | { readonly kind: "stale-round" }
     | { readonly kind: "fenced"; readonly ballot: Actor }
-    | Omit<Failed, "retryAfterMs">;
+    | Failure;
 }
 
 /** The local tombstone GC state of one partition. */
@@ -389,7 +389,7 @@ export type StoreOutcome =
   /** The write would exceed a sibling limit and was not applied. */
   | { readonly kind: "too-many-siblings"; readonly siblings: number; readonly bytes: number }
   /** A storage engine error. `applied` says whether the write may have taken effect. */
-  | Omit<Failed, "retryAfterMs">;
+  | Failure;
 
 /** Returns the store operation that reads the partition's Merkle root. */
 export function rootQuery(partition: Partition): StoreWork {

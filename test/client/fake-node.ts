@@ -3,6 +3,7 @@ import { keyOf } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { ClientMessage, Message } from "../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
+import { fromWireFailure } from "../../src/core/protocol/failure.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Refusal } from "../../src/transport/refusal.ts";
 import type { Socket } from "../../src/transport/sockets.ts";
@@ -40,14 +41,14 @@ export function refusal(
   code: string,
   overrides: object = {},
 ): Result & { readonly kind: "failed" } {
-  return {
+  return fromWireFailure({
     kind: "failed",
     code,
     message: `it is ${code}`,
     applied: "no",
     retryAfterMs: 0,
     ...overrides,
-  };
+  });
 }
 
 export function page(bucket: string, keys: readonly string[], next?: string): Result {

@@ -349,9 +349,10 @@ const result: fc.Arbitrary<Result> = fc.oneof(
   fc.record({ kind: fc.constant("answer" as const), json: text }),
   fc.record({
     kind: fc.constant("failed" as const),
-    code: text,
+    code: fc.constantFrom("CONFLICT", "WRITE_TIMEOUT"),
     message: text,
     applied: fc.constantFrom("no", "maybe", "yes"),
+    retry: fc.constant("none" as const),
     retryAfterMs: safeInteger,
   }),
 );

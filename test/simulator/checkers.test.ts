@@ -338,7 +338,13 @@ describe("the reply checker", () => {
 
   test("detects a rejected write that is applied later", () => {
     const monitor = createMonitor();
-    const refused = { code: "NO", message: "", applied: "no", retryAfterMs: 0 } as const;
+    const refused = {
+      code: "CONFLICT",
+      message: "",
+      applied: "no",
+      retry: "none",
+      retryAfterMs: 0,
+    } as const;
     reportReply(monitor, putOf("milk"), { kind: "failed", ...refused });
     expect(monitor.violations).toEqual([]);
     reportWrite(monitor, 2, "milk");

@@ -9,6 +9,7 @@ import type { ResultCallback } from "../commands.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
+import { fromWireFailure } from "../protocol/failure.ts";
 import { checkSupport, supports } from "../ring/features.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
 import { BucketCreations } from "./bucket-creation.ts";
@@ -105,7 +106,10 @@ export class Admin {
     const question = { ask: "command", name, arguments: text, deadlineMs } as const;
     const problem = `node ${voter} did not answer the ${name} command; check its effect, and repeat it`;
     const noAnswer = failed("QUORUM_UNAVAILABLE", problem, { applied: "maybe" });
-    const done = (answers: SurveyAnswers<typeof question>) => send(answers.get(voter) ?? noAnswer);
+    const done = (answers: SurveyAnswers<typeof question>) => {
+      const answer = answers.get(voter) ?? noAnswer;
+      send(answer.kind === "failed" ? fromWireFailure(answer) : answer);
+    };
     this.#runSurvey(question, command.deadlineMs, send, done, [voter]);
   }
 

@@ -6,12 +6,12 @@
 
 import type { RepairTotals } from "../anti-entropy/exchange.ts";
 import type { ScrubAction, ScrubReport } from "../base/damage.ts";
-import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { expiresAtMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import type { ResultCallback, ResultOf } from "../commands.ts";
 import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
+import type { WireFailure } from "../protocol/failure.ts";
 import { findBucket, validateBucketName } from "../ring/buckets.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
 import type { Ballot } from "../versions/ballots.ts";
@@ -120,7 +120,7 @@ interface QuestionTypes {
   storage: [{ readonly compact: boolean }, StorageReport];
   scripts: [ScriptsQuestion, ScriptsAnswer];
   cleanup: [object, GcReport];
-  command: [PassedCommand, ResultOf<"answer"> | Failed];
+  command: [PassedCommand, ResultOf<"answer"> | WireFailure];
   epoch: [{ readonly epoch: number }, { readonly epoch: number }];
   /** Announces a `ring force`. Each forced ring has a higher `generation` than the one before. */
   force: [{ readonly generation: number }, { readonly generation: number }];

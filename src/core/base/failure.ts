@@ -1,19 +1,44 @@
 /** Errors that are returned instead of thrown. src/errors.ts documents the error codes. */
+import type { EngineCode } from "../../../native-free-engine/errors.ts";
+import type { Applied, ClusterCode } from "../../errors.ts";
 
-export function failed(
-  code: string,
-  message: string,
-  options: { readonly applied?: Failed["applied"]; readonly retryAfterMs?: number } = {},
-): Failed {
-  const { applied = "no", retryAfterMs = 0 } = options;
-  return { kind: "failed", code, message, applied, retryAfterMs };
+export type FailureCode = ClusterCode | EngineCode;
+
+/** What can make another attempt succeed. `applied` decides whether that attempt is safe. */
+export type RetryAction =
+  | "none"
+  /** The node is starting or stopping. Retry later, or on another node. */
+  | "later"
+  /** The error depends on one node's health or on its view of the cluster. */
+  | "elsewhere"
+  /** The owner works, but is busy. The caller retries after `retryAfterMs`. */
+  | "back-off"
+  /** The write was late. A caller that is still waiting repeats it on the same connection. */
+  | "repeat"
+  /** The bucket's kind has changed. The caller routes the request again. */
+  | "reroute"
+  /** Too many owners lack disk space, so another leader would fail too. */
+  | "free-space";
+
+/** An error without a retry action, as the store reports it. The message is not a stable API. */
+export interface Failure {
+  readonly kind: "failed";
+  readonly code: FailureCode;
+  readonly message: string;
+  /** Whether the operation took effect despite the error. */
+  readonly applied: Applied;
+  /** The position of the operation that made a transaction fail. */
+  readonly index?: number | undefined;
 }
 
-/**
- * The errors after which another attempt can succeed. `later` is a transient condition. `elsewhere`
- * depends on one node's health or on its view of the cluster.
- */
-export const retryableCodes: ReadonlyMap<string, "later" | "elsewhere"> = new Map([
+/** The result of a failed request. */
+export interface Failed extends Failure {
+  readonly retry: RetryAction;
+  /** The minimum delay before a retry. */
+  readonly retryAfterMs: number;
+}
+
+const defaultActions: ReadonlyMap<string, RetryAction> = new Map<FailureCode, RetryAction>([
   ["OVERLOADED", "later"],
   ["NOT_READY", "later"],
   ["CLOSED", "later"],
@@ -26,20 +51,37 @@ export const retryableCodes: ReadonlyMap<string, "later" | "elsewhere"> = new Ma
   ["INTERNAL", "elsewhere"],
 ]);
 
-/** An error on the wire. The code is a stable API; the message may change. */
-export interface Failed {
-  readonly kind: "failed";
-  readonly code: string;
-  readonly message: string;
-  /** Whether the operation took effect despite the error. */
-  readonly applied: "no" | "maybe" | "yes";
-  /** Suggested delay before a retry, or 0 for no suggestion. */
-  readonly retryAfterMs: number;
-  /** The position of the operation that made a transaction fail. */
-  readonly index?: number | undefined;
+export function defaultRetryAction(code: string): RetryAction {
+  return defaultActions.get(code) ?? "none";
 }
 
-/** Whether the node took the write for an abandoned one. It accepts a repeat on the same connection. */
-export function isLateWriteRefusal({ code, retryAfterMs }: Failed): boolean {
-  return code === "NOT_READY" && retryAfterMs > 0;
+export function failed(
+  code: FailureCode,
+  message: string,
+  options: { readonly applied?: Applied; readonly retry?: RetryAction } = {},
+): Failed {
+  const { applied = "no", retry = defaultRetryAction(code) } = options;
+  return { kind: "failed", code, message, applied, retry, retryAfterMs: 0 };
+}
+
+export function overloaded(message: string, retryAfterMs: number): Failed {
+  return { ...failed("OVERLOADED", message, { retry: "back-off" }), retryAfterMs };
+}
+
+/** Whether the condition ends by itself, so that a retry on the same node can succeed. */
+export function isTransient({ retry }: Failed): boolean {
+  return retry === "later" || retry === "back-off" || retry === "repeat" || retry === "reroute";
+}
+
+/** Whether another owner may take the request over. After other errors, only the caller retries. */
+export function allowsTakeover({ retry }: Failed): boolean {
+  return retry === "later" || retry === "elsewhere";
+}
+
+/** Returns the result to report if an earlier attempt may have been applied. */
+export function asUncertain<R extends { readonly kind: string; readonly applied?: unknown }>(
+  result: R,
+): R {
+  const isRefusal = result.kind === "failed" && result.applied === "no";
+  return isRefusal ? { ...result, applied: "maybe" } : result;
 }

@@ -5,8 +5,6 @@ import type { Round, Vote } from "./round.ts";
 
 /** How long a refused write waits for the remaining owners. Below the delay of a resend. */
 const refusalWaitMs = 400;
-/** Any delay keeps the request from trying the other owners, which would lead on the same disks. */
-const diskFullRetryAfterMs = 100;
 
 /** True if the round failed for lack of space. A fenced round may succeed in the next term. */
 export function isShortOfSpace(round: Round): boolean {
@@ -50,8 +48,7 @@ export function restampFailureOf(round: Round): Failed {
 }
 
 function diskFullFailure(problem: string, applied: Failed["applied"]): Failed {
-  const options = { applied, retryAfterMs: diskFullRetryAfterMs };
-  return failed("DISK_FULL", `${problem}; free up space`, options);
+  return failed("DISK_FULL", `${problem}; free up space`, { applied, retry: "free-space" });
 }
 
 function isDiskFull({ reply }: Vote): boolean {

@@ -611,8 +611,7 @@ function isDelete({ command }: KeyTask): boolean {
   return command.kind === "update" && command.update.kind === "delete";
 }
 
-/** The delay returns the error to the client, whose next attempt is routed by the new kind. */
 function bucketDropped(bucket: string): Failed {
   const message = `bucket ${JSON.stringify(bucket)} was dropped while the request waited; retry`;
-  return failed("NOT_READY", message, { retryAfterMs: 1 });
+  return failed("NOT_READY", message, { retry: "reroute" });
 }

@@ -5,7 +5,7 @@
  * requests for consistent keys, go to one owner.
  */
 
-import { failed } from "../base/failure.ts";
+import { failed, overloaded } from "../base/failure.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
@@ -463,7 +463,7 @@ export class Coordinator {
   #overloadedError() {
     const retryAfterMs = retryMsMin + this.#deps.random.below(retryJitterMs);
     const message = `node is overloaded with ${this.#unansweredCount} pending requests; retry later`;
-    return failed("OVERLOADED", message, { retryAfterMs });
+    return overloaded(message, retryAfterMs);
   }
 
   #onAnswered({ size }: PendingRequest): void {

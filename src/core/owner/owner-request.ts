@@ -3,7 +3,7 @@
  * moves on to the next owner only if it was certainly not applied, or can be repeated safely.
  */
 
-import { type Failed, failed, retryableCodes } from "../base/failure.ts";
+import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import {
@@ -113,10 +113,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     return isRepeatable(this.command, this.#route.home !== undefined);
   }
 
-  /** A refusal with a retry delay comes from an owner that works, so no other should take over. */
-  #mayTryAgain({ code, applied, retryAfterMs }: Failed): boolean {
-    if (!retryableCodes.has(code) || retryAfterMs > 0) return false;
-    return applied === "no" || this.#isRepeatable;
+  #mayTryAgain(failure: Failed): boolean {
+    return allowsTakeover(failure) && (failure.applied === "no" || this.#isRepeatable);
   }
 
   #checkTarget(now: Millis): void {
@@ -238,10 +236,9 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   #reply(result: Result): void {
-    const isUncertain = this.#isRetry && result.kind === "failed" && result.applied === "no";
     this.markAnswered();
     this.end();
-    this.#answer(isUncertain ? { ...result, applied: "maybe" } : result);
+    this.#answer(this.#isRetry ? asUncertain(result) : result);
   }
 }
 
@@ -253,5 +250,5 @@ function lockTimeoutFailure(command: OwnerCommand, when: string): Failed {
   const message = `other transactions did not release the key ${when}; retry, or raise the timeout`;
   if (isReadOnly(command)) return failed("READ_TIMEOUT", message);
   if (isLock(command)) return failed("CONFLICT", message);
-  return failed("OVERLOADED", message, { retryAfterMs: retryMs });
+  return overloaded(message, retryMs);
 }

@@ -6,6 +6,7 @@ import type { Failed } from "../base/failure.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Result, ResultOf } from "../commands.ts";
 import { operationResults } from "./atomic.ts";
+import { fromWireFailure, wireDelayMs } from "./failure.ts";
 import { readKey, writeKey } from "./key.ts";
 import { kindsByCode } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
@@ -66,7 +67,7 @@ export function writeResult(writer: WireWriter, result: Result): void {
       writer.u8(appliedStates.indexOf(result.applied));
       writer.text(result.code);
       writer.text(result.message);
-      writer.millis(result.retryAfterMs);
+      writer.millis(wireDelayMs(result));
       break;
     default:
       unreachable(result);
@@ -102,7 +103,12 @@ export function readResult(reader: WireReader): Result {
     case "failed": {
       const applied = appliedStates[reader.u8Below(appliedStates.length, "applied status")]!;
       const failure = { code: reader.text(), message: reader.text() };
-      return { kind: "failed", ...failure, applied, retryAfterMs: reader.varint() };
+      return fromWireFailure({
+        kind: "failed",
+        ...failure,
+        applied,
+        retryAfterMs: reader.varint(),
+      });
     }
     case undefined:
       return reader.fail(`unknown result kind ${code}`);

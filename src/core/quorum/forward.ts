@@ -5,7 +5,7 @@
  */
 
 import { setBounded } from "../base/bounded-map.ts";
-import { type Failed, failed, retryableCodes } from "../base/failure.ts";
+import { asUncertain, type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import {
@@ -48,7 +48,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
     if (message.kind !== "forward-reply" || this.isDone || !this.#triedNodes.includes(from)) return;
     const { result } = message;
-    const shouldFailOver = result.kind === "failed" && retryableCodes.has(result.code);
+    const shouldFailOver = result.kind === "failed" && result.retry !== "none";
     if (!shouldFailOver) {
       this.#finish(now, from, result);
       return;
@@ -139,8 +139,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
 
   #toClientResult(result: Result): Result {
     if (this.#trace && "trace" in result) return { ...result, trace: this.#trace.text() };
-    const isUncertain = this.#mayBeApplied && result.kind === "failed" && result.applied === "no";
-    return isUncertain ? { ...result, applied: "maybe" } : result;
+    return this.#mayBeApplied ? asUncertain(result) : result;
   }
 
   protected override reply(result: Result): void {

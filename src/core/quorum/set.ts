@@ -12,13 +12,12 @@
  * otherwise write a sibling with all the earlier counts.
  */
 
-import { failed, isLateWriteRefusal } from "../base/failure.ts";
+import { asUncertain, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
 import {
   copyPut,
   type PutCommand,
-  type Result,
   type ResultCallback,
   type ResultOf,
   type UpdateCommand,
@@ -82,7 +81,7 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
     if (replacesCounter(set, found) && isNew() && deps.hasOwnerSets()) {
       const deadlineMs = Math.max(deadlineMsMin, Math.min(ownerMsMax, remainingMs() >> 1));
       return deps.runAtOwner(toUpdate(set, deadlineMs), (result) => {
-        if (result.kind !== "failed" || isLateWriteRefusal(result)) answer(result);
+        if (result.kind !== "failed" || result.retry === "repeat") answer(result);
         else write(context, fastest, result.applied !== "no");
       });
     }
@@ -117,10 +116,4 @@ function toUpdate(set: PutCommand, deadlineMs: Millis): UpdateCommand {
       : { kind: "set", value, ttlMs, expiresAt, condition: undefined };
   const r = set.readFirst?.r;
   return { kind: "update", key, update, operation, sent, r, w, strict, deadlineMs, trace };
-}
-
-function asUncertain(result: Result): Result {
-  return result.kind === "failed" && result.applied === "no"
-    ? { ...result, applied: "maybe" }
-    : result;
 }

@@ -138,7 +138,6 @@ export class LateCheck {
   refusal(sent: SendTime): Failed {
     const problem = `the write was delayed by up to ${Math.round(this.now - sent.at)} ms`;
     const message = `${problem} and could undo a later write of the key; retry`;
-    // A retry delay tells the client to retry on this node, which then knows that it is waiting.
-    return failed("NOT_READY", message, { retryAfterMs: 1 });
+    return failed("NOT_READY", message, { retry: "repeat" });
   }
 }

@@ -10,7 +10,7 @@
  * sends a lock again only after a refusal: a late copy could apply the commit again.
  */
 
-import { type Failed, failed, retryableCodes } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { deadlineMsMin, transactionLimits } from "../base/limits.ts";
@@ -314,12 +314,12 @@ function timeOf(keys: readonly LockedKey[]): Millis {
 }
 
 /** A late transaction is repeated by its caller, if that is still waiting. */
-function mayTryAgain({ code, retryAfterMs }: Failed): boolean {
-  return code === "WRITE_TIMEOUT" || (retryableCodes.get(code) === "later" && retryAfterMs === 0);
+function mayTryAgain({ code, retry }: Failed): boolean {
+  return code === "WRITE_TIMEOUT" || retry === "later";
 }
 
-function mayRepeatCommit({ code }: Failed): boolean {
-  return code === "WRITE_TIMEOUT" || retryableCodes.has(code);
+function mayRepeatCommit({ code, retry }: Failed): boolean {
+  return code === "WRITE_TIMEOUT" || retry !== "none";
 }
 
 /** A step may have been applied, but the transaction was not. */

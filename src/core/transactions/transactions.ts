@@ -1,6 +1,6 @@
 /** Admits and runs the transactions that this node coordinates, and recovers the stale locks that it meets. */
 
-import { type Failed, failed } from "../base/failure.ts";
+import { type Failed, failed, overloaded } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { deadlineMsDefault, deadlineMsMin, requestsMax } from "../base/limits.ts";
@@ -148,7 +148,7 @@ export class Transactions {
 
   #overloadedError(): Failed {
     const problem = `the node has ${this.#waiting.size + this.#running.size} unfinished transactions`;
-    return failed("OVERLOADED", `${problem}; retry later`, { retryAfterMs: 50 });
+    return overloaded(`${problem}; retry later`, 50);
   }
 }
 

@@ -4,7 +4,7 @@
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
-import { type Failed, failed } from "../../core/base/failure.ts";
+import { type Failed, failed, overloaded } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
 import {
   type Command,
@@ -229,7 +229,7 @@ export class Clients {
     const { inFlightMax } = this.#deps.limits;
     if (connection.inFlightCount >= inFlightMax) {
       const message = `the connection is at its limit of ${inFlightMax} requests in flight`;
-      return failed("OVERLOADED", message, { retryAfterMs });
+      return overloaded(message, retryAfterMs);
     }
     if (connection.beginRequest(id)) return undefined;
     return failed("INVALID_ARGUMENT", `request ID ${id} is already in use`);

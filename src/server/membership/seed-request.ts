@@ -7,6 +7,7 @@ import { clearTimeout, dateNow, setTimeout } from "../../../native-free-engine/b
 import { tryParseJson } from "../../core/admin/handler.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
+import { isClusterCode } from "../../errors.ts";
 import { encodeHello, joiningHello } from "../../transport/handshake.ts";
 import { dial } from "../../transport/sockets.ts";
 import { noOutboundAuth, type OutboundAuth } from "../auth/authenticator.ts";
@@ -65,7 +66,11 @@ function sendOnce(
           );
       },
       onMessage: (bytes) => settle(decodeResponse(bytes, socket.version)),
-      onClose: (reason, code, clock) => settle(failed(code ?? "CONNECTION_LOST", reason), clock),
+      onClose: (reason, code, clock) =>
+        settle(
+          failed(code !== undefined && isClusterCode(code) ? code : "CONNECTION_LOST", reason),
+          clock,
+        ),
     });
   });
 }

@@ -1,6 +1,6 @@
 /** Converts errors to Redis error replies, and those replies to the codes of the request metrics. */
 import { utf8 } from "../../core/base/binary.ts";
-import type { Failed } from "../../core/base/failure.ts";
+import type { Failure } from "../../core/base/failure.ts";
 import { ReplyError } from "../../core/redis/errors.ts";
 import { encodeError, isEncodedError } from "../../core/redis/reply.ts";
 import { isClusterCode, isClusterError } from "../../errors.ts";
@@ -13,7 +13,7 @@ const codesByPrefix: ReadonlyMap<string, string> = new Map([
   ["NOSCRIPT", "NOT_FOUND"],
 ]);
 
-export function failureError({ code, applied, message }: Omit<Failed, "kind" | "retryAfterMs">) {
+export function failureError({ code, applied, message }: Omit<Failure, "kind">) {
   if (code === "FORBIDDEN") return new ReplyError(`NOPERM ${utf8(message)}`);
   return new ReplyError(`ERR ${code} applied=${applied} ${utf8(message)}`);
 }

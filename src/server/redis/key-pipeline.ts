@@ -11,12 +11,7 @@ import {
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
 import { toBytes } from "../../core/base/binary.ts";
-import {
-  type Failed,
-  failed,
-  isLateWriteRefusal,
-  retryableCodes,
-} from "../../core/base/failure.ts";
+import { type Failed, failed, isTransient } from "../../core/base/failure.ts";
 import { type Key, keyOf } from "../../core/base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../../core/base/limits.ts";
 import type { Result, ResultOf } from "../../core/commands.ts";
@@ -195,7 +190,7 @@ export class KeyPipeline {
     };
     const timeoutMs = sent[0]!.deadlineAt - now;
     // A repeat has no such limit, so that a write on a busy key does not starve.
-    const isRepeat = queue.lastFailure !== undefined && isLateWriteRefusal(queue.lastFailure);
+    const isRepeat = queue.lastFailure?.retry === "repeat";
     new Operations(this.#requests, caller).runRedis(
       queue.several ?? key,
       update,
@@ -239,16 +234,16 @@ export class KeyPipeline {
   #hasGivenUp({ arrivedAt }: Entry, failure: Failed): boolean {
     const { closedAt } = this.#session;
     if (closedAt === undefined) return false;
-    return !isLateWriteRefusal(failure) || closedAt - arrivedAt > halfCloseMsMax;
+    return failure.retry !== "repeat" || closedAt - arrivedAt > halfCloseMsMax;
   }
 
   /** A command waits for a new leader until its deadline, but a write is never sent twice. */
   #mayRetry({ isReadOnly }: RedisUpdate, failure: Failed): boolean {
     const { code, applied } = failure;
     // A stopping node waits for no new leader, but a late refusal comes from one that works.
-    if (this.#requests.isDraining && !isLateWriteRefusal(failure)) return false;
-    const isTransient = retryableCodes.get(code) === "later" || code === "QUORUM_UNAVAILABLE";
-    return isTransient && (isReadOnly || applied === "no");
+    if (this.#requests.isDraining && failure.retry !== "repeat") return false;
+    const maySucceed = isTransient(failure) || code === "QUORUM_UNAVAILABLE";
+    return maySucceed && (isReadOnly || applied === "no");
   }
 }
 

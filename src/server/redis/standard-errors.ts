@@ -3,7 +3,7 @@
  * For an error that starts with `ERR`, phpredis returns false, as it does for a missing key. It
  * throws for each of the words here.
  */
-import { retryableCodes } from "../../core/base/failure.ts";
+import { defaultRetryAction } from "../../core/base/failure.ts";
 import { isUnsupported } from "../../core/redis/errors.ts";
 
 const codedError = /^([A-Z_]+) applied=(\w+) /;
@@ -33,7 +33,7 @@ function firstWordFor(text: string, mayResend: boolean): string {
   if (code === undefined) return limit.test(text) ? "REFUSED" : "ERR";
   // Redis uses IOERR for a MIGRATE whose outcome is unknown. No client resends after it.
   if (applied !== "no") return "IOERR";
-  if (!retryableCodes.has(code) && !/_TIMEOUT$|^(CONNECTION_LOST|CONFLICT)$/.test(code))
+  if (defaultRetryAction(code) === "none" && !/_TIMEOUT$|^(CONNECTION_LOST|CONFLICT)$/.test(code))
     return "REFUSED";
   return mayResend ? "CLUSTERDOWN" : "IOERR";
 }

@@ -21,7 +21,7 @@ import { statusJson } from "../../calls/status-json.ts";
 import type { WatchHost } from "../../calls/watch-feed.ts";
 import { chooseWrite, type Expiry, replacementOf, wireExpiryOf } from "../../calls/writes.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
-import { type Failed, isLateWriteRefusal } from "../../core/base/failure.ts";
+import type { Failed } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import {
   deadlineMsDefault,
@@ -457,10 +457,11 @@ export class Operations {
       );
       if (result.kind !== "failed")
         return { result, context: signed } as SignedResult<SuccessKinds[C["kind"]]>;
-      const isRepeatable = isLateWriteRefusal(result) && result.applied === "no";
+      const { retry, applied } = result;
+      const isRepeatable = (retry === "repeat" || retry === "reroute") && applied === "no";
       if (!isRepeatable || command.sent?.caller !== "waiting") throw toError(result);
-      // The delay also lets this node read a close that arrived with the refusal.
-      await sleep(result.retryAfterMs);
+      // The delay lets this node read a close that arrived with the refusal.
+      await sleep(1);
       const deadlineMs = Math.floor(deadlineAt - performance.now());
       if (deadlineMs < deadlineMsMin || hasCallerClosed?.() !== false) throw toError(result);
       const sent = this.#requests.sendTimeOf(deadlineMs, false);

@@ -9,7 +9,7 @@ import {
   sleep,
 } from "../../../native-free-engine/base/real-timers.ts";
 import { keyOrderCommand } from "../../calls/pages.ts";
-import { type Failed, failed, retryableCodes } from "../../core/base/failure.ts";
+import { type Failed, failed, isTransient } from "../../core/base/failure.ts";
 import type { Millis } from "../../core/base/ids.ts";
 import type { Key } from "../../core/base/key.ts";
 import { keyRangeOf } from "../../core/base/key-range.ts";
@@ -75,7 +75,7 @@ export class RedisDatabases {
       const failure = await creation;
       if (this.#creations.get(bucket) === creation) this.#creations.delete(bucket);
       if (this.isReady(bucket)) break;
-      const isFinal = failure && !(retryableCodes.has(failure.code) && mayRetry(failure));
+      const isFinal = failure && (failure.retry === "none" || !mayRetry(failure));
       if (isFinal || this.#deps.isStopping() || performance.now() >= deadlineAt) {
         const timeout = failed("NOT_READY", `bucket ${bucket} is being created; retry`);
         // The bucket may have been created, but the command has not run.
@@ -111,8 +111,7 @@ export class RedisDatabases {
     waiters.add(resume);
     if (this.#deferred.has(bucket)) return;
     this.#deferred.set(bucket, waiters);
-    const mayRetry = ({ code }: Failed): boolean => retryableCodes.get(code) === "later";
-    void this.open(bucket, by, mayRetry).then(() => {
+    void this.open(bucket, by, isTransient).then(() => {
       this.#deferred.delete(bucket);
       for (const waiter of waiters) waiter();
     });

@@ -91,6 +91,7 @@ const failed = {
   code: "OVERLOADED",
   message: "later",
   applied: "no",
+  retry: "back-off",
   retryAfterMs: 50,
 } as const;
 

@@ -66,7 +66,7 @@ test("a write that waited past its timeout undoes neither a later PUT nor a late
 
 /** Answers the next request as an owner does that has stalled since it was forwarded. */
 function refuseNextAsLate(): void {
-  const refusal = failed("NOT_READY", "the write was delayed", { retryAfterMs: 1 });
+  const refusal = failed("NOT_READY", "the write was delayed", { retry: "repeat" });
   vi.spyOn(RequestService.prototype, "run").mockImplementationOnce((request) =>
     request.answer(refusal, undefined),
   );

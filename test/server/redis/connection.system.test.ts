@@ -225,7 +225,7 @@ describe("three nodes", () => {
     });
     run.mockImplementationOnce((_key, _update, _limits, answer) => {
       draining.mockReturnValue(true);
-      answer(failed("NOT_READY", "the write was delayed", { retryAfterMs: 1 }));
+      answer(failed("NOT_READY", "the write was delayed", { retry: "repeat" }));
     });
     expect(await client.call("INCR", "k")).toBe(2);
   });
