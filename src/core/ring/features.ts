@@ -42,6 +42,9 @@ const protocolOfFeature = {
   watches: 4,
   redisPubSub: 4,
   transactions: 4,
+
+  /** Pings and pongs carry the sender's health verdict. */
+  nodeHealth: 5,
   /** A request is sent again only after a later marker on its lane was answered. */
   markers: 5,
   /** An owner relays the copy of a consistent write within its data centre. */
