@@ -1,5 +1,5 @@
 /** Lists directories without the entries that operating systems create at the root of a volume. */
-import { type Dirent, readdirSync } from "node:fs";
+import { readdirSync } from "node:fs";
 
 const systemNames = new Set([
   // Linux file systems and NFS servers
@@ -18,7 +18,6 @@ const systemNames = new Set([
 ]);
 
 /** Returns an empty list for a newly formatted volume. */
-export function listUserEntries(directory: string): Dirent[] {
-  const entries = readdirSync(directory, { withFileTypes: true });
-  return entries.filter(({ name }) => !systemNames.has(name));
+export function listUserEntries(directory: string): string[] {
+  return readdirSync(directory).filter((name) => !systemNames.has(name));
 }

@@ -40,7 +40,10 @@ export interface DiskLock {
 
 export interface Disk {
   openSync(path: string, mode: OpenMode): DiskFile;
-  /** Returns sorted file names, without subdirectories. Throws ENOENT for a missing directory. */
+  /**
+   * Returns the sorted names of files, links to files, and any other entries that have a database
+   * file's name. Throws ENOENT for a missing directory.
+   */
   listSync(directory: string): string[];
   /** True if the directory has no entries other than system ones such as lost+found. */
   isEmptySync(directory: string): boolean;

@@ -7,6 +7,7 @@
 import fs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
+import { parseFileName } from "../base/file-names.ts";
 import { makeDirectory } from "../base/make-directory.ts";
 import { listUserEntries } from "../base/volume-entries.ts";
 import { hasCode, isResourceShortage } from "../errors.ts";
@@ -186,9 +187,26 @@ class NodeFile implements DiskFile {
   }
 }
 
+/**
+ * Includes every entry with a database file's name, so that an unreadable WAL fails recovery
+ * instead of being skipped. Windows lists all reparse points as links, including OneDrive files.
+ */
 function listFiles(directory: string): string[] {
-  const files = fs.readdirSync(directory, { withFileTypes: true }).filter((file) => file.isFile());
+  const isListed = (entry: fs.Dirent): boolean =>
+    entry.isFile() ||
+    parseFileName(entry.name).kind !== "other" ||
+    (entry.isSymbolicLink() && resolvesToFile(join(directory, entry.name)));
+  const files = fs.readdirSync(directory, { withFileTypes: true }).filter(isListed);
   return files.map((file) => file.name).sort();
+}
+
+function resolvesToFile(path: string): boolean {
+  try {
+    return fs.statSync(path).isFile();
+  } catch {
+    // An unrelated broken link must not prevent the database from opening.
+    return false;
+  }
 }
 
 function makeSyncedDirectory(directory: string): void {
@@ -227,7 +245,8 @@ const linkUnsupportedCodes = ["EXDEV", "EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS
 
 async function link(from: string, to: string): Promise<void> {
   try {
-    return fs.linkSync(from, to);
+    // Linux would link a symbolic link itself, which does not keep the target's data.
+    return fs.linkSync(fs.lstatSync(from).isSymbolicLink() ? fs.realpathSync(from) : from, to);
   } catch (error) {
     if (!hasCode(error, ...linkUnsupportedCodes)) throw error;
   }

@@ -38,7 +38,7 @@ function isWritable(path: string): boolean {
 /** Removes the group access that Kubernetes' `fsGroup` adds to a node's checkpoints on a mount. */
 export function makeCheckpointsPrivate(checkpoints: string, nodeName: string): void {
   try {
-    for (const { name } of listUserEntries(checkpoints)) {
+    for (const name of listUserEntries(checkpoints)) {
       const path = join(checkpoints, name, nodeName);
       if (fs.existsSync(path) && hasFsGroupMode(path)) tryMakePrivate(path);
     }
@@ -86,24 +86,27 @@ export async function removeDirectory(path: string): Promise<void> {
   }
 }
 
-/** Lists a directory. Omits nested checkpoints, and the LOCK- socket of a crashed process. */
-function dataEntries(directory: string): fs.Dirent[] {
-  const entries = listUserEntries(directory).filter(
-    ({ name }) => name !== checkpointsDirectoryName,
-  );
-  return entries.filter((entry) => !(entry.isSocket() && entry.name.startsWith("LOCK-")));
+/**
+ * Lists a directory. Omits nested checkpoints, and the LOCK- socket of a crashed process. Types come
+ * from `lstat`, because a listing on Windows reports OneDrive files as symbolic links.
+ */
+function dataEntries(directory: string): { name: string; stats: fs.Stats }[] {
+  return listUserEntries(directory)
+    .filter((name) => name !== checkpointsDirectoryName)
+    .map((name) => ({ name, stats: fs.lstatSync(join(directory, name)) }))
+    .filter(({ name, stats }) => !(stats.isSocket() && name.startsWith("LOCK-")));
 }
 
 /** Returns the paths of the `node-ID` subdirectories of `directory`, sorted by name. */
 export function findNodeCheckpoints(directory: string): string[] {
   return dataEntries(directory)
-    .filter((entry) => entry.isDirectory() && /^node-\d+$/.test(entry.name))
+    .filter(({ name, stats }) => stats.isDirectory() && /^node-\d+$/.test(name))
     .map(({ name }) => join(directory, name))
     .sort();
 }
 
 export function findNonRegularFile(directory: string): string | undefined {
-  return dataEntries(directory).find((entry) => !entry.isFile())?.name;
+  return dataEntries(directory).find(({ stats }) => !stats.isFile())?.name;
 }
 
 /** Copies rather than hard-links, so that changes to the copy cannot affect the checkpoint. */

@@ -47,11 +47,11 @@ export function unusableDirectory(data: string, cause: unknown): ClusterError {
 function choosePrivateDirectory(data: string): string {
   if (findDatabaseDirectory(data) !== data) return prepareSubdirectory(data);
   if (!hasModeBits(data, groupAndWorldAccess)) return data;
-  const entries = listUserEntries(data).filter(({ name }) => name !== checkpointsDirectoryName);
+  const entries = listUserEntries(data).filter((name) => name !== checkpointsDirectoryName);
   if (entries.length === 0) return tryMakePrivate(data) ? data : prepareSubdirectory(data);
   // Only correct a mode that each mount can reset. Elsewhere the operator runs chmod once.
   if (!isVolumeRoot(data) && !hasFsGroupMode(data)) throw insecureDirectory(data);
-  const hasDatabase = entries.some(({ name }) => parseFileName(name).kind !== "other");
+  const hasDatabase = entries.some((name) => parseFileName(name).kind !== "other");
   // Keep the mode of a directory with only unrelated files, because other users may need them.
   return hasDatabase ? requirePrivate(data) : prepareSubdirectory(data);
 }

@@ -35,13 +35,13 @@ export function requireEmptyTarget(data: string): void {
   if (!lstatSync(data).isDirectory()) throw notEmpty(data);
   const directory = findDatabaseDirectory(data);
   const isRetry = hasUnfinishedRestore(directory);
-  for (const { name } of listTarget(directory)) {
+  for (const name of listTarget(directory)) {
     if (name === checkpointsDirectoryName || name === stagingName || isLockFile(name)) continue;
     if (!(isRetry && isDatabaseFile(name))) throw notEmpty(directory, `: it contains ${name}`);
   }
 }
 
-function listTarget(directory: string) {
+function listTarget(directory: string): string[] {
   try {
     return listUserEntries(directory);
   } catch (cause) {

@@ -20,6 +20,7 @@ import type { Client } from "../../../src/client/api.ts";
 import { connect } from "../../../src/client/client.ts";
 import { type RunningNode, startNode } from "../../../src/server/server.ts";
 import { restoreNode } from "../../../src/server/storage/restore.ts";
+import { listEntriesAsLinks } from "../../support/reparse-points.ts";
 import { startCluster, waitUntilSettled } from "../cluster-fixture.ts";
 
 let base = "";
@@ -288,6 +289,19 @@ test("an interrupted restore prevents startup until it is repeated", async () =>
   const results = await Promise.allSettled([restore(), restore()]);
   expect(results.map(({ status }) => status).sort()).toEqual(["fulfilled", "rejected"]);
   expect(readdirSync(data)).not.toContain("000099.sst");
+  const { value } = await withClient(await start("new"), (client) => client.get("key"));
+  expect(Buffer.from(value ?? []).toString()).toBe("value");
+});
+
+test("a checkpoint is restored in a folder whose files are reparse points", async () => {
+  listEntriesAsLinks();
+  const first = await start("n1");
+  await withClient(first, (client) => client.put("key", "value"));
+  const path = checkpointPathOf(await checkpoint(first, "a"), 1);
+  await stop("n1");
+  const data = join(base, "new");
+  await expect(restoreNode({ checkpoint: join(path, ".."), data })).rejects.toThrow(path);
+  await restoreNode({ checkpoint: path, data, whole: "again" });
   const { value } = await withClient(await start("new"), (client) => client.get("key"));
   expect(Buffer.from(value ?? []).toString()).toBe("value");
 });
