@@ -3,8 +3,8 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
+import { canResolveSources } from "../../bench/cluster/injection/connection-source.ts";
 import { failureReason, runSystemCommand } from "./commands.ts";
-import { canResolveSources } from "./connection-source.ts";
 import { openNamespaceNetwork } from "./namespaces.ts";
 import { Teardown } from "./teardown.ts";
 import { mountImage, mountMemory } from "./volumes.ts";

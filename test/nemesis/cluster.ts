@@ -5,17 +5,17 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
+import { procSourceResolver } from "../../bench/cluster/injection/connection-source.ts";
+import { type HostId, LinkTable } from "../../bench/cluster/injection/links.ts";
+import { NodeProxy } from "../../bench/cluster/injection/proxy.ts";
+import { SlowSyncs } from "../../bench/cluster/injection/slow-syncs.ts";
 import type { Random } from "../../src/core/base/random.ts";
 import type { Client, Status } from "../../src/index.ts";
 import { waitFor } from "../support/wait-for.mjs";
 import { type ClusterCertificates, createClusterCertificates } from "./certificates.ts";
-import { procSourceResolver } from "./connection-source.ts";
-import { type HostId, LinkTable } from "./links.ts";
 import { hubIp, type NamespaceNetwork } from "./namespaces.ts";
 import { NodeProcess } from "./node-process.ts";
-import { NodeProxy } from "./proxy.ts";
 import { between } from "./schedule.ts";
-import { SlowSyncs } from "./slow-syncs.ts";
 import type { Teardown } from "./teardown.ts";
 
 export type PackageApi = typeof import("../../src/index.ts");

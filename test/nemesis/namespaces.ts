@@ -3,9 +3,10 @@
  * test process and the bridge that connects the nodes. Blackhole routes drop packets silently, like
  * a faulty switch.
  */
+
+import type { HostId } from "../../bench/cluster/injection/links.ts";
+import type { SourceResolver } from "../../bench/cluster/injection/proxy.ts";
 import { runSystemCommand } from "./commands.ts";
-import type { HostId } from "./links.ts";
-import type { SourceResolver } from "./proxy.ts";
 import type { Teardown } from "./teardown.ts";
 
 const subnet = "10.123.0";

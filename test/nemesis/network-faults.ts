@@ -1,13 +1,14 @@
 /** Network faults: partitions, slow links, half-open connections, corruption and packet loss. */
-import type { Random } from "../../src/core/base/random.ts";
-import type { FaultContext, NemesisFault } from "./fault.ts";
+
 import {
   clientHostId,
   type DirectedLink,
   type HostId,
   linksBetween,
   perfectQuality,
-} from "./links.ts";
+} from "../../bench/cluster/injection/links.ts";
+import type { Random } from "../../src/core/base/random.ts";
+import type { FaultContext, NemesisFault } from "./fault.ts";
 import { between, pick } from "./schedule.ts";
 
 /**

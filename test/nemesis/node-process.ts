@@ -4,9 +4,9 @@
  */
 import type { ChildProcess } from "node:child_process";
 import { createWriteStream, type WriteStream } from "node:fs";
+import type { HostId } from "../../bench/cluster/injection/links.ts";
+import type { SlowSyncs } from "../../bench/cluster/injection/slow-syncs.ts";
 import { spawnKvctl } from "../support/kvctl-process.mjs";
-import type { HostId } from "./links.ts";
-import type { SlowSyncs } from "./slow-syncs.ts";
 
 export interface NodeProcessOptions {
   readonly hostId: HostId;

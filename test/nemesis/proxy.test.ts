@@ -4,9 +4,9 @@
  */
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, expect, test } from "vitest";
+import { LinkTable, perfectQuality } from "../../bench/cluster/injection/links.ts";
+import { NodeProxy } from "../../bench/cluster/injection/proxy.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
-import { LinkTable, perfectQuality } from "./links.ts";
-import { NodeProxy } from "./proxy.ts";
 import { buildFaultSchedule } from "./schedule.ts";
 
 const closers: (() => unknown)[] = [];

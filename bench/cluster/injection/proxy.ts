@@ -5,8 +5,11 @@
  * applies backpressure.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
-import type { Random } from "../../src/core/base/random.ts";
 import type { DirectedLink, HostId, LinkTable, ProxiedConnection } from "./links.ts";
+
+interface Random {
+  below(limit: number): number;
+}
 
 export interface Endpoint {
   readonly host: string;
