@@ -15,7 +15,7 @@ import {
 import { allStores } from "./stores/all.ts";
 
 /** The benchmark groups that `bench cluster` accepts as arguments. */
-export const partNames = ["speed", "paced", "costs", "profile", "faults"] as const;
+export const partNames = ["speed", "paced", "costs", "profile", "faults", "leaders"] as const;
 export type ClusterBenchPart = (typeof partNames)[number];
 
 export interface ClusterBenchOptions {
@@ -41,6 +41,16 @@ export interface ClusterBenchOptions {
   readonly records: number;
   /** Name prefixes of the fault scenarios to run. Empty selects all. */
   readonly faults: readonly string[];
+  /** Cluster sizes for lasting faults and `leaders`. */
+  readonly nodes: readonly number[];
+  readonly lasting: {
+    readonly seconds: number;
+    /** Calls per second to each cluster. */
+    readonly rate: number;
+    /** Number of clusters that run at the same time. */
+    readonly parallel: number;
+  };
+  readonly leadersSeconds: number;
   readonly directory: string | undefined;
   /** Directory in which to install the other databases' npm packages. */
   readonly peersDirectory: string | undefined;
@@ -52,13 +62,16 @@ const storeNames = allStores.map(({ name }) => stripParentheses(name));
 const defaultParts: readonly ClusterBenchPart[] = ["speed", "paced", "costs", "faults"];
 
 export const clusterUsage = `\
-bench cluster [PART…]  benchmark local clusters (default: every part except profile)
+bench cluster [PART…]  benchmark local clusters (default: all except profile and leaders)
   speed                write and read throughput of each store, on three nodes (closed loop)
   paced                latency of each store at --rate (open loop)
   costs                CPU time, messages and bytes per operation; version metadata size
   profile              costs, with CPU time broken down by component
   faults               latency under: routing, frozen, killed, joining, leaving,
-                       exchange (anti-entropy), compaction
+                       exchange (anti-entropy), compaction; and failed calls beside etcd under
+                       the lasting faults (Linux): slow-disk, stalled-disk, slow-network,
+                       slow-process, flapping, cut-link, dropped-connections, narrow-link
+  leaders              leader changes in a healthy cluster at full load
 
 --stores a,b           any of ${storeNames.slice(0, 4).join(", ")},
                        ${storeNames.slice(4).join(", ")}
@@ -73,9 +86,13 @@ bench cluster [PART…]  benchmark local clusters (default: every part except pr
 --callers 1,64         concurrent requests; putMany and getMany use ${batchCallers} calls of ${keysPerBatch} keys
 --seconds 5            duration of each workload and of each phase of a fault
 --warm-up S            seconds of load before each workload (default: twice --seconds)
---rate 1000            requests per second for paced and faults
+--rate 1000            requests per second for paced and faults (default for lasting faults: 90)
 --records 50000        number of keys for faults
---faults a,b           run only the faults with these name prefixes
+--faults a,b           run only the faults with these name prefixes; "lasting" selects all
+                       lasting faults, which run once, after a control without a fault
+--nodes 3,5            cluster sizes for lasting faults and leaders
+--duration S           seconds of each lasting fault (default: 30) and of leaders (default: 300)
+--parallel 1           clusters that run lasting faults at the same time
 --dir D                server data directory (default: the system's temporary directory)
 --peers-dir D          where to install the other stores' client libraries
 --json FILE            save the results`;
@@ -100,6 +117,9 @@ export function parseClusterOptions(argv: readonly string[]): ClusterBenchOption
   }
   const seconds = parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 });
   const keyRange = { min: 1000, max: 10_000_000 };
+  const rateRange = { min: 1, max: 1_000_000 };
+  // The latency bound applies from 10 s after a fault began.
+  const durationRange = { min: 11, max: 3600 };
   return {
     parts: parts.length === 0 ? defaultParts : parts,
     stores: allStores
@@ -117,9 +137,16 @@ export function parseClusterOptions(argv: readonly string[]): ClusterBenchOption
       min: 0,
       max: 7200,
     }),
-    rate: parseIntegerFlag("rate", values.rate, { min: 1, max: 1_000_000 }),
+    rate: parseIntegerFlag("rate", values.rate ?? "1000", rateRange),
     records: parseIntegerFlag("records", values.records, keyRange),
     faults: values.faults?.split(",") ?? [],
+    nodes: parseIntegerList("nodes", values.nodes, { min: 3, max: 16 }),
+    lasting: {
+      seconds: parseIntegerFlag("duration", values.duration ?? "30", durationRange),
+      rate: parseIntegerFlag("rate", values.rate ?? "90", rateRange),
+      parallel: parseIntegerFlag("parallel", values.parallel, { min: 1, max: 16 }),
+    },
+    leadersSeconds: parseIntegerFlag("duration", values.duration ?? "300", durationRange),
     directory: values.dir,
     peersDirectory: values["peers-dir"],
     json: values.json,
@@ -153,7 +180,10 @@ function parseFlags(argv: readonly string[]) {
     rounds: { ...text, default: "3" },
     callers: { ...text, default: "1,64" },
     seconds: { ...text, default: "5" },
-    rate: { ...text, default: "1000" },
+    rate: text,
+    nodes: { ...text, default: "3,5" },
+    duration: text,
+    parallel: { ...text, default: "1" },
     records: { ...text, default: "50000" },
     stores: text,
     faults: text,

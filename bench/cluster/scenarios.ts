@@ -11,6 +11,7 @@ import {
 import { measureFrozenNode, measureKilledNode } from "./faults/node-failures.ts";
 import type { FaultOptions } from "./faults/recording.ts";
 import { measureRouting } from "./faults/routing.ts";
+import { leadersKeyCount, measureLeaderChanges } from "./leaders.ts";
 import type { ClusterBenchOptions } from "./options.ts";
 import { measureVersionBytes } from "./versions.ts";
 
@@ -54,7 +55,21 @@ export function planScenarios(options: ClusterBenchOptions, directory: string): 
       : []),
     ...(parts.includes("costs") ? [planVersions(options, directory)] : []),
     ...(parts.includes("faults") ? planFaults(options, directory) : []),
+    ...(parts.includes("leaders") ? planLeaders(options, directory) : []),
   ];
+}
+
+function planLeaders(options: ClusterBenchOptions, parent: string): PlannedScenario[] {
+  const { valueBytes, leadersSeconds: seconds, warmUpSeconds } = options;
+  const load = { valueBytes, seconds, warmUpSeconds, callers: Math.max(...options.callers) };
+  return options.nodes.map((nodes) => ({
+    scene: `leaders, ${nodes} nodes`,
+    n: leadersKeyCount,
+    rounds: 1,
+    seconds: estimatedStartupSeconds + warmUpSeconds + seconds,
+    execute: () =>
+      withTempDirectory(parent, (directory) => measureLeaderChanges({ ...load, nodes, directory })),
+  }));
 }
 
 function planCosts(options: ClusterBenchOptions, directory: string): PlannedScenario {

@@ -13,6 +13,7 @@ import {
 } from "../report/environment.ts";
 import { ReportWriter } from "../report/report.ts";
 import { everwriteName, metricsTable } from "../report/table.ts";
+import { planLastingFaults, runLastingFaults } from "./faults/lasting/suite.ts";
 import { type ClusterBenchOptions, clusterUsage, parseClusterOptions } from "./options.ts";
 import { batchCallers, type ClusterRow, isBatchWorkload, keysPerBatch } from "./plan.ts";
 import { estimateRoundsSeconds, runRounds } from "./rounds.ts";
@@ -43,7 +44,8 @@ export async function runClusterSuite(
   const environment = captureEnvironment();
   const command = `${output.command} cluster ${argv.join(" ")}`.trim();
   const results = new ReportWriter(json, { command, environment, notes: buildNotes(run) });
-  const seconds = estimateSeconds(run);
+  const lasting = planLastingFaults(options, output.note);
+  const seconds = estimateSeconds(run) + lasting.batches.length * lasting.batchSeconds;
   output.note(`estimated duration: ${formatRoughDuration(seconds)}`);
   output.print(describeEnvironment(environment));
   for (const warning of environmentWarnings(environment)) output.print(`warning: ${warning}`);
@@ -51,6 +53,7 @@ export async function runClusterSuite(
   const stealWarnings = watchStealTime();
   await compareStores(run, results, progress);
   await runScenarios(run, results, progress);
+  await runLastingFaults(lasting, { options, directory, output, results, progress });
   for (const line of results.report.notes) output.print(`- ${line}`);
   for (const line of stealWarnings()) output.print(`warning: ${line}`);
   if (json !== undefined) output.note(`saved ${json}`);
@@ -104,6 +107,8 @@ function prepareStores(
 
 function buildNotes({ options, stores, unavailable }: RunContext): string[] {
   const { rounds, rate, n, valueBytes, seconds, warmUpSeconds } = options;
+  // These notes describe the comparison of stores and the costs.
+  if (options.parts.every((part) => part === "faults" || part === "leaders")) return [];
   return [
     `medians of ${rounds} interleaved rounds, each with new server and client processes`,
     `${n.toLocaleString("en-US")} preloaded keys of 16 B, values of ${valueBytes} B`,

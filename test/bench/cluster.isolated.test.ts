@@ -296,7 +296,7 @@ describe("YCSB records", () => {
 });
 
 describe("arguments", () => {
-  test("the default is every store and every part except profile", () => {
+  test("the default is every store and every part except profile and leaders", () => {
     const options = parseClusterOptions([]);
     expect(options?.parts).toEqual(["speed", "paced", "costs", "faults"]);
     expect(options?.stores).toEqual(allStores.map(({ name }) => name));

@@ -117,7 +117,8 @@ export class NemesisCluster {
     const volume = this.#options.volumeOf(hostId) ?? scratch;
     const directory = join(volume, `n${hostId}`);
     const kvctl = join(this.#options.package, "bin", "kvctl.js");
-    const syncs = new SlowSyncs(join(scratch, `n${hostId}.sync-ms`));
+    // A short block makes the engine detect a slow disk and switch to asynchronous syncs.
+    const syncs = new SlowSyncs(join(scratch, `n${hostId}.sync-ms`), { blockingMsMax: 20 });
     const node = new NodeProcess({
       hostId,
       directory,

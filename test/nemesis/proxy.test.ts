@@ -145,6 +145,29 @@ test("corruption flips one bit, and jitter preserves order", async () => {
   await expect.poll(() => received.join("")).toBe("0123456789");
 });
 
+test("connections take turns on a narrow link, which delivers every byte in order", async () => {
+  const { links, dial: dialNow } = await open();
+  links.setQuality([toServer], { ...perfectQuality, bytesPerSecond: 1_000 });
+  const [bulk, small] = [dialNow(), dialNow()];
+  const text = Array.from({ length: 50_000 }, (_, i) => i).join();
+  bulk.socket.write(text);
+  await expect.poll(() => bulk.seen.text).not.toBe("");
+  small.socket.write("a");
+  await expect.poll(() => small.seen.text).toBe("A");
+  expect(bulk.seen.text.length).toBeLessThan(text.length);
+  links.resetQuality([toServer]);
+  await expect.poll(() => bulk.seen.text === text).toBe(true);
+});
+
+test("senders share a link's bandwidth, and idle time earns no credit", () => {
+  const links = new LinkTable();
+  links.setQuality([toServer, toClient], { ...perfectQuality, bytesPerSecond: 1_000 });
+  expect(links.reserve(toServer, 100, 0, 0)).toBe(100);
+  expect(links.reserve(toServer, 100, 0, 0)).toBe(200);
+  expect(links.reserve(toClient, 100, 0, 0)).toBe(100);
+  expect(links.reserve(toServer, 100, 900, 900)).toBe(1_000);
+});
+
 test("disabling one fault does not change the schedule of the others", () => {
   const faults = ["a", "b", "c"].map((name, i) => ({ name, meanIntervalMs: 500 * (i + 1) }));
   const all = buildFaultSchedule(7, { ms: 60_000, faults });

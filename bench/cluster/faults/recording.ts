@@ -39,7 +39,7 @@ export interface LoadRecording {
   statsBetween(fromMs: number, toMs: number): WindowStats;
 }
 
-interface RequestSample {
+export interface RequestSample {
   /** Scheduled start of the request, in milliseconds since the load began. */
   readonly dueMs: number;
   readonly latencyMs: number;
@@ -126,7 +126,7 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-function summarizeWindow(requests: readonly RequestSample[]): WindowStats {
+export function summarizeWindow(requests: readonly RequestSample[]): WindowStats {
   const latencies = requests.map(({ latencyMs }) => latencyMs).sort((a, b) => a - b);
   const at = (share: number): number =>
     latencies[Math.max(0, Math.ceil(share * latencies.length) - 1)] ?? Number.NaN;

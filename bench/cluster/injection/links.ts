@@ -37,7 +37,11 @@ export interface ProxiedConnection {
   blackhole(): void;
 }
 
+/** A sender whose timer fired late may use this much of the link's past idle time. */
+const catchUpMsMax = 50;
+
 export class LinkTable {
+  readonly #busyUntil = new Map<string, number>();
   readonly #cuts = new Set<string>();
   readonly #quality = new Map<string, LinkQuality>();
   readonly #connections = new Set<ProxiedConnection>();
@@ -56,6 +60,17 @@ export class LinkTable {
 
   qualityOf(link: DirectedLink): LinkQuality {
     return this.#quality.get(linkKey(link)) ?? perfectQuality;
+  }
+
+  /**
+   * Reserves bandwidth for `bytes` that have waited since `readyAt`, and returns the time at which
+   * they are transmitted. All connections on a link share its bandwidth.
+   */
+  reserve(link: DirectedLink, bytes: number, readyAt: number, now: number): number {
+    const startAt = Math.max(this.#busyUntil.get(linkKey(link)) ?? 0, readyAt, now - catchUpMsMax);
+    const endAt = startAt + (1_000 * bytes) / this.qualityOf(link).bytesPerSecond;
+    this.#busyUntil.set(linkKey(link), endAt);
+    return endAt;
   }
 
   cut(links: readonly DirectedLink[]): void {

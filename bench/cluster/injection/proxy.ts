@@ -30,6 +30,8 @@ export interface NodeProxyOptions {
 }
 
 const bufferedBytesMax = 4 << 20;
+/** Connections take turns of this length on a link of limited bandwidth. */
+const turnMs = 5;
 
 export class NodeProxy {
   readonly #options: NodeProxyOptions;
@@ -183,6 +185,8 @@ interface Chunk {
   readonly dueAt: number;
   /** The data to forward, or undefined at the end of the stream. */
   readonly bytes: Buffer | undefined;
+  /** Whether `dueAt` includes the transmission time. */
+  readonly isReserved?: boolean;
 }
 
 /** One direction of a connection. */
@@ -190,7 +194,6 @@ class Pipe {
   readonly #options: PipeOptions;
   readonly #queue: Chunk[] = [];
   #bufferedBytes = 0;
-  #lastDueAt = 0;
   #timer: NodeJS.Timeout | undefined;
   #isBlackholed = false;
 
@@ -223,6 +226,11 @@ class Pipe {
         return;
       }
       if (sink.writableNeedDrain) return;
+      const isLimited = Number.isFinite(links.qualityOf(link).bytesPerSecond);
+      if (isLimited && first.bytes !== undefined && !first.isReserved) {
+        this.#reserveTurn();
+        continue;
+      }
       this.#queue.shift();
       if (first.bytes === undefined) sink.end();
       else {
@@ -233,23 +241,38 @@ class Pipe {
     if (source.isPaused()) source.resume();
   }
 
+  /** Replaces the due bytes that fit in one turn with a chunk that is due once it is transmitted. */
+  #reserveTurn(): void {
+    const { link, links } = this.#options;
+    const now = performance.now();
+    const parts: Buffer[] = [];
+    let room = Math.ceil((links.qualityOf(link).bytesPerSecond * turnMs) / 1_000);
+    let readyAt = now;
+    for (let first = this.#queue[0]; room > 0 && first !== undefined; first = this.#queue[0]) {
+      const { dueAt, bytes } = first;
+      if (bytes === undefined || dueAt > now) break;
+      parts.push(bytes.subarray(0, room));
+      if (bytes.length > room) this.#queue[0] = { dueAt, bytes: bytes.subarray(room) };
+      else this.#queue.shift();
+      room -= bytes.length;
+      readyAt = dueAt;
+    }
+    const bytes = Buffer.concat(parts);
+    const dueAt = links.reserve(link, bytes.length, readyAt, now);
+    this.#queue.unshift({ dueAt, bytes, isReserved: true });
+  }
+
   #enqueue(bytes: Buffer | undefined): void {
     if (this.#isBlackholed) return;
     const { source, link, links, random } = this.#options;
-    const { delayMs, jitterMs, bytesPerSecond, corruptOneIn } = links.qualityOf(link);
+    const { delayMs, jitterMs, corruptOneIn } = links.qualityOf(link);
     const length = bytes?.length ?? 0;
-    const now = performance.now();
-    const latencyMs = delayMs + random.below(jitterMs + 1);
-    const sendAt = Math.max(now, this.#lastDueAt - latencyMs);
-    const isInstant = latencyMs === 0 && bytesPerSecond === Number.POSITIVE_INFINITY;
-    this.#lastDueAt = isInstant
-      ? Math.max(0, this.#lastDueAt)
-      : Math.max(this.#lastDueAt, sendAt + (1_000 * length) / bytesPerSecond + latencyMs);
+    const dueAt = performance.now() + delayMs + random.below(jitterMs + 1);
     if (bytes !== undefined && corruptOneIn > 0 && random.below(corruptOneIn) === 0) {
       const at = random.below(length);
       bytes[at] = (bytes[at] ?? 0) ^ (1 << random.below(8));
     }
-    this.#queue.push({ dueAt: this.#lastDueAt, bytes });
+    this.#queue.push({ dueAt, bytes });
     this.#bufferedBytes += length;
     if (this.#bufferedBytes > bufferedBytesMax) source.pause();
     this.pump();

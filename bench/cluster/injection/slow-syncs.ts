@@ -4,27 +4,32 @@
  */
 import { rmSync, writeFileSync } from "node:fs";
 
-function preloadSource(file: string): string {
+function preloadSource(file: string, blockingMsMax: number): string {
   return `
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 const { fdatasync, fdatasyncSync } = fs;
+const file = ${JSON.stringify(file)};
 function delayMs() {
   try {
-    return Number(fs.readFileSync(${JSON.stringify(file)}, "utf8"));
+    return fs.existsSync(file) ? Number(fs.readFileSync(file, "utf8")) : 0;
   } catch {
     return 0;
   }
 }
-fs.fdatasync = (descriptor, done) => {
-  const ms = delayMs();
-  if (ms > 0) setTimeout(fdatasync, ms, descriptor, done);
+// A delayed sync rereads the file every 50 ms, so that it completes when a stall ends.
+function nextWaitMs(startedAt, limitMs) {
+  return Math.min(50, startedAt + Math.min(delayMs(), limitMs) - performance.now());
+}
+fs.fdatasync = function delayed(descriptor, done, startedAt = performance.now()) {
+  const ms = nextWaitMs(startedAt, Infinity);
+  if (ms > 0) setTimeout(delayed, ms, descriptor, done, startedAt);
   else fdatasync(descriptor, done);
 };
 fs.fdatasyncSync = (descriptor) => {
-  const ms = delayMs();
-  // A short block makes the engine detect a slow disk and switch to asynchronous syncs.
-  if (ms > 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Math.min(ms, 20));
+  const startedAt = performance.now();
+  for (let ms; (ms = nextWaitMs(startedAt, ${blockingMsMax})) > 0; )
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
   fdatasyncSync(descriptor);
 };
 syncBuiltinESMExports();
@@ -33,16 +38,20 @@ syncBuiltinESMExports();
 
 export class SlowSyncs {
   readonly #file: string;
+  readonly #source: string;
 
-  constructor(file: string) {
+  /** `blockingMsMax` limits the delay of a sync that blocks its thread. */
+  constructor(file: string, { blockingMsMax = Number.POSITIVE_INFINITY } = {}) {
+    this.#source = preloadSource(file, blockingMsMax);
     this.#file = file;
   }
 
   /** Node.js flags that preload the code that delays fdatasync. */
   get flags(): readonly string[] {
-    return ["--import", `data:text/javascript,${encodeURIComponent(preloadSource(this.#file))}`];
+    return ["--import", `data:text/javascript,${encodeURIComponent(this.#source)}`];
   }
 
+  /** A delay of `Infinity` stalls syncs until `clearDelay`. */
   setDelay(ms: number): void {
     writeFileSync(this.#file, String(ms));
   }

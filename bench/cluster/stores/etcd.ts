@@ -2,16 +2,17 @@
 import { join } from "node:path";
 import { loadPeer } from "../../lib/peers.ts";
 import { transactionWorkloads } from "../plan.ts";
-import { freePorts, startServer, stopAll, waitUntilReady } from "../servers.ts";
+import { freePorts, type ServerProcess, startServer, stopAll, waitUntilReady } from "../servers.ts";
 import type { RunningStore, StoreAdapter, StoreClient, StoreEntry } from "../store.ts";
 
-interface EtcdModule {
+export interface EtcdModule {
   readonly Etcd3: new (options: object) => Connection;
 }
 
 interface Connection {
   put(key: string): { value(value: Buffer): Promise<unknown> };
   get(key: string): { buffer(): Promise<Buffer | null> };
+  delete(): { key(key: string): Promise<unknown> };
   readonly kv: {
     txn(request: { compare?: object[]; success: object[]; failure?: object[] }): Promise<TxnResult>;
   };
@@ -123,33 +124,53 @@ function isAtRevision(key: Buffer, revision: string): object {
   return { key, target: "Mod", result: "Equal", mod_revision: revision };
 }
 
-async function start(directory: string): Promise<RunningStore> {
-  const ports = await freePorts(2 * serverCount);
-  const members = Array.from({ length: serverCount }, (_, i) => ({
-    name: `e${i}`,
-    client: `127.0.0.1:${ports[2 * i]}`,
-    peer: `http://127.0.0.1:${ports[2 * i + 1]}`,
-  }));
-  const cluster = members.map(({ name, peer }) => `${name}=${peer}`).join(",");
-  const started = members.map(({ name, client, peer }) => {
+/** The HOST:PORT addresses of a member. */
+interface EtcdMember {
+  readonly client: string;
+  readonly peer: string;
+  readonly advertisedPeer: string;
+}
+
+export function spawnEtcdMembers(
+  directory: string,
+  members: readonly EtcdMember[],
+): ServerProcess[] {
+  const cluster = members
+    .map(({ advertisedPeer }, i) => `e${i}=http://${advertisedPeer}`)
+    .join(",");
+  return members.map(({ client, peer, advertisedPeer }, i) => {
     const args = [
-      ...["--name", name, "--data-dir", join(directory, name)],
+      ...["--name", `e${i}`, "--data-dir", join(directory, `e${i}`)],
       ...["--listen-client-urls", `http://${client}`],
       ...["--advertise-client-urls", `http://${client}`],
-      ...["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer],
+      ...["--listen-peer-urls", `http://${peer}`],
+      ...["--initial-advertise-peer-urls", `http://${advertisedPeer}`],
       ...["--initial-cluster", cluster, "--initial-cluster-state", "new"],
       ...["--log-level", "error"],
     ];
     return startServer({ command: "etcd", args, directory });
   });
+}
+
+export function waitForEtcd(members: readonly EtcdMember[]): Promise<void> {
+  return waitUntilReady("etcd", async () => {
+    const answers = await Promise.all(
+      members.map(({ client }) => fetch(`http://${client}/health`).then((a) => a.text())),
+    );
+    return answers.every((text) => /"health":\s*"true"/.test(text));
+  });
+}
+
+async function start(directory: string): Promise<RunningStore> {
+  const ports = await freePorts(2 * serverCount);
+  const members = Array.from({ length: serverCount }, (_, i) => {
+    const peer = `127.0.0.1:${ports[2 * i + 1]}`;
+    return { client: `127.0.0.1:${ports[2 * i]}`, peer, advertisedPeer: peer };
+  });
+  const started = spawnEtcdMembers(directory, members);
   const stop = (): Promise<void> => stopAll(started);
   try {
-    await waitUntilReady("etcd", async () => {
-      const answers = await Promise.all(
-        members.map(({ client }) => fetch(`http://${client}/health`).then((a) => a.text())),
-      );
-      return answers.every((text) => /"health":\s*"true"/.test(text));
-    });
+    await waitForEtcd(members);
   } catch (error) {
     await stop();
     throw error;

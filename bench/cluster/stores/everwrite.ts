@@ -35,6 +35,15 @@ export interface BenchNodesOptions {
   readonly build?: EverwriteBuild;
 }
 
+interface BenchNodeOptions {
+  readonly number: number;
+  readonly join?: string | undefined;
+  readonly listen?: string;
+  /** Flags for Node.js. */
+  readonly nodeFlags?: readonly string[];
+  onSpawn?(server: ServerProcess): void;
+}
+
 export interface StartedNode {
   readonly server: ServerProcess;
   readonly address: string;
@@ -139,7 +148,7 @@ export async function spawnBenchNode(
     settings = {},
     build = currentBuild,
   }: Omit<BenchNodesOptions, "nodes">,
-  { number, join: seed, listen }: { number: number; join?: string | undefined; listen?: string },
+  { number, join: seed, listen, nodeFlags = [], onSpawn }: BenchNodeOptions,
 ): Promise<StartedNode> {
   const data = join(directory, `n${number}`);
   const config = join(directory, `n${number}.json`);
@@ -150,11 +159,13 @@ export async function spawnBenchNode(
       ? []
       : ["--cpu-prof", `--cpu-prof-dir=${profiles}`, `--cpu-prof-name=node-${number}.cpuprofile`];
   const args = [
+    ...nodeFlags,
     ...[...profiled, build.kvctlPath(), "serve", "--json", "--data", data, "--config", config],
     ...["--listen", listen ?? "127.0.0.1:0", "--durability", durability],
     ...["--log-level", "error", ...(seed === undefined ? [] : ["--join", seed])],
   ];
   const server = startServer({ command: process.execPath, args, directory });
+  onSpawn?.(server);
   const line = await server.firstLine;
   const { address, redisUrl } = JSON.parse(line) as { address: string; redisUrl?: string };
   return { server, address, redisUrl, data };
