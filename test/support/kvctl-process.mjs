@@ -78,9 +78,11 @@ export function spawnKvctl(args, options = {}) {
 /**
  * Spawns `kvctl serve` and resolves when the node prints its first line, the `announcement`. Adds
  * `address` and `id` to the process. Rejects with the node's stderr if the process exits first.
+ * `onSpawn` receives the process ID before the node connects to its peers.
  */
-export async function serve(args, options) {
+export async function serve(args, { onSpawn, ...options } = {}) {
   const node = spawnKvctl(["serve", "--json", ...args], options);
+  onSpawn?.(node.child.pid);
   await new Promise((resolve, reject) => {
     node.child.stdout.on("data", (text) => text.includes("\n") && resolve());
     void node.exited.then((code) =>

@@ -5,7 +5,7 @@
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import { parseSync, transformSync } from "rolldown/utils";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -27,9 +27,19 @@ export function compiledPath(name) {
 }
 
 export function compile(name) {
+  compileWithImports(join("test", name, "main.ts"));
+}
+
+/** Compiles and imports a TypeScript module. `path` is relative to the repository. */
+export function importCompiled(path) {
+  compileWithImports(path);
+  return import(pathToFileURL(join(cacheDirectory, path.replace(/ts$/, "js"))).href);
+}
+
+function compileWithImports(entry) {
   mkdirSync(cacheDirectory, { recursive: true });
   writeAtomically(join(cacheDirectory, "package.json"), JSON.stringify({ type: "module" }));
-  const paths = new Set([join("test", name, "main.ts")]);
+  const paths = new Set([entry]);
   // Transpile all transitive imports. A Set iterator also visits paths added during the loop.
   for (const path of paths) for (const next of transpile(path)) paths.add(next);
 }

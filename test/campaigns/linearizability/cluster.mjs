@@ -29,12 +29,16 @@ export class ProcessCluster {
     return this.nodes.map(({ address }) => address);
   }
 
+  /** Describes a node without starting it. `flags` go to `serve`, and `nodeFlags` to Node. */
+  createNode(port) {
+    const address = `127.0.0.1:${port}`;
+    const data = join(this.#directory, `node-${port}`);
+    return { data, address, flags: ["--listen", address], nodeFlags: [] };
+  }
+
   /** Starts new nodes. The first three bootstrap the cluster, and later ones join it. */
   async add(count, wait) {
-    const added = (await freePorts(count)).map((port) => ({
-      data: join(this.#directory, `node-${port}`),
-      address: `127.0.0.1:${port}`,
-    }));
+    const added = await Promise.all((await freePorts(count)).map((port) => this.createNode(port)));
     this.nodes.push(...added);
     await this.#spawn(added);
     await this.waitUntilHealthy(wait);
@@ -50,8 +54,9 @@ export class ProcessCluster {
     const seeds = ["--bootstrap-expect", "3", "--join", this.addresses.slice(0, 3).join()];
     await Promise.all(
       nodes.map(async (node) => {
-        const args = ["--data", node.data, "--listen", node.address, ...seeds];
-        node.process = await this.#build.serve(args, { env: this.#env });
+        const args = ["--data", node.data, ...node.flags, ...seeds];
+        const { nodeFlags, onSpawn } = node;
+        node.process = await this.#build.serve(args, { env: this.#env, nodeFlags, onSpawn });
       }),
     );
   }

@@ -3,6 +3,9 @@
  * checks the history with Porcupine. It needs Go. It also fails if a request fails during a rolling
  * restart, or if a race has an inexact result. Failover times depend on the machine's load, so they
  * are only printed.
+ *
+ * With `--faults lasting`, it injects the lasting faults of `bench cluster faults` instead, which
+ * needs Linux. `--faults PREFIX,…` selects some of them.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, writeFileSync } from "node:fs";
@@ -15,10 +18,14 @@ import { ProcessCluster } from "./cluster.mjs";
 import { HistoryLoad } from "./history.mjs";
 import { conclude, log } from "./output.mjs";
 import { buildChecker, withStaleRead } from "./porcupine.mjs";
+import { ProxiedCluster, selectLastingFaults } from "./proxied-cluster.mjs";
 import { raceForNames, raceForNumbers } from "./races.mjs";
 
-if (process.argv.length > 2) {
-  console.error("usage: npm run campaign -- linearizability (it takes no arguments)");
+const args = process.argv.slice(2);
+const lastingFaults =
+  args.length === 2 && args[0] === "--faults" ? selectLastingFaults(args[1].split(",")) : [];
+if (args.length > 0 && lastingFaults.length === 0) {
+  console.error("usage: npm run campaign -- linearizability [--faults lasting|PREFIX,…]");
   process.exit(2);
 }
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
@@ -27,10 +34,15 @@ const racers = 50;
 const historyClients = 8;
 /** Enough keys that every node leads some. */
 const failoverKeys = 32;
+/** Long enough for a change of leader, and for two outages of a flapping node. */
+const lastingFaultMs = 9_000;
+/** Long enough for a node to lead again after its first outage. */
+const recoveryMs = 12_000;
 
 const build = new Build();
 const directory = mkdtempSync(join(tmpdir(), "everwrite-linearizability-"));
-const cluster = new ProcessCluster(build, directory, { EVERWRITE_PARTITIONS: "16" });
+const Cluster = lastingFaults.length > 0 ? ProxiedCluster : ProcessCluster;
+const cluster = new Cluster(build, directory, { EVERWRITE_PARTITIONS: "16" });
 /** Failed checks. The campaign continues after one, so that the history is still checked. */
 const problems = [];
 
@@ -58,6 +70,26 @@ async function run() {
     log(`  ${failures.length} requests of the history failed`);
     return failures;
   };
+  if (lastingFaults.length === 0) await runProcessFaults(step, admin, bucket);
+  else await waitFor("the first elections", () => load.history.length >= 100);
+  for (const fault of lastingFaults) await step(fault.name, () => runLastingFault(fault, bucket));
+  await load.stop(bucket);
+  assert.deepEqual(load.failures, [], "requests failed after the last fault");
+  checkHistory(check, load.history);
+}
+
+async function runLastingFault(fault, bucket) {
+  const end = await cluster.injectAtLeader(fault, (i, value) =>
+    // These writes only fill the link. They are not part of the history.
+    bucket.set(`large-${i}`, value.toString("latin1")).catch(() => {}),
+  );
+  await sleep(lastingFaultMs);
+  await end();
+  await sleep(recoveryMs);
+  await cluster.waitUntilHealthy();
+}
+
+async function runProcessFaults(step, admin, bucket) {
   const failures = await step("restart one node at a time", () => cluster.restartEach());
   if (failures.length > 0) problems.push(`the rolling restart failed:\n${failures.join("\n")}`);
   await step("kill one node, then freeze one", () => measureFailovers(bucket));
@@ -65,9 +97,6 @@ async function run() {
   await step("wipe a node", wipeNode);
   await step("freeze nodes, alone and in pairs", freezeNodes);
   await step("kill every node", killAll);
-  await load.stop(bucket);
-  assert.deepEqual(load.failures, [], "requests failed after the last fault");
-  checkHistory(check, load.history);
 }
 
 async function connectClients(count) {

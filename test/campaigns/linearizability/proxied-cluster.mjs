@@ -1,0 +1,56 @@
+/** A cluster whose nodes run behind proxies and with a sync preload, for the lasting faults. */
+import { importCompiled } from "../../support/run-compiled.mjs";
+import { ProcessCluster } from "./cluster.mjs";
+import { log } from "./output.mjs";
+
+const { LoopbackNetwork } = await importCompiled("bench/cluster/injection/network.ts");
+const { SlowSyncs } = await importCompiled("bench/cluster/injection/slow-syncs.ts");
+export const { selectLastingFaults } = await importCompiled(
+  "bench/cluster/injection/lasting-faults.ts",
+);
+
+export class ProxiedCluster extends ProcessCluster {
+  #network = new LoopbackNetwork();
+  #lastHostId = 0;
+
+  async createNode(port) {
+    const { data, flags } = super.createNode(port);
+    const hostId = ++this.#lastHostId;
+    const address = await this.#network.addProxy(hostId, port);
+    const syncs = new SlowSyncs(`${data}.sync-ms`);
+    return {
+      data,
+      address,
+      hostId,
+      syncs,
+      flags: [...flags, "--advertise", address],
+      nodeFlags: syncs.flags,
+      onSpawn: (pid) => this.#network.pids.set(hostId, pid),
+    };
+  }
+
+  /** Begins the fault at the node that leads most partitions. Returns a function that ends it. */
+  async injectAtLeader(fault, writeLarge) {
+    const counts = await Promise.all(this.addresses.map(countPartitionsLed));
+    const leader = this.nodes[counts.indexOf(Math.max(...counts))];
+    log(`  node ${leader.hostId} is the target; partitions led: ${counts.join(", ")}`);
+    return fault.begin({
+      links: this.#network.links,
+      host: leader.hostId,
+      peers: this.nodes.filter((node) => node !== leader).map(({ hostId }) => hostId),
+      pid: leader.process.child.pid,
+      syncs: leader.syncs,
+      writeLarge,
+    });
+  }
+
+  async close() {
+    await super.close();
+    this.#network.close();
+  }
+}
+
+async function countPartitionsLed(address) {
+  const metrics = await (await fetch(`http://${address}/metrics`)).text();
+  return Number(/^everwrite_partitions_led\S* (\d+)/m.exec(metrics)[1]);
+}
