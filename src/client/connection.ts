@@ -22,6 +22,7 @@ import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
 import { protocolSupports, supports } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
+import { Redialer } from "../transport/redialer.ts";
 import {
   type DialOptions,
   type DialTls,
@@ -73,7 +74,7 @@ export class Connection {
   readonly #batcher = new RequestBatcher((message) => this.#encode(message));
   /** True once the connection and the cluster use protocol 3. */
   #supportsBatches = false;
-  readonly #socket: Socket;
+  readonly #redialer: Redialer;
   readonly #inFlightLimit = new RequestWindow();
   /** `watch-ring` serves as the ping. It omits the time, which a frozen node would read late. */
   readonly #silence = new SilenceTimer(() => this.#enqueue({ kind: "watch-ring" }), pingAfterMs);
@@ -99,21 +100,23 @@ export class Connection {
   constructor(address: string, deps: ConnectionDeps) {
     this.address = address;
     this.#deps = deps;
-    this.#socket = deps.dial({
-      address,
-      protocol: "client",
-      headers: deps.headers,
-      tls: deps.tls,
+    const { keepAlive, headers, tls } = deps;
+    this.#redialer = new Redialer({
+      keepAlive,
+      dial: (events) => deps.dial({ address, protocol: "client", headers, tls, ...events }),
       onOpen: () => {
         this.#isOpen = true;
         this.#frameWriter = new FrameWriter(this.#socket.version);
         this.#openedAt = performance.now();
-        deps.keepAlive.add(this.#socket);
         this.#enqueue({ kind: "watch-ring", wallTime: dateNow(), clock: this.#openedAt });
       },
       onMessage: (bytes) => this.#receive(bytes),
       onClose: (reason, code) => this.#onClose(reason, code),
     });
+  }
+
+  get #socket(): Socket {
+    return this.#redialer.socket;
   }
 
   /** Whether the node is serving requests, regardless of load. */
@@ -221,12 +224,12 @@ export class Connection {
 
   close(): void {
     this.#flush();
-    this.#socket.close(1000, "the client closed");
+    this.#redialer.close(1000, "the client closed");
   }
 
   /** Closes immediately after a protocol violation or a cluster ID mismatch. */
   abort(reason: string): void {
-    this.#socket.close(1002, "protocol error or wrong cluster");
+    this.#redialer.close(1002, "protocol error or wrong cluster");
     this.#onClose(reason);
   }
 
@@ -300,7 +303,6 @@ export class Connection {
   #onClose(reason: string, code?: string): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#deps.keepAlive.delete(this.#socket);
     const listeners = [this.#pendingRequests, this.#polls].flatMap((table) =>
       table.keys().map((request) => table.take(request)),
     );

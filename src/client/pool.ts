@@ -38,7 +38,7 @@ const preconnectMembersMax = 16;
 /** A connection that is silent for this long is pinged. */
 const keepAliveMs = 2_000;
 const backoffMsMin = 50;
-const backoffMsMax = 2_000;
+const backoffMsMax = 1_000;
 
 /** Handshake errors that a retry cannot fix, most informative first. */
 const permanentErrorCodes: readonly ClusterCode[] = [

@@ -7,6 +7,7 @@ import {
   performance,
   setInterval,
 } from "../../native-free-engine/base/real-timers.ts";
+import { redialCheckMs } from "./redial-policy.ts";
 
 export interface ProbeTarget {
   /** Sends a ping. Returns false if nothing was received since the previous probe. */
@@ -20,6 +21,8 @@ export class KeepAlive {
   readonly #intervalMs: number;
   readonly #missedProbes = new Map<ProbeTarget, number>();
   readonly #timer: NodeJS.Timeout;
+  readonly #checks = new Set<() => void>();
+  #checkTimer: NodeJS.Timeout | undefined;
   #lastProbeAt = performance.now();
 
   constructor(intervalMs = 5_000) {
@@ -36,7 +39,20 @@ export class KeepAlive {
     this.#missedProbes.delete(socket);
   }
 
+  /** Calls `check` every `redialCheckMs`. All connections share one timer, which saves wake-ups. */
+  addCheck(check: () => void): void {
+    this.#checks.add(check);
+    this.#checkTimer ??= setInterval(() => {
+      for (const each of this.#checks) each();
+    }, redialCheckMs).unref();
+  }
+
+  deleteCheck(check: () => void): void {
+    this.#checks.delete(check);
+  }
+
   stop(): void {
+    clearInterval(this.#checkTimer);
     clearInterval(this.#timer);
     this.#missedProbes.clear();
   }

@@ -42,7 +42,7 @@ export class OutboxFlusher {
 
 export interface OutboxDeps {
   readonly flusher: OutboxFlusher;
-  readonly socket: Socket;
+  readonly socket: Pick<Socket, "send" | "bufferedBytes">;
   readonly frame: FrameWriter;
 }
 

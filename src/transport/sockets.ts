@@ -3,10 +3,10 @@
  * Connection failures are never thrown or emitted: each connection ends with one `onClose` call.
  */
 
-import type { IncomingMessage } from "node:http";
+import type { ClientRequest, IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import * as Ws from "ws";
-import { setTimeout } from "../../native-free-engine/base/real-timers.ts";
+import { performance, setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import {
   contextBytesMax,
   frameBytesMax,
@@ -15,6 +15,7 @@ import {
   valueBytesMax,
 } from "../core/base/limits.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
+import { redialCheckMs } from "./redial-policy.ts";
 import { readRefusal } from "./refusal.ts";
 import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 
@@ -37,6 +38,10 @@ export interface Socket {
   readonly bufferedBytes: number;
   /** A number that changes whenever the OS accepts more of the buffered bytes. */
   readonly sendProgress: number;
+  /** A number that changes whenever bytes arrive. */
+  readonly receiveProgress: number;
+  /** True until the remote host has accepted the TCP connection. */
+  readonly isConnecting: boolean;
   /**
    * Sends `bytes`, which the caller must not modify later. Drops them unless the socket is open.
    */
@@ -44,6 +49,7 @@ export interface Socket {
   /** Stops reading, which applies TCP back-pressure to the sender. */
   pause(): void;
   resume(): void;
+  ping(): void;
   /** Sends a ping. Returns false if the remote side has made no progress since the previous probe. */
   probe(): boolean;
   close(code: number, reason: string): void;
@@ -195,6 +201,7 @@ export class UpgradeHandler {
         },
       });
       this.#openConnections.add(connection);
+      acknowledgeReads(opened, socket);
       events = admitted.attach(connection);
     });
   }
@@ -202,6 +209,23 @@ export class UpgradeHandler {
   terminate(): void {
     for (const connection of [...this.#openConnections]) connection.terminate();
   }
+}
+
+/**
+ * Sends unsolicited pongs while bytes arrive. The sender's ping may wait behind a long queue, and
+ * the connection would then seem dropped.
+ */
+function acknowledgeReads(socket: Ws.WebSocket, stream: Duplex): void {
+  let pongedAt = performance.now();
+  socket.on("ping", () => {
+    pongedAt = performance.now();
+  });
+  stream.on("data", () => {
+    const now = performance.now();
+    if (now - pongedAt < redialCheckMs) return;
+    pongedAt = now;
+    if (socket.readyState === WebSocket.OPEN && socket.bufferedAmount === 0) socket.pong();
+  });
 }
 
 function genericFailure(error: Error): DialFailure {
@@ -217,8 +241,8 @@ class WebSocketConnection implements Socket {
   readonly #events: SocketEvents;
   #isCloseReported = false;
   #isClosing = false;
-  #receivedSinceProbe = true;
-  #bytesReadAtProbe = 0;
+  #receivedFrameCount = 0;
+  #receiveProgressAtProbe: number | undefined;
   /** `sendProgress` at the previous probe, if bytes were buffered then. */
   #sendProgressAtProbe: number | undefined;
 
@@ -232,14 +256,14 @@ class WebSocketConnection implements Socket {
     this.#events = events;
     let failure: DialFailure | undefined;
     socket.on("message", (bytes: Buffer, isBinary: boolean) => {
-      this.#receivedSinceProbe = true;
+      this.#receivedFrameCount += 1;
       if (this.#isCloseReported || this.#isClosing) return;
       // Convert to Uint8Array so that `slice` copies. A Buffer slice retains the whole chunk.
       if (isBinary) events.onMessage(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
       else this.close(1003, "binary frames only");
     });
     socket.on("pong", () => {
-      this.#receivedSinceProbe = true;
+      this.#receivedFrameCount += 1;
     });
     socket.on("error", (error) => {
       failure ??= classifyError(error);
@@ -267,6 +291,16 @@ class WebSocketConnection implements Socket {
     return stream.bytesWritten - stream.writableLength - (stream._handle?.writeQueueSize ?? 0);
   }
 
+  get receiveProgress(): number {
+    return this.#receivedFrameCount + (this.#stream?.bytesRead ?? 0);
+  }
+
+  get isConnecting(): boolean {
+    // `ws` keeps the upgrade request until the connection opens.
+    const request = (this.#socket as unknown as { _req?: ClientRequest | null })._req;
+    return request ? request.socket?.connecting !== false : false;
+  }
+
   /** The TCP or TLS socket, which `ws` does not expose for connections of both directions. */
   get #stream(): NodeStream | null {
     return (this.#socket as unknown as { _socket: NodeStream | null })._socket;
@@ -284,18 +318,19 @@ class WebSocketConnection implements Socket {
     this.#socket.resume();
   }
 
+  ping(): void {
+    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.ping();
+  }
+
   probe(): boolean {
     const { readyState } = this.#socket;
     if (readyState !== WebSocket.OPEN) return readyState === WebSocket.CONNECTING;
     // On a slow link a pong queues behind large messages, so bytes that move either way count too.
-    const { sendProgress } = this;
-    const bytesRead = this.#stream?.bytesRead ?? 0;
+    const { sendProgress, receiveProgress } = this;
     const received =
-      this.#receivedSinceProbe ||
-      bytesRead > this.#bytesReadAtProbe ||
+      receiveProgress !== this.#receiveProgressAtProbe ||
       sendProgress !== (this.#sendProgressAtProbe ?? sendProgress);
-    this.#receivedSinceProbe = false;
-    this.#bytesReadAtProbe = bytesRead;
+    this.#receiveProgressAtProbe = receiveProgress;
     this.#sendProgressAtProbe = this.bufferedBytes > 0 ? sendProgress : undefined;
     this.#socket.ping();
     return received;

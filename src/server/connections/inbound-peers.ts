@@ -12,12 +12,14 @@ import type { Refusal } from "../../transport/refusal.ts";
 import type { Socket } from "../../transport/sockets.ts";
 
 const probeTimeoutMs = 1_000;
+const socketsPerLaneMax = 4;
 
 interface InboundPeer {
   readonly startedAt: number;
   /** The handshake data of the peer's most recent connection. */
   hello: Hello;
-  readonly sockets: Map<Lane, Socket>;
+  /** Oldest first. A lane has several while the peer checks whether the first was dropped. */
+  readonly sockets: Map<Socket, Lane>;
   isProbing: boolean;
 }
 
@@ -51,24 +53,29 @@ export class InboundPeers {
       this.#peers.set(node, peer);
     }
     peer.hello = hello;
-    // A peer has one connection per lane (control, data or bulk). Close the one being replaced.
-    peer.sockets.get(lane)?.terminate();
-    peer.sockets.set(lane, socket);
+    peer.sockets.set(socket, lane);
     this.#keepAlive.add(socket);
+    // The oldest socket may be in use, and hold messages that are still unread.
+    for (const unused of this.#socketsOf(hello).slice(1, 1 - socketsPerLaneMax)) unused.terminate();
   }
 
-  delete({ node, lane }: Hello, socket: Socket): void {
+  /** Call at a socket's first message, which shows that the peer has given up the lane's older ones. */
+  closeOlder(hello: Hello, socket: Socket): void {
+    const sockets = this.#socketsOf(hello);
+    for (const older of sockets.slice(0, Math.max(0, sockets.indexOf(socket)))) older.terminate();
+  }
+
+  delete({ node }: Hello, socket: Socket): void {
     this.#keepAlive.delete(socket);
     const peer = this.#peers.get(node);
-    if (peer?.sockets.get(lane) !== socket) return;
-    peer.sockets.delete(lane);
+    if (!peer?.sockets.delete(socket)) return;
     if (peer.sockets.size === 0) this.#peers.delete(node);
   }
 
   /** Closes the connections that fail `check`. The peer gets the full error when it reconnects. */
   revalidate(check: (hello: Hello, socket: Socket) => Refusal | undefined): void {
     for (const { hello, sockets } of this.#peers.values()) {
-      for (const socket of sockets.values()) {
+      for (const socket of sockets.keys()) {
         const refusal = check(hello, socket);
         if (refusal !== undefined) socket.close(1008, refusal.code);
       }
@@ -77,17 +84,22 @@ export class InboundPeers {
 
   close(): void {
     for (const { sockets } of this.#peers.values()) {
-      for (const socket of sockets.values()) socket.close(1001, "the node is shutting down");
+      for (const socket of sockets.keys()) socket.close(1001, "the node is shutting down");
     }
+  }
+
+  #socketsOf({ node, lane }: Hello): Socket[] {
+    const sockets = [...(this.#peers.get(node)?.sockets ?? [])];
+    return sockets.flatMap(([socket, ofLane]) => (ofLane === lane ? [socket] : []));
   }
 
   #closeIfUnresponsive(peer: InboundPeer): void {
     if (peer.isProbing) return;
     peer.isProbing = true;
-    for (const socket of peer.sockets.values()) socket.probe();
+    for (const socket of peer.sockets.keys()) socket.probe();
     const timer = setTimeout(() => {
       peer.isProbing = false;
-      for (const socket of peer.sockets.values()) if (!socket.probe()) socket.terminate();
+      for (const socket of peer.sockets.keys()) if (!socket.probe()) socket.terminate();
     }, probeTimeoutMs);
     timer.unref();
   }

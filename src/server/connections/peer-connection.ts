@@ -17,9 +17,10 @@ import {
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import type { Message } from "../../core/messages.ts";
 import type { FrameWriter } from "../../core/protocol/codec.ts";
-import { addressHeader } from "../../transport/handshake.ts";
+import { addressHeader, decodeHello } from "../../transport/handshake.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import { Outbox, type OutboxFlusher } from "../../transport/outbox.ts";
+import { type DialEvents, Redialer } from "../../transport/redialer.ts";
 import { dial, type Headers, type Socket } from "../../transport/sockets.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
 import { DeferredReads, type OverflowBudget } from "./peer-backpressure.ts";
@@ -44,6 +45,8 @@ export interface PeerConnectionDeps {
   /** Called when the connection closes or fails to open. `code` is set if the peer refused it. */
   onDown(reason: string, code: string | undefined): void;
   onUp(headers: Readonly<Record<string, unknown>>): void;
+  /** Called when a silently dropped socket was replaced. The messages in it are lost. */
+  onReplaced(): void;
 }
 
 /**
@@ -55,7 +58,7 @@ interface InitialQueue {
 }
 
 const backoffMsMin = 20;
-const backoffMsMax = 2_000;
+const backoffMsMax = 1_000;
 /** The reconnect backoff is reset after a connection has stayed open for this long. */
 const stableAfterMs = 1_000;
 /** How long messages stay queued for the first connection. */
@@ -63,7 +66,7 @@ const initialQueueMsMax = 2_000;
 
 export class PeerConnection {
   readonly #deps: PeerConnectionDeps;
-  #socket: Socket | undefined;
+  #redialer: Redialer | undefined;
   #outbox: Outbox | undefined;
   /** Messages that wait for the first connection. Undefined once they are sent or discarded. */
   #initialQueue: InitialQueue | undefined;
@@ -133,7 +136,7 @@ export class PeerConnection {
     clearTimeout(this.#reconnectTimer);
     this.deferredReads.clear();
     this.#outbox?.flush();
-    this.#socket?.close(1001, "the node is shutting down");
+    this.#redialer?.close(1001, "the node is shutting down");
   }
 
   #startQueueing(): void {
@@ -152,7 +155,37 @@ export class PeerConnection {
   #dial(): void {
     this.#reconnectTimer = undefined;
     this.#dialledAt = performance.now();
-    const { address, keepAlive, flusher, auth, now } = this.#deps;
+    const { keepAlive, flusher, onReplaced } = this.#deps;
+    let peerStarted: number | undefined;
+    const redialer: Redialer = new Redialer({
+      keepAlive,
+      dial: (events) => this.#dialSocket(events),
+      onOpen: (headers) => {
+        peerStarted = decodeHello(headers)?.started;
+        const frame = this.#deps.newFrame(redialer.socket.version);
+        for (const message of this.#initialQueue?.messages ?? []) frame.add(message);
+        this.#initialQueue = undefined;
+        this.#outbox = new Outbox({ flusher, socket: redialer, frame });
+        this.#outbox.flush();
+        this.#deps.onUp(headers);
+      },
+      // Expect no messages here, because the peer sends only on connections that it opened.
+      onMessage: () => undefined,
+      onClose: (reason, code) => {
+        if (this.#redialer === redialer) this.#onDisconnect(reason, code);
+      },
+      // A peer that has restarted may use another protocol version.
+      replacement: {
+        isAllowed: (headers) => decodeHello(headers)?.started === peerStarted,
+        onReplaced,
+      },
+    });
+    this.#redialer = redialer;
+  }
+
+  /** Reports the socket as open only if the peer has authenticated. */
+  #dialSocket({ onOpen, onMessage, onClose }: DialEvents): Socket {
+    const { address, auth, now } = this.#deps;
     const hello = this.#deps.hello();
     const proof = auth.prove(hello, this.#clockOffsetMs);
     const socket = dial({
@@ -162,37 +195,26 @@ export class PeerConnection {
       tls: auth.tls(),
       headers: { ...hello, [addressHeader]: this.#deps.ownAddress, ...proof.headers },
       onOpen: (headers) => {
-        if (this.#isClosed) return;
-        if (!proof.verifyResponse(headers)) {
+        if (proof.verifyResponse(headers)) onOpen(headers);
+        else {
           socket.close(1008, "PEER_AUTH_FAILED");
-          const reason = `${address} did not prove that it knows the peer secret`;
-          this.#onDisconnect(reason, "PEER_AUTH_FAILED");
-          return;
+          onClose(`${address} did not prove that it knows the peer secret`, "PEER_AUTH_FAILED");
         }
-        const frame = this.#deps.newFrame(socket.version);
-        for (const message of this.#initialQueue?.messages ?? []) frame.add(message);
-        this.#initialQueue = undefined;
-        this.#outbox = new Outbox({ flusher, socket, frame });
-        this.#outbox.flush();
-        keepAlive.add(socket);
-        this.#deps.onUp(headers);
       },
-      // Expect no messages here, because the peer sends only on connections that it opened.
-      onMessage: () => undefined,
+      onMessage,
       onClose: (reason, code, clock) => {
         if (clock !== undefined) this.#clockOffsetMs = clock - now();
-        keepAlive.delete(socket);
-        if (this.#socket === socket) this.#onDisconnect(reason, code);
+        onClose(reason, code);
       },
     });
-    this.#socket = socket;
+    return socket;
   }
 
   #onDisconnect(reason: string, code: string | undefined): void {
     this.deferredReads.clear();
     const wasStable = this.isUp && performance.now() - this.#dialledAt > stableAfterMs;
     this.#outbox = undefined;
-    this.#socket = undefined;
+    this.#redialer = undefined;
     this.#wasRefused = code !== undefined && code !== "NOT_READY";
     // Discard the messages queued for the first connection, unless the peer is still starting
     // (NOT_READY) and the queue's deadline has not passed.

@@ -60,7 +60,7 @@ export interface PeersDeps {
   onRefusedAsUnknown(by: NodeId, address: string): void;
   /** Called when an authenticated node of another cluster tries to connect as a peer. */
   onForeignClusterPeer(peer: ForeignClusterPeer): void;
-  /** Reports a change in connectivity. `up` is true if all three connections to `peer` are open. */
+  /** `up` is true if all three connections to `peer` are open. Also called when one is replaced. */
   onLinkChanged(peer: NodeId, up: boolean): void;
   /** Called when the result of `confirmedAddresses` may have changed. */
   onAddressesChanged(): void;
@@ -211,8 +211,11 @@ export class Peers {
         this.#certificatesBySocket.set(socket, authResult?.certificate);
         this.#onAddressAnnounced(admitted.node, parseAddressHeader(headers));
         for (const lane of lanes) this.#peers.get(admitted.node)?.links[lane].reconnectNow();
+        let isInUse = false;
         return {
           onMessage: (bytes) => {
+            if (!isInUse) this.#inboundPeers.closeOlder(admitted, socket);
+            isInUse = true;
             const why = this.#receive(admitted.node, bytes, incoming.version);
             if (why === undefined) return;
             log.error("peer.frame-invalid", { node: admitted.node, why });
@@ -317,6 +320,10 @@ export class Peers {
           const hello = decodeHello(headers);
           if (hello !== undefined) this.#checkClockSkew(id, hello.clock);
           this.#updateLinkState(id);
+        },
+        onReplaced: () => {
+          log.warn("peer.connection-replaced", { node: id, lane });
+          if (this.#peers.get(id)?.isUp) this.#deps.onLinkChanged(id, true);
         },
         onDown: (why, code) => {
           // NOT_READY is normal while a peer starts or stops, and the connection is retried.

@@ -46,6 +46,8 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "peer.clock-skew": "a peer's clock differs by over a minute; synchronize the clocks with NTP",
   "peer.clock-synchronized": "a peer's clock is within a minute of this node's again",
   "node.up": "a peer is reachable again",
+  "peer.connection-replaced":
+    "replaced a connection that was dropped without a reset; check firewalls and NAT",
   "peer.dropped": "dropped messages to peers: a peer is not reading, or a message was too large",
   "peer.refused": "this node rejected a connection from a peer",
   "peer.refuses-us": "a peer rejected a connection from this node",

@@ -156,6 +156,8 @@ test("scans and repairs use the bulk lane, separate from requests and control me
     "sealed",
     "floor",
     "rounds",
+    "bulk-marker",
+    "bulk-marker-reply",
   ]);
   expect(["read", "write-reply", "forward", "result"].map((k) => laneOf(k as "read"))).toEqual(
     Array(4).fill("data"),

@@ -8,6 +8,8 @@ export type Stream = (deliver: () => void) => void;
 export class SimSocket implements Socket {
   readonly version = protocolVersionMax;
   readonly bufferedBytes = 0;
+  readonly isConnecting = false;
+  receiveProgress = 0;
   events: SocketEvents | undefined;
   readonly #stream: Stream;
   readonly #remote: () => SimSocket;
@@ -26,8 +28,12 @@ export class SimSocket implements Socket {
   probe(): boolean {
     const received = this.#receivedSinceProbe;
     this.#receivedSinceProbe = false;
-    this.#transmit((remote) => remote.#transmit(() => {}));
+    this.ping();
     return received;
+  }
+
+  ping(): void {
+    this.#transmit((remote) => remote.#transmit(() => {}));
   }
 
   /** Back-pressure is not simulated, and `bufferedBytes` never calls for it. */
@@ -57,6 +63,7 @@ export class SimSocket implements Socket {
       const remote = this.#remote();
       if (remote.#isClosed) return;
       remote.#receivedSinceProbe = true;
+      remote.receiveProgress += 1;
       onArrival(remote);
     });
   }
