@@ -57,9 +57,9 @@ export class RemoteCopies {
   }
 
   #sendToDataCentre(now: Millis, owners: readonly NodeId[], write: ReplicatedWrite): void {
-    const { liveness, ring } = this.#deps;
+    const { liveness, health, ring } = this.#deps;
     const live = owners.filter((node) => liveness.isLive(node));
-    const [relay] = live;
+    const relay = live.find((node) => health.causeOf(node) === undefined) ?? live[0];
     if (relay === undefined || !supports(ring().state, "relayedCopies")) {
       for (const node of live) this.#sendCopy(node, noNodes, write);
       return;
