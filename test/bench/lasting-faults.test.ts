@@ -15,7 +15,10 @@ function figuresOf(changeSet: (second: number) => Partial<CallSample>) {
       { ...get, row: "b", succeeded: false },
     ];
   });
-  return computeFigures({ samples, endMs: 20_000, report: { atMs: 3_000, cause: "down" } }, "a");
+  return computeFigures(
+    { samples, endMs: 20_000, sendDelayMs: 0, report: { atMs: 3_000, cause: "down" } },
+    "a",
+  );
 }
 
 test("a failed call counts in the period in which it was due", () => {

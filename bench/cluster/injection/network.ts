@@ -1,7 +1,7 @@
 /** The proxies and links of one cluster on loopback. Needs Linux. */
 import { Xorshift32 } from "../../lib/keys.ts";
 import { procSourceResolver } from "./connection-source.ts";
-import { type HostId, LinkTable } from "./links.ts";
+import { clientHostId, type HostId, LinkTable } from "./links.ts";
 import { NodeProxy } from "./proxy.ts";
 
 const host = "127.0.0.1";
@@ -12,15 +12,18 @@ export class LoopbackNetwork {
   readonly pids = new Map<HostId, number>();
   readonly #proxies: NodeProxy[] = [];
 
-  /** Opens a proxy for a port of the host, and returns the proxy's address. */
-  async addProxy(hostId: HostId, port: number): Promise<string> {
+  /**
+   * Opens a proxy for a port of the host, and returns the proxy's address. `clientsOnly` saves the
+   * search for each connection's source, which blocks for milliseconds.
+   */
+  async addProxy(hostId: HostId, port: number, { clientsOnly = false } = {}): Promise<string> {
     const proxy = await NodeProxy.open({
       hostId,
       host,
       target: { host, port },
       links: this.links,
       random: new Xorshift32(hostId),
-      resolveSource: procSourceResolver(() => this.pids),
+      resolveSource: clientsOnly ? () => clientHostId : procSourceResolver(() => this.pids),
     });
     this.#proxies.push(proxy);
     return proxy.address;

@@ -18,7 +18,7 @@ async function start({ directory, nodes, network, defer }: ClusterSetup): Promis
       host: i + 1,
       client: `127.0.0.1:${ports[2 * i]}`,
       peer: `127.0.0.1:${ports[2 * i + 1]}`,
-      clientProxy: await network.addProxy(i + 1, ports[2 * i]!),
+      clientProxy: await network.addProxy(i + 1, ports[2 * i]!, { clientsOnly: true }),
       advertisedPeer: await network.addProxy(i + 1, ports[2 * i + 1]!),
     })),
   );

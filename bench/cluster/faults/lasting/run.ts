@@ -19,6 +19,8 @@ export interface CallSample extends RequestSample {
 export interface FaultRecording {
   readonly samples: readonly CallSample[];
   readonly endMs: number;
+  /** The longest time by which this process started a call late, after the warm-up. */
+  readonly sendDelayMs: number;
   /** The first status that named the target. */
   readonly report: { readonly atMs: number; readonly cause: string } | undefined;
 }
@@ -42,11 +44,13 @@ export async function recordFault(
   const pending: Promise<CallSample>[] = [];
   const startedAt = performance.now();
   let isLoading = true;
+  let sendDelayMs = 0;
   // `openLoop` wakes every millisecond, which is ten times as often as this light load needs.
   const sendCalls = async (): Promise<void> => {
     for (let i = 0; isLoading; i++) {
       const dueAt = startedAt + (1000 * i) / rate;
       while (performance.now() < dueAt) await sleep(Math.ceil(dueAt - performance.now()));
+      sendDelayMs = Math.max(sendDelayMs, performance.now() - dueAt);
       const index = Math.floor(i / calls.length);
       pending.push(timeCall(calls[i % calls.length]!, index, values.valueAt(i), dueAt));
     }
@@ -55,6 +59,7 @@ export async function recordFault(
   try {
     await sleep(1000 * warmUpSeconds);
     const target = await cluster.findTarget();
+    sendDelayMs = 0;
     const beganAt = performance.now();
     const end = await fault.begin({
       ...target,
@@ -72,7 +77,7 @@ export async function recordFault(
       ...sample,
       dueMs: sample.dueMs - beganAt,
     }));
-    return { samples, endMs, report: await report };
+    return { samples, endMs, sendDelayMs, report: await report };
   } finally {
     isLoading = false;
     await load;

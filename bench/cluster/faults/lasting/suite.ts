@@ -42,6 +42,8 @@ type Outcome = PromiseSettledResult<FaultRecording>;
 
 const control: LastingFault = { name: "control", mustBeReported: false, begin: () => () => {} };
 const estimatedStartupSeconds = 4;
+/** The clients and proxies share this process, so a longer delay of it distorts the figures. */
+const sendDelayMsMax = 200;
 
 export function planLastingFaults(
   options: ClusterBenchOptions,
@@ -50,11 +52,14 @@ export function planLastingFaults(
   const { seconds, parallel } = options.lasting;
   const faults = options.parts.includes("faults") ? selectLastingFaults(options.faults) : [];
   const stores = faults.length === 0 ? [] : selectStores(options.stores, note);
-  const runs = [control, ...faults].flatMap((fault) =>
-    options.nodes.flatMap((nodes) => stores.map((store) => ({ fault, store, nodes }))),
-  );
   const batches: FaultRun[][] = [];
-  while (runs.length > 0) batches.push(runs.splice(0, parallel));
+  // A batch has one store, so that one client's reconnections cannot delay the other's calls.
+  for (const store of stores) {
+    const runs = [control, ...faults].flatMap((fault) =>
+      options.nodes.map((nodes) => ({ fault, store, nodes })),
+    );
+    while (runs.length > 0) batches.push(runs.splice(0, parallel));
+  }
   const loadSeconds = options.warmUpSeconds + seconds + recoverySeconds;
   return { batches, batchSeconds: parallel * estimatedStartupSeconds + loadSeconds };
 }
@@ -87,6 +92,13 @@ export async function runLastingFaults(
       runBatch(batch, directory, options),
     );
     for (const [i, outcome] of outcomes.entries()) {
+      if (outcome.status === "fulfilled" && outcome.value.sendDelayMs > sendDelayMsMax) {
+        const { fault, store, nodes } = batch[i]!;
+        output.print(
+          `warning: ${fault.name}, ${nodes} nodes, ${store.name}: a call started ` +
+            `${Math.round(outcome.value.sendDelayMs)} ms late; lower --parallel or --rate`,
+        );
+      }
       for (const row of toRows(batch[i]!, outcome, rows)) {
         rows.push(row);
         reportRow(row, outcome, context);
@@ -94,6 +106,8 @@ export async function runLastingFaults(
     }
     progress.endStep(batchSeconds);
   }
+  const order = rows.map(({ fault }) => fault);
+  rows.sort((a, b) => order.indexOf(a.fault) - order.indexOf(b.fault) || a.nodes - b.nodes);
   if (rows.length > 0) output.print(`\n${faultTable(rows)}`);
 }
 
