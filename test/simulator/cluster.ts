@@ -21,8 +21,10 @@ import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import type { MachineClock } from "./clocks.ts";
 import { buildInitialRing, resolveSimOptions, type SimClusterOptions } from "./cluster-options.ts";
 import { SimDriver } from "./driver.ts";
+import { DroppedConnections } from "./dropped-connections.ts";
 import {
   type CheckpointFiles,
+  type CpuQuota,
   createDiskFactory,
   type DiskFactory,
   databaseDirectory,
@@ -34,6 +36,7 @@ import {
   type UntimedEvent,
 } from "./host.ts";
 import { InvariantMonitor } from "./invariant-monitor.ts";
+import { Exemptions } from "./model/exemptions.ts";
 import { Network } from "./network.ts";
 import { Timeline } from "./timeline.ts";
 import { Trace } from "./trace.ts";
@@ -43,6 +46,8 @@ export class SimCluster {
   readonly timeline: Timeline;
   readonly trace = new Trace();
   readonly network: Network;
+  readonly connections: DroppedConnections = new DroppedConnections(this);
+  readonly exemptions: Exemptions = new Exemptions();
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
   readonly monitor: InvariantMonitor;
   readonly checkpoints: CheckpointFiles[] = [];
@@ -110,7 +115,7 @@ export class SimCluster {
       onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
       post: (from, to, message) => {
         const send = (): void => this.#post(from, to, message);
-        if (!this.intercept(from, to, message, send)) send();
+        if (!this.intercept(from, to, message, send)) this.connections.send(from, to, send);
       },
     });
   }
@@ -231,14 +236,38 @@ export class SimCluster {
 
   /** Pauses the process until `thaw`. Its connections stay open. */
   freeze(id: NodeId): void {
-    this.#host(id).backlog ??= [];
+    const host = this.#host(id);
+    host.isFrozen = true;
+    host.backlog ??= [];
   }
 
   thaw(id: NodeId): void {
     const host = this.#host(id);
-    const waiting = host.backlog ?? [];
-    host.backlog = undefined;
-    for (const callback of waiting) this.timeline.after(0, callback);
+    if (!host.isFrozen) return;
+    host.isFrozen = false;
+    this.#resume(host);
+  }
+
+  /** Limits the CPU time of the process until it ends. Omit `limit` to remove the limit. */
+  setCpuQuota(id: NodeId, limit?: CpuQuota): void {
+    const host = this.#host(id);
+    const quota = limit && { ...limit };
+    host.cpuQuota = quota;
+    const run = (): void => {
+      if (host.cpuQuota !== quota) return;
+      this.#resume(host);
+      if (quota === undefined) return;
+      this.timeline.afterSync(quota.periodMs, run);
+      this.timeline.afterSync(quota.runMs, () => {
+        if (host.cpuQuota === quota) host.backlog ??= [];
+      });
+    };
+    run();
+  }
+
+  /** Makes each sync take at least `ms`, until the process ends. Infinity stalls the disk. */
+  setSyncDelay(id: NodeId, ms: number): void {
+    this.#host(id).diskState.syncDelayMs = ms;
   }
 
   /** Limits the size of the node's disk. The limit is removed when the node crashes. */
@@ -524,12 +553,23 @@ export class SimCluster {
     return this.live.filter((id) => !left.has(id));
   }
 
+  #resume(host: Host): void {
+    if (host.isFrozen) return;
+    const waiting = host.backlog ?? [];
+    host.backlog = undefined;
+    for (const callback of waiting) this.timeline.after(0, callback);
+  }
+
   /** Stops the delivery of events to the process, and closes its connections. */
   #detach(host: Host): void {
     if (host.incarnation !== undefined) this.onExit(host.incarnation);
     host.incarnation?.driver?.stop();
     host.incarnation = undefined;
     host.backlog = undefined;
+    host.isFrozen = false;
+    host.cpuQuota = undefined;
+    host.diskState.syncDelayMs = 0;
+    this.connections.onExit(host.id);
     this.monitor.onCrash(host.id);
     this.network.onCrash(host.id);
     this.#setLinks(host.id, false);

@@ -42,6 +42,8 @@ export interface HostImage {
 export interface DiskState {
   /** Multiplies the duration of each sync. */
   slowdown: number;
+  /** The minimum duration of a sync. Infinity stalls the syncs until it changes. */
+  syncDelayMs: number;
   /** Whether the free space is so low that the engine refuses puts, but not deletes. */
   isBelowReserve: boolean;
 }
@@ -55,13 +57,22 @@ export interface CheckpointFiles {
   readonly files: ReadonlyMap<string, Uint8Array>;
 }
 
+/** The process runs for `runMs` in every `periodMs`. */
+export interface CpuQuota {
+  readonly runMs: number;
+  readonly periodMs: number;
+}
+
 export interface Host {
   readonly id: NodeId;
   readonly clock: MachineClock;
   readonly diskState: DiskState;
   image: HostImage;
   incarnation: SimIncarnation | undefined;
-  /** Events that arrived while the process was frozen. Undefined if the process is not frozen. */
+  isFrozen: boolean;
+  /** Set while the process gets only a part of the CPU time. */
+  cpuQuota: CpuQuota | undefined;
+  /** Events that wait until the process runs again. Undefined while it runs. */
   backlog: (() => void)[] | undefined;
 }
 
@@ -105,11 +116,22 @@ export interface IncarnationDeps {
 }
 
 export function newHost(id: NodeId, timeline: Timeline, newDisk: DiskFactory): Host {
-  const diskState = { slowdown: 1, isBelowReserve: false };
+  const diskState = { slowdown: 1, syncDelayMs: 0, isBelowReserve: false };
   const image = { disk: newDisk(diskState), nodeId: id, started: 0 };
   const clock = new MachineClock(timeline);
-  return { id, clock, diskState, image, incarnation: undefined, backlog: undefined };
+  return {
+    id,
+    clock,
+    diskState,
+    image,
+    incarnation: undefined,
+    isFrozen: false,
+    cpuQuota: undefined,
+    backlog: undefined,
+  };
 }
+
+const syncPollMs = 50;
 
 export type DiskFactory = (state: DiskState) => MemoryDisk;
 
@@ -122,21 +144,27 @@ export function createDiskFactory(
   { seed, diskMsMax }: { readonly seed: number; readonly diskMsMax: number },
 ): DiskFactory {
   const now = (): number => timeline.now;
-  if (diskMsMax === 0) return () => new MemoryDisk({ now });
   let disks = 0;
   return (state) => {
     disks += 1;
     const random = seededRandom(seed * 64 + 63 + disks * 7_919);
-    const schedule: Schedule = (run) =>
-      new Promise((resolve, reject) => {
-        timeline.after(((1 + random.below(999)) / 1_000) * diskMsMax * state.slowdown, () => {
+    const schedule: Schedule = (run, kind) => {
+      const startedAt = timeline.now;
+      const delayLeftMs = (): number =>
+        kind === "sync" ? startedAt + state.syncDelayMs - timeline.now : 0;
+      if (diskMsMax === 0 && delayLeftMs() === 0) return Promise.resolve().then(run);
+      return new Promise((resolve, reject) => {
+        const finish = (): void => {
           try {
-            resolve(run());
+            if (delayLeftMs() > 0) timeline.after(Math.min(delayLeftMs(), syncPollMs), finish);
+            else resolve(run());
           } catch (error) {
             reject(error as Error);
           }
-        });
+        };
+        timeline.after(((1 + random.below(999)) / 1_000) * diskMsMax * state.slowdown, finish);
       });
+    };
     return new MemoryDisk({ schedule, now });
   };
 }

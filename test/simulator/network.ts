@@ -5,6 +5,8 @@
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
+import type { Lane } from "../../src/core/messages.ts";
+import { NarrowLink } from "./narrow-link.ts";
 import type { Timeline } from "./timeline.ts";
 
 export interface NetworkConditions {
@@ -42,23 +44,13 @@ const echoMsMin = 500;
 const echoMsMax = 10_000;
 /** Maximum number of recent frames kept per sender, for redelivery by `replay`. */
 const recordedFramesMax = 48;
-/**
- * Maximum queueing delay at a throttled receiver. To simulate a full queue, the network drops any
- * frame that would wait longer.
- */
-const queueMsMax = 4_000;
 
 interface SentFrame {
   readonly from: NodeId;
   readonly to: NodeId;
+  readonly lane: Lane;
   readonly frame: Uint8Array;
   deliver(frame: Uint8Array): void;
-}
-
-interface Throttle {
-  readonly bytesPerMs: number;
-  /** When the receiver finishes reading the queued frames. */
-  busyUntil: number;
 }
 
 export class Network {
@@ -75,7 +67,15 @@ export class Network {
    * healed separately.
    */
   readonly #cuts = new Map<string, Set<number>>();
-  readonly #throttles = new Map<NodeId, Throttle>();
+  readonly #throttles = new Map<NodeId, NarrowLink>();
+  readonly #narrowLinks = new Map<number, NarrowLink>();
+  /** The latest arrival on each connection that has used a narrow link. */
+  readonly #lastArrivals = new Map<string, number>();
+  readonly #linkDelays = new Map<number, number>();
+  /** An extra one-way delay for everything to and from a node, including its clients' traffic. */
+  readonly nodeDelays = new Map<NodeId, number>();
+  /** The nodes that neither peers nor clients can reach. */
+  readonly unreachable = new Set<NodeId>();
   readonly #recentFrames = new Map<NodeId, SentFrame[]>();
   readonly #framesBeforeCrash = new Map<NodeId, SentFrame[]>();
   /** Whether to keep recently sent frames, so that `replay` can redeliver them. */
@@ -90,10 +90,16 @@ export class Network {
     this.#streams = { delay: stream(0), loss: stream(1), repeat: stream(2), echo: stream(3) };
   }
 
-  send(from: NodeId, to: NodeId, frame: Uint8Array, deliver: (frame: Uint8Array) => void): void {
+  send(
+    from: NodeId,
+    to: NodeId,
+    frame: Uint8Array,
+    deliver: (frame: Uint8Array) => void,
+    lane: Lane = "data",
+  ): void {
     this.sent += 1;
     this.bytes += frame.length;
-    const sent = { from, to, frame, deliver };
+    const sent = { from, to, lane, frame, deliver };
     if (this.recordsFrames) this.#record(sent);
     const conditions = this.#conditionsOf(from, to);
     const { delay, loss, repeat, echo } = this.#streams;
@@ -107,6 +113,7 @@ export class Network {
   }
 
   isCut(from: NodeId, to: NodeId): boolean {
+    if (this.unreachable.has(from) || this.unreachable.has(to)) return true;
     if (this.#cuts.size === 0 || this.ignoresCuts) return false;
     const link = linkOf(from, to);
     for (const links of this.#cuts.values()) if (links.has(link)) return true;
@@ -136,8 +143,21 @@ export class Network {
 
   /** Limits the node's inbound bandwidth. Omit `bytesPerMs` to remove the limit. */
   throttle(node: NodeId, bytesPerMs?: number): void {
-    if (bytesPerMs === undefined) this.#throttles.delete(node);
-    else this.#throttles.set(node, { bytesPerMs, busyUntil: 0 });
+    this.#setLimit(this.#throttles, node, bytesPerMs);
+  }
+
+  isThrottled(node: NodeId): boolean {
+    return this.#throttles.has(node);
+  }
+
+  /** Limits one direction of a link. Omit `bytesPerMs` to remove the limit. */
+  limitBandwidth(from: NodeId, to: NodeId, bytesPerMs?: number): void {
+    this.#setLimit(this.#narrowLinks, linkOf(from, to), bytesPerMs);
+  }
+
+  /** Sets an extra delay for one direction of a link. */
+  setLinkDelay(from: NodeId, to: NodeId, ms: number): void {
+    this.#linkDelays.set(linkOf(from, to), ms);
   }
 
   /** Makes the crashed node's recent frames available to `replay`. */
@@ -161,25 +181,34 @@ export class Network {
     return chosen.length;
   }
 
-  #scheduleDelivery(sent: SentFrame, afterMs: number): void {
-    const { from, to, frame } = sent;
-    const waitMs = this.#throttles.size === 0 ? 0 : this.#enqueue(to, frame.length, afterMs);
-    if (waitMs > queueMsMax) return;
-    // Use `afterSync`, which skips draining microtasks. If the delivery starts asynchronous work,
-    // the driver requests a drain with `markAsyncWork`.
-    this.#timeline.afterSync(afterMs + waitMs, () => {
-      if (!this.isCut(from, to)) sent.deliver(frame);
-    });
+  #setLimit(links: Map<number, NarrowLink>, key: number, bytesPerMs: number | undefined): void {
+    links.get(key)?.flush();
+    if (bytesPerMs === undefined) links.delete(key);
+    else links.set(key, new NarrowLink(this.#timeline, bytesPerMs));
   }
 
-  /** Queues a frame at a throttled receiver. Returns the queueing delay in milliseconds. */
-  #enqueue(to: NodeId, bytes: number, afterMs: number): number {
-    const throttle = this.#throttles.get(to);
-    if (throttle === undefined) return 0;
-    const at = this.#timeline.now + afterMs;
-    const receivedAt = Math.max(at, throttle.busyUntil) + bytes / throttle.bytesPerMs;
-    if (receivedAt - at <= queueMsMax) throttle.busyUntil = receivedAt;
-    return receivedAt - at;
+  #scheduleDelivery(sent: SentFrame, afterMs: number): void {
+    const { from, to, lane, frame } = sent;
+    const [timeline, link] = [this.#timeline, linkOf(from, to)];
+    const nodeDelayMs = (this.nodeDelays.get(from) ?? 0) + (this.nodeDelays.get(to) ?? 0);
+    const delayMs = afterMs + nodeDelayMs + (this.#linkDelays.get(link) ?? 0);
+    const arrive = (): void => {
+      if (!this.isCut(from, to)) sent.deliver(frame);
+    };
+    const narrowLink = this.#narrowLinks.get(link) ?? this.#throttles.get(to);
+    // An echo bypasses the queue, or it would delay every later frame.
+    if (narrowLink === undefined || afterMs >= echoMsMin) {
+      // Use `afterSync`, which skips draining microtasks. If the delivery starts asynchronous work,
+      // the driver requests a drain with `markAsyncWork`.
+      timeline.afterSync(delayMs, arrive);
+      return;
+    }
+    const connection = `${link} ${lane}`;
+    narrowLink.send(connection, frame.length, () => {
+      const at = Math.max(timeline.now + delayMs, this.#lastArrivals.get(connection) ?? 0);
+      this.#lastArrivals.set(connection, at);
+      timeline.afterSync(at - timeline.now, arrive);
+    });
   }
 
   #record(sent: SentFrame): void {

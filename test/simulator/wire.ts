@@ -4,6 +4,7 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
+import { laneOf } from "../../src/core/protocol/kinds.ts";
 import type { Network } from "./network.ts";
 import type { Timeline } from "./timeline.ts";
 import type { Trace } from "./trace.ts";
@@ -43,11 +44,12 @@ export class Wire {
     this.#writer.add(message);
     for (const bytes of this.#writer.take()) {
       trace.recordFrame(timeline.now, route, bytes);
-      network.send(from, to, bytes, (arrived) => {
+      const onArrival = (arrived: Uint8Array): void => {
         const frame = decodeFrame(arrived, protocolVersionMax);
         if (frame.kind === "invalid") throw new Error(`a node sent an invalid frame: ${frame.why}`);
         for (const each of frame.messages) deliver(each, frame.epoch);
-      });
+      };
+      network.send(from, to, bytes, onArrival, laneOf(message.kind));
     }
   }
 }

@@ -35,6 +35,8 @@ export const grant = {
   principal: { name: "simulator", role: "admin", scopes: undefined },
 } as const;
 const latencyMsMax = 2;
+/** TCP's minimum retransmission timeout. */
+const retransmitMs = 200;
 /** As in the server: how long a shutdown waits for its requests, and then for its work as a replica. */
 const drainMsMax = { coordinator: 5_000, replica: 1_000 } as const;
 
@@ -45,6 +47,8 @@ export class ClientNetwork {
   readonly #listeners = new WeakMap<SimIncarnation, Listener>();
   /** Per node, the time until which the network holds the data that clients send to it. */
   readonly #heldUntil = new Map<NodeId, number>();
+  /** How often the client connections of each node were dropped. */
+  readonly #drops = new Map<NodeId, number>();
   readonly #openClients: Client[] = [];
 
   constructor(cluster: SimCluster, seed: number) {
@@ -135,6 +139,11 @@ export class ClientNetwork {
     this.#heldUntil.set(node, this.cluster.timeline.now + ms);
   }
 
+  /** Drops the node's client connections without a reset. New connections work. */
+  dropConnections(node: NodeId): void {
+    this.#drops.set(node, (this.#drops.get(node) ?? 0) + 1);
+  }
+
   isHolding(node: NodeId): boolean {
     return (this.#heldUntil.get(node) ?? 0) > this.cluster.timeline.now;
   }
@@ -146,8 +155,8 @@ export class ClientNetwork {
     const id = members.findLast(({ address }) => address === options.address)?.id ?? 0;
     const host = cluster.hostOf(id);
     const listener = host?.incarnation && this.#listenerOf(host, host.incarnation);
-    const toClient = this.#newStream(() => 0);
-    const toNode = this.#newStream(() => this.#heldUntil.get(id) ?? 0);
+    const toClient = this.#newStream(id, () => 0);
+    const toNode = this.#newStream(id, () => this.#heldUntil.get(id) ?? 0);
     const incarnation = host?.incarnation;
     const clientEnd: SimSocket = new SimSocket(
       (deliver) =>
@@ -180,13 +189,20 @@ export class ClientNetwork {
     return clientEnd;
   }
 
-  #newStream(heldUntil: () => number): Stream {
-    const { timeline } = this.cluster;
+  #newStream(node: NodeId, heldUntil: () => number): Stream {
+    const { timeline, network } = this.cluster;
     const inFlight: (() => void)[] = [];
+    const drops = this.#drops.get(node);
+    const arrive = (): void => {
+      if (this.#drops.get(node) !== drops) return;
+      if (network.unreachable.has(node)) timeline.after(retransmitMs, arrive);
+      else inFlight.shift()?.();
+    };
     return (deliver) => {
       inFlight.push(deliver);
       const latencyMs = (latencyMsMax * (1 + this.#random.below(100))) / 100;
-      timeline.after(Math.max(latencyMs, heldUntil() - timeline.now), () => inFlight.shift()?.());
+      const delayMs = latencyMs + (network.nodeDelays.get(node) ?? 0);
+      timeline.after(Math.max(delayMs, heldUntil() - timeline.now), arrive);
     };
   }
 

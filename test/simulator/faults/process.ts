@@ -55,7 +55,7 @@ export const pauses: SimFaultKind = {
   name: "pause",
   everyMs: 5_000,
   inject: (cluster, random) => {
-    const paused = cluster.live.filter((id) => cluster.hostOf(id)?.backlog !== undefined);
+    const paused = cluster.live.filter((id) => cluster.hostOf(id)?.isFrozen);
     const node = pickNode(cluster.live, random);
     for (const id of paused) cluster.thaw(id);
     if (paused.length > 0) return `node ${paused.join(", node ")} resumes`;

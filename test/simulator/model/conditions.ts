@@ -5,6 +5,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../cluster.ts";
+import type { Exemptions } from "./exemptions.ts";
 
 export type Condition =
   /** A network or disk fault, under which any call may fail. */
@@ -67,6 +68,10 @@ export class Conditions {
     this.#cluster = cluster;
     this.#isDelayed = isDelayed;
     this.#sampledAt = cluster.timeline.now;
+  }
+
+  get exemptions(): Exemptions {
+    return this.#cluster.exemptions;
   }
 
   start(): void {

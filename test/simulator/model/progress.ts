@@ -71,7 +71,7 @@ export function isExcused(failure: Failure, conditions: Conditions): boolean {
   if (has("down") && conditions.during(["no-majority", "rebuilding"], from, end).length > 0)
     return true;
   const storesValue = access === "write" || (access === "delete" && hasConcurrentWrite(failure));
-  return has("full") && storesValue && `${code} ${message}`.includes("DISK_FULL");
+  return has("full") && storesValue && conditions.exemptions.applies("full-disk", failure);
 }
 
 /** A delete keeps the value of a concurrent write, and sends it to the other replicas. */

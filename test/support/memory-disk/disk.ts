@@ -278,7 +278,7 @@ export class MemoryDisk implements Disk {
     this.#faults.assertNotCrashed();
     const directory = this.#directory(path, "open");
     const mark = directory.mark();
-    await this.#schedule(() => this.#syncNames(path, directory, mark));
+    await this.#schedule(() => this.#syncNames(path, directory, mark), "sync");
   }
 
   freeBytes(directory: string): Promise<number> {

@@ -7,7 +7,7 @@ import { type FaultInjector, systemError } from "./faults.ts";
 import type { Inode } from "./inode.ts";
 
 /** Schedules `run` asynchronously and resolves with its result. */
-export type Schedule = <T>(run: () => T) => Promise<T>;
+export type Schedule = <T>(run: () => T, kind?: "sync") => Promise<T>;
 
 export interface MemoryFileDeps {
   readonly faults: FaultInjector;
@@ -64,7 +64,7 @@ export class MemoryFile implements DiskFile {
   async sync(): Promise<void> {
     this.#assertUsable("fdatasync");
     const mark = this.#inode.mark();
-    await this.#disk.schedule(() => this.#sync(mark));
+    await this.#disk.schedule(() => this.#sync(mark), "sync");
   }
 
   bytesSync(): number {
