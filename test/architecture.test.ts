@@ -197,6 +197,7 @@ describe("imports", () => {
       "native-free-engine/base/limits.ts",
       "src/core/base/binary.ts",
       "src/core/base/collections.ts",
+      "src/core/base/error-codes.ts",
       "src/core/base/failure.ts",
       "src/core/base/limits.ts",
       "src/core/crdt/crdt.ts",
