@@ -32,15 +32,6 @@ export class ClusterError extends Error {
   }
 }
 
-/**
- * The remedies that name an option of the client. Each ends a connection's failure reason, and an
- * error may list several reasons. kvctl replaces them with hints that name its own flags.
- */
-export const optionRemedies = {
-  tls: '; if it requires TLS, set the "tls" option',
-  ca: `; set "ca" to the cluster's CA`,
-} as const;
-
 /** Returns true if this release knows `code`. Nodes of other releases may send unknown codes. */
 export function isClusterCode(code: string): code is ClusterCode {
   return Object.hasOwn(clusterCodes, code);

@@ -3,8 +3,6 @@
  * one sentence without a full stop. Self-explanatory codes have no entry.
  */
 
-import { optionRemedies } from "../../src/errors.ts";
-
 export const advice: Readonly<Record<string, string>> = {
   ABORTED: "a write may have been applied; read the key before retrying",
   ADDRESS_UNAVAILABLE: "the port may be in use; choose another with --listen",
@@ -85,9 +83,3 @@ export const advice: Readonly<Record<string, string>> = {
     "restore a backup; or copy the directory, delete the damaged file from the copy, " +
     "run ClassicLevel.repair() on the copy and import it",
 };
-
-/** Remedies in the client library's messages that name its options, and the hints for kvctl. */
-export const libraryRemedies: readonly (readonly [remedy: string, hint: string])[] = [
-  [optionRemedies.tls, "if the cluster uses TLS, pass its CA with --tls-ca"],
-  [optionRemedies.ca, "pass the cluster's CA with --tls-ca"],
-];

@@ -3,7 +3,7 @@
  * `engineCodes` and `clusterCodes` define the exit codes for engine and cluster errors.
  */
 
-import { advice, libraryRemedies } from "./advice.ts";
+import { advice } from "./advice.ts";
 
 export const exitCodes = {
   ok: 0,
@@ -114,13 +114,11 @@ export function describeFailure(
   const place = thrown?.["place"] as { file?: string; offset?: number } | undefined;
   const applied = thrown?.["applied"];
   const message = thrown?.message ?? String(error);
-  const [remedy = "", hint = advice[code]] =
-    libraryRemedies.find(([text]) => message.includes(text)) ?? [];
   return {
     exit: exitByCode[code]?.exit ?? exitCodes.failure,
     code,
-    message: message.replaceAll(remedy, ""),
-    hint: typeof thrown?.["hint"] === "string" ? thrown["hint"] : hint,
+    message,
+    hint: typeof thrown?.["hint"] === "string" ? thrown["hint"] : advice[code],
     applied: typeof applied === "string" ? applied : undefined,
     file: place?.file,
     offset: place?.offset,

@@ -4,7 +4,7 @@ import { queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isResourceShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
 import type { StoreOutcome } from "../core/events.ts";
-import { isClusterError, messageOf } from "../errors.ts";
+import { isClusterCode, isClusterError, messageOf } from "../errors.ts";
 
 export type OutcomeCallback = (outcome: StoreOutcome) => void;
 export type FailedOutcome = Extract<StoreOutcome, { kind: "failed" }>;
@@ -35,7 +35,7 @@ export class OutcomeQueue {
     if (isEngineError(error, "CORRUPTION")) this.#onCorruption?.(error);
     if (isEngineError(error) || isClusterError(error)) {
       const { code, message, applied } = error;
-      return { kind: "failed", code, message, applied };
+      return { kind: "failed", code: isClusterCode(code) ? code : "INTERNAL", message, applied };
     }
     return { kind: "failed", code: "INTERNAL", message: messageOf(error), applied: "maybe" };
   }

@@ -1,6 +1,6 @@
 /** Translates TLS connection errors into actionable messages. Other errors keep their text. */
 
-import { messageOf, optionRemedies } from "../errors.ts";
+import { messageOf } from "../errors.ts";
 
 export interface DialFailure {
   readonly message: string;
@@ -38,7 +38,7 @@ export function classifyDialError(error: NodeJS.ErrnoException, isTls: boolean):
   const code = error.code ?? "";
   if (!isTls) {
     const isUnanswered = code === "ECONNRESET" && /hang up/.test(error.message);
-    const message = `the server closed the connection${optionRemedies.tls}`;
+    const message = "the server closed the connection; if it requires TLS, set the TLS option";
     return { message: isUnanswered ? message : messageOf(error), code: undefined };
   }
   if (corruptionPattern.test(error.message)) {
@@ -58,7 +58,7 @@ export function classifyDialError(error: NodeJS.ErrnoException, isTls: boolean):
 function describeCertificateError(error: NodeJS.ErrnoException): string | undefined {
   const code = error.code ?? "";
   if (untrustedCaPattern.test(code)) {
-    return `the server certificate is not signed by a trusted CA${optionRemedies.ca}`;
+    return "the server certificate is not signed by a trusted CA; set the CA option to the cluster's CA";
   }
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID") {
     const { cert } = error as { cert?: { subjectaltname?: unknown } };

@@ -94,7 +94,7 @@ describe("over TLS", () => {
       [
         { from: untrustedAuthority },
         {},
-        /not signed by a trusted CA; set "ca" to the cluster's CA/,
+        /not signed by a trusted CA; set the CA option to the cluster's CA/,
       ],
       [{ validity: expiredValidity }, {}, /server certificate has expired/],
       [{}, { minVersion: "TLSv1.2", maxVersion: "TLSv1.2" }, /does not support TLS 1\.3/],
@@ -156,7 +156,7 @@ describe("TLS on only one side", () => {
     const toTls = await connectError(proxy.address, {});
     expect([toTls.code, toTls.message]).toEqual([
       "NO_ENDPOINT",
-      expect.stringContaining('if it requires TLS, set the "tls" option'),
+      expect.stringContaining("if it requires TLS, set the TLS option"),
     ]);
   });
 

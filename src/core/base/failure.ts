@@ -1,8 +1,5 @@
-/** Errors that are returned instead of thrown. src/errors.ts documents the error codes. */
-import type { EngineCode } from "../../../native-free-engine/errors.ts";
-import type { Applied, ClusterCode } from "../../errors.ts";
-
-export type FailureCode = ClusterCode | EngineCode;
+/** Errors that are returned instead of thrown. */
+import type { Applied, ClusterCode } from "./error-codes.ts";
 
 /** What can make another attempt succeed. `applied` decides whether that attempt is safe. */
 export type RetryAction =
@@ -23,7 +20,7 @@ export type RetryAction =
 /** An error without a retry action, as the store reports it. The message is not a stable API. */
 export interface Failure {
   readonly kind: "failed";
-  readonly code: FailureCode;
+  readonly code: ClusterCode;
   readonly message: string;
   /** Whether the operation took effect despite the error. */
   readonly applied: Applied;
@@ -38,7 +35,7 @@ export interface Failed extends Failure {
   readonly retryAfterMs: number;
 }
 
-const defaultActions: ReadonlyMap<string, RetryAction> = new Map<FailureCode, RetryAction>([
+const defaultActions: ReadonlyMap<string, RetryAction> = new Map<ClusterCode, RetryAction>([
   ["OVERLOADED", "later"],
   ["NOT_READY", "later"],
   ["CLOSED", "later"],
@@ -56,7 +53,7 @@ export function defaultRetryAction(code: string): RetryAction {
 }
 
 export function failed(
-  code: FailureCode,
+  code: ClusterCode,
   message: string,
   options: { readonly applied?: Applied; readonly retry?: RetryAction } = {},
 ): Failed {

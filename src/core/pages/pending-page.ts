@@ -7,7 +7,8 @@
  * pending owners, none from a newer epoch. They show that those owners have not taken over yet.
  */
 
-import { type Failed, type FailureCode, failed } from "../base/failure.ts";
+import type { ClusterCode } from "../base/error-codes.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type { CommandOf, Result } from "../commands.ts";
@@ -255,7 +256,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   }
 
   /** Reports the first partition that lacks a quorum. */
-  #failQuorum(code: FailureCode, condition: string, missing: readonly number[]): void {
+  #failQuorum(code: ClusterCode, condition: string, missing: readonly number[]): void {
     const partition = missing.findIndex(isPositive);
     if (partition < 0) {
       const move = `a partition is moving to nodes ${this.#unconfirmedMove?.join(", ")}`;

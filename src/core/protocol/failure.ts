@@ -1,15 +1,12 @@
 /** Maps a failure's retry action to the wire, which has only a code and a delay. */
-import {
-  defaultRetryAction,
-  type Failed,
-  type FailureCode,
-  type RetryAction,
-} from "../base/failure.ts";
+
+import type { ClusterCode } from "../base/error-codes.ts";
+import { defaultRetryAction, type Failed, type RetryAction } from "../base/failure.ts";
 
 export type WireFailure = Omit<Failed, "code" | "retry"> & { readonly code: string };
 
 /** Before protocol 5, any delay prevents a takeover, and NOT_READY with a delay means "repeat". */
-const reservedDelays: readonly { retry: RetryAction; code: FailureCode; delayMs: number }[] = [
+const reservedDelays: readonly { retry: RetryAction; code: ClusterCode; delayMs: number }[] = [
   { retry: "repeat", code: "NOT_READY", delayMs: 1 },
   { retry: "reroute", code: "NOT_READY", delayMs: 2 },
   { retry: "free-space", code: "DISK_FULL", delayMs: 100 },
@@ -21,7 +18,7 @@ export function wireDelayMs({ retry, retryAfterMs }: Failed): number {
 
 export function fromWireFailure(wire: WireFailure): Failed {
   // A newer release may send another code. Nodes pass it on, and the client reports INTERNAL.
-  const code = wire.code as FailureCode;
+  const code = wire.code as ClusterCode;
   const { retryAfterMs } = wire;
   const reserved = reservedDelays.find(
     (each) => each.code === code && each.delayMs === retryAfterMs,

@@ -10,7 +10,8 @@
  * pending owners, because the move may have finished in an epoch that this node has not seen.
  */
 
-import { type FailureCode, failed } from "../base/failure.ts";
+import type { ClusterCode } from "../base/error-codes.ts";
+import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { CommandOf, Result } from "../commands.ts";
@@ -264,7 +265,7 @@ export class PendingGet extends PendingBatch {
     return countReplies(this.reads, this.pendingOwners) >= this.pendingQuorumSize;
   }
 
-  #failPendingOwnerQuorum(code: FailureCode, condition: string, got: number): void {
+  #failPendingOwnerQuorum(code: ClusterCode, condition: string, got: number): void {
     const problem = `${got} of ${this.pendingQuorumSize} required pending owners ${condition}`;
     const move = `the partition is moving to nodes ${this.pendingOwners.join(", ")}`;
     this.#fail(failed(code, `${problem} (${move}); retry, or read without strict`));
@@ -308,7 +309,7 @@ export class PendingGet extends PendingBatch {
    * Ends a read that has too few up-to-date replies. The read succeeds if counting the possibly
    * stale replies completes the quorum.
    */
-  #finishWithWeakVotes(now: Millis, count: VoteCount, code: FailureCode, condition: string): void {
+  #finishWithWeakVotes(now: Millis, count: VoteCount, code: ClusterCode, condition: string): void {
     if (count.strong + count.weak < this.quorumSize) this.#failQuorum(code, condition, []);
     else if (this.#hasPendingOwnerQuorum()) this.#succeed(now);
     else
@@ -521,7 +522,7 @@ export class PendingGet extends PendingBatch {
     });
   }
 
-  #failQuorum(code: FailureCode, condition: string, owners: readonly NodeId[]): void {
+  #failQuorum(code: ClusterCode, condition: string, owners: readonly NodeId[]): void {
     const isDead = (node: NodeId): boolean => !this.deps.liveness.isLive(node);
     const reasons = owners.filter(isDead).map((node) => `node ${node} is down`);
     for (const { node, state, failure, isOwner, replicaState } of this.reads) {

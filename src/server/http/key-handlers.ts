@@ -3,7 +3,6 @@ import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { z } from "zod";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import type { ResultOf } from "../../core/commands.ts";
-import { failedReadPrefix } from "../../core/quorum/set.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Operations, parseContext } from "../requests/operations.ts";
 import { checkNoBody, totalOf, withJsonBody } from "./json-body.ts";
@@ -73,9 +72,11 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
     condition,
     hasCallerClosed: await watchCallerClose(message),
   };
+  const readsFirst =
+    context === undefined && !query.blind && !operations.mayBeConsistent(key.bucket);
   const stored = await operations
     .write(write, query)
-    .catch(context === undefined && !query.blind ? rethrowFailedRead : rethrowWithHttpRemedy);
+    .catch(readsFirst ? rethrowWithQuorumRemedy : rethrowWithHttpRemedy);
   const existed = existedOf(stored.result);
   const headers = {
     "Everwrite-Context": formatContext(stored.context),
@@ -173,10 +174,11 @@ export function ttlOf(ttlMs: Query["ttlMs"]): number | undefined {
   return ttlMs === "Infinity" ? Number.POSITIVE_INFINITY : ttlMs;
 }
 
-function rethrowFailedRead(error: ClusterError): never {
+function rethrowWithQuorumRemedy(error: ClusterError): never {
   const isQuorumFailure = error.code === "QUORUM_UNAVAILABLE" || error.code === "READ_TIMEOUT";
-  if (!isQuorumFailure || !error.message.startsWith(failedReadPrefix)) throw error;
-  throw new ClusterError(error.code, `${error.message}; retry, lower r, or send Everwrite-Context`);
+  if (!isQuorumFailure) throw error;
+  const remedy = "retry, lower r and w, or send Everwrite-Context to skip the read";
+  throw new ClusterError(error.code, `${error.message}; ${remedy}`, { applied: error.applied });
 }
 
 /** Replaces the remedy of TOO_MANY_SIBLINGS, which names a method of the JavaScript client. */
