@@ -332,7 +332,7 @@ export interface EngineStats {
   readonly cacheMisses: number;
   /** Table lookups avoided by Bloom filters. */
   readonly filterSkips: number;
-  /** Total duration of write stalls in milliseconds. */
+  /** Total duration of write stalls in milliseconds, including the current one. */
   readonly stallMs: number;
   readonly openScans: number;
   readonly openSnapshots: number;

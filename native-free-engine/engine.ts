@@ -82,6 +82,7 @@ import {
   toPutOperations,
 } from "./write/bulk.ts";
 import { type HasStallQueue, type StallQueue, stallQueue } from "./write/stall-queue.ts";
+import { type HasSyncTimes, type SyncTimes, syncTimes } from "./write/sync-latency.ts";
 import { decodeCounter, Updater, type UpdateSettings } from "./write/updater.ts";
 
 const emptyValue = new Uint8Array(0);
@@ -91,7 +92,7 @@ const noOptions = {};
 const counterCodec = resolveValueCodec("json", viewCodec);
 
 export class LsmEngine
-  implements Engine, HasDirectGet, HasFormatVersion, HasStallQueue, HasSummaryFile
+  implements Engine, HasDirectGet, HasFormatVersion, HasStallQueue, HasSummaryFile, HasSyncTimes
 {
   readonly #components: EngineComponents;
   readonly #syncByDefault: boolean;
@@ -130,6 +131,10 @@ export class LsmEngine
 
   [stallQueue](): StallQueue | undefined {
     return this.#components.commit.stallQueue;
+  }
+
+  [syncTimes](): SyncTimes {
+    return this.#components.commit.syncLatency;
   }
 
   async getNumber(
@@ -589,7 +594,7 @@ function collectEngineStats(components: EngineComponents): EngineStats {
     cacheHits: cache.hits,
     cacheMisses: cache.misses,
     filterSkips: cache.filterSkips,
-    stallMs: segments.stallMs,
+    stallMs: commit.stallMs,
     openScans: scans.size,
     openSnapshots: snapshots.count,
     readOnly: settings.readOnly,

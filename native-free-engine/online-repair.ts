@@ -10,3 +10,4 @@ export {
   TableRepair,
 } from "./repair/table-repair.ts";
 export { stallQueueOf } from "./write/stall-queue.ts";
+export { type SyncTimes, syncTimesOf } from "./write/sync-latency.ts";

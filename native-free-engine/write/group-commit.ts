@@ -29,13 +29,8 @@ import {
   type WriteEntry,
 } from "./batch.ts";
 import type { StallQueue } from "./stall-queue.ts";
-import {
-  createDeferred,
-  type Deferred,
-  SyncLatencyMonitor,
-  WalSyncer,
-  type WalSyncerHost,
-} from "./wal-syncer.ts";
+import { SyncLatencyMonitor } from "./sync-latency.ts";
+import { createDeferred, type Deferred, WalSyncer, type WalSyncerHost } from "./wal-syncer.ts";
 
 /** Largest WAL record that is written synchronously. Larger records use the thread pool. */
 const blockingWriteBytesMax = 1 << 20;
@@ -57,7 +52,6 @@ export interface GroupCommitHost extends WalSyncerHost {
   publish(sequence: number): void;
   /** Returns the delay per written byte, which is 0 while flushes and compactions keep up. */
   stallMsPerByte(): number;
-  recordStall(ms: number): void;
 }
 
 /** A queued write or batch, with copies of its keys and values. */
@@ -92,6 +86,7 @@ interface GroupCommitDeps {
 export class GroupCommit {
   /** Receives the key of each write once it is visible. Set while the engine has a watch. */
   changeLog: ChangeLog | undefined;
+  readonly syncLatency: SyncLatencyMonitor;
   readonly #host: GroupCommitHost;
   readonly #clock: Clock;
   readonly #eventLoopBudget: EventLoopBudget;
@@ -105,6 +100,7 @@ export class GroupCommit {
   #hasSeenSyncWrite = false;
   readonly #stalledWrites: StalledWrite[] = [];
   #stalledSince = 0;
+  #finishedStallMs = 0;
   #isResumingWrites = false;
   #accumulatedDelayMs = 0;
   #failure: EngineError | undefined;
@@ -121,8 +117,9 @@ export class GroupCommit {
     this.#clock = deps.clock;
     this.#eventLoopBudget = deps.budget;
     this.#retries = new ShortageRetries(deps.clock);
+    this.syncLatency = new SyncLatencyMonitor(deps.clock);
     this.#syncer = new WalSyncer({
-      syncLatency: new SyncLatencyMonitor(),
+      syncLatency: this.syncLatency,
       onFailure: (error) => this.fail(error),
       ...deps,
     });
@@ -160,6 +157,12 @@ export class GroupCommit {
 
   get hasStalledWrites(): boolean {
     return this.#stalledWrites.length > 0;
+  }
+
+  /** Includes the current stall. */
+  get stallMs(): number {
+    const currentMs = this.hasStalledWrites ? this.#clock.elapsed() - this.#stalledSince : 0;
+    return this.#finishedStallMs + currentMs;
   }
 
   get stallQueue(): StallQueue | undefined {
@@ -231,10 +234,13 @@ export class GroupCommit {
       else this.#append(writes, sync).then(deferred.resolve, deferred.reject);
     }
     // Remove them together, because each `shift` would copy a long queue.
-    this.#stalledWrites.splice(0, resumedCount);
+    this.#takeStalledWrites(resumedCount);
     this.#isResumingWrites = false;
-    if (this.#stalledWrites.length === 0)
-      this.#host.recordStall(this.#clock.elapsed() - this.#stalledSince);
+  }
+
+  #takeStalledWrites(count = this.#stalledWrites.length): StalledWrite[] {
+    if (count >= this.#stalledWrites.length) this.#finishedStallMs = this.stallMs;
+    return this.#stalledWrites.splice(0, count);
   }
 
   /**
@@ -312,7 +318,7 @@ export class GroupCommit {
   }
 
   rejectStalledWrites(error: EngineError): void {
-    for (const { deferred } of this.#stalledWrites.splice(0)) deferred.reject(error);
+    for (const { deferred } of this.#takeStalledWrites()) deferred.reject(error);
   }
 
   /** Rejects all pending and future writes. */
@@ -495,7 +501,7 @@ export class GroupCommit {
     if (this.#accumulatedDelayMs >= delayMsMin) {
       const ms = Math.min(this.#accumulatedDelayMs, delayMsMax);
       this.#accumulatedDelayMs = 0;
-      this.#host.recordStall(ms);
+      this.#finishedStallMs += ms;
       void this.#clock.sleep(ms).then(deferred.resolve);
       return;
     }

@@ -36,7 +36,6 @@ export interface SegmentManagerDeps {
 export class SegmentManager implements GroupCommitHost {
   readonly #deps: SegmentManagerDeps;
   #durableSequence: number;
-  stallMs = 0;
   #sealedLogBytes = 0;
   #flushPrepared = false;
 
@@ -117,10 +116,6 @@ export class SegmentManager implements GroupCommitHost {
 
   stallMsPerByte(): number {
     return this.#deps.getScheduler().stallMsPerByte;
-  }
-
-  recordStall(ms: number): void {
-    this.stallMs += ms;
   }
 
   /** Frees a flushed memtable and deletes its WAL. The manifest must already list the new table. */

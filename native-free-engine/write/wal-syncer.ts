@@ -7,6 +7,7 @@ import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
+import type { SyncLatencyMonitor } from "./sync-latency.ts";
 
 export interface WalSyncerHost {
   /** Records that all operations below `sequence` are durable. */
@@ -112,23 +113,23 @@ export class WalSyncer {
     return this.#deps.syncLatency.isFast() && this.#unsyncedSegments.length === 1;
   }
 
+  /** Never blocks, because a server must answer its peers and probes while its disk is stalled. */
   async #syncAfterDelay(): Promise<void> {
     for (let turn = 0; turn < syncDelayTurns; turn += 1) await this.#deps.clock.sleep(0);
-    if (this.#failure !== undefined) return;
-    if (this.#maySyncBlocking()) this.#syncBlocking(this.#unsyncedSegments[0]!);
-    else await this.#syncInThreadPool();
+    if (this.#failure === undefined) await this.#syncInThreadPool();
   }
 
   #syncBlocking(segment: Segment): void {
     const upTo = this.writtenSequence;
-    const startedAt = this.#deps.clock.elapsed();
+    this.#deps.syncLatency.start();
     try {
       segment.log.syncSync();
     } catch (error) {
       this.#deps.onFailure(error as EngineError);
       return;
+    } finally {
+      this.#deps.syncLatency.finish();
     }
-    this.#deps.syncLatency.record(this.#deps.clock.elapsed() - startedAt);
     this.#unsyncedSegments = [];
     this.#deps.host.markDurable(upTo);
     this.#acknowledgeDurableWrites();
@@ -138,7 +139,7 @@ export class WalSyncer {
   async #syncInThreadPool(): Promise<void> {
     for (const segment of [...this.#unsyncedSegments]) {
       if (!this.#unsyncedSegments.includes(segment)) continue;
-      const startedAt = this.#deps.clock.elapsed();
+      this.#deps.syncLatency.start();
       // Read the WAL's size just before syncing it, to include writes made while older WALs were
       // syncing. Otherwise those writes might never be marked durable.
       const size = segment.log.writtenBytes;
@@ -149,8 +150,9 @@ export class WalSyncer {
         if (!this.#unsyncedSegments.includes(segment)) continue;
         this.#deps.onFailure(error as EngineError);
         return;
+      } finally {
+        this.#deps.syncLatency.finish();
       }
-      this.#deps.syncLatency.record(this.#deps.clock.elapsed() - startedAt);
       if (segment.log.writtenBytes === size) {
         this.#unsyncedSegments = this.#unsyncedSegments.filter((other) => other !== segment);
       }
@@ -175,27 +177,6 @@ export class WalSyncer {
 /** Copies an error with `applied: "maybe"`, for writes that reached the WAL but were not synced. */
 function asMaybeApplied(cause: EngineError): EngineError {
   return new EngineError(cause.code, cause.message, { cause, applied: "maybe" });
-}
-
-/**
- * WAL syncs run on the main thread while their average latency is below this limit. The thread pool
- * adds 25% to a 150 µs fdatasync, but a slow blocking sync would delay other requests.
- */
-const fastSyncMs = 1;
-/** Weight of the newest sample in the moving average. */
-const sampleWeight = 0.2;
-
-export class SyncLatencyMonitor {
-  /** Moving average of sync latency. It starts high, so the first syncs use the thread pool. */
-  #averageMs = 2 * fastSyncMs;
-
-  isFast(): boolean {
-    return this.#averageMs < fastSyncMs;
-  }
-
-  record(ms: number): void {
-    this.#averageMs += (ms - this.#averageMs) * sampleWeight;
-  }
 }
 
 /** A promise with its resolve and reject functions, used for a pending acknowledgement. */

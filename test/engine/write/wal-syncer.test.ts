@@ -37,7 +37,7 @@ function createSyncer() {
     },
     clock: { elapsed: () => 0 } as never,
     budget: { shouldYield: () => false } as never,
-    syncLatency: { isFast: () => false, record: () => {} } as never,
+    syncLatency: { isFast: () => false, start: () => {}, finish: () => {} } as never,
     onFailure: (error) => {
       throw error;
     },
