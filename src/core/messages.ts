@@ -61,7 +61,7 @@ type ReplicaBody =
       readonly outcome: "stored" | "stale-round" | "not-owner" | "refused";
       readonly failure: string | undefined;
     }
-  /** A client command forwarded to an owner for coordination. Never forwarded a second time. */
+  /** A client command forwarded to an owner for coordination. */
   | {
       readonly kind: "forward";
       /** Start time of the sender's process. Used to ignore messages from before a restart. */
@@ -71,6 +71,8 @@ type ReplicaBody =
       readonly command: Command;
       /** The sender's monotonic time. Without it, the command's send time is on a wall clock. */
       readonly clock?: Millis | undefined;
+      /** Lets the receiver pass the request on to the first owner. Sent from protocol 5. */
+      readonly path?: ForwardPath | undefined;
     }
   | { readonly kind: "forward-reply"; readonly result: Result }
   /** Requests one page of a partition in token order. */
@@ -109,6 +111,13 @@ type ReplicaBody =
       readonly failure: string | undefined;
     };
 
+export interface ForwardPath {
+  /** True if the sender got the request from another node. It is not forwarded a third time. */
+  readonly isRelayed: boolean;
+  /** The owners that have refused the request, and so do not count as its first owner. */
+  readonly refusedBy: readonly NodeId[];
+}
+
 /** Batched forms of `write` and `write-reply`. They require protocol 2. */
 export type WriteBatchMessage =
   /** Contains no read repairs or relayed writes. */
@@ -142,6 +151,14 @@ export type OwnerMessage =
     }
   /** `isDraining` repeats that of the probe. */
   | { readonly kind: "probe-reply"; readonly started: Millis; readonly isDraining: boolean }
+  /** Asks an owner to finish its ordinary updates. `time` is logical. Both kinds need protocol 5. */
+  | {
+      readonly kind: "handover-ask";
+      readonly partition: Partition;
+      readonly id: number;
+      readonly time: number;
+    }
+  | { readonly kind: "handover"; readonly partition: Partition; readonly id: number }
   | { readonly kind: "ballot-requests"; readonly requests: readonly BallotRequest[] }
   /** `epoch` is the sender's after it served the requests. That of the frame may be older. */
   | {
@@ -154,7 +171,7 @@ export type BallotRequest = {
   readonly id: number;
   readonly partition: Partition;
   readonly ballot: Actor;
-} /** Asks for the promised ballot, and makes a leader step down. `ballot` is unused. */ & (
+} /** Asks for the promised ballot, and makes a leader step down. For `ballot`, see `refusableClaim`. */ & (
   | { readonly kind: "claim" }
   /** Promises the ballot, or confirms that it is still the highest. So do `read` and `write`. */
   | { readonly kind: "promise" }

@@ -48,6 +48,7 @@ import type {
   WriteBatchMessage,
 } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
+import { Handovers } from "./owner/handovers.ts";
 import { isInGroup } from "./protocol/kinds.ts";
 import { PubSub } from "./pubsub/pubsub.ts";
 import type { Subscriptions } from "./pubsub/subscriptions.ts";
@@ -139,6 +140,7 @@ export class Node implements EffectSink {
   readonly #antiEntropy: Exchanges;
   readonly #probes: OwnerProbes;
   readonly #consistentKeys: ConsistentKeys;
+  readonly #handovers: Handovers;
   readonly #coordinator: Coordinator;
   readonly #transactions: Transactions;
   readonly #replicaHandler: ReplicaHandler;
@@ -266,7 +268,12 @@ export class Node implements EffectSink {
       onStaleLock: (now, key, lock) => this.#transactions.recover(now, key, lock),
       ...context,
     });
+    this.#handovers = new Handovers({
+      formerOwnersOf: (now, partition) => this.#consistentKeys.formerOwnersOf(now, partition),
+      ...context,
+    });
     this.#coordinator = new Coordinator({
+      handovers: this.#handovers,
       probes,
       peerClocks: this.#gossip.peerClocks,
       leader: this.#consistentKeys,
@@ -561,6 +568,10 @@ export class Node implements EffectSink {
         if (message.kind === "probe") this.#gossip.peerClocks.onProbe(now, from, message);
         this.#probes.receive(now, from, message);
         return;
+      case "handover-ask":
+      case "handover":
+        this.#handovers.receive(now, from, message);
+        return;
       case "ballot-requests":
       case "ballot-replies":
         if (message.kind === "ballot-replies" && message.epoch > this.#ring.state.epoch)
@@ -635,6 +646,7 @@ export class Node implements EffectSink {
     this.#coordinator.tick(now);
     this.#transactions.tick(now);
     this.#probes.tick(now);
+    this.#handovers.tick(now);
     this.#consistentKeys.tick(now);
     this.#pubsub.tick(now);
     this.#admin.tick(now);

@@ -5,16 +5,19 @@
  */
 import { setBounded } from "../base/bounded-map.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { unresponsiveMs } from "../base/timeouts.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { errorCodeOf } from "../pages/page-replica.ts";
-import { type Ballot, noBallot } from "../versions/ballots.ts";
+import type { OwnerProbes } from "../requests/owner-probes.ts";
+import { type Ballot, fenceAbove, leaderOf, noBallot } from "../versions/ballots.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import type { Promises } from "./promises.ts";
 
 export interface AcceptorDeps extends NodeContext {
   readonly promises: Promises;
+  readonly probes: OwnerProbes;
   /** True if this node has every write and promise that it acknowledged for the partition. */
   isComplete(partition: Partition): boolean;
   /** The watermark may be outdated, because the leader compares the GC rounds of the replies. */
@@ -26,6 +29,13 @@ export interface AcceptorDeps extends NodeContext {
 export type ReplySink = (now: Millis, replies: readonly BallotReply[]) => void;
 type RequestOf<K> = Extract<BallotRequest, { kind: K }>;
 
+/** The `ballot` of a claim that an owner refuses while it follows a working leader. */
+export const refusableClaim: Ballot = fenceAbove(noBallot);
+/** The `failure` of that refusal. The promised ballot in the reply names the leader. */
+export const hasLeader = "HAS_LEADER";
+/** A leader counts as working for this long after a request, so a dead one delays no election. */
+const leaseMs = unresponsiveMs / 2;
+
 const noTargets: readonly NodeId[] = [];
 const refusedWritesMax = 4_096;
 
@@ -33,6 +43,7 @@ export class BallotAcceptor {
   readonly #deps: AcceptorDeps;
   #pendingStoreOps = 0;
   #isDraining = false;
+  readonly #lastRequestAt = new Map<NodeId, Millis>();
   /** The leader may report these as not applied, so a duplicate must not be stored once there is space. */
   readonly #refusedWrites = new Map<string, true>();
 
@@ -55,11 +66,14 @@ export class BallotAcceptor {
     const unsaved: BallotRequest[] = [];
     const reads: RequestOf<"read">[] = [];
     const writes: RequestOf<"write">[] = [];
+    if (requests.some(({ kind }) => kind !== "claim")) this.#lastRequestAt.set(from, now);
     for (const request of requests) {
       const { partition } = request;
       const isReady = promises.isLoaded && !this.#isDraining && ring().holds(partition);
-      // A former owner may still have writes in flight.
-      if (request.kind === "claim" && partition < ring().partitions) {
+      if (request.kind === "claim" && isReady && this.#refusesClaim(now, from, request))
+        replies.push({ ...this.#reply(request, "not-ready"), failure: hasLeader });
+      else if (request.kind === "claim" && partition < ring().partitions) {
+        // A former owner may still have writes in flight.
         const status = isReady ? "ok" : "not-ready";
         stepDown(now, partition, from, (later) => send(later, [this.#reply(request, status)]));
       } else if (!isReady || request.kind === "claim")
@@ -85,6 +99,17 @@ export class BallotAcceptor {
     if (reads.length > 0) this.#read(reads, send);
     if (writes.length > 0) this.#write(writes, send);
     if (replies.length > 0) send(now, replies);
+  }
+
+  /** Keeps an owner that has lost contact with the leader from deposing it. */
+  #refusesClaim(now: Millis, claimant: NodeId, { partition, ballot }: BallotRequest): boolean {
+    const leader = leaderOf(this.#deps.promises.of(partition));
+    return (
+      ballot === refusableClaim &&
+      leader !== claimant &&
+      now - (this.#lastRequestAt.get(leader) ?? Number.NEGATIVE_INFINITY) < leaseMs &&
+      leader === this.#deps.probes.firstOwnerOf(partition)
+    );
   }
 
   #read(requests: readonly RequestOf<"read">[], send: ReplySink): void {

@@ -93,6 +93,10 @@ export class ConsistentKeys {
     return this.#promises;
   }
 
+  formerOwnersOf(now: Millis, partition: Partition): readonly NodeId[] {
+    return this.#elections.formerOwnersOf(now, partition);
+  }
+
   submit(task: KeyTask): void {
     this.#leader.submit(task);
   }

@@ -5,19 +5,23 @@
  * 1. `claim`: the owners report their promises. A leader among them first finishes its writes, whose
  *    outcome it may not learn after it is fenced. The claim therefore also goes to the other nodes
  *    that may lead: recent owners, and a data centre that is moving its buckets to this one.
+ *    An owner that follows a working leader refuses the claim, until the candidate has its verdict.
  * 2. `promise`: a majority promises a higher ballot. Only then does the leader read or write, so an
  *    owner that loses its disk can learn from the others every ballot that it has served.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { HealthView } from "../health/verdict.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
+import { supports } from "../ring/features.ts";
 import { predecessorsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
 import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
 import type { Dot } from "../versions/versions.ts";
 import { AbsentRevisions } from "./absent-revisions.ts";
+import { hasLeader, refusableClaim } from "./acceptor.ts";
 import type { Promises } from "./promises.ts";
 import type { Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
@@ -54,6 +58,8 @@ export class Term {
   readonly protectedUntil: Millis;
   readonly absentRevisions: AbsentRevisions;
   isEnded = false;
+  /** The `contactVersion` in which a majority last confirmed the ballot. */
+  confirmedIn = 0;
   #sequence = 0;
 
   constructor(ballot: Ballot, epoch: number, protectedUntil: Millis) {
@@ -75,6 +81,8 @@ class Leadership {
   formerOwners: { readonly nodes: readonly NodeId[]; readonly until: Millis } | undefined;
   notBefore: Millis = 0;
   writesInFlight = 0;
+  /** The last claim was refused until its deadline, so the next one cannot be. */
+  wasRefused = false;
 }
 
 interface Claim {
@@ -109,7 +117,7 @@ export class Elections {
   campaign(now: Millis, partition: Partition): void {
     const state = this.#stateOf(partition);
     if (state.election !== undefined || now < state.notBefore) return;
-    const { rounds, ring, self, effects, probes } = this.#deps;
+    const { rounds, ring, self, effects, probes, health } = this.#deps;
     const election: Leadership["election"] = { phase: "claim" };
     const deadlineAt = now + tuning.electionMs;
     state.election = election;
@@ -135,13 +143,26 @@ export class Elections {
           this.#deps.onElected();
         },
       });
+    const others = [...predecessorsOf(ring(), partition), ...this.formerOwnersOf(now, partition)];
+    const isFirst = (): boolean => probes.firstOwnerOf(partition) === self;
+    // A node that is not first runs for requests that the first owner has failed.
+    const isRefusable =
+      isFirst() && others.length === 0 && !state.wasRefused && supports(ring().state, "nodeHealth");
+    const isNeedless = (): boolean => isRefusable && !isFirst();
     rounds.start(now, {
-      request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
-      others: [...predecessorsOf(ring(), partition), ...this.formerOwnersOf(now, partition)],
+      request: {
+        kind: "claim",
+        id: rounds.nextId(),
+        partition,
+        ballot: isRefusable ? refusableClaim : noBallot,
+      },
+      others,
       deadlineAt,
-      isDone: (at, round) => round.hasMajority(ring()) && hasAllReplies(at, round, probes),
+      isDone: (at, round) =>
+        isNeedless() || (round.hasMajority(ring()) && hasAllReplies(at, round, health)),
       onEnd: (at, round, isMet) => {
-        if (!isMet || state.election !== election) return lose(at);
+        state.wasRefused = !isMet && round.votes.some(({ reply }) => reply?.failure === hasLeader);
+        if (!isMet || isNeedless() || state.election !== election) return lose(at);
         const { epoch } = ring().state;
         const promised = highestBallot([promisedIn(round), this.#deps.promises.of(partition)]);
         election.phase = "promise";
@@ -218,10 +239,13 @@ export class Elections {
   }
 }
 
-/** True once every usable owner has replied to a claim, or has had enough time. */
-export function hasAllReplies(now: Millis, round: Round, probes: OwnerProbes): boolean {
+/** True once every awaited owner has accepted a claim, or has had enough time. */
+export function hasAllReplies(now: Millis, round: Round, health: HealthView): boolean {
   if (now - round.startedAt >= tuning.claimMs) return true;
-  return round.votes.every(({ node, reply }) => reply !== undefined || !probes.isResponsive(node));
+  return round.votes.every(
+    ({ node, reply }) =>
+      (reply !== undefined && reply.failure !== hasLeader) || !health.isAwaited(node),
+  );
 }
 
 export function promisedIn({ votes }: Round): Ballot {

@@ -18,8 +18,10 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import type { StoreOutcome } from "../events.ts";
+import { isDiskCause } from "../health/verdict.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
+  handOverTasks,
   type KeyQueue,
   KeyQueues,
   type KeyTask,
@@ -183,13 +185,18 @@ export class Leader {
   }
 
   #takeBatch(now: Millis, queue: KeyQueue): Batch | undefined {
-    const { elections } = this.#deps;
+    const { self, elections, probes } = this.#deps;
     const ring = this.#deps.ring();
+    const partition = ring.partitionOf(queue.key);
+    if (probes.firstOwnerOf(partition) !== self) {
+      // An election waits for this node's disk, and would keep the new leader out meanwhile.
+      if (this.#hasSlowDisk) this.#abandonWrite(now, queue);
+      handOverTasks(now, queue);
+    }
     if (this.#interrupted.get(queue)?.tasks.every(({ isAnswered }) => isAnswered))
       this.#interrupted.delete(queue);
     const isResuming = this.#interrupted.has(queue);
     if (!isResuming && this.#queues.release(queue)) return undefined;
-    const partition = ring.partitionOf(queue.key);
     const home = consistentBucketsOf(ring.state).get(queue.key.bucket)?.home;
     // A restamp would supersede the ordinary writes that followed the drop.
     const refusal =
@@ -204,8 +211,6 @@ export class Leader {
         home,
         tasks: isResuming ? [] : this.#takeTasks(now, queue.tasks, queue.tasks.some(isStep)),
       };
-    else if (!isResuming && this.#waitsAtFormerLeader(queue, partition, home!))
-      this.#redirectWaiting(now, queue);
     else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
       elections.campaign(now, partition);
@@ -214,23 +219,8 @@ export class Leader {
     return undefined;
   }
 
-  /** The new leader passes a busy key from one lock to the next, so this node might never find it free. */
-  #waitsAtFormerLeader({ tasks }: KeyQueue, partition: Partition, home: string): boolean {
-    const { self, ring, promises, probes } = this.#deps;
-    return (
-      tasks.some(({ hasMetLock }) => hasMetLock) &&
-      leaderOf(promises.of(partition)) !== self &&
-      probes.prefersPeer(homeOwnersOf(ring(), partition, home))
-    );
-  }
-
-  /** Returns the tasks that have waited for a lock to their senders, which try the other owners. */
-  #redirectWaiting(now: Millis, queue: KeyQueue): void {
-    const tasks = queue.tasks.filter(({ hasMetLock }) => hasMetLock);
-    queue.tasks = queue.tasks.filter(({ hasMetLock }) => !hasMetLock);
-    for (const task of tasks) task.hasMetLock = false;
-    const failure = failed("NOT_READY", `node ${this.#deps.self} no longer leads the key; retry`);
-    this.#fail(now, { queue, tasks }, failure);
+  get #hasSlowDisk(): boolean {
+    return isDiskCause(this.#deps.health.causeOf(this.#deps.self));
   }
 
   /**
@@ -298,6 +288,7 @@ export class Leader {
     const { rounds, ring, self, onGcRoundMismatch } = this.#deps;
     const { partition, term, queue } = batch;
     const digest = digestOf(local.versions);
+    const { contactVersion } = this.#deps.health;
     let isBehind = false;
     rounds.start(now, {
       request: {
@@ -323,6 +314,7 @@ export class Leader {
       onEnd: (at, round, isMet) => {
         if (round.isFenced) term.isEnded = true;
         if (!isMet || isBehind || !this.#isLeading(batch)) return this.#retry(batch);
+        term.confirmedIn = contactVersion;
         let { versions } = local;
         for (const { reply } of round.votes)
           if (reply?.status === "ok" && reply.isComplete && reply.versions)
@@ -487,6 +479,7 @@ export class Leader {
     const { partition, term, queue, tasks } = batch;
     for (const [index, task] of tasks.entries()) task.mayBeApplied = outcome.hasChanged[index]!;
     elections.onWriteStarted(partition);
+    let isCommitted = false;
     rounds.start(now, {
       request: {
         kind: "write",
@@ -501,16 +494,20 @@ export class Leader {
       deadlineAt: latestDeadlineOf(tasks),
       isDone: (at, round) => {
         if (mayBeRefusedByAll(at, round, (node) => liveness.isLive(node))) return undefined;
-        // The next batch reads the local record, so wait for the local write too.
-        return round.voteOf(self)?.reply !== undefined && round.hasMajority(ring());
+        if (!isCommitted && round.hasMajority(ring())) {
+          isCommitted = true;
+          this.#answer(at, batch, outcome);
+        }
+        // Only the key's next batch waits for the local write, because it reads the local record.
+        return isCommitted && (round.voteOf(self)?.reply !== undefined || this.#hasSlowDisk);
       },
-      onEnd: (at, round, isMet) => {
+      onEnd: (at, round) => {
         // The record may now be on a minority, although it has this term's ballot.
-        if (round.isFenced || (!isMet && !isRefusedByAll(round))) term.isEnded = true;
-        if (isMet) {
+        if (round.isFenced || (!isCommitted && !isRefusedByAll(round))) term.isEnded = true;
+        if (isCommitted) {
           this.#trackLocalWrite(batch, round.voteOf(self)?.reply?.status === "ok");
           this.#deps.remoteCopies.send(at, partition, { key: queue.key, versions, round: gcRound });
-          this.#succeed(at, batch, outcome);
+          this.#continue(queue);
         } else if (
           round.isFenced &&
           at < round.spec.deadlineAt &&
@@ -543,13 +540,21 @@ export class Leader {
     });
   }
 
-  #succeed(now: Millis, { queue, tasks }: Batch, { results }: BatchOutcome): void {
+  #succeed(now: Millis, batch: Batch, outcome: BatchOutcome): void {
+    this.#answer(now, batch, outcome);
+    this.#continue(batch.queue);
+  }
+
+  #answer(now: Millis, { tasks }: Batch, { results }: BatchOutcome): void {
     for (const [index, task] of tasks.entries()) {
       const result = results[index]!;
       if (result.kind === "failed" && result.code === "PRECONDITION_FAILED")
         this.#deps.effects.notice({ kind: "condition-refused" });
       task.finish(now, result);
     }
+  }
+
+  #continue(queue: KeyQueue): void {
     if (!this.#queues.release(queue)) this.#schedule(queue);
   }
 
@@ -584,6 +589,9 @@ export class Leader {
   }
 
   #isUpToDate({ term, queue }: Batch, local: Versions): boolean {
+    // Another leader may have been elected meanwhile. A fenced read is repeated, but a fenced write
+    // would have an unknown outcome.
+    if (term.confirmedIn !== this.#deps.health.contactVersion) return false;
     return isSettled(local, term.ballot) && !this.#staleKeys.get(term)?.has(queue.name);
   }
 

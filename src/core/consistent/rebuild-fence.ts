@@ -7,7 +7,6 @@
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { NodeContext, UnfencedRebuild } from "../node-context.ts";
-import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { type Ballot, fenceAbove, noBallot } from "../versions/ballots.ts";
 import { type Elections, hasAllReplies, promisedIn } from "./elections.ts";
 import type { Round } from "./round.ts";
@@ -16,7 +15,6 @@ import type { Rounds } from "./rounds.ts";
 export interface RebuildFenceDeps extends NodeContext {
   readonly rounds: Rounds;
   readonly elections: Elections;
-  readonly probes: OwnerProbes;
   unfencedRebuilds(): Iterable<UnfencedRebuild>;
 }
 
@@ -44,7 +42,7 @@ export class RebuildFence {
   }
 
   #claim(now: Millis, rebuild: UnfencedRebuild): void {
-    const { rounds, elections, probes, ring, self } = this.#deps;
+    const { rounds, elections, health, ring, self } = this.#deps;
     const { partition } = rebuild;
     const { epoch } = ring().state;
     this.#running.add(partition);
@@ -53,7 +51,7 @@ export class RebuildFence {
       others: [self, ...rebuild.sources, ...elections.formerOwnersOf(now, partition)],
       deadlineAt: now + attemptMs,
       isDone: (at, round) =>
-        (this.#meetsEveryMajority(round) && hasAllReplies(at, round, probes)) || undefined,
+        (this.#meetsEveryMajority(round) && hasAllReplies(at, round, health)) || undefined,
       onEnd: (at, round, isMet) => {
         if (isMet) this.#promise(at, rebuild, fenceAbove(promisedIn(round)), epoch);
         else this.#running.delete(partition);

@@ -5,7 +5,6 @@ import { ballotRequestsMax, frameBytesTarget } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { liveByLatency } from "../requests/placement.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
@@ -14,7 +13,6 @@ import type { BallotAcceptor } from "./acceptor.ts";
 import { hasJointMajority, Round, type RoundSpec, type Vote } from "./round.ts";
 
 export interface RoundsDeps extends NodeContext {
-  readonly probes: OwnerProbes;
   readonly acceptor: Pick<BallotAcceptor, "serve">;
 }
 
@@ -125,10 +123,10 @@ export class Rounds {
   }
 
   #resendIfDue(now: Millis, round: Round, vote: Vote): void {
-    const { self, liveness, probes, markers } = this.#deps;
+    const { self, liveness, health, markers } = this.#deps;
     const { node, reply, sentAt } = vote;
     if (!liveness.isLive(node) || now - sentAt < notReadyRetryMs) return;
-    if (reply === undefined && node !== self) probes.watch(now, node);
+    if (reply === undefined && node !== self) health.expectReply(now, node);
     // Only a current owner needs a complete replica.
     const { owners } = round.quorumsIn(this.#deps.ring());
     const isIncomplete = reply?.status === "ok" && !reply.isComplete && owners.includes(node);

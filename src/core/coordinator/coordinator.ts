@@ -18,7 +18,8 @@ import {
   type ResultCallback,
   shiftSendTime,
 } from "../commands.ts";
-import type { ReplicaMessage } from "../messages.ts";
+import { isDiskCause } from "../health/verdict.ts";
+import type { ForwardPath, ReplicaMessage } from "../messages.ts";
 import { OrdinaryUpdates } from "../owner/ordinary-updates.ts";
 import { PendingOwnerRequest } from "../owner/owner-request.ts";
 import { checkOrdinaryUpdate, toConsistentCommand } from "../owner/to-owner-command.ts";
@@ -115,13 +116,7 @@ export class Coordinator {
       ...deps,
       tuning,
       replicaGroups: new ReplicaGroups(deps.liveness),
-      backlogs: new ReplicaBacklogs(tuning, {
-        watch: (now, node) => {
-          if (node !== deps.self && supports(deps.ring().state, "ownerUpdates"))
-            deps.probes.watch(now, node);
-        },
-        repliedAt: (now, node) => (node === deps.self ? now : deps.probes.repliedAt(node)),
-      }),
+      backlogs: new ReplicaBacklogs(tuning, deps.health),
       table: {
         onAnswered: (request) => this.#onAnswered(request),
         remove: ({ id, size }) => {
@@ -148,10 +143,10 @@ export class Coordinator {
       run: (command, answer) => this.#coordinate(this.#now, command, answer),
       ...deps,
     });
-    this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer) => {
+    this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer, path) => {
       if (this.#isDraining)
         answer(failed("NOT_READY", `node ${deps.self} is shutting down; retry`));
-      else this.#admitRequest(now, command, answer, false);
+      else this.#admitRequest(now, command, answer, false, path);
     });
   }
 
@@ -205,7 +200,6 @@ export class Coordinator {
         pending instanceof PendingBatch && !isNewer && isForEachKey(replies, at, pending);
       const size = isWhole ? pending.size : 1;
       if (isWhole) {
-        if (message.kind === "write-reply") this.#deps.backlogs.onAcknowledged(now, from);
         pending.receiveAll(
           now,
           from,
@@ -228,7 +222,6 @@ export class Coordinator {
       if (message.deadlineMs > 0) this.#relay(now, from, message);
       return;
     }
-    if (message.kind === "write-reply") this.#deps.backlogs.onAcknowledged(now, from);
     const pending = this.#pendingRequests.get(message.request);
     if (pending !== undefined) pending.receive(now, from, message);
     else if (message.kind === "read-reply") this.#recordLateReply(now, from, message.request);
@@ -312,6 +305,7 @@ export class Coordinator {
     command: CoordinatedCommand,
     answer: ResultCallback,
     mayForward: boolean,
+    path?: ForwardPath,
   ): void {
     this.#advanceTimers(now);
     const { state, partitions } = this.#deps.ring();
@@ -323,12 +317,12 @@ export class Coordinator {
     else if (command.kind === "changes") this.watches.poll(now, command, answer, mayForward);
     // Shedding a step would waste the transaction's earlier steps, or leave a key locked.
     else if (command.kind === "update" && isTransactionStep(command.update))
-      this.#routeToOwner(now, command, consistency, answer, mayForward);
+      this.#routeToOwner(now, command, consistency, answer, mayForward, path);
     else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
     else if (command.kind === "update" || (consistency !== undefined && isKeyCommand(command)))
-      this.#routeToOwner(now, command, consistency, answer, mayForward);
+      this.#routeToOwner(now, command, consistency, answer, mayForward, path);
     else if (command.kind === "get" && command.atOwner)
-      this.#routeToOwner(now, command, undefined, answer, mayForward);
+      this.#routeToOwner(now, command, undefined, answer, mayForward, path);
     else if (command.kind === "put" && command.readFirst !== undefined)
       coordinateSet(this.#setDeps, command, answer);
     else this.#routeRequest(now, command, answer, mayForward);
@@ -340,6 +334,7 @@ export class Coordinator {
     consistency: Consistency | undefined,
     answer: ResultCallback,
     mayForward: boolean,
+    path?: ForwardPath,
   ): void {
     const { probes, leader } = this.#deps;
     const { bucket } = given.key;
@@ -351,7 +346,7 @@ export class Coordinator {
     else if (consistency?.pending) answer(bucketPending(bucket));
     else {
       const queues = consistency === undefined ? this.#ordinaryUpdates : leader;
-      const route = { probes, home: consistency?.home, mayForward, queues };
+      const route = { probes, home: consistency?.home, isOrigin: mayForward, path, queues };
       this.#startRequest(
         now,
         new PendingOwnerRequest(this.#deps, ++this.#lastRequestId, command, route, answer),
@@ -446,11 +441,15 @@ export class Coordinator {
 
   /**
    * True if this node may coordinate the write: it owns the key and is not rebuilding. A rebuilding
-   * owner could overlook existing siblings or fail to detect a duplicate operation.
+   * owner could overlook existing siblings or fail to detect a duplicate operation. An owner with a
+   * slow disk leaves the write to a healthier one.
    */
   #mayCoordinate({ key }: PutCommand): boolean {
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
+    const { health, probes } = this.#deps;
+    if (isDiskCause(health.causeOf(ring.self)) && probes.firstOwnerOf(partition) !== ring.self)
+      return false;
     const isOwner = ring.owners(partition).includes(ring.self);
     return isOwner && this.#deps.replicaState.of(partition) !== "rebuilding";
   }

@@ -21,7 +21,7 @@ export const healthCauses = [
 export type HealthCause = (typeof healthCauses)[number];
 
 /** Of a key's owners, the first with the lowest rank applies its updates. A healthy node has rank 0. */
-export const ranks: Readonly<Record<HealthCause | "rebuilding", number>> = {
+export const ranks: Readonly<Record<HealthCause | "rebuilding" | "stopping", number>> = {
   "partly-connected": 0,
   recovering: 1,
   "slow-disk": 2,
@@ -29,8 +29,9 @@ export const ranks: Readonly<Record<HealthCause | "rebuilding", number>> = {
   "slow-link": 2,
   flapping: 3,
   rebuilding: 4,
-  "stalled-disk": 5,
-  unresponsive: 6,
+  stopping: 5,
+  "stalled-disk": 6,
+  unresponsive: 7,
 };
 
 export function rankOfCause(cause: HealthCause | undefined): number {

@@ -17,6 +17,7 @@ import type {
 } from "../commands.ts";
 import { failedReadPrefix } from "../quorum/set.ts";
 import {
+  handOverTasks,
   type KeyQueue,
   KeyQueues,
   type KeyTask,
@@ -80,11 +81,21 @@ export class OrdinaryUpdates {
       return;
     }
     const queue = this.#queues.add(task);
-    if (queue !== undefined) this.#read(queue);
+    if (queue !== undefined) this.#startBatch(queue);
+  }
+
+  #startBatch(queue: KeyQueue): void {
+    const { self, ring, now, probes, handovers } = this.#deps;
+    const partition = ring().partitionOf(queue.key);
+    if (probes.firstOwnerOf(partition) !== self) handOverTasks(now(), queue);
+    if (this.#queues.release(queue)) return;
+    handovers.startBatch(now(), partition, () => {
+      if (this.#queues.release(queue)) handovers.onBatchEnded(now(), partition);
+      else this.#read(queue);
+    });
   }
 
   #read(queue: KeyQueue): void {
-    if (this.#queues.release(queue)) return;
     // Later tasks wait for the next read, so that each sees the writes from before it began.
     const taken = takeTasksWithSameQuorums(queue);
     const { key, r, strict } = updateOf(taken[0]!);
@@ -214,7 +225,9 @@ export class OrdinaryUpdates {
 
   #finish(queue: KeyQueue, tasks: readonly KeyTask[], resultAt: (index: number) => Result): void {
     for (const [index, task] of tasks.entries()) task.finish(this.#deps.now(), resultAt(index));
-    this.#read(queue);
+    const { handovers, now, ring } = this.#deps;
+    handovers.onBatchEnded(now(), ring().partitionOf(queue.key));
+    this.#startBatch(queue);
   }
 
   #remainingMs(tasks: readonly KeyTask[]): Millis {

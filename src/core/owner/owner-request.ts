@@ -1,11 +1,15 @@
 /**
  * Carries an update, or a read of a consistent key, to the key's first usable owner. The request
  * moves on to the next owner only if it was certainly not applied, or can be repeated safely.
+ *
+ * A node that gets the request from a peer passes it on if it knows a better owner. So a peer that
+ * cannot reach the first owner, or has an older verdict, does not make a second one.
  */
 
 import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
+import { silentMsMax } from "../base/timeouts.ts";
 import {
   isReadOnly,
   isRepeatable,
@@ -14,7 +18,7 @@ import {
   type ResultCallback,
 } from "../commands.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
-import type { ReplicaMessage } from "../messages.ts";
+import type { ForwardPath, ReplicaMessage } from "../messages.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
@@ -25,19 +29,21 @@ import {
 } from "../requests/pending-request.ts";
 import { Trace } from "../requests/trace.ts";
 import { homeOwnersOf } from "../ring/consistent-buckets.ts";
+import { supports } from "../ring/features.ts";
 
 export interface OwnerRoute {
   readonly probes: OwnerProbes;
   /** The home data centre of a consistent bucket, or undefined for an ordinary bucket. */
   readonly home: string | undefined;
   /** False for a request that another node forwarded. */
-  readonly mayForward: boolean;
+  readonly isOrigin: boolean;
+  /** Set if the forwarding node lets this one pass the request on, or return it. */
+  readonly path: ForwardPath | undefined;
   /** This node's queues for the bucket's kind. */
   readonly queues: { submit(task: KeyTask): void };
 }
 
-/** A forwarded update fails with `applied: "maybe"` after the owner has been silent for this long. */
-const silentMsMax = 1_600;
+const noNodes: readonly NodeId[] = [];
 const retryMs = 50;
 /** A lock often waits until its timeout, and only the leader's reply tells contention from an outage. */
 const lockReplyMs = 200;
@@ -50,8 +56,11 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   readonly #route: OwnerRoute;
   readonly #answer: ResultCallback;
   #state: "waiting" | "probing" | "forwarded" | "local" = "waiting";
+  /** The chosen owner, or its relay. */
   #target: NodeId = 0;
-  #triedNodes: readonly NodeId[] = [];
+  /** The chosen owner is the last. */
+  #triedNodes: readonly NodeId[];
+  #refusedBy: readonly NodeId[];
   /** An earlier attempt of a deduplicated update may have been applied. */
   #isRetry = false;
   #lastFailure: Failed | undefined;
@@ -70,12 +79,14 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     this.command = command;
     this.#route = route;
     this.#answer = answer;
+    this.#refusedBy = route.path?.refusedBy ?? noNodes;
+    this.#triedNodes = this.#refusedBy;
   }
 
   start(now: Millis): Millis {
     this.deadlineAt = now + this.command.deadlineMs;
     if (this.command.trace && this.#route.home !== undefined) this.#trace = new Trace(now);
-    if (this.#route.mayForward) this.#tryNextOwner(now);
+    if (this.#mayForward) this.#tryNextOwner(now);
     else this.#runLocally(now);
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
   }
@@ -89,13 +100,29 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   finish(now: Millis, result: Result): void {
     if (this.isAnswered) return;
-    if (result.kind !== "failed" || !this.#route.mayForward || !this.#mayTryAgain(result)) {
+    if (result.kind !== "failed" || !this.#mayForward || !this.#mayTryAgain(result)) {
       this.#reply(this.#withTrace(now, result));
       return;
     }
     this.#trace?.add(now, this.#target, `failed with ${result.code}`);
     this.#lastFailure = result;
+    this.#refusedBy = [...this.#refusedBy, ...this.#triedNodes.slice(-1)];
     this.#retry(now, result.applied !== "no");
+  }
+
+  handOver(now: Millis): boolean {
+    const { self } = this.deps;
+    // An older node would not tell the next owner about this refusal. But a lock's waiters must move:
+    // the new leader passes a busy key from one lock to the next, so this node might never find it free.
+    if (!this.#route.isOrigin && this.#route.path === undefined && !this.hasMetLock) return false;
+    const others = this.#triedNodes.filter((node) => node !== self);
+    if ((this.#chooseOwner(others) ?? self) === self) return false;
+    this.hasMetLock = false;
+    if (this.#route.isOrigin) {
+      this.#triedNodes = others;
+      this.#tryNextOwner(now);
+    } else this.#reply(failed("NOT_READY", `node ${self} is not the key's first owner; retry`));
+    return true;
   }
 
   onTimer(now: Millis): Millis {
@@ -107,6 +134,12 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       this.#tryNextOwner(now);
     } else if (this.#state !== "local") this.#checkTarget(now);
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
+  }
+
+  /** A node that got the request from a peer tries the owners only as far as itself. */
+  get #mayForward(): boolean {
+    const { isOrigin, path } = this.#route;
+    return isOrigin || (path?.isRelayed === false && this.#state !== "local");
   }
 
   get #isRepeatable(): boolean {
@@ -121,7 +154,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const { probes } = this.#route;
     const isLive = this.deps.liveness.isLive(this.#target);
     const silentMs = isLive ? probes.watch(now, this.#target) : silentMsMax;
-    if (probes.isResponsive(this.#target)) return;
+    if (this.deps.health.isResponsive(this.#target)) return;
     if (this.#state === "probing") this.#retry(now, false);
     else if (this.#isRepeatable) this.#retry(now, true);
     else if (silentMs >= silentMsMax) this.#failWithTimeout(`from node ${this.#target}`);
@@ -138,16 +171,18 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   #tryNextOwner(now: Millis): void {
-    const { self } = this.deps;
-    const target = this.#chooseOwner();
+    const { self, health } = this.deps;
+    const target = this.#chooseOwner(this.#triedNodes);
     const failure = this.#lastFailure;
     this.#state = "waiting";
     if (this.deadlineAt - now < deadlineMsMin / 2) return;
     if (target !== undefined) {
       this.#triedNodes = [...this.#triedNodes, target];
-      this.#target = target;
+      this.#target = health.relayFor(target) ?? target;
       if (target === self) this.#runLocally(now);
       else this.#forward(now);
+    } else if (!this.#route.isOrigin) {
+      this.#reply(failure ?? failed("NOT_READY", `node ${self} reaches no other owner; retry`));
     } else if (
       this.#route.home === undefined &&
       !this.#triedNodes.includes(self) &&
@@ -159,21 +194,21 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       this.#runLocally(now);
     } else if (failure?.code === "NOT_READY" && this.deadlineAt - now > 2 * retryMs) {
       // The owners are starting, or have not seen the latest ring. The timer tries them again.
-      this.#triedNodes = [];
+      this.#triedNodes = noNodes;
+      this.#refusedBy = noNodes;
     } else
       this.#reply(
         failure ?? failed("QUORUM_UNAVAILABLE", "none of the key's owners can be reached"),
       );
   }
 
-  /** Picks the first usable owner that was not tried. */
-  #chooseOwner(): NodeId | undefined {
+  #chooseOwner(excluded: readonly NodeId[]): NodeId | undefined {
     const { home, probes } = this.#route;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(this.command.key);
     const owners =
       home === undefined ? ring.localOwners(partition) : homeOwnersOf(ring, partition, home);
-    return probes.firstUsable(owners, this.#triedNodes);
+    return probes.firstUsable(owners, excluded);
   }
 
   #runLocally(now: Millis): void {
@@ -207,7 +242,10 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const { effects, started, peerClocks } = this.deps;
     const command = new LateCheck(this.deps, now).withoutWait({ ...this.command, deadlineMs });
     const fields = peerClocks.toForward(now, target, command);
-    effects.send(target, { kind: "forward", request: this.id, started, receiver, ...fields });
+    const path = supports(this.deps.ring().state, "nodeHealth")
+      ? { isRelayed: !this.#route.isOrigin, refusedBy: this.#refusedBy }
+      : undefined;
+    effects.send(target, { kind: "forward", request: this.id, started, receiver, path, ...fields });
   }
 
   #recordAttempt(now: Millis, what: string): void {

@@ -23,6 +23,10 @@ export function writeOwnerMessage(writer: WireWriter, message: OwnerMessage): vo
     writer.varint(message.epoch);
     writer.count(message.replies.length);
     for (const reply of message.replies) writeReply(writer, reply);
+  } else if (message.kind === "handover-ask" || message.kind === "handover") {
+    writer.varint(message.partition);
+    writer.varint(message.id);
+    if (message.kind === "handover-ask") writer.varint(message.time);
   } else {
     writer.varint(message.started);
     writer.u8(Number(message.isDraining));
@@ -34,6 +38,9 @@ export function readOwnerMessage(reader: WireReader, kind: OwnerMessage["kind"])
     return { kind, requests: reader.list(readRequest, 11, ballotRequestsMax) };
   if (kind === "ballot-replies")
     return { kind, epoch: reader.varint(), replies: reader.list(readReply, 3, ballotRequestsMax) };
+  if (kind === "handover") return { kind, partition: reader.varint(), id: reader.varint() };
+  if (kind === "handover-ask")
+    return { kind, partition: reader.varint(), id: reader.varint(), time: reader.varint() };
   return { kind, started: reader.varint(), isDraining: reader.u8Below(2, "draining flag") === 1 };
 }
 

@@ -58,6 +58,7 @@ const time: FieldCodec<number> = {
   ...varint,
   write: (w, at) => w.varint(Math.max(0, Math.round(at))),
 };
+const forwardPath = struct({ isRelayed: oneOf([false, true], "relay flag"), refusedBy: varints });
 const olderSibling = struct({ expiresAt: varint, value: block });
 
 const ring: Part<RingState> = {
@@ -149,6 +150,7 @@ export const extensionFields: readonly Field[] = [
   field(53, ring, hasCreationEpochs, { write: writeCreationEpochs, read: readCreationEpochs }),
   property(55, result("failed"), "index", varint),
   property(81, message("ping", "pong"), "health", healthReport),
+  property(83, message("forward"), "path", forwardPath),
 ];
 
 function field<T>(

@@ -32,6 +32,7 @@ let scratch = new WireWriter();
 export function versionRequiredBy(message: Message): number {
   if (message.kind === "write-batch" || message.kind === "write-batch-reply") return 2;
   if (message.kind === "read-batch" || message.kind === "read-batch-reply") return 2;
+  if (message.kind === "handover-ask" || message.kind === "handover") return 5;
   if (message.kind === "request-batch" || isInGroup(message, "owner")) return 3;
   if (message.kind === "range" || message.kind === "range-reply") return 3;
   if (isInGroup(message, "pubsub")) return 4;

@@ -71,6 +71,8 @@ export const kinds = {
   "probe-reply": 0xb1,
   "ballot-requests": 0xb2,
   "ballot-replies": 0xb3,
+  "handover-ask": 0xb4,
+  handover: 0xb5,
   publish: 0xc0,
   "pubsub-query": 0xc1,
   "pubsub-reply": 0xc2,

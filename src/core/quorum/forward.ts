@@ -16,7 +16,7 @@ import {
   type Result,
   type ResultCallback,
 } from "../commands.ts";
-import type { MessageOf, ReplicaMessage } from "../messages.ts";
+import type { ForwardPath, MessageOf, ReplicaMessage } from "../messages.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import {
   type CoordinatorDeps,
@@ -152,6 +152,7 @@ type CoordinateFunction = (
   now: Millis,
   command: CoordinatedCommand,
   answer: ResultCallback,
+  path: ForwardPath | undefined,
 ) => void;
 type ForwardMessage = MessageOf<"forward">;
 
@@ -200,7 +201,7 @@ export class ForwardReceiver {
       command.kind !== "atomic" &&
       !this.#isDuplicateUpdate(cacheKey, command)
     )
-      this.#coordinate(now, command, answer);
+      this.#coordinate(now, command, answer, message.path);
   }
 
   #isDuplicateUpdate(cacheKey: string, command: Command): boolean {

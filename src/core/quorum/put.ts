@@ -98,7 +98,7 @@ export class PendingPut extends PendingWrite {
     this.checkProgress(now);
     if (!this.isAnswered && now >= this.#deadlineAt)
       this.#failWithTimeout(`within ${deadlineMs} ms`);
-    if (this.isAnswered && this.waitedMs(now) >= this.#hintAfterMs(now)) {
+    if (this.isAnswered && this.waitedMs(now) >= this.#hintAfterMs()) {
       this.convertPendingToHints(now);
       this.checkProgress(now);
     }
@@ -161,8 +161,6 @@ export class PendingPut extends PendingWrite {
         if (part.written.length === 0) part.#onApplied(now, own);
         else part.#onCommit(now, own[0]!);
       });
-      if (batch.kind !== "write-results" || batch.isLast)
-        deps.backlogs.onAcknowledged(now, deps.self);
     });
   }
 
@@ -264,7 +262,7 @@ export class PendingPut extends PendingWrite {
       });
     const waiting = this.placement.writes.filter(({ state }) => state === "waiting");
     this.laggingNodes = waiting.map(({ node }) => node);
-    const overrun = this.laggingNodes.findLast((node) => backlogs.isOverrun(now, node));
+    const overrun = this.laggingNodes.findLast((node) => backlogs.isOverrun(node));
     for (const node of this.laggingNodes) backlogs.add(node, this.#backlogWeight());
     this.areFallbacksStopped = true;
     this.markAnswered();
@@ -276,9 +274,9 @@ export class PendingPut extends PendingWrite {
   }
 
   /** Waits longer during back-pressure: the replica is slow but alive, and hints add load. */
-  #hintAfterMs(now: Millis): Millis {
+  #hintAfterMs(): Millis {
     const { backlogs, self, tuning } = this.deps;
-    const isAwaited = (node: NodeId): boolean => node !== self && backlogs.isOverrun(now, node);
+    const isAwaited = (node: NodeId): boolean => node !== self && backlogs.isOverrun(node);
     return this.laggingNodes.some(isAwaited) ? tuning.writeStallMsMax : tuning.hintAfterMs;
   }
 

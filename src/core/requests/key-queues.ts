@@ -14,6 +14,8 @@ export interface KeyTask {
   /** Set once the task has waited for a transaction. */
   hasMetLock: boolean;
   finish(now: Millis, result: Result): void;
+  /** Sends the task to a better owner, if there is one that has not refused it. Returns true if so. */
+  handOver(now: Millis): boolean;
 }
 
 export interface KeyQueue {
@@ -43,6 +45,13 @@ export class KeyQueues {
     if (queue.tasks.length > 0) queue.tasks = queue.tasks.filter(({ isAnswered }) => !isAnswered);
     return queue.tasks.length === 0 && this.#queues.delete(queue.name);
   }
+}
+
+/** Call before a batch, on a node that is not the key's first owner. */
+export function handOverTasks(now: Millis, queue: KeyQueue): void {
+  // A task that is handed over can fail at once, and its caller can add another.
+  const kept = queue.tasks.splice(0).filter((task) => !task.isAnswered && !task.handOver(now));
+  queue.tasks = [...kept, ...queue.tasks];
 }
 
 export function latestDeadlineOf(tasks: readonly KeyTask[]): Millis {

@@ -1,9 +1,11 @@
 /**
- * Tracks which owners answer. An update that reaches a frozen or stopping node cannot be sent again,
- * so requests avoid such a node before the failure detector suspects it.
+ * Chooses a key's first owner by the health verdicts, and probes an idle owner before it gets a
+ * request, because an update that reaches a frozen or stopping node cannot be sent again.
  */
 
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { pingIntervalMs, silentOwnerMs } from "../base/timeouts.ts";
+import { ranks } from "../health/verdict.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { supports } from "../ring/features.ts";
@@ -11,12 +13,7 @@ import { currentMemberIds } from "../ring/ring-state.ts";
 
 const tuning = {
   /** A node that has not replied for this long is probed before it gets a request. */
-  idleMs: 1_000,
-  probeIntervalMs: 200,
-  /** A node that is silent for this long, while a reply is due, is skipped until it replies. */
-  unresponsiveMs: 800,
-  /** A longer gap between two checks is a local stall, and does not count as silence. */
-  checkGapMsMax: 150,
+  idleMs: silentOwnerMs,
   /** How long a stopping node waits for its peers to confirm that they forward nothing more. */
   drainMs: 500,
 } as const;
@@ -26,11 +23,11 @@ class Owner {
   started: Millis | undefined;
   repliedAt: Millis = Number.NEGATIVE_INFINITY;
   probedAt: Millis = Number.NEGATIVE_INFINITY;
-  checkedAt: Millis | undefined;
-  silentMs = 0;
   isDraining = false;
   waiters: ((now: Millis) => void)[] = [];
 }
+
+const noNodes: readonly NodeId[] = [];
 
 export class OwnerProbes {
   readonly #deps: NodeContext;
@@ -41,46 +38,39 @@ export class OwnerProbes {
     this.#deps = deps;
   }
 
-  /** False if the node is down, unresponsive or stopping. */
+  /** False if the node is stopping, or if neither this node nor a relay reaches it. */
   isUsable(node: NodeId): boolean {
-    return node === this.#deps.self || (this.isResponsive(node) && !this.#ownerOf(node).isDraining);
+    const { self, health } = this.#deps;
+    if (node === self) return true;
+    const isReached = health.isResponsive(node) || health.relayFor(node) !== undefined;
+    return isReached && !this.#ownerOf(node).isDraining;
   }
 
   /**
-   * Rebuilding nodes come last. This node ranks itself as its peers do, not by the state of the
-   * partition, so that all pick the same owner.
+   * Returns the first of the usable owners with the lowest rank. This node ranks itself as its peers
+   * do, not by the state of the partition, so that all pick the same owner.
    */
-  firstUsable(owners: readonly NodeId[], excluded: readonly NodeId[]): NodeId | undefined {
-    let rebuilding: NodeId | undefined;
+  firstUsable(owners: readonly NodeId[], excluded = noNodes): NodeId | undefined {
+    let first: NodeId | undefined;
+    let lowestRank = Number.POSITIVE_INFINITY;
     for (const node of owners) {
       if (excluded.includes(node) || !this.isUsable(node)) continue;
-      if (!this.#deps.liveness.isRebuilding?.(node)) return node;
-      rebuilding ??= node;
+      const rank = this.#rankOf(node);
+      if (rank === 0) return node;
+      if (rank < lowestRank) [first, lowestRank] = [node, rank];
     }
-    return rebuilding;
+    return first;
   }
 
-  /** True if the peers send new requests to another of these owners than this node. */
-  prefersPeer(owners: readonly NodeId[]): boolean {
-    const { self } = this.#deps;
-    return (this.firstUsable(owners, this.#drain === undefined ? [] : [self]) ?? self) !== self;
-  }
-
-  /** A node that has left can still be live, but this node refuses its replies. */
-  isResponsive(node: NodeId): boolean {
-    const { ring, liveness } = this.#deps;
-    if (!ring().isMember(node) || !liveness.isLive(node)) return false;
-    return this.#ownerOf(node).silentMs < tuning.unresponsiveMs;
+  /** The first owner in this node's data centre. */
+  firstOwnerOf(partition: Partition): NodeId | undefined {
+    return this.firstUsable(this.#deps.ring().localOwners(partition));
   }
 
   /** Returns the node's start time if it has replied recently. Otherwise call `probe`. */
   startedOf(now: Millis, node: NodeId): Millis | undefined {
     const { started, repliedAt } = this.#ownerOf(node);
     return now - repliedAt < tuning.idleMs ? started : undefined;
-  }
-
-  repliedAt(node: NodeId): Millis {
-    return this.#ownerOf(node).repliedAt;
   }
 
   /** Calls `onReply` if the node replies before it counts as unresponsive. */
@@ -91,22 +81,20 @@ export class OwnerProbes {
 
   /** Call regularly while a reply is due. Returns how long the node has been silent. */
   watch(now: Millis, node: NodeId): Millis {
+    const { health, markers } = this.#deps;
     const owner = this.#ownerOf(node);
-    owner.silentMs += Math.min(tuning.checkGapMsMax, now - (owner.checkedAt ?? now));
-    owner.checkedAt = now;
-    if (owner.silentMs >= tuning.unresponsiveMs) owner.waiters = [];
-    // Waiters need the reply to a probe, which may have been lost although other replies arrive.
-    const sinceAt =
-      owner.waiters.length > 0 ? owner.probedAt : Math.max(owner.probedAt, owner.repliedAt);
-    if (now - sinceAt >= tuning.probeIntervalMs) this.#sendProbe(now, node, owner);
-    return owner.silentMs;
+    // The probe may have been lost, although other replies arrive.
+    if (
+      owner.waiters.length > 0 &&
+      markers.poll(now, node, "data", owner.probedAt + pingIntervalMs) === "cleared"
+    )
+      this.#sendProbe(now, node, owner);
+    if (!health.isResponsive(node)) owner.waiters = [];
+    return health.expectReply(now, node);
   }
 
   recordReply(now: Millis, node: NodeId): void {
-    const owner = this.#ownerOf(node);
-    owner.repliedAt = now;
-    owner.checkedAt = undefined;
-    owner.silentMs = 0;
+    this.#ownerOf(node).repliedAt = now;
   }
 
   receive(now: Millis, from: NodeId, message: MessageOf<"probe" | "probe-reply">): void {
@@ -147,9 +135,12 @@ export class OwnerProbes {
 
   tick(now: Millis): void {
     if (this.#drain !== undefined && now >= this.#drain.endsAt) this.#drain.unconfirmed.clear();
-    for (const [node, { silentMs }] of this.#owners)
-      if (silentMs >= tuning.unresponsiveMs && this.#deps.liveness.isLive(node))
-        this.watch(now, node);
+  }
+
+  #rankOf(node: NodeId): number {
+    const { self, health, liveness } = this.#deps;
+    if (node === self && this.#drain !== undefined) return ranks.stopping;
+    return Math.max(health.rankOf(node), liveness.isRebuilding?.(node) ? ranks.rebuilding : 0);
   }
 
   #sendProbe(now: Millis, node: NodeId, owner: Owner): void {

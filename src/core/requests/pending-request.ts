@@ -1,7 +1,7 @@
 /** Base classes, dependencies and timeouts shared by all pending requests. */
 
 import type { HedgeBudget } from "../base/hedge-budget.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
 import type { CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { PeerClocks } from "../failure-detector/peer-clocks.ts";
@@ -36,7 +36,8 @@ export const quorumDefaults = {
   backgroundRequestsMax: 8_192,
   /** See `BacklogTuning`. */
   replicaBacklogMax: 1_024,
-  backPressureMsMax: 500,
+  backPressureMsMax: 250,
+  /** Replaces `hintAfterMs` during back-pressure. */
   writeStallMsMax: 5_000,
 };
 
@@ -52,6 +53,11 @@ export interface CoordinatorDeps extends NodeContext {
   /** Whether a member is known to run a release before 0.3.0. */
   readonly hasOlderPeers?: () => boolean;
   readonly probes: OwnerProbes;
+  /** Keeps two owners from applying ordinary updates at once. */
+  readonly handovers: {
+    startBatch(now: Millis, partition: Partition, run: () => void): void;
+    onBatchEnded(now: Millis, partition: Partition): void;
+  };
   readonly peerClocks: PeerClocks;
   /** Requests a call of `Coordinator.flush` at the end of this event-loop turn. */
   scheduleFlush(): void;

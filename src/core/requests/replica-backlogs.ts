@@ -1,23 +1,16 @@
 /**
  * Applies back-pressure from the slowest replica. A write is answered at its quorum, so callers can
  * outrun the other replicas. Their writes would pile up in memory, and then become hints. Results
- * therefore wait while such a replica is far behind, unless it is frozen or its disk hangs.
+ * therefore wait while such a replica is far behind, unless it stays slower than its peers.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { HealthView } from "../health/verdict.ts";
 
 export interface BacklogTuning {
   /** Answered writes that a replica may leave unacknowledged before results wait for it. */
   readonly replicaBacklogMax: number;
-  /** Limit on that wait. A replica that is silent for this long delays no result. */
+  /** Limit on that wait. */
   readonly backPressureMsMax: Millis;
-  /** A replica that answers probes but no write is in a write stall, which may last this long. */
-  readonly writeStallMsMax: Millis;
-}
-
-export interface ReplicaProbes {
-  /** Probes the node if it has not replied recently. */
-  watch(now: Millis, node: NodeId): void;
-  repliedAt(now: Millis, node: NodeId): Millis;
 }
 
 interface HeldResult {
@@ -27,7 +20,6 @@ interface HeldResult {
 
 interface Backlog {
   weight: number;
-  acknowledgedAt: Millis;
   held: HeldResult[];
 }
 
@@ -40,12 +32,12 @@ export function backlogWeightOf(value: Uint8Array | undefined): number {
 
 export class ReplicaBacklogs {
   readonly #tuning: BacklogTuning;
-  readonly #probes: ReplicaProbes;
+  readonly #health: HealthView;
   readonly #byNode = new Map<NodeId, Backlog>();
 
-  constructor(tuning: BacklogTuning, probes: ReplicaProbes) {
+  constructor(tuning: BacklogTuning, health: HealthView) {
     this.#tuning = tuning;
-    this.#probes = probes;
+    this.#health = health;
   }
 
   get hasHeldResults(): boolean {
@@ -64,15 +56,10 @@ export class ReplicaBacklogs {
       for (const { release } of backlog.held.splice(0)) release();
   }
 
-  onAcknowledged(now: Millis, node: NodeId): void {
-    this.#backlogOf(node).acknowledgedAt = now;
-  }
-
-  isOverrun(now: Millis, node: NodeId): boolean {
-    const { weight, acknowledgedAt } = this.#backlogOf(node);
-    const { replicaBacklogMax, backPressureMsMax, writeStallMsMax } = this.#tuning;
-    if (weight <= replicaBacklogMax || now - acknowledgedAt >= writeStallMsMax) return false;
-    return now - Math.max(acknowledgedAt, this.#probes.repliedAt(now, node)) < backPressureMsMax;
+  isOverrun(node: NodeId): boolean {
+    return (
+      this.#backlogOf(node).weight > this.#tuning.replicaBacklogMax && this.#health.isAwaited(node)
+    );
   }
 
   /** Calls `release` when `node` has caught up, and after a quarter of `remainingMs` at the latest. */
@@ -83,10 +70,10 @@ export class ReplicaBacklogs {
 
   tick(now: Millis): void {
     for (const [node, backlog] of this.#byNode) {
-      if (backlog.weight > this.#tuning.replicaBacklogMax) this.#probes.watch(now, node);
+      if (backlog.weight > this.#tuning.replicaBacklogMax) this.#health.expectReply(now, node);
       if (backlog.held.length === 0) continue;
       const { held } = backlog;
-      const isOverrun = this.isOverrun(now, node);
+      const isOverrun = this.isOverrun(node);
       const isDue = ({ until }: HeldResult): boolean => !isOverrun || now >= until;
       backlog.held = held.filter((result) => !isDue(result));
       for (const { release } of held.filter(isDue)) release();
@@ -96,7 +83,7 @@ export class ReplicaBacklogs {
   #backlogOf(node: NodeId): Backlog {
     let backlog = this.#byNode.get(node);
     if (backlog === undefined) {
-      backlog = { weight: 0, acknowledgedAt: Number.NEGATIVE_INFINITY, held: [] };
+      backlog = { weight: 0, held: [] };
       this.#byNode.set(node, backlog);
     }
     return backlog;
