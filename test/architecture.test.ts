@@ -216,7 +216,7 @@ describe("imports", () => {
     const eager =
       /^src\/((index|errors|node-settings)\.ts|calls\/(context|resolvers)\.ts|client\/crdt\/)/;
     const shared =
-      /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(crdt\/[\w-]+|updates\/counter|versions\/last-write-wins|base\/(failure|limits))|transport\/address)\.ts)/;
+      /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(base\/error-codes|crdt\/[\w-]+|updates\/counter|versions\/last-write-wins|base\/(failure|limits))|transport\/address)\.ts)/;
     const loaded = transitiveImports("src/index.ts");
     expect(loaded.filter((path) => !eager.test(path) && !shared.test(path))).toEqual([]);
   });

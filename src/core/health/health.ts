@@ -98,6 +98,16 @@ export class Health implements HealthView {
     return this.#peers.get(node)?.roundTripMs;
   }
 
+  sendDelayMs(node: NodeId): Millis {
+    return this.#peers.get(node)?.sendDelay.ms ?? 0;
+  }
+
+  congestedPeers(): readonly NodeId[] {
+    return [...this.#peers.values()]
+      .filter((peer) => peer.sendDelay.isCongested)
+      .map(({ id }) => id);
+  }
+
   unreachablePeers(): readonly NodeId[] {
     return this.#missing.filter((node) => this.relayFor(node) !== undefined);
   }

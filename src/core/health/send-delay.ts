@@ -14,6 +14,10 @@ export class SendDelay {
   #unconfirmed: Millis[] = [];
   #confirmedMs: Millis = 0;
 
+  get ms(): Millis {
+    return this.#samples.latest;
+  }
+
   get isShort(): boolean {
     return this.#samples.reported < congestedMs / 2;
   }

@@ -86,6 +86,20 @@ export interface HealthView {
   roundTripMs(node: NodeId): Millis | undefined;
   /** The peers that this node reaches only through a relay. */
   unreachablePeers(): readonly NodeId[];
+  /** How long requests queue on the way to a peer in this data centre. */
+  sendDelayMs(node: NodeId): Millis;
+  /** The peers to which requests have queued for several seconds. */
+  congestedPeers(): readonly NodeId[];
   /** Rises whenever another owner may have taken over from this node unnoticed. */
   readonly contactVersion: number;
+}
+
+/**
+ * Whether a reply of the node would be late or never come. Unlike `isAwaited`, this ignores a
+ * hold-down and a handover, which concern only the choice of a leader.
+ */
+export function repliesLate(health: HealthView, node: NodeId, needs: "disk" | "memory"): boolean {
+  const cause = health.causeOf(node);
+  if (!health.isResponsive(node) || cause === "slow-node" || cause === "slow-link") return true;
+  return needs === "disk" && isDiskCause(cause);
 }

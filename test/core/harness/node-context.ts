@@ -34,6 +34,8 @@ export function stubHealth(
     relayFor: () => undefined,
     expectReply: () => 0,
     roundTripMs: () => undefined,
+    sendDelayMs: () => 0,
+    congestedPeers: () => [],
     unreachablePeers: () => [],
     contactVersion: 0,
   };
