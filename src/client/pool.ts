@@ -238,7 +238,7 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   /**
-   * Returns usable connections in round-robin order, local data centre first. With `routing: "any"`
+   * Returns usable connections in round-robin order, local and healthy nodes first. With `routing: "any"`
    * and no requested data centre, returns only the configured endpoints if any of them is usable.
    */
   #roundRobinConnections(): readonly Connection[] {
@@ -251,12 +251,13 @@ export class ConnectionPool implements ConnectionSource {
     if (all.length < 2) return all;
     this.#roundRobinIndex = (this.#roundRobinIndex + 1) % all.length;
     const rotated = [...all.slice(this.#roundRobinIndex), ...all.slice(0, this.#roundRobinIndex)];
-    return rotated.sort((a, b) => Number(this.#isRemote(a)) - Number(this.#isRemote(b)));
+    return rotated.sort((a, b) => this.#rankOf(a) - this.#rankOf(b));
   }
 
-  #isRemote({ address }: Connection): boolean {
+  #rankOf({ address }: Connection): number {
     const node = this.#nodeByAddress.get(address);
-    return node !== undefined && !this.#dcSelector.isLocal(node);
+    if (node === undefined) return 0;
+    return (this.#dcSelector.isLocal(node) ? 0 : 2) + Number(this.#downNodes.has(node));
   }
 
   #usableConnections(addresses: Iterable<string>): readonly Connection[] {

@@ -74,7 +74,14 @@ test("back-pressure from a hung disk ends after five seconds", async () => {
   const cluster = await startCluster();
   await load(cluster, 2, 50);
   cluster.setDiskSlowdown(3, 1e6);
-  await load(cluster, 2, 5_100);
+  await load(cluster, 2, 5_200);
+  expect(Math.max(...(await load(cluster, 2, 300)))).toBeLessThan(50);
+});
+
+test("a replica that stays slow stops delaying writes", async () => {
+  const cluster = await startCluster();
+  cluster.setSyncDelay(3, 700);
+  expect(Math.max(...(await load(cluster, 2, 7_500)))).toBeGreaterThan(200);
   expect(Math.max(...(await load(cluster, 2, 300)))).toBeLessThan(50);
 });
 
@@ -84,11 +91,12 @@ test("a slow replica delays no write of a light load", async () => {
   expect(Math.max(...(await load(cluster, 1, 300)))).toBeLessThan(20);
 });
 
-test("a frozen replica delays writes once, by at most half a second", async () => {
+test("a frozen replica delays writes by 250 ms each, until it counts as unresponsive", async () => {
   const cluster = await startCluster();
   await load(cluster, 2, 50);
   cluster.freeze(3);
   const delayed = (await load(cluster, 2, 1_000)).filter((ms) => ms > 50);
-  expect(delayed.length).toBeLessThanOrEqual(2);
-  expect(Math.max(...delayed)).toBeLessThan(550);
+  expect(delayed.length).toBeLessThanOrEqual(2 * 4);
+  expect(Math.max(...delayed)).toBeLessThan(300);
+  expect(Math.max(...(await load(cluster, 2, 300)))).toBeLessThan(50);
 });

@@ -1,12 +1,13 @@
 /** Tests the probes that precede a request to an owner. */
 import { expect, test, vi } from "vitest";
 import { OwnerProbes } from "../../../src/core/requests/owner-probes.ts";
+import { stubContext } from "../harness/node-context.ts";
 
 test.each([false, true])(
   "a lost probe is repeated although other replies arrive (new connection: %s)",
   (reconnects) => {
     const [send, onReply] = [vi.fn(), vi.fn()];
-    const context = { self: 1, started: 5, startedOf: () => 7, effects: { send } };
+    const context = { ...stubContext(), started: 5, startedOf: () => 7, effects: { send } };
     const probes = new OwnerProbes(context as never);
     probes.probe(1_000, 2, onReply);
     if (reconnects) probes.onLinkChanged(2);

@@ -60,9 +60,11 @@ test("a returning owner takes over a hot key without failing a request", async (
   const { cluster } = scenario;
   const [first, ...others] = scenario.owners;
   cluster.crash(first);
+  await cluster.run(1_000);
+  await cluster.restart(first);
+  // The load begins shortly before the end of the hold-down.
+  await cluster.run(9_000);
   await underLoad(scenario, others, [scenario.name], async () => {
-    await cluster.run(1_000);
-    await cluster.restart(first);
     await cluster.run(4_000);
   });
   expect(scenario.recorder.failures).toEqual([]);

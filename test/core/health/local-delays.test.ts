@@ -1,0 +1,45 @@
+/** Tests which delays make a node judge itself slow. */
+import { expect, test } from "vitest";
+import { LocalDelays } from "../../../src/core/health/local-delays.ts";
+
+/** Runs turns of `turnMs`, each write lasting `writeTurns` of them. Returns the cause at the end. */
+function causeAfter({
+  seconds = 6,
+  turnMs = 10,
+  cpuMs = 0,
+  writeTurns = 1,
+  roundTripMs = 1,
+  peerMs = 1,
+}) {
+  const delays = new LocalDelays();
+  const peer = { latencyMs: peerMs, diskMs: peerMs };
+  for (let turn = 0; turn * turnMs <= seconds * 1_000; turn++) {
+    const now = turn * turnMs;
+    delays.tick(now, 10, cpuMs);
+    if (turn % writeTurns === 0) {
+      delays.onStoreOutcome(now, turn - writeTurns);
+      delays.onWriteStarted(now, turn);
+    }
+    if (now > 0 && now % 1_000 === 0) delays.sample(1_000, roundTripMs, [peer, peer]);
+  }
+  return delays.cause;
+}
+
+test.each([
+  ["long round trips", { roundTripMs: 100 }, "slow-node"],
+  ["long round trips for two seconds", { roundTripMs: 400, seconds: 2 }, undefined],
+  ["round trips like its peers'", { roundTripMs: 400, peerMs: 300 }, undefined],
+  ["pauses", { turnMs: 500, cpuMs: 20 }, "slow-node"],
+  ["one long pause during a write", { turnMs: 6_000, writeTurns: 2 }, undefined],
+  [
+    "long turns of its own work",
+    { turnMs: 250, cpuMs: 120, roundTripMs: 400, writeTurns: 3 },
+    undefined,
+  ],
+  ["writes of 50 ms", { writeTurns: 5 }, undefined],
+  ["writes of 200 ms", { writeTurns: 20 }, "slow-disk"],
+  ["writes like its peers'", { writeTurns: 100, peerMs: 500 }, undefined],
+  ["a write of over 2 s", { writeTurns: 1_000, seconds: 2.1 }, "stalled-disk"],
+])("the verdict on a node with %s", (_, conditions, cause) => {
+  expect(causeAfter(conditions)).toBe(cause);
+});

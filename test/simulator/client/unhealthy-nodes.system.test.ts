@@ -1,0 +1,212 @@
+/** Tests the availability promise, with a lasting fault at the first owner of every key. */
+import { describe, expect, test } from "vitest";
+import type { Bucket } from "../../../src/client/api.ts";
+import { type BucketScenario, runInBucket } from "./scenario.ts";
+
+/** Starts the fault, and returns a function that ends it. */
+type Fault = (s: BucketScenario, owners: readonly number[]) => () => void;
+
+const slowSyncs =
+  (ms: number): Fault =>
+  ({ cluster }, [first]) => {
+    cluster.setSyncDelay(first, ms);
+    return () => cluster.setSyncDelay(first, 0);
+  };
+
+const cutLinks =
+  (...links: [number, number][]): Fault =>
+  ({ cluster }, owners) => {
+    for (const [from, to] of links) cluster.network.cut(owners[from], owners[to]);
+    return () => cluster.network.heal();
+  };
+
+const distant: Fault = ({ cluster }, [first]) => {
+  cluster.network.nodeDelays.set(first, 200);
+  return () => cluster.network.nodeDelays.delete(first);
+};
+
+const throttled: Fault = ({ cluster }, [first]) => {
+  cluster.setCpuQuota(first, { runMs: 100, periodMs: 700 });
+  return () => cluster.setCpuQuota(first);
+};
+
+const flapping: Fault = ({ cluster }, [first]) => {
+  for (const atMs of [0, 6_000, 12_000]) {
+    cluster.timeline.after(atMs, () => cluster.network.unreachable.add(first));
+    cluster.timeline.after(atMs + 3_000, () => cluster.network.unreachable.delete(first));
+  }
+  return () => {};
+};
+
+const options = { diskMsMax: 2, partitions: 4, groupsFirstOwners: true };
+
+/** Each bucket makes one call at a time, every `pauseMs`, until `stop` is called. */
+function startLoad(
+  s: BucketScenario,
+  buckets: Bucket<number>[],
+  call: (bucket: Bucket<number>) => Promise<unknown>,
+  pauseMs = 200,
+) {
+  const { timeline } = s.cluster;
+  const startedAt = timeline.now;
+  const calls = [];
+  let isRunning = true;
+  const loops = buckets.map(async (bucket, caller) => {
+    while (isRunning) {
+      const at = timeline.now;
+      const outcome = await call(bucket).then(
+        (value) => ({ value }),
+        ({ message }) => ({ error: message }),
+      );
+      calls.push({ caller, atMs: at - startedAt, ms: timeline.now - at, ...outcome });
+      await s.cluster.pause(pauseMs);
+    }
+  });
+  return async () => {
+    isRunning = false;
+    await s.settle(Promise.all(loops));
+    return calls;
+  };
+}
+
+const causesOf = ({ cluster }: BucketScenario, node: number) =>
+  cluster.ids.map((id) => cluster.coreOf(id).health.causeOf(node));
+const increment = (bucket: Bucket<number>) => bucket.increment("k");
+
+describe.each(["siblings", "consistent"] as const)("increments in a %s bucket", (kind) => {
+  test.each([
+    ["a stalled disk", slowSyncs(Number.POSITIVE_INFINITY), "stalled-disk"],
+    ["a slow disk", slowSyncs(700), "slow-disk"],
+    ["a distant node", distant, "slow-node"],
+    ["a throttled node", throttled, "slow-node"],
+    ["a flapping node", flapping, "flapping"],
+    ["a cut link", cutLinks([0, 1], [1, 0]), "partly-connected"],
+    ["a link that is cut from the first owner", cutLinks([0, 1]), "partly-connected"],
+    ["a link that is cut to the first owner", cutLinks([1, 0]), "partly-connected"],
+  ])("succeed quickly despite %s, and after it", (_, fault, cause) =>
+    runInBucket(kind, options, async (s) => {
+      const owners = s.ownersOf("k");
+      const routed = await s.via(owners, { routing: undefined });
+      const buckets = [routed, await s.via([owners[1]]), await s.via([owners[2]])];
+      await s.settle(increment(routed));
+      const stop = startLoad(s, buckets, increment);
+      const end = fault(s, owners);
+      await s.cluster.run(10_500);
+      expect(causesOf(s, owners[0])).toEqual([cause, cause, cause]);
+      await s.cluster.run(4_500);
+      end();
+      const isHealthy = () => owners.every((id) => !causesOf(s, id).some(Boolean));
+      expect(await s.cluster.pollUntil(isHealthy, 45_000)).toBe(true);
+      await s.cluster.run(1_000);
+      const calls = await stop();
+      expect(calls.filter(({ atMs, error }) => atMs >= 5_000 && error)).toEqual([]);
+      expect(calls.filter(({ atMs, ms }) => atMs >= 10_000 && ms > 300)).toEqual([]);
+      // Two first owners would return a total twice.
+      const totals = calls.flatMap(({ value }) => value ?? []);
+      expect(totals.length).toBe(new Set(totals).size);
+      if (kind === "consistent") expect(s.cluster.coreOf(owners[0]).leaderCount).toBe(1);
+    }),
+  );
+});
+
+test("no node is passed over when all are slow", () =>
+  runInBucket("consistent", options, async (s) => {
+    const stop = startLoad(s, [await s.via([1, 2, 3])], increment);
+    await s.cluster.run(1_000);
+    s.cluster.notices.length = 0;
+    for (const id of s.cluster.ids) {
+      s.cluster.setSyncDelay(id, 400);
+      s.cluster.network.nodeDelays.set(id, 50);
+    }
+    await s.cluster.run(15_000);
+    expect((await stop()).filter(({ error }) => error)).toEqual([]);
+    const changes = s.cluster.notices.filter(({ notice }) => /health|elected/.test(notice.kind));
+    expect(changes).toEqual([]);
+  }));
+
+test("a leader behind a narrow link is passed over", () =>
+  runInBucket("consistent", options, async (s) => {
+    const [first, ...others] = s.ownersOf("k");
+    const bucket = await s.via<string>([first], { routing: undefined });
+    for (const id of others) {
+      s.cluster.network.limitBandwidth(first, id, 50);
+      s.cluster.network.limitBandwidth(id, first, 50);
+    }
+    let count = 0;
+    const stop = startLoad(s, [bucket, bucket, bucket], () =>
+      bucket.set(`k${count++}`, "x".repeat(20_000)),
+    );
+    await s.cluster.run(25_000);
+    expect(causesOf(s, first)).toEqual(["slow-link", "slow-link", "slow-link"]);
+    expect(
+      (await stop()).filter(({ atMs, ms, error }) => atMs > 10_000 && (error || ms > 300)),
+    ).toEqual([]);
+  }));
+
+test("a leader answers before its own disk has the write", () =>
+  runInBucket("consistent", options, async (s) => {
+    const [first] = s.ownersOf("k");
+    const bucket = await s.via([first]);
+    await s.settle(bucket.set("k", 1));
+    s.cluster.setSyncDelay(first, 1_000);
+    const startedAt = s.cluster.timeline.now;
+    await s.settle(bucket.set("k", 2));
+    expect(s.cluster.timeline.now - startedAt).toBeLessThan(100);
+    expect((await s.settle(bucket.get("k"))).value).toBe(2);
+  }));
+
+test("a leader that returns from a partition fails no write with its old terms", () =>
+  runInBucket("consistent", options, async (s) => {
+    const [first, ...others] = s.ownersOf("k");
+    const bucket = await s.via(others);
+    const setAll = () => s.settle(Promise.all([..."abcdefgh"].map((key) => bucket.set(key, 1))));
+    await setAll();
+    // Anti-entropy would bring the newer records first.
+    s.cluster.intercept = (_from, _to, { kind }) => kind === "tree-open";
+    s.cluster.network.partition([first], others);
+    await s.cluster.run(5_000);
+    await setAll();
+    s.cluster.network.heal();
+    await s.cluster.run(15_000);
+    await setAll();
+    expect(s.cluster.coreOf(others[0]).leaderCount).toBe(0);
+  }));
+
+test.each(["siblings", "lww"] as const)(
+  "a rolling restart loses no update in a %s bucket",
+  (kind) =>
+    runInBucket(kind, { ...options, diskMsMax: 30 }, async (s) => {
+      const { cluster, network } = s;
+      const buckets = [await s.via([1, 2, 3]), await s.via([1, 2, 3]), await s.via([1, 2, 3])];
+      const stop = startLoad(s, buckets, (bucket) => bucket.modify("k", (n = 0) => n + 1), 1);
+      const [first, second] = s.ownersOf("k");
+      for (const id of [first, second, first]) {
+        await cluster.run(2_000);
+        await network.drain(id);
+        await cluster.stop(id);
+        await cluster.run(300);
+        await cluster.restart(id);
+      }
+      await cluster.run(2_000);
+      const calls = await stop();
+      expect(calls.filter(({ error }) => error)).toEqual([]);
+      expect((await s.settle(buckets[0].get("k"))).values).toEqual([calls.length]);
+    }),
+);
+
+test("the next first owner waits for the updates that a stopping one has begun", () =>
+  runInBucket("siblings", options, async (s) => {
+    const [first, second] = s.ownersOf("k");
+    const [viaFirst, viaSecond] = [await s.via([first]), await s.via([second])];
+    await s.settle(increment(viaFirst));
+    s.cluster.intercept = (from, _to, { kind }, send) => {
+      const isDelayed = from === first && (kind === "write" || kind === "read-reply");
+      if (isDelayed) s.cluster.timeline.after(400, send);
+      return isDelayed;
+    };
+    const earlier = increment(viaFirst);
+    const later = s.cluster.pause(100).then(() => increment(viaSecond));
+    await s.cluster.run(30);
+    s.cluster.inject(first, { kind: "drain", role: "coordinator" });
+    expect(await s.settle(Promise.all([earlier, later]))).toEqual([2, 3]);
+  }));
