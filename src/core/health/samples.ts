@@ -26,9 +26,10 @@ export class Samples {
     return this.#median > limitMs && this.latest > limitMs;
   }
 
-  /** True if the last four samples exceed the limit and are not falling, as they do after a burst. */
+  /** True if the delay has been high for four samples and is not falling, as it does after a burst. */
   staysAbove(limitMs: Millis): boolean {
-    return this.#values.slice(0, 4).every((ms) => ms > limitMs && this.latest >= 0.9 * ms);
+    if (this.#median <= limitMs || this.latest < 0.9 * this.#values[1]!) return false;
+    return this.#values.slice(0, 4).every((ms) => ms > limitMs / 2);
   }
 }
 
