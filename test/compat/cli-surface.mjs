@@ -243,6 +243,7 @@ export const collectOperations = collector("operations", async (scenario) => {
     "import table.csv --key sku --value price --bucket implicit",
     "bucket list",
     "export --all-buckets",
+    "export --bucket b --with-settings",
     "backup create file",
     "backup verify file",
     "bucket drop b --yes",
@@ -303,6 +304,7 @@ export const collectSettings = collector("settings", async (scenario) => {
     transferBytesPerSecond: 1 << 20,
     redis: "127.0.0.1:0",
     redisSplitMulti: true,
+    redisErrors: "standard",
     logLevel: "error",
   };
   const file = { ...shared, data: "n1", listen: first, advertise: first, join: [], tuning: {} };

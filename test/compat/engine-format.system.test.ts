@@ -70,23 +70,32 @@ describe.each(releasedVersions)("release %s", async (version) => {
       await expectReadable(directory, entries);
     });
 
-    test("refuses engine format 3 without changing it, and opens it once converted back", async () => {
-      const directory = world.path(`${version}-format-3`);
-      const entries = largeEntries(20);
-      const tuning = { listedBlobFilesMax: 0 };
-      const engine = await owned(openLocalEngine(directory, { workers: false }, undefined, tuning));
-      await engine.putMany(entries);
-      await engine.flush();
-      await engine.close();
-      const before = hashFiles(directory);
-      await expect(library.openEngine(directory)).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
-      expect(hashFiles(directory)).toEqual(before);
+    const hasFormat3 = releases[version].protocol >= 4;
+    test(
+      hasFormat3 ? "opens engine format 3" : "opens engine format 3 only once converted back",
+      async () => {
+        const directory = world.path(`${version}-format-3`);
+        const entries = largeEntries(20);
+        const tuning = { listedBlobFilesMax: 0 };
+        const engine = await owned(
+          openLocalEngine(directory, { workers: false }, undefined, tuning),
+        );
+        await engine.putMany(entries);
+        await engine.flush();
+        await engine.close();
+        if (hasFormat3) return expectReadable(directory, entries);
+        const before = hashFiles(directory);
+        await expect(library.openEngine(directory)).rejects.toMatchObject({
+          code: "FORMAT_TOO_NEW",
+        });
+        expect(hashFiles(directory)).toEqual(before);
 
-      const converted = await owned(openEngine(directory, { workers: false, formatVersion: 2 }));
-      await converted.compact();
-      await converted.close();
-      await expectReadable(directory, entries);
-    });
+        const converted = await owned(openEngine(directory, { workers: false, formatVersion: 2 }));
+        await converted.compact();
+        await converted.close();
+        await expectReadable(directory, entries);
+      },
+    );
 
     test("refuses a node's directory of a newer protocol, also in offline commands", async () => {
       const name = `${version}-newer`;

@@ -7,7 +7,11 @@ import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { lockSiblingOf } from "../../src/core/versions/locks.ts";
 import type { Bucket, Client, DescribedVersions, NodeConfig, Status } from "../../src/index.ts";
+import { ActorTable } from "../../src/store/actor-table.ts";
+import { kindData, rangeOfKind } from "../../src/store/keyspace.ts";
+import { decodeRecord } from "../../src/store/record.ts";
 import { RespClient } from "../server/redis/resp-client.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { Build, clockVariables, waitForConvergence } from "./build.mjs";
@@ -20,6 +24,8 @@ const binary = "\x00\xff\n\x80";
 const large = (name: string) => `large ${name};`.repeat(128);
 /** Release 0.3.0 added protocol 3, blob files, consistent buckets and Redis values. */
 const hasProtocol3 = (version: string) => releases[version].protocol >= 3;
+/** Release 0.4.0 added protocol 4, engine format 3, transactions and watches. */
+const hasProtocol4 = (version: string) => releases[version].protocol >= 4;
 
 // The fixtures were written just after midnight on 2020-01-01, with TTLs of one day.
 const beforeExpiry = "2020-01-01T23:00:00Z";
@@ -167,6 +173,65 @@ describe.each(releasedVersions.slice(1))("a copy of all buckets by release %s", 
   });
 });
 
+describe.each(releasedVersions.filter(hasProtocol4))("data of release %s", (version) => {
+  const fixtures = join(import.meta.dirname, "fixtures", version);
+
+  test("a database in engine format 3 has all its entries, also after a compaction", async () => {
+    const directory = copyFixture(fixtures, "engine-format-3");
+    const content = Object.fromEntries([..."abc"].map((key) => [key, large(`value ${key}`)]));
+    expect(await everwrite.verifyEngine(directory)).toMatchObject({ ok: true, blobFiles: 3 });
+    await expectEngine(directory, content);
+    const engine = await everwrite.openEngine(directory, { workers: false });
+    await engine.compact();
+    await engine.close();
+    await expectEngine(directory, content);
+  });
+
+  test.each([
+    ["transaction-locked", "rolled back", { a: ["10"], b: ["10"], c: ["10"] }],
+    ["transaction-committed", "completed", { a: ["7"], b: ["13"], d: ["new"] }],
+  ])("%s is %s, and its keys are unlocked", async (name, _, expected) => {
+    setClock(beforeExpiry);
+    const data = copyFixture(fixtures, name);
+    expect(await countLocks(data)).toBe(4);
+    const node = await startNode({ data, listen: "127.0.0.1:0" });
+    const accounts = (await connect(node.address)).bucket("accounts");
+    await expectBucket(accounts, expected, 1);
+    for (const key of "abcd") await accounts.set(key, "next");
+    await node.close();
+    expect(await countLocks(data)).toBe(0);
+  });
+
+  test("a watch cursor resumes with only the later changes", async () => {
+    setClock(beforeExpiry);
+    const start = await prepareCluster(fixtures);
+    const { address } = await start(1);
+    for (const id of [2, 3]) await start(id);
+    const client = await connect(address);
+    await waitForConvergence(client);
+    const cursor = readFileSync(join(fixtures, "watch-cursor.txt"), "utf8");
+    const events = new Set<string>();
+    for await (const event of client.watch({ prefix: "", cursor, keyEncoding: "utf8" })) {
+      if (event.type === "ready") break;
+      events.add("key" in event ? `${event.type} ${event.key}` : event.type);
+    }
+    expect(events).toEqual(new Set(["put hinted", "delete hinted-delete"]));
+  });
+});
+
+/** Counts the records in a stopped node's directory that hold a transaction's lock. */
+async function countLocks(directory: string): Promise<number> {
+  await using engine = await everwrite.openEngine(directory, { readOnly: true });
+  const actors = await ActorTable.load(engine);
+  let count = 0;
+  for await (const [, record] of engine.scan(rangeOfKind(kindData))) {
+    const decoded = decodeRecord(record, actors);
+    if (decoded.kind === "invalid") throw new Error(decoded.why);
+    if (lockSiblingOf(decoded.versions) !== undefined) count += 1;
+  }
+  return count;
+}
+
 function engineContent(version: string, expired: boolean): Record<string, string> {
   const content: Record<string, string> = { [binary]: binary, empty: "" };
   for (const codec of ["none", "values", "deflate"]) {
@@ -223,11 +288,15 @@ async function expectEngine(directory: string, expected: Record<string, string>)
   }
 }
 
-async function expectBucket(bucket: Bucket, expected: Record<string, string[]>): Promise<void> {
+async function expectBucket(
+  bucket: Bucket,
+  expected: Record<string, string[]>,
+  r = 3,
+): Promise<void> {
   const scanned: Record<string, string[]> = {};
   for await (const [key, { values }] of bucket.scan()) scanned[text(key)] = texts(values);
   expect(scanned).toEqual(expected);
-  const found = await bucket.getMany(Object.keys(expected).map(bytes), { r: 3 });
+  const found = await bucket.getMany(Object.keys(expected).map(bytes), { r });
   expect(found.map(({ values }) => texts(values))).toEqual(Object.values(expected));
 }
 

@@ -1,4 +1,6 @@
 /** Collects a node's HTTP interface: routes, parameters, headers, JSON fields and metrics. */
+import { spawnKvctl } from "../support/kvctl-process.mjs";
+import { waitFor } from "../support/wait-for.mjs";
 import { collector } from "./cli-surface.mjs";
 
 const linuxOnlyMetric = /^process_(open_fds|max_fds|virtual_memory_bytes)$/;
@@ -60,6 +62,20 @@ export const collectHttp = collector("http", async (scenario) => {
   await observe("POST", "/v1/batch/put?bucket=c&valueEncoding=utf8", json({ entries }));
   await observe("POST", "/v1/batch/get?bucket=c", json({ keys: ["k", "absent"] }));
   await observe("GET", "/v1/kv?bucket=c&values=true&limit=1");
+  await observe("PUT", "/v1/ttl/k?bucket=c&ttlMs=3600000");
+  const operations = [
+    { type: "get", key: "k" },
+    { type: "set", key: "k", value: "w" },
+    { type: "increment", key: "n", by: 1 },
+    { type: "delete", key: "new" },
+  ];
+  await observe("POST", "/v1/atomic?bucket=c&valueEncoding=utf8", json({ operations }));
+  const check = json({ operations: [{ type: "check", key: "k", ifAbsent: true }] });
+  await observe("POST", "/v1/atomic?bucket=c", { ...check, note: " (exists)" });
+  await recordWatch(scenario, address);
+  await observe("PUT", "/v1/buckets/d", json({}));
+  await observe("PATCH", "/v1/buckets/d", json({ ttlMs: 3_600_000 }));
+  await observe("DELETE", "/v1/buckets/d");
   await observe("POST", "/v1/batch/delete?bucket=c", json({ keys: ["k"] }));
   await observe("DELETE", "/v1/kv?bucket=c&prefix=n");
   for (const path of [
@@ -73,6 +89,27 @@ export const collectHttp = collector("http", async (scenario) => {
   recordOpenApi(scenario, await (await fetch(`http://${address}/v1/openapi.json`)).json());
   recordMetrics(scenario, await (await fetch(`http://${address}/metrics`)).text());
 });
+
+/** Records the events of a present and an absent key, over HTTP and from `kvctl watch`. */
+async function recordWatch(scenario, address) {
+  const hasReady = (text) => /"type":"ready".*\n/.test(text);
+  const recordEvents = (label, text) => {
+    for (const event of text.match(/\{.*/g).map((line) => JSON.parse(line)))
+      scenario.recordFields(`${label} (${event.type})`, event);
+  };
+  const { body } = await fetch(`http://${address}/v1/watch?bucket=c&key=k&key=absent`);
+  let text = "";
+  for await (const chunk of body.pipeThrough(new TextDecoderStream())) {
+    text += chunk;
+    if (hasReady(text)) break;
+  }
+  recordEvents("GET /v1/watch", text);
+
+  const args = ["-e", address, "watch", "k", "absent", "--bucket", "c", "--json"];
+  const run = spawnKvctl(args, { kvctl: scenario.build.kvctlPath });
+  await waitFor("the ready event", () => hasReady(run.stdout)).finally(() => run.end("SIGKILL"));
+  recordEvents("kvctl watch", run.stdout);
+}
 
 function recordOpenApi(scenario, document) {
   const resolve = (item) =>

@@ -292,6 +292,38 @@ test("transactions start after the last upgrade from 0.3.0, in a bucket that it 
   await checkTransactionsWork(bucket, oldClient.bucket("accounts"));
 });
 
+test("transactions, watches and scripts work beside a 0.4.0 node, and after its upgrade", async () => {
+  const library = libraries["0.4.0"];
+  const settings = { partitions: 4, n: 2, redis: "127.0.0.1:0" };
+  const old = await startReleased("protocol-4-1", settings, library);
+  const current = await world.start("protocol-4-2", { ...settings, join: [old.address] });
+  await current.joined;
+  const options = { timeoutMs: 30_000, routing: "any" };
+  const oldClient = await owned(library.connect(current.address, options));
+  const newClient = await owned(connect(old.address, options));
+  await oldClient.createBucket("accounts", { consistent: true });
+  const check = async (clusterProtocol, nodes) => {
+    await expect
+      .poll(() => oldClient.admin("status"))
+      .toMatchObject({ clusterProtocol, transfers: 0, missingLinks: [] });
+    const clients = [oldClient, newClient];
+    const redis = await Promise.all(nodes.map((node) => owned(RespClient.connect(node.redisUrl))));
+    for (const [index, client] of clients.entries()) {
+      const other = 1 - index;
+      await checkTransactionsWork(client.bucket("accounts"), clients[other].bucket("accounts"));
+      await checkWatchesWork(client, clients[other]);
+      const number = 10 * clusterProtocol + index;
+      const sha1 = await redis[index].call("SCRIPT", "LOAD", `return ${number}`);
+      expect(await redis[other].call("EVALSHA", sha1, 0)).toBe(number);
+    }
+  };
+  await check(4, [old, current]);
+
+  await old.close();
+  const upgraded = await world.start("protocol-4-1", { ...settings, listen: old.address });
+  await check(protocolVersionMax, [upgraded, current]);
+});
+
 test("kvctl backs up, drops and restores on a 0.2.0 node, which cannot audit these jobs", async () => {
   const old = await startReleased("jobs", { partitions: 4, n: 1 }, libraries["0.2.0"]);
   const run = (...args) => kvctlInProcess(["-e", old.address, ...args]);

@@ -66,17 +66,20 @@ describe.each(releasedVersions)("a client of %s", async (version) => {
     expect(await read(bucket, "stale")).toBe("second");
   });
 
-  test("writes with the empty context of a scan only if the key is absent", async () => {
+  test("cannot overwrite a newer value with the context of a scan", async () => {
     const bucket = await connectReleased();
     await current.set("scanned", "old");
     const contexts: Context[] = [];
     for await (const [, found] of bucket.scan({ prefix: "scanned" })) contexts.push(found.context);
-    expect(contexts.map(String)).toEqual([""]);
+    const hasScanContexts = releases[version].protocol >= 4;
+    expect(contexts.map((one) => String(one) !== "")).toEqual([hasScanContexts]);
     const [context] = contexts;
     await current.set("scanned", "newer");
     await expect(bucket.put("scanned", "stale", { context })).rejects.toMatchObject(refusal);
     await expect(bucket.delete("scanned", { context })).rejects.toMatchObject(refusal);
     expect(await read(bucket, "scanned")).toBe("newer");
+    if (hasScanContexts) return;
+    // An empty context requires an absent key.
     await bucket.put("absent", "created", { context });
     expect(await read(bucket, "absent")).toBe("created");
   });

@@ -6,7 +6,7 @@ import { type Bucket, type Client, connect, type RunningNode } from "../../src/i
 import { metaKey } from "../../src/store/keyspace.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { Build } from "./build.mjs";
-import { releasedCheckout, releasedVersions } from "./released.mjs";
+import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
 
 const fixture = new NodeFixture();
 afterAll(() => fixture.close());
@@ -90,7 +90,7 @@ test.each(releasedVersions)("a client of %s sees only committed values", async (
       () => (writes.applied += 1),
       ({ code }) => expect(["CONFLICT", "PRECONDITION_FAILED"]).toContain(code),
     );
-    if (version !== "0.3.0") continue;
+    if (releases[version].protocol < 3) continue;
     await old.increment("c", writes.amount);
     writes.applied += 1;
   }

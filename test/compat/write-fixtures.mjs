@@ -4,9 +4,10 @@
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import fs, { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { RespClient } from "../server/redis/resp-client.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { Build, clockVariables, waitForConvergence } from "./build.mjs";
@@ -26,6 +27,8 @@ if (existsSync(fixtures)) {
 const isFirstRelease = version === releasedVersions[0];
 /** Release 0.3.0 added protocol 3, blob files, consistent buckets and Redis values. */
 const hasProtocol3 = releases[version].protocol >= 3;
+/** Release 0.4.0 added protocol 4, engine format 3, transactions and watches. */
+const hasProtocol4 = releases[version].protocol >= 4;
 const dayMs = 86_400_000;
 const binary = Uint8Array.of(0, 255, 10, 128);
 const large = (name) => `large ${name};`.repeat(128);
@@ -48,9 +51,86 @@ if (mode === "--kill") {
   process.chdir(scratch);
   await writeEngines();
   await writeCluster();
-  // Leave lock files out of the fixtures, because they identify this machine and process.
-  const filter = (path) => !basename(path).startsWith("LOCK");
-  cpSync(scratch, fixtures, { recursive: true, filter });
+  if (hasProtocol4) {
+    await writeFormat3Engine();
+    await writeInterruptedTransaction();
+  }
+  copyDirectory(scratch, fixtures);
+}
+
+/** Omits lock files, because they identify this machine and process. */
+function copyDirectory(from, to) {
+  cpSync(from, to, { recursive: true, filter: (path) => !basename(path).startsWith("LOCK") });
+}
+
+/** Format 3 otherwise starts at about 4 GB of blob files. Only an internal function can lower that. */
+async function writeFormat3Engine() {
+  const chunk = await import(pathToFileURL(join(released.root, "dist/chunks/engine.js")).href);
+  const open = Object.values(chunk).find(({ name }) => name === "openLocalEngine");
+  const engine = await open("engine-format-3", { workers: false }, undefined, {
+    listedBlobFilesMax: 0,
+  });
+  for (const key of ["a", "b", "c"]) {
+    await engine.put(key, large(`value ${key}`));
+    await engine.flush();
+  }
+  await engine.close();
+}
+
+/**
+ * Copies a node's directory at each fsync of a transaction. Keeps the last copy that the release
+ * rolls back, and the first that it commits.
+ */
+async function writeInterruptedTransaction() {
+  const withNode = async (data, use) => {
+    const node = await startNode({
+      data,
+      listen: "127.0.0.1:27401",
+      n: 1,
+      partitions: 4,
+      memtableBytes: 65_536,
+    });
+    const client = await connect(node.address, { valueEncoding: "utf8", timeoutMs: 60_000 });
+    const result = await use(client.bucket("accounts"), client);
+    await client.close();
+    await node.close();
+    return result;
+  };
+  const copies = [];
+  await withNode("copies/source", async (accounts, client) => {
+    await client.createBucket("accounts", { consistent: true });
+    for (const key of ["a", "b", "c"]) await accounts.set(key, "10");
+    const { fdatasync } = fs;
+    fs.fdatasync = (...args) => {
+      copies.push(`copies/${copies.length}`);
+      copyDirectory("copies/source", copies.at(-1));
+      fdatasync(...args);
+    };
+    await accounts.atomic([
+      { type: "increment", key: "a", by: -3 },
+      { type: "increment", key: "b", by: 3 },
+      { type: "delete", key: "c" },
+      { type: "set", key: "d", value: "new" },
+    ]);
+    fs.fdatasync = fdatasync;
+  });
+  const values = [];
+  for (const copy of copies) {
+    copyDirectory(copy, `${copy}-read`);
+    values.push(await withNode(`${copy}-read`, (accounts) => accounts.getNumber("a")));
+  }
+  const committed = values.indexOf(7);
+  assert.equal(values[committed - 1], 10);
+  copyDirectory(copies[committed - 1], "transaction-locked");
+  copyDirectory(copies[committed], "transaction-committed");
+  rmSync("copies", { recursive: true });
+}
+
+async function writeWatchCursor(client) {
+  const watch = client.watch({ prefix: "" });
+  while ((await watch.next()).value.type !== "ready");
+  writeFileSync("watch-cursor.txt", watch.cursor);
+  await watch.return();
 }
 
 async function writeEngines() {
@@ -133,6 +213,7 @@ async function writeCluster() {
   const { context } = await session.get("siblings");
   writeFileSync("context.txt", String(context));
   writeFileSync("session.txt", session.token);
+  if (hasProtocol4) await writeWatchCursor(client);
 
   await nodes[2].close();
   await waitFor("node 3 to be down", async () => !(await client.admin("status")).nodes[2].live);
