@@ -12,6 +12,7 @@ import { applyChanges } from "../ring/membership-changes.ts";
 import { moveSyncOf } from "../ring/move-rule.ts";
 import { findRackConflicts, type Owners } from "../ring/planner.ts";
 import { normalizeRing } from "../ring/reassign.ts";
+import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
 import { Ring, type RingView } from "../ring/ring.ts";
 import {
   countPartitionsByNode,
@@ -115,7 +116,7 @@ export function buildPlan(input: PlanInput): Plan | Failed {
 /** Computes `Plan.id` from a ring that already has the changes applied. */
 export function planIdOf(next: RingState): string {
   const owners = targetOwners(next).map((row) => [...row].sort((a, b) => a - b));
-  const outcome = normalizeRing({ ...next, owners, moves: [] });
+  const outcome = normalizeRing({ ...withoutReplicaEpochs(next), owners, moves: [] });
   const normalized = { ...outcome, generation: 1, epoch: 1, buckets: [], staged: [] };
   // A certificate renewal must not invalidate a reviewed plan.
   return md5Hex(encodeRing(withoutCertificates(normalized))).slice(0, 8);

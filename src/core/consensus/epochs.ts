@@ -19,6 +19,7 @@ import type { NodeContext, Propose, RingCallback } from "../node-context.ts";
 import { decodeRing, encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { forceGeneration } from "../ring/membership-changes.ts";
+import { withReplicaEpochs } from "../ring/replica-epochs.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import { RingAcceptor } from "./acceptor.ts";
 import { Proposer, votersOf } from "./proposer.ts";
@@ -101,7 +102,7 @@ export class Epochs {
     if ("kind" in next) done(next);
     else if (problem === undefined) {
       this.recovery.expectGeneration(next.generation);
-      this.#saveAndInstallRing(next, "decided", done);
+      this.#saveAndInstallRing(withReplicaEpochs(this.#deps.ring(), next), "decided", done);
     } else done(failed("INTERNAL", `the forced ring would be invalid: ${problem}`));
   }
 

@@ -12,6 +12,7 @@ import type { Ballot, EpochMessage } from "../messages.ts";
 import type { NodeContext, RingCallback, RingChange } from "../node-context.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
+import { withReplicaEpochs } from "../ring/replica-epochs.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { RingAcceptor } from "./acceptor.ts";
 import { type AcceptedProposal, compareBallots, latestAccepted } from "./vote.ts";
@@ -222,7 +223,8 @@ export class Proposer {
   #applyChange(now: Millis, state: RingState): RingState | undefined {
     const [proposal] = this.#proposalQueue;
     const outcome = proposal?.change(state);
-    if (outcome !== undefined && !("kind" in outcome) && outcome !== state) return outcome;
+    if (outcome !== undefined && !("kind" in outcome) && outcome !== state)
+      return withReplicaEpochs(this.#deps.ring(), outcome);
     this.#attempt = undefined;
     if (proposal !== undefined && outcome !== undefined) this.#finishProposal(proposal, outcome);
     this.#startNextAttempt(now);

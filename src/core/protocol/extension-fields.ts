@@ -22,6 +22,7 @@ import {
   hasCreationEpochs,
   readConsistency,
   readCreationEpochs,
+  replicaEpochs,
   writeConsistency,
   writeCreationEpochs,
 } from "./ring.ts";
@@ -149,6 +150,7 @@ export const extensionFields: readonly Field[] = [
   }),
   field(53, ring, hasCreationEpochs, { write: writeCreationEpochs, read: readCreationEpochs }),
   property(55, result("failed"), "index", varint),
+  property(57, ring, "replicaEpochs", replicaEpochs),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),
 ];

@@ -36,11 +36,25 @@ const bucketBytesMin = 5;
 const resolver = oneOf(resolverNames, "resolver");
 const bucket = struct<RingBucket>({ name: text, r: varint, w: varint, resolver, ttlMs: varint });
 const bucketList = list(bucket, bucketBytesMin, bucketsMax);
+const epochList = list(varint, 1, membersMax);
+
+/** One list of epochs for each partition. */
+export const replicaEpochs = {
+  write(writer: WireWriter, rows: readonly (readonly number[])[]): void {
+    for (const row of rows) epochList.write(writer, row);
+  },
+  read: (reader: WireReader, { owners }: RingState): readonly (readonly number[])[] =>
+    owners.map(() => epochList.read(reader)),
+};
 
 /** Encodes a ring for storage. The first byte is the cluster protocol version. */
 export function encodeRing(state: RingState): Uint8Array {
   return encodeVersioned(clusterProtocolOf(state), (writer) => {
     writeRing(writer, state);
+    if (clusterProtocolOf(state) >= 5) {
+      writer.u8(Number(state.replicaEpochs !== undefined));
+      if (state.replicaEpochs !== undefined) replicaEpochs.write(writer, state.replicaEpochs);
+    }
     if (state.buckets.some(({ consistency }) => consistency)) writeConsistency(writer, state);
     if (hasCreationEpochs(state)) writeCreationEpochs(writer, state);
   });
@@ -52,6 +66,8 @@ export function decodeRing(bytes: Uint8Array): RingState | undefined {
     const protocol = reader.u8();
     if (protocol < 1 || protocol > protocolVersionMax) return undefined;
     const state = readRing(reader);
+    if (protocol >= 5 && reader.u8Below(2, "replica epochs flag") === 1)
+      Object.assign(state, { replicaEpochs: replicaEpochs.read(reader, state) });
     if (protocol >= 3 && reader.at < reader.end) readConsistency(reader, state);
     if (protocol >= 4 && reader.at < reader.end) readCreationEpochs(reader, state);
     return protocol === 1 ? state : Object.assign(state, { protocol });

@@ -36,6 +36,7 @@ import {
   mustRebuildAfterRemoval,
   type OwnerGroup,
 } from "../ring/move-rule.ts";
+import { replicaEpochOf } from "../ring/replica-epochs.ts";
 import { Ring } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { CatchUp } from "./catch-up.ts";
@@ -290,16 +291,20 @@ export class ReplicaState implements ReplicaStateView {
     const previous = isConsistent && before !== undefined ? new Ring(before, ring.self) : undefined;
     // Earlier exchanges were not fenced. A rolled-back node may have served ballots nonetheless.
     if (previous && consistentBucketsOf(previous.state).size === 0) this.#rebuilds.clear();
-    for (let partition = 0; partition < ring.partitions; partition++) {
-      // If this node skipped epochs, it may have lost and regained the partition, so it must
-      // rebuild. An owner with no planned move can safely advance by two epochs, because losing and
-      // regaining a partition takes three: plan the move, complete it, and regain ownership.
+    const mustRebuild = (partition: Partition): boolean => {
+      const replicaEpoch = replicaEpochOf(ring, partition, ring.self);
+      if (replicaEpoch !== undefined) return replicaEpoch > epoch;
+      if (previous && mustRebuildAfterRemoval(previous, ring, partition, ring.self)) return true;
+      // Before protocol 5, a node that skipped epochs cannot tell whether it lost and regained the
+      // partition. That takes an owner with no planned move three epochs: plan the move, complete
+      // it, and regain ownership.
+      if (epochGap !== 2) return epochGap > 2;
       const isOwner = ring.owners(partition).includes(ring.self);
-      const wasHeldThroughout =
-        epochGap <= 1 ||
-        (epochGap === 2 && isOwner && wasStableOwner(before, partition, ring.self));
-      const mayLackWrites = previous && mustRebuildAfterRemoval(previous, ring, partition);
-      if (!wasHeldThroughout || !ring.holds(partition) || mayLackWrites) {
+      return !isOwner || !wasStableOwner(before, partition, ring.self);
+    };
+    for (let partition = 0; partition < ring.partitions; partition++) {
+      const mayLackWrites = !ring.holds(partition) || mustRebuild(partition);
+      if (mayLackWrites) {
         complete[partition] = 0;
         this.#rebuilds.delete(partition);
       }

@@ -45,6 +45,9 @@ const protocolOfFeature = {
 
   /** Pings and pongs carry the sender's health verdict. */
   nodeHealth: 5,
+  replicaEpochs: 5,
+  /** A node offers its Redis scripts to each peer that connects. */
+  scriptOffers: 5,
   /** A request is sent again only after a later marker on its lane was answered. */
   markers: 5,
   /** An owner relays the copy of a consistent write within its data centre. */

@@ -97,7 +97,7 @@ export function moveSyncOf(
 }
 
 /**
- * True if an owner was removed between two consecutive rings, and this node's replica could then
+ * True if an owner was removed between two consecutive rings, and the node's replica could then
  * form a majority without an acknowledged write. That is so if it became an owner without finishing
  * its move, or if half of the former owners would be a majority of the remaining ones.
  */
@@ -105,15 +105,16 @@ export function mustRebuildAfterRemoval(
   before: RingView,
   after: RingView,
   partition: Partition,
+  node: NodeId,
 ): boolean {
-  const dc = after.dcOf(after.self);
+  const dc = after.dcOf(node);
   const former = inDc(before, before.owners(partition), dc);
   const owners = inDc(after, after.owners(partition), dc);
-  if (!owners.includes(after.self) || former.every((node) => after.isMember(node))) return false;
-  // A node that skips an epoch can see a leave complete and the leaving node go at once.
+  if (!owners.includes(node) || former.every((owner) => after.isMember(owner))) return false;
+  // Before protocol 5, a node that skips an epoch can see a leave complete and its node go at once.
   const next = inDc(before, before.pendingOwners(partition) ?? none, dc);
   if (after.state.epoch === before.state.epoch + 2 && isSameSet(next, owners)) return false;
-  return !former.includes(after.self) || former.length >> 1 > owners.length >> 1;
+  return !former.includes(node) || former.length >> 1 > owners.length >> 1;
 }
 
 /** Lists the changes of serving data centre that the partition's active move causes. */

@@ -114,6 +114,11 @@ export interface RingState {
   readonly staged: readonly StagedChange[];
   /** The protocol version that every member supports. Absent means 1. It never decreases. */
   readonly protocol?: number;
+  /**
+   * For each partition, the epoch in which each replica last had to rebuild: first the owners, then
+   * the new owners of an active move. Absent in a cluster's first ring, and before protocol 5.
+   */
+  readonly replicaEpochs?: readonly (readonly number[])[];
 }
 
 export function clusterProtocolOf(state: RingState): number {

@@ -1,6 +1,8 @@
 /** Tests replica state transitions after a start, a disk loss and an epoch change. */
 import { describe, expect, test } from "vitest";
 import type { ReplicaStatus } from "../../../src/core/messages.ts";
+import { withReplicaEpochs } from "../../../src/core/ring/replica-epochs.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { keysIn, numberedKey, ReplicaCluster } from "../harness/replica-cluster.ts";
 import { memberOf } from "../harness/rings.ts";
@@ -357,7 +359,7 @@ describe("a new owner", () => {
     expect(areCurrent(cluster, 2, 3)).toBe(true);
   });
 
-  test("stays current after missing one epoch, but rebuilds after missing two", () => {
+  test("before protocol 5, rebuilds after missing two epochs, but not one", () => {
     const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
@@ -368,6 +370,21 @@ describe("a new owner", () => {
     expect([...statusesOf(cluster, 1)]).toEqual(["rebuilding"]);
     runUntilCurrent(cluster, 1, 2, 3);
     expect(areCurrent(cluster, 1, 2, 3)).toBe(true);
+  });
+
+  test("rebuilds only the partition that it lost and regained in missed epochs", () => {
+    const cluster = new ReplicaCluster({ nodes: 3 });
+    cluster.start();
+    runUntilCurrent(cluster, 1, 2, 3);
+    let { state } = cluster;
+    for (const owners of [state.owners.with(0, [2, 3]), state.owners, state.owners]) {
+      const next = { ...state, epoch: state.epoch + 1, owners, protocol: 5 };
+      state = withReplicaEpochs(new Ring(state, 2), next);
+    }
+    cluster.change(() => state);
+    expect(cluster.services(1).replicaState.of(0)).toBe("rebuilding");
+    expect(cluster.services(1).replicaState.of(1)).toBe("current");
+    expect(areCurrent(cluster, 2, 3)).toBe(true);
   });
 
   test("rebuilds a partition that was moving away before a missed epoch", () => {

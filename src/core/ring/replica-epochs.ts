@@ -1,0 +1,40 @@
+/**
+ * Records in the ring the epoch in which each replica last had to rebuild. A node that skips epochs
+ * then rebuilds the same partitions as if it had installed every ring.
+ */
+import type { NodeId, Partition } from "../base/ids.ts";
+import { consistentBucketsOf } from "./consistent-buckets.ts";
+import { supports } from "./features.ts";
+import { mustRebuildAfterRemoval } from "./move-rule.ts";
+import { Ring, type RingView } from "./ring.ts";
+import type { RingState } from "./ring-state.ts";
+
+/** Returns `next`, the direct successor of `before`, with updated `replicaEpochs`. */
+export function withReplicaEpochs(before: RingView, next: RingState): RingState {
+  if (!supports(next, "replicaEpochs")) return next;
+  const after = new Ring(next, before.self);
+  const isConsistent = consistentBucketsOf(next).size > 0;
+  const epochOf = (partition: Partition, node: NodeId): number => {
+    if (!before.replicas(partition).includes(node)) return next.epoch;
+    if (isConsistent && mustRebuildAfterRemoval(before, after, partition, node)) return next.epoch;
+    // Without a record, the replica may have been new in the previous ring.
+    return replicaEpochOf(before, partition, node) ?? before.state.epoch;
+  };
+  const replicaEpochs = next.owners.map((_, partition) =>
+    after.replicas(partition).map((node) => epochOf(partition, node)),
+  );
+  return { ...next, replicaEpochs };
+}
+
+export function withoutReplicaEpochs({ replicaEpochs: _, ...state }: RingState): RingState {
+  return state;
+}
+
+/** Returns undefined if the ring has no replica epochs, or the node has no replica. */
+export function replicaEpochOf(
+  ring: RingView,
+  partition: Partition,
+  node: NodeId,
+): number | undefined {
+  return ring.state.replicaEpochs?.[partition]?.[ring.replicas(partition).indexOf(node)];
+}
