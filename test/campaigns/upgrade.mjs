@@ -1,8 +1,8 @@
 /**
- * `npm run campaign -- upgrade [0.1.0 0.2.0 0.3.0]` tests a rolling upgrade of three nodes from each
+ * `npm run campaign -- upgrade [VERSION...]` tests a rolling upgrade of three nodes from each
  * given release (default: all), under load from old and new clients. It also rolls one node back,
  * and verifies every acknowledged write. From 0.3.0, the load includes a consistent bucket and
- * Redis values.
+ * Redis values. From 0.4.0, it includes transactions and watches.
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -22,6 +22,7 @@ import { checkWatchesRefused, checkWatchesWork } from "../compat/watches.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
 import { ConsistentLoad } from "./consistent-load.mjs";
+import { TransactionLoad } from "./transaction-load.mjs";
 
 const versions = process.argv.length > 2 ? process.argv.slice(2) : releasedVersions;
 if (!versions.every((version) => releasedVersions.includes(version))) {
@@ -70,6 +71,8 @@ async function run() {
     ? new ConsistentLoad(clients, redisAddresses)
     : undefined;
   await consistentLoad?.start(load);
+  const transactionLoad = releaseHasProtocol4() ? new TransactionLoad(clients) : undefined;
+  await transactionLoad?.start(load);
   await load.progress(20);
 
   // SIGKILL skips the clean shutdown, so an upgraded or rolled-back node must replay the WAL
@@ -104,6 +107,7 @@ async function run() {
   await waitForConvergence(clients.new);
   log(`verified ${await load.verify()} keys with both clients`);
   if (consistentLoad) log(`verified ${await consistentLoad.verify()} consistent and Redis writes`);
+  if (transactionLoad) log(`verified ${await transactionLoad.verify()} transfers and both watches`);
   log("completed operations:", load.completed);
   log(`${load.failures.length} failed operations:`, new Set(load.failures));
   await checkOldKvctl();
@@ -122,6 +126,11 @@ function secretFile() {
 /** Protocol 3 added blob files, consistent buckets and Redis commands. */
 function releaseHasProtocol3() {
   return protocols.old >= 3;
+}
+
+/** Protocol 4 added transactions and watches. */
+function releaseHasProtocol4() {
+  return protocols.old >= 4;
 }
 
 async function start(id, version) {
@@ -249,9 +258,9 @@ async function checkConsistentBucket() {
   assert.equal(Buffer.from((await current.get(key)).value).toString(), "old");
 }
 
-/** Checks that watches are refused until every member is upgraded, and then see an old client's writes. */
+/** Checks that watches are refused before protocol 4, and then see an old client's writes. */
 async function checkWatch() {
-  if (isUpgraded()) {
+  if (isUpgraded() || releaseHasProtocol4()) {
     await checkWatchesWork(clients.new.bucket("watched"), clients.old.bucket("watched"));
     return;
   }
@@ -263,12 +272,12 @@ async function checkWatch() {
 }
 
 /**
- * Checks that transactions are refused until every member is upgraded, and then work in a new bucket
- * and in one that 0.3.0 has created.
+ * Checks that transactions are refused before protocol 4, and then work in a new bucket
+ * and in one that the release has created.
  */
 async function checkTransactions() {
   const oldBuckets = releaseHasProtocol3() ? ["consistent"] : [];
-  if (isUpgraded()) {
+  if (isUpgraded() || releaseHasProtocol4()) {
     await clients.new.createBucket("transactions", { consistent: true });
     for (const name of ["transactions", ...oldBuckets])
       await checkTransactionsWork(clients.new.bucket(name), clients.old.bucket(name));
