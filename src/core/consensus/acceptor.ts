@@ -3,6 +3,7 @@
  * node still honours the vote after a crash.
  */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Ballot } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -57,6 +58,7 @@ export class RingAcceptor {
 
   /** Handles a prepare request or, if `state` is given, an accept request. */
   vote(now: Millis, ballot: Ballot, state: RingState | undefined, done: ReplyCallback): void {
+    assert(this.#isLoaded, "an acceptor loads its saved vote before it votes");
     const vote = this.#currentVote();
     if (compareBallots(ballot, vote.promised) < 0) {
       done({ kind: "rejected", by: vote.promised }, now);
@@ -75,7 +77,8 @@ export class RingAcceptor {
   ): void {
     const { generation, epoch } = this.#deps.ring().state;
     const known = latestAccepted([accepted, this.#currentVote().accepted]);
-    const vote = { generation, epoch: epoch + 1, promised: ballot, accepted: known };
+    const promised = compareBallots(ballot, this.promised) > 0 ? ballot : this.promised;
+    const vote = { generation, epoch: epoch + 1, promised, accepted: known };
     const onError = (): void => done(false);
     this.#saveVote(vote, () => done(true), onError);
   }
@@ -91,6 +94,7 @@ export class RingAcceptor {
   /** Updates the vote in memory, then on disk. If the write fails, the vote is never sent. */
   #saveVote(vote: Vote, done: (now: Millis) => void, onError: () => void = () => {}): void {
     const { effects } = this.#deps;
+    assert(compareBallots(vote.promised, this.promised) >= 0, "a promise never decreases");
     this.#savedVote = vote;
     const bytes = voteRecord.encode(vote);
     effects.store({ kind: "save-meta", name: voteRecordName, bytes }, (outcome, now) => {

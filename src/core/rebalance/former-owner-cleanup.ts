@@ -5,6 +5,7 @@
  * deleted once every owner reports a complete replica.
  */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { ExchangePair } from "../anti-entropy/schedule.ts";
 import { groupBy } from "../base/group-by.ts";
 import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.ts";
@@ -112,6 +113,7 @@ export class FormerOwnerCleanup {
     replica.isHandingOver = true;
     this.#activeHandoverCount += 1;
     const done = (isHandedOver: boolean): void => {
+      assert(replica.isHandingOver, "each handover ends once");
       replica.isHandingOver = false;
       replica.isHandedOver ||= isHandedOver;
       this.#activeHandoverCount -= 1;
@@ -153,6 +155,8 @@ export class FormerOwnerCleanup {
       return;
     }
     const [partition, replica] = safe;
+    assert(replica.isHandedOver, "a partition is handed over before it is dropped");
+    assert(!this.#deps.ring().holds(partition), "a replica never drops its partition");
     this.#isDropping = true;
     effects.store({ kind: "drop-partition", partition }, (outcome, later) => {
       this.#isDropping = false;

@@ -7,6 +7,7 @@
  * source's. Before protocol 3 it skips all non-empty leaves, and anti-entropy completes them.
  */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import { leavesPerTree } from "../anti-entropy/merkle.ts";
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
@@ -122,6 +123,7 @@ export class InboundTransfer {
 
   /** Starts streaming, or resumes where the previous source stopped. */
   stream(now: Millis, source: NodeId): void {
+    assert(this.source === undefined, "a transfer has one source at a time");
     this.source = source;
     this.#hasStartedStream = true;
     this.startedAt ??= now;
@@ -227,7 +229,8 @@ export class InboundTransfer {
     });
   }
 
-  #onMerged(now: Millis, request: ChunkRequest, { next }: Chunk): void {
+  #onMerged(now: Millis, request: ChunkRequest, { index, next }: Chunk): void {
+    assert(index === request.nextChunkIndex, "chunks are merged in order");
     request.nextChunkIndex += 1;
     request.lastActivityAt = now;
     this.#timeoutCount = 0;

@@ -15,6 +15,7 @@
  * A refusal, timeout, node failure, data loss or ring change aborts the round and removes nothing.
  */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
@@ -158,6 +159,7 @@ export class GcRound {
   }
 
   #enterStep(now: Millis, step: Step, waiting: readonly NodeId[]): void {
+    assert(this.#step !== "done", "a GC round that has ended never resumes");
     this.#step = step;
     this.#stepStartedAt = now;
     this.#awaitedNodes = new Set(waiting);
@@ -274,6 +276,12 @@ export class GcRound {
   }
 
   #succeed(now: Millis): void {
+    assert(
+      this.#step === "seal" && this.#awaitedNodes.size === 0,
+      "every owner confirms a GC round",
+    );
+    for (const { round } of this.#roundsByOwner.values())
+      assert(this.#roundNumber > round, "a new watermark is above that of every owner");
     this.#step = "done";
     const { expiredBefore } = this.#deps;
     const events = toSortedDots(this.#maxCounters);

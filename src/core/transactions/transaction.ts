@@ -10,6 +10,7 @@
  * sends a lock again only after a refusal: a late copy could apply the commit again.
  */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
@@ -56,7 +57,7 @@ class Attempt {
   phase: "locking" | "committing" | "aborted" = "locking";
   /** Undefined until the primary is locked, and while a renewal is running. */
   renewAt: Millis | undefined;
-  /** A commit has failed, but may have been stored. */
+  /** A commit has succeeded, or has failed but may have been stored. */
   mayBeCommitted = false;
 
   constructor(id: AttemptId, startedAt: Millis) {
@@ -109,6 +110,7 @@ export class Transaction {
       this.fail(refusal);
       return;
     }
+    assert((this.#attempt?.phase ?? "aborted") === "aborted", "one attempt runs at a time");
     const id = { at: random.below(2 ** 31), nonce: random.below(2 ** 32), retried: false };
     this.#attempt = new Attempt(id, this.#deps.now());
     this.#lock(this.#attempt, 0);
@@ -175,6 +177,8 @@ export class Transaction {
 
   #onLocked(attempt: Attempt, index: number, locked: LockedKey): void {
     const { length } = this.keys;
+    assert(attempt.locked[index] === undefined, "an attempt locks each key once");
+    assert(index === 0 || attempt.locked[0] !== undefined, "the primary is locked first");
     attempt.locked[index] = locked;
     attempt.lockedCount += 1;
     this.#hasWaited ||= locked.hasWaited;
@@ -239,11 +243,14 @@ export class Transaction {
   #commit(attempt: Attempt, writes: readonly KeyWrite[], result: Result): void {
     const deps = this.#deps;
     const hasWrites = writes.some(({ written }) => written !== undefined);
+    assert(attempt.phase !== "aborted", "an aborted attempt never commits");
+    assert(attempt.lockedCount === this.keys.length, "a commit holds every lock");
     attempt.phase = "committing";
     this.#decide(attempt, "commit", writes, (decided) => {
       const failure = decided.kind === "failed" ? decided : undefined;
       attempt.mayBeCommitted ||= hasWrites && failure !== undefined && failure.applied !== "no";
       if (decided.kind === "step" && decided.outcome === "committed") {
+        attempt.mayBeCommitted = true;
         this.#answer(result);
         finishCommit(deps, this.#command.key.bucket, attempt.id, writes, () => deps.onEnd(this));
       } else if (!attempt.mayBeCommitted) this.#abort(attempt, failure);
@@ -266,6 +273,7 @@ export class Transaction {
 
   /** Releases the locks, and starts another attempt if one can succeed. No failure means contention. */
   #abort(attempt: Attempt, failure: Failed | undefined): void {
+    assert(!attempt.mayBeCommitted, "an attempt that may be committed never aborts");
     const wasStale = attempt.phase === "committing";
     attempt.phase = "aborted";
     attempt.locked.forEach((_, index) => {

@@ -1,5 +1,6 @@
 /** Admits and runs the transactions that this node coordinates, and recovers the stale locks that it meets. */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed, overloaded } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
@@ -140,6 +141,7 @@ export class Transactions {
     this.#runningStepCount += 1;
     this.#deps.request(this.#deps.now(), command, (result) => {
       this.#ended.push(() => {
+        assert(this.#runningStepCount > 0, "each step ends once");
         this.#runningStepCount -= 1;
         done(result.kind === "step" || result.kind === "failed" ? result : unexpected(result));
       });
