@@ -3,7 +3,7 @@
  * if they may be slow.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { toBinary } from "../base/binary.ts";
+import { toBinary, utf8 } from "../base/binary.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
@@ -13,7 +13,14 @@ import type { TransactionInput } from "../updates/atomic.ts";
 import type { Evaluator, EvaluatorInput, Step, Steps } from "../updates/evaluator.ts";
 import type { TransactionReplies } from "../updates/redis-update.ts";
 import type { KeyState } from "../updates/update.ts";
-import { needsThread, type RedisJob, type RedisOutcome, runJob, type StoredState } from "./run.ts";
+import {
+  needsThread,
+  type RedisJob,
+  type RedisOutcome,
+  RedisRun,
+  runJob,
+  type StoredState,
+} from "./run.ts";
 
 /** Never calls `done` synchronously. */
 export type RunInThread = (
@@ -26,7 +33,7 @@ export function redisEvaluator(random: Random, runInThread: RunInThread): Evalua
     evaluate(input, done) {
       const refusals = input.updates.map((_, index) => input.refusalOf(index, false));
       const job = jobOf(input, refusals, random.below(2 ** 32));
-      if (!needsThread(job)) return stepsOf(job, runJob(job), refusals);
+      if (!needsThread(job)) return stepsOf(job, runInline(job), refusals);
       runInThread(job, (outcome, now) => done(stepsOf(job, outcome, refusals), now));
       return undefined;
     },
@@ -63,8 +70,19 @@ export function redisTransactionEvaluator(random: Random, runInThread: RunInThre
     if (locked.some(({ revision }, i) => (revisions[i] ?? revision) !== revision))
       reply([undefined]);
     else if (needsThread(job)) runInThread(job, finish);
-    else finish(runJob(job));
+    else finish(runInline(job));
   };
+}
+
+/** A run changes no state of the node. As in a thread, a bug in a command fails only the job. */
+function runInline(job: RedisJob): RedisOutcome {
+  try {
+    return runJob(job);
+  } catch (error) {
+    const run = new RedisRun(job);
+    run.fail(`ERR INTERNAL applied=no ${utf8(String(error))}; report it as a bug`);
+    return run.outcome();
+  }
 }
 
 function jobKeyOf({ bytes }: Key, { values, expiresAt }: KeyState): RedisJob["keys"][number] {

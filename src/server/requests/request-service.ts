@@ -37,7 +37,7 @@ import type { RingState } from "../../core/ring/ring-state.ts";
 import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { contextOf, emptyContext } from "../../core/versions/versions.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
-import { ClusterError } from "../../errors.ts";
+import { ClusterError, isError } from "../../errors.ts";
 import {
   authorizeCommand,
   type Caller,
@@ -109,6 +109,7 @@ export class RequestService {
   });
   /** Called when a drain starts. */
   readonly drainListeners: (() => void)[] = [];
+  readonly #log: Log;
   readonly #logRefusal: (fields: object) => void;
   readonly #wallTime: () => Millis;
   readonly #pauses = new PauseDetector();
@@ -116,6 +117,7 @@ export class RequestService {
   readonly #submitted = new NumberTable<ClientRequest | ResultCallback>();
   /** The polls of watches, for which a drain does not wait. */
   readonly #polls = new NumberTable<ResultCallback>();
+  readonly #pubSubCalls = new NumberTable<(failure: Failed) => void>();
   #node: ServingNode | undefined;
   #lastRequestId: RequestId = 0;
   /** Collects the single-key commands during `inBatch`. */
@@ -125,6 +127,7 @@ export class RequestService {
   #onDrained: (() => void) | undefined;
 
   constructor(log: Log, wallTime: () => Millis = () => dateNow()) {
+    this.#log = log;
     this.#wallTime = wallTime;
     this.#logRefusal = throttleLog(
       (fields, suppressed) => log.audit("command.refused", { ...fields, suppressed }),
@@ -260,12 +263,38 @@ export class RequestService {
     }
   }
 
+  /** Calls either `call.done`, or `onFailure` if the node stops first. */
+  callPubSub(call: PubSubCall, onFailure: (failure: Failed) => void): void {
+    if (this.#state === "closed") {
+      onFailure(interruptedFailure());
+      return;
+    }
+    const id = ++this.#lastRequestId;
+    this.#pubSubCalls.add(id, onFailure);
+    const done = (result: never): void => this.#pubSubCalls.take(id) && call.done(result);
+    this.node.pubsub.call({ ...call, done } as PubSubCall);
+  }
+
+  /** A bug in a listener leaves the core intact, so it fails one request and does not stop the node. */
   reply(id: RequestId, result: Result): void {
-    const target = this.#submitted.take(id);
-    if (target === undefined) this.#polls.take(id)?.(result);
-    else if (typeof target === "function") target(result);
-    else this.#answer(target, result);
+    const target = this.#submitted.take(id) ?? this.#polls.take(id);
+    if (target !== undefined && !this.#tryReply(target, result)) {
+      const message = "internal error; see the node's log for details";
+      this.#tryReply(target, failed("INTERNAL", message, { applied: "maybe" }));
+    }
     if (this.inFlightCount === 0) this.#onDrained?.();
+  }
+
+  #tryReply(target: ClientRequest | ResultCallback, result: Result): boolean {
+    try {
+      if (typeof target === "function") target(result);
+      else this.#answer(target, result);
+      return true;
+    } catch (error) {
+      const what = (isError(error) && error.stack) || String(error);
+      this.#log.error("core.failed", { during: "reply", what });
+      return false;
+    }
   }
 
   /** Returns the estimator for a new connection whose client chooses its own operation IDs. */
@@ -303,9 +332,9 @@ export class RequestService {
   close(): void {
     this.#state = "closed";
     this.#pauses.stop();
-    const message = "the node stopped before the request completed";
     for (const id of [...this.#submitted.keys(), ...this.#polls.keys()])
-      this.reply(id, failed("CLOSED", message, { applied: "maybe" }));
+      this.reply(id, interruptedFailure());
+    for (const id of this.#pubSubCalls.keys()) this.#pubSubCalls.take(id)?.(interruptedFailure());
   }
 
   /** Authorizes and returns the command for the core. A write gets its verified context and send time. */
@@ -391,6 +420,10 @@ function withoutContext(result: ResultWithContext): Result {
 function withOlderCode(result: Result): Result {
   const isRefused = result.kind === "failed" && result.code === "PRECONDITION_FAILED";
   return isRefused ? { ...result, code: "CONFLICT" } : result;
+}
+
+function interruptedFailure(): Failed {
+  return failed("CLOSED", "the node stopped before the request completed", { applied: "maybe" });
 }
 
 function stoppedFailure(): Failed {

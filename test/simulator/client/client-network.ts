@@ -10,7 +10,7 @@ import { signContext, verifyContext } from "../../../src/core/protocol/signed-co
 import { clientLimits } from "../../../src/server/connections/client-connection.ts";
 import { Clients } from "../../../src/server/connections/clients.ts";
 import type { IncomingConnection } from "../../../src/server/listener/listener.ts";
-import { silentLog } from "../../../src/server/logging/log.ts";
+import { type Log, silentLog } from "../../../src/server/logging/log.ts";
 import { createProtocolStats } from "../../../src/server/metrics/request-metrics.ts";
 import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
@@ -34,6 +34,13 @@ export const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
 export const grant = {
   principal: { name: "simulator", role: "admin", scopes: undefined },
 } as const;
+/** A node only logs an exception in a reply callback. In the simulator, it ends the run. */
+const throwingLog: Log = {
+  ...silentLog,
+  error: (event, fields) => {
+    throw new Error(`${event} ${JSON.stringify(fields)}`);
+  },
+};
 const latencyMsMax = 2;
 /** TCP's minimum retransmission timeout. */
 const retransmitMs = 200;
@@ -217,7 +224,7 @@ export class ClientNetwork {
     const ring = this.cluster.ringOf(host.id);
     const { clusterId } = ring;
     const wallTime = () => incarnation.clock.wall();
-    const requests = this.globals.withGate(gate, () => new RequestService(silentLog, wallTime));
+    const requests = this.globals.withGate(gate, () => new RequestService(throwingLog, wallTime));
     requests.attach({
       id: host.id,
       contextKeys: {

@@ -55,8 +55,11 @@ export const pubsubCommands: SessionCommands = {
 
 /** Resolves with the number of receivers. Messages are delivered in the order of the calls. */
 export function publish({ server }: Session, { channel, message }: Publication): Promise<number> {
-  const { pubsub } = server.requests.node;
-  return new Promise((done) => pubsub.call({ kind: "publish", channel, message, done }));
+  return new Promise((done, reject) =>
+    server.requests.callPubSub({ kind: "publish", channel, message, done }, (failure) =>
+      reject(failureError(failure)),
+    ),
+  );
 }
 
 function subscribeCommand(command: string, kind: SubscriptionKind): SessionCommand {
@@ -106,8 +109,11 @@ function checkAvailable({ server: { requests } }: Session): void {
 
 function query(session: Session, what: SubscriptionQuery): Promise<readonly PubSubAnswer[]> {
   checkAvailable(session);
-  const { pubsub } = session.server.requests.node;
-  return new Promise((done) => pubsub.call({ kind: "query", ...what, done }));
+  return new Promise((done, reject) =>
+    session.server.requests.callPubSub({ kind: "query", ...what, done }, (failure) =>
+      reject(failureError(failure)),
+    ),
+  );
 }
 
 /** Returns the distinct channels or patterns in the cluster that the caller may access. */
