@@ -56,6 +56,7 @@ export class NumberTable<T> {
 
   /** Returns the keys in ascending order. */
   keys(): readonly number[] {
+    if (this.#size === 0) return [];
     return [...this.#keys.filter((key) => key !== emptySlot).sort()];
   }
 
