@@ -1,4 +1,5 @@
 /** The fuzz targets: every decoder of untrusted bytes or text. */
+import { clusterTargets } from "./cluster-targets.ts";
 import { contextDecoders } from "./context-decoders.ts";
 import { engineDecoders } from "./engine-decoders.ts";
 import type { FuzzTarget } from "./fuzzer.ts";
@@ -10,6 +11,7 @@ import { wireDecoders } from "./wire-decoders.ts";
 export const decoders: readonly FuzzTarget[] = [
   ...wireDecoders,
   ...messageDecoders,
+  ...clusterTargets,
   ...nodeDecoders,
   ...engineDecoders,
   ...contextDecoders,

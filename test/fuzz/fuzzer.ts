@@ -20,6 +20,8 @@ export interface FuzzTarget {
   readonly name: string;
   /** This target's relative share of all fuzz inputs. Faster decoders have higher weights. */
   readonly weight: number;
+  /** An input is a whole simulated run, so the time and memory limits of a decoder do not apply. */
+  readonly isCluster?: boolean;
   /** Builds the samples and loads lazy dependencies before timing starts. */
   prepare(): CaseGenerator | Promise<CaseGenerator>;
 }
@@ -90,7 +92,7 @@ async function runCases(
     const { user, system } = process.cpuUsage(cpuBefore);
     const ms = Math.min(performance.now() - start, (user + system) / 1000);
     const grown = memoryBytes() - before - 4 * fuzzCase.bytes;
-    if (ms > inputMsMax || grown > memoryAllowanceBytes) {
+    if (!decoder.isCluster && (ms > inputMsMax || grown > memoryAllowanceBytes)) {
       const cost = ms > inputMsMax ? `${ms.toFixed(0)} ms` : `${grown} bytes more than allowed`;
       throw new Error(
         `${replayCommand(decoder, seed, input)}: took ${cost}: ${formatInput(fuzzCase)}`,

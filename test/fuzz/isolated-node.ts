@@ -108,7 +108,7 @@ export class IsolatedNode {
 }
 
 /** Encodes and decodes the message. Returns undefined if the wire format cannot represent it. */
-function roundTrip(message: Message): Message | undefined {
+export function roundTrip(message: Message): Message | undefined {
   const writer = new FrameWriter(protocolVersionMax);
   writer.add(message);
   const [bytes = new Uint8Array(0)] = writer.take();

@@ -8,7 +8,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { EffectSink, StoreOutcome } from "../events.ts";
 import type { RingView } from "../ring/ring.ts";
-import type { AdminArguments } from "./handler.ts";
+import { type AdminArguments, quoteArgument } from "./handler.ts";
 
 export interface CheckpointQuestion {
   readonly ask: "checkpoint";
@@ -32,7 +32,7 @@ export function parseCheckpointArguments(
     return failed("INVALID_ARGUMENT", `cannot create checkpoint: ${problem}`);
   }
   if (typeof node !== "number" || (node !== 0 && !ring.isMember(node))) {
-    return failed("NODE_UNKNOWN", `node ${String(node)} is not a member of the cluster`);
+    return failed("NODE_UNKNOWN", `node ${quoteArgument(node)} is not a member of the cluster`);
   }
   return { ask: "checkpoint", name, node };
 }

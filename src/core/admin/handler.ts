@@ -29,3 +29,12 @@ export function tryParseJson(text: string): unknown {
 export function isObject(value: unknown): value is AdminArguments {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
+
+/**
+ * Quotes an argument for an error message. Converting a list or an object to text can throw: it may
+ * be nested too deeply, or have a `toString` field.
+ */
+export function quoteArgument(value: unknown): string {
+  if (typeof value === "object" && value !== null) return Array.isArray(value) ? "[...]" : "{...}";
+  return String(JSON.stringify(value)).slice(0, 100);
+}

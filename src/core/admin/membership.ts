@@ -18,7 +18,7 @@ import {
 } from "../ring/ring-state.ts";
 import { abortChanges, commitStaged, stageChange, stageJoin } from "../ring/staging.ts";
 import { type ForceDeps, forceRing } from "./force.ts";
-import type { AdminArguments, AdminRequest } from "./handler.ts";
+import { type AdminArguments, type AdminRequest, quoteArgument } from "./handler.ts";
 import { buildPlan, estimateSizes, type Plan, planIdOf } from "./plan.ts";
 
 type MemberChange = Exclude<StagedChange, { readonly kind: "join" }>;
@@ -144,7 +144,8 @@ function commitReviewedPlan(state: RingState, id: unknown): RingState | Failed {
   if ("kind" in next || id === undefined) return next;
   const current = planIdOf(next);
   if (current === id) return next;
-  return failed("PLAN_CHANGED", `the plan changed from ${id} to ${current}; review it again`);
+  const reviewed = typeof id === "string" ? id : quoteArgument(id);
+  return failed("PLAN_CHANGED", `the plan changed from ${reviewed} to ${current}; review it again`);
 }
 
 export function handleRingForce(deps: MembershipDeps, request: ChangeRequest): void {
@@ -172,10 +173,7 @@ function parseChange(
 ): MemberChange | Failed {
   const node = resolveNode(name, state);
   if (node === undefined) {
-    // Quote only strings and numbers: an object may be nested too deeply for JSON.stringify.
-    const isName = typeof name === "string" || typeof name === "number";
-    const label = isName ? JSON.stringify(name).slice(0, 64) : "the given node";
-    return failed("NODE_UNKNOWN", `${label} is not a member of the cluster`);
+    return failed("NODE_UNKNOWN", `${quoteArgument(name)} is not a member of the cluster`);
   }
   if (kind === "leave" || kind === "remove") return { kind, node };
   if (kind !== "weight")

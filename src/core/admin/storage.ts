@@ -5,6 +5,7 @@ import type { NodeId } from "../base/ids.ts";
 import type { StorageReport } from "../events.ts";
 import { type Feature, supports } from "../ring/features.ts";
 import { currentMembers, type Member, type RingState } from "../ring/ring-state.ts";
+import { quoteArgument } from "./handler.ts";
 
 /** Returns the member with this ID or address, or all members if `node` is undefined. */
 export function selectMembers(state: RingState, node?: unknown): readonly Member[] | Failed {
@@ -14,10 +15,7 @@ export function selectMembers(state: RingState, node?: unknown): readonly Member
     ({ id, address }) => node === id || node === `${id}` || node === address,
   );
   if (named.length > 0) return named;
-  return failed(
-    "NODE_UNKNOWN",
-    `node ${JSON.stringify(node).slice(0, 100)} is not a member of the cluster`,
-  );
+  return failed("NODE_UNKNOWN", `node ${quoteArgument(node)} is not a member of the cluster`);
 }
 
 /** Returns the recipients of a question that needs `feature`: all members, or before that only `self`. */

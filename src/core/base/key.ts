@@ -3,7 +3,9 @@
  * byte, key) in a named bucket. Its top bits select the partition.
  */
 
+import { toBinary } from "./binary.ts";
 import type { Partition } from "./ids.ts";
+import { keyBytesMax } from "./limits.ts";
 import { md5First64 } from "./md5.ts";
 import { memoize } from "./memoize.ts";
 
@@ -33,6 +35,8 @@ export function partitionOf(key: Pick<Key, "high">, partitions: number): Partiti
 
 /** Converts a key to a string for use in a Map. `Reflect.apply` is twice as fast as a spread. */
 export function toMapKey({ bucket, bytes }: Key): string {
+  // A key that is not validated yet may exceed the limit on the arguments of a call.
+  if (bytes.length > keyBytesMax) return `${bucket}\0${toBinary(bytes)}`;
   const text: string = Reflect.apply(String.fromCharCode, undefined, bytes);
   return `${bucket}\0${text}`;
 }

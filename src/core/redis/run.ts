@@ -98,8 +98,9 @@ export function needsThread({ updates, keys }: RedisJob): boolean {
 
 function mayTakeLong(argv: Argv): boolean {
   if (isScript(argv) || argv.length > inlineArgumentsMax) return true;
-  const hasWork = argv.length > 2 || argv[0]!.startsWith("sort");
-  return hasWork && keyCommands.get(argv[0]!)?.mayBeSlow === true;
+  const [name = ""] = argv;
+  const hasWork = argv.length > 2 || name.startsWith("sort");
+  return hasWork && keyCommands.get(name)?.mayBeSlow === true;
 }
 
 export function isScript([name]: Argv): boolean {

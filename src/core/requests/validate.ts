@@ -125,14 +125,14 @@ function validateOperations(operations: readonly KeyOperation[]): Failed | undef
 }
 
 function validateScan(
-  { partition, limit }: CommandOf<"scan">,
+  { partition, limit, after }: CommandOf<"scan">,
   partitions: number,
 ): Failed | undefined {
   if (!(Number.isInteger(partition) && partition >= 0 && partition < partitions)) {
     const range = `0..${partitions - 1}`;
     return failed("RANGE_INVALID", `partition ${partition} is out of range ${range}`);
   }
-  return validateLimit(limit);
+  return (after && validateKey(after)) ?? validateLimit(limit);
 }
 
 /** An exclusive start or an inclusive end is sent as the key followed by a zero byte. */
