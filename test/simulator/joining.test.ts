@@ -1,7 +1,9 @@
 /** Nodes join a cluster that serves requests. */
+
 import { expect, test } from "vitest";
 import { SimCluster } from "./cluster.ts";
 import { startClient } from "./load.ts";
+import { get, put } from "./scenario-steps.ts";
 import { keyFrom } from "./workload.ts";
 
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
@@ -63,3 +65,29 @@ test.each(["no-hints", "rounds", "filled", "filled-ask", "transfer-ask", "transf
     expect(cluster.ring.owners.flat()).toContain(id);
   },
 );
+
+test("a peer answers a new member's read once it has installed the member's ring", async () => {
+  const cluster = new SimCluster({ seed: 25, nodes: 3 });
+  await cluster.start();
+  await put(cluster, 1, "key", "value", { w: 3 });
+  let reads = 0;
+  cluster.intercept = (from, to, { kind }) => {
+    if (to !== 3) return false;
+    // Only the first read arrives, and the ring follows it.
+    if (from === 4 && kind.startsWith("read")) return ++reads > 1;
+    return kind === "ring" && reads === 0;
+  };
+  const id = await cluster.join(1);
+  expect(cluster.coreOf(3).ring.isMember(id)).toBe(false);
+  expect(await get(cluster, id, "key", 3)).toMatchObject({ values: ["value"], degraded: false });
+});
+
+test("reads of absent keys are not degraded while a new member awaits its hints", async () => {
+  const cluster = new SimCluster({ seed: 26, nodes: 2, n: 2 });
+  await cluster.start();
+  cluster.intercept = (_from, _to, { kind }) => kind === "no-hints";
+  await cluster.join(1);
+  await cluster.run(10_000);
+  for (const key of keys)
+    expect(await get(cluster, 1, key)).toMatchObject({ values: [], degraded: false });
+});

@@ -4,7 +4,7 @@ import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { versionsAt } from "../inspect.ts";
 import { gcTunings } from "../situation.ts";
 import { keyNamed } from "./recorder.ts";
-import { carriesRecords, get, isRequestOrData, Scenario, set } from "./scenario.ts";
+import { carriesRecords, get, increment, isRequestOrData, Scenario, set } from "./scenario.ts";
 
 test.each([
   { leader: "has the new watermark", getsWatermark: true },
@@ -68,3 +68,42 @@ test("a delayed write of an old leader does not undo a collected delete", async 
   await cluster.run(100);
   expect(isEmpty(await versionsAt(cluster, c, keyNamed(scenario.name)))).toBe(true);
 });
+
+test.each(["a new key", "an existing key"])(
+  "a write of %s resumes after another data centre's watermark has fenced it",
+  async (kind) => {
+    const dcOf = (id: number): string => (id === 1 ? "a" : "b");
+    const scenario = await Scenario.start({
+      nodes: 2,
+      n: 1,
+      r: 1,
+      w: 1,
+      partitions: 2,
+      dcOf,
+      gcTuning: gcTunings.eager,
+    });
+    const { cluster, recorder } = scenario;
+    await cluster.admin(2, "bucket-create", { name: "remote", consistent: true, home: "b" });
+    await scenario.call(1, kind === "a new key" ? get : set(0));
+    // Deletes in the other data centre start GC rounds, whose watermarks hold its higher ballot.
+    const held: (() => void)[] = [];
+    cluster.intercept = (_from, _to, message, send) =>
+      message.kind === "sealed" && held.push(send) > 0;
+    for (const request of [set(1), { kind: "delete" } as const])
+      await scenario.settle(
+        Promise.all([..."abcdef"].map((key) => recorder.send(2, `remote/${key}`, request, 4_000))),
+      );
+    expect(await cluster.runUntil(() => held.length === 2, 20_000)).toBe(true);
+    // The watermark overtakes the write on its way to the leader's store.
+    const store = cluster.storeOf(1);
+    const run = store.run.bind(store);
+    let writes = 0;
+    store.run = (work, done) => {
+      if (work.kind !== "replicate" || ++writes > 1) return run(work, done);
+      for (const send of held) send();
+      cluster.timeline.after(40, () => run(work, done));
+    };
+    expect(await scenario.call(1, increment)).toMatchObject({ outcome: "ok", result: 1 });
+    expect(writes).toBe(2);
+  },
+);
