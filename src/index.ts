@@ -58,12 +58,14 @@ export type * from "./client/api.ts";
 export { type GSet, gSet } from "./client/crdt/g-set.ts";
 export { type OrSet, orSet } from "./client/crdt/or-set.ts";
 export type { DescribedVersions } from "./core/admin/describe.ts";
+export type { HealthIssue } from "./core/admin/health-issues.ts";
 export type { KeyCount } from "./core/admin/key-counts.ts";
 export type { Plan } from "./core/admin/plan.ts";
 export type { NodeStatus, NodeUsage, Status } from "./core/admin/status.ts";
 export type { DamagedTable } from "./core/base/damage.ts";
 export { type Crdt, fromSiblings } from "./core/crdt/crdt.ts";
 export { type PnCounter, pnCounter } from "./core/crdt/pn-counter.ts";
+export type { HealthCause } from "./core/health/verdict.ts";
 export type { BucketRecord, Member, RingState } from "./core/ring/ring-state.ts";
 export {
   type Applied,

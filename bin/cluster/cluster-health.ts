@@ -2,9 +2,11 @@
 
 import type { Status } from "../../src/index.ts";
 
-/** True if every owner of every partition is live, no disk is full and no table is damaged. */
-export function isHealthy({ underReplicated, nodes, damagedTables = [] }: Status): boolean {
-  if (damagedTables.length > 0) return false;
+/** True if every owner is live, no node has a fault, no disk is full and no table is damaged. */
+export function isHealthy(status: Status): boolean {
+  const { underReplicated, nodes, damagedTables = [], healthIssues = [] } = status;
+  if (damagedTables.length > 0 || healthIssues.some(({ severity }) => severity === "fault"))
+    return false;
   return underReplicated === 0 && !nodes.some(({ diskFull }) => diskFull);
 }
 
@@ -14,6 +16,7 @@ export function isHealthy({ underReplicated, nodes, damagedTables = [] }: Status
  */
 export function isConverged(status: Status): boolean {
   const { nodes, rootsAgree, missingLinks = [] } = status;
+  if (nodes.some(({ health }) => health === "partly-connected")) return false;
   const isChanging = status.addressChangePending || nodes.some(({ state }) => state === "leaving");
   return areReplicasComplete(status) && rootsAgree && missingLinks.length === 0 && !isChanging;
 }

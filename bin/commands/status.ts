@@ -50,8 +50,12 @@ async function status(invocation: Invocation): Promise<number> {
   }
   const { statusJson } = await import("../../src/calls/status-json.ts");
   await invocation.output.result(statusJson(cluster), statusText(cluster));
-  const isOk = waits ? isConverged(cluster) : isHealthy(cluster) && !cluster.nodes.some(isSkewed);
+  const isOk = waits ? isConverged(cluster) : isHealthy(cluster) && !hasWarning(cluster);
   return isOk ? exitCodes.ok : exitCodes.partial;
+}
+
+function hasWarning({ nodes, healthIssues = [] }: Status): boolean {
+  return nodes.some(isSkewed) || healthIssues.some(({ severity }) => severity === "warning");
 }
 
 /** Fetches the cluster status. Retries after transient errors until the deadline. */
@@ -63,7 +67,7 @@ async function fetchStatus(
   for (;;) {
     try {
       return await withClient(invocation, (client) =>
-        sendAdminRequest(invocation, client, "status", args),
+        sendAdminRequest(invocation, client, "status", { ...args, skipSlowNodes: true }),
       );
     } catch (error) {
       const isTransient =
@@ -107,9 +111,10 @@ function usageLine({ usage }: Status): string {
   return `  about ${plural(keys, "key")} and ${size(bytes)} of data, before replication`;
 }
 
-function stateLabel({ live, state, diskFull, hasForgottenVotes }: NodeStatus): string {
-  if (!live) return "DOWN";
+function stateLabel({ live, health, state, diskFull, hasForgottenVotes }: NodeStatus): string {
+  if (!live && health !== "partly-connected") return "DOWN";
   if (diskFull) return "FULL";
+  if (health && health !== "recovering") return health.toUpperCase();
   if (hasForgottenVotes) return "up, no vote";
   return state === "member" ? "up" : state;
 }
@@ -118,6 +123,9 @@ function healthLines(cluster: Status): string[] {
   const lines = damageLines(cluster.damagedTables);
   const { underReplicated, hintsPending, rebuilding, rootsAgree, n } = cluster;
   const { transfers, timeLeftMs, staged, nodes, membershipLock, clusterProtocol } = cluster;
+  const { healthIssues = [] } = cluster;
+  for (const { severity, message, remedy } of healthIssues)
+    lines.push(`${severity === "info" ? " " : "!"} ${message}; ${remedy}`);
   const full = nodes.filter(({ diskFull }) => diskFull).map(({ id }) => id);
   if (full.length > 0) {
     const noun = full.length === 1 ? "node" : "nodes";
@@ -134,8 +142,11 @@ function healthLines(cluster: Status): string[] {
     const until = "until every member is up and upgraded";
     lines.push(`  upgrade in progress: the cluster uses protocol ${clusterProtocol} ${until}`);
   }
-  for (const { from, to } of cluster.missingLinks ?? [])
-    lines.push(`! node ${from} cannot reach node ${to}`);
+  const cuts = healthIssues.filter(({ cause }) => cause === "partly-connected");
+  for (const { from, to } of cluster.missingLinks ?? []) {
+    const isListed = cuts.some(({ node, peers }) => node === from && peers.includes(to));
+    if (!isListed) lines.push(`! node ${from} cannot reach node ${to}`);
+  }
   if (cluster.addressChangePending) lines.push("  an address change is in progress");
   if (hintsPending > 0) lines.push(`! ${plural(hintsPending, "hint")} pending delivery`);
   if (transfers > 0) lines.push(`  ${plural(transfers, "partition")} moving to new owners`);
@@ -151,6 +162,8 @@ function healthLines(cluster: Status): string[] {
     lines.push(`! ${plural(rebuilding, "replica")} rebuilding${left}`);
   }
   if (rootsAgree) lines.push("  all replicas agree");
+  else if (nodes.some(({ live, health, version }) => live && health && version === null))
+    lines.push("  cannot compare all replicas while a node is slow");
   else if (nodes.every(({ live }) => live)) lines.push("  replicas have not converged yet");
   else lines.push("  cannot compare all replicas while a node is down");
   return lines;

@@ -5,6 +5,7 @@
 
 import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin, type AdminDeps } from "./admin/admin.ts";
+import { type HealthIssue, knownIssues } from "./admin/health-issues.ts";
 import type { ReportDeps } from "./admin/report.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
@@ -359,6 +360,16 @@ export class Node implements EffectSink {
 
   get pendingHintCount(): number {
     return this.#handoff.pendingHintCount();
+  }
+
+  healthIssues(hasSlowSync: boolean): HealthIssue[] {
+    const view = { ring: () => this.#ring, health: this.#health, liveness: this.#liveness };
+    return knownIssues(view, hasSlowSync);
+  }
+
+  /** How often results have waited for the replica on `node`. */
+  backPressureWaits(node: NodeId): number {
+    return this.#coordinator.backPressureWaits(node);
   }
 
   localStatus(): LocalStatus {

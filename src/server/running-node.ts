@@ -52,6 +52,7 @@ import { ActivityMonitor } from "./metrics/activity-monitor.ts";
 import { NodeCounters } from "./metrics/counters.ts";
 import { readLocalCounts } from "./metrics/data-metrics.ts";
 import type { NodePhase } from "./metrics/health.ts";
+import { HealthMonitor } from "./metrics/health-monitor.ts";
 import type { NodeMonitor } from "./metrics/node-monitor.ts";
 import type { ScriptCache } from "./redis/script-cache.ts";
 import type { ScriptThreads } from "./redis/script-threads.ts";
@@ -102,6 +103,7 @@ export class NodeServer implements RunningNode {
   readonly #keepAlive = new KeepAlive();
   readonly #diskMonitor: DiskMonitor;
   readonly #activity: ActivityMonitor;
+  readonly #health: HealthMonitor;
   readonly #peers: Peers;
   readonly #discovery: PeerDiscovery;
   readonly #clients: Clients;
@@ -251,6 +253,7 @@ export class NodeServer implements RunningNode {
       clock,
       events: deps.events,
       requestTotals: () => deps.monitor.requestTotals(),
+      hasSlowSync: () => deps.monitor.syncs.isSlow,
       backlog: () => ({ hints: this.#core.pendingHintCount, transfers: this.#ring.moves.length }),
       readDiskFreeBytes: () => readFreeBytes(settings.data),
     });
@@ -286,7 +289,14 @@ export class NodeServer implements RunningNode {
       downChanged: (nodes) => this.#clients.setDown(nodes),
       onFailure: (error, during) => this.#onCoreFailed(error, during),
     });
+    this.#health = new HealthMonitor({
+      core,
+      log,
+      syncs: deps.monitor.syncs,
+      sendQueueOf: (node) => this.#peers.sendQueueOf(node),
+    });
     deps.monitor.attach({
+      health: this.#health,
       phase: () => this.#phase(),
       countKeys: () => readLocalCounts(core, deps.healer, clock.wall()),
       snapshot: () => ({
@@ -364,6 +374,7 @@ export class NodeServer implements RunningNode {
     const { listener, log, auth } = this.#deps;
     this.#driver.start();
     this.#activity.start();
+    this.#health.start();
     this.#driver.onAddresses(this.#peers.confirmedAddresses());
     this.#discovery.start(this.#deps.membership.reports ?? []);
     listener.setAdmit((incoming) => this.#admit(incoming));
@@ -458,6 +469,7 @@ export class NodeServer implements RunningNode {
     const { listeners, requests, engine, log, auth } = this.#deps;
     auth.files.close();
     this.#discovery.stop();
+    this.#health.stop();
     this.#contextKeys.close();
     listeners.drain();
     const deadline = performance.now() + drainMsMax;

@@ -1,6 +1,7 @@
 /** Node startup: validates settings, opens the engine and listener, and establishes membership. */
 
 import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
+import { syncTimesOf } from "../../native-free-engine/online-repair.ts";
 import type { ClusterError } from "../errors.ts";
 import { pathSettings } from "../node-settings.ts";
 import { Healer } from "../store/healing/healer.ts";
@@ -25,6 +26,7 @@ import { readInitialMembers } from "./membership/initial-members.ts";
 import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
 import { createCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
+import { SyncMonitor } from "./metrics/sync-monitor.ts";
 import { listenForRedis } from "./redis/listener.ts";
 import { ScriptCache } from "./redis/script-cache.ts";
 import { ScriptThreads } from "./redis/script-threads.ts";
@@ -58,6 +60,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     openResources.push({ close: async () => requests.close() });
     const monitor = new NodeMonitor({
       engine,
+      syncs: new SyncMonitor(syncTimesOf(engine), log),
       certificateExpiry: () => auth.files.certificateExpiry,
     });
     const stats = monitor.addProtocol("http", (): number => listener.httpConnectionCount());

@@ -1,6 +1,9 @@
 /** A node's colour, name and state, shown the same way on every page. */
+
+import { severityOf } from "../../core/admin/health-issues.ts";
 import type { NodeStatus } from "../model/api.ts";
-import { formatDuration } from "../model/format.ts";
+import { capitalize, formatDuration } from "../model/format.ts";
+import { severityTones } from "../model/health.ts";
 
 /** Omits red and amber, which indicate problems. */
 const palette = ["#5b7fe8", "#35b5a4", "#c79be8", "#9cc45a", "#6fc8ee", "#e680b4", "#7a5bc4"];
@@ -20,11 +23,15 @@ export function NodeName({ id }: { id: number }) {
 
 export function NodeState({ node }: { node: NodeStatus }) {
   const downForMs = node.usage?.downForMs;
-  if (!node.live)
+  if (!node.live && node.health !== "partly-connected")
     return (
       <span class="badge danger">Down{downForMs ? ` for ${formatDuration(downForMs)}` : ""}</span>
     );
   if (node.diskFull) return <span class="badge danger">Disk full</span>;
+  if (node.health) {
+    const label = capitalize(node.health.replace("-", " "));
+    return <span class={`badge ${severityTones[severityOf(node.health)]}`}>{label}</span>;
+  }
   if (node.state === "joining") return <span class="badge info">Joining</span>;
   if (node.state === "leaving") return <span class="badge info">Leaving</span>;
   return <span class="badge good">Up</span>;

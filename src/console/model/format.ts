@@ -54,3 +54,7 @@ export function formatDuration(ms: number): string {
   if (ms < 86_400_000) return `${formatNumber(ms / 3_600_000)} h`;
   return plural(ms / 86_400_000, "day");
 }
+
+export function capitalize(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}

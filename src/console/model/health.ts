@@ -11,6 +11,8 @@ export interface Cluster {
 
 export type Tone = "good" | "info" | "warning" | "danger";
 
+export const severityTones = { fault: "danger", warning: "warning", info: "info" } as const;
+
 export function describeHealth(status: Status): { tone: Tone; sentence: string } {
   const { nodes, underReplicated, hintsPending, transfers, rebuilding } = status;
   const be = (count: number) => (count === 1 ? "is" : "are");
@@ -22,7 +24,10 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
   const liveness = down === 0 ? allUp : `${down} of ${nodes.length} nodes ${be(down)} down`;
   const { damagedTables = [] } = status;
   const lost = damagedTables.filter(({ state }) => state === "lost").length;
+  const problems = (status.healthIssues ?? []).filter(({ severity }) => severity !== "info");
+  const unhealthy = new Set(problems.map(({ node }) => node)).size;
   const details = [
+    ...clause(unhealthy, "node", "unhealthy"),
     ...clause(lost, "file", "damaged with data loss"),
     ...clause(damagedTables.length - lost, "damaged file", "being repaired"),
     ...clause(fullDisks, "disk", "full"),
@@ -32,7 +37,8 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
     ...clause(hintsPending, "hint", "pending"),
   ];
   let tone: Tone = details.length === 0 ? "good" : "info";
-  if (down > 0 || underReplicated > 0 || damagedTables.length > 0) tone = "warning";
+  if (down > 0 || unhealthy > 0 || underReplicated > 0 || damagedTables.length > 0)
+    tone = "warning";
   if (fullDisks > 0 || lost > 0 || down * 2 >= nodes.length) tone = "danger";
   if (details.length === 0) details.push("every partition is fully replicated");
   return { tone, sentence: `${new Intl.ListFormat("en-GB").format([liveness, ...details])}.` };

@@ -10,8 +10,15 @@ import { Owners, Ring } from "../components/ring.tsx";
 import { type Column, Table } from "../components/table.tsx";
 import { TrafficCharts } from "../components/traffic-charts.tsx";
 import type { KeyName, NodeStatus, Status } from "../model/api.ts";
-import { formatDuration, formatKnown, formatNumber, formatSize, plural } from "../model/format.ts";
-import { type Cluster, describeHealth } from "../model/health.ts";
+import {
+  capitalize,
+  formatDuration,
+  formatKnown,
+  formatNumber,
+  formatSize,
+  plural,
+} from "../model/format.ts";
+import { type Cluster, describeHealth, severityTones } from "../model/health.ts";
 import { alignSamples, type History, pointsOf } from "../model/history.ts";
 import { escapeText, unescapeText } from "../model/invisible.ts";
 import { MissingNodes } from "./latency.tsx";
@@ -40,6 +47,11 @@ export function Overview({ cluster, history, initialKey }: OverviewProps) {
         <h1 class={`dot ${tone}`}>{sentence}</h1>
         <p class="muted">{`Cluster ${clusterId.slice(0, 8)} · epoch ${epoch} · n=${n}, r=${r}, w=${w}${describeData(status)}`}</p>
       </header>
+      {status.healthIssues?.map(({ severity, message, remedy }) => (
+        <Notice key={message} tone={severityTones[severity]}>
+          <strong>{capitalize(message)}.</strong> {capitalize(remedy)}.
+        </Notice>
+      ))}
       {status.membershipLock && <Notice tone="warning">{status.membershipLock}</Notice>}
       {ring.staged.length > 0 && (
         <Notice tone="info">

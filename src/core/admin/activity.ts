@@ -74,6 +74,8 @@ export interface ActivityReply {
 
 /** The measurements of the process that runs a node. */
 export interface ProcessMonitor {
+  /** True during an fsync of over 1 s, and shortly after it. */
+  hasSlowSync(): boolean;
   resources(): ResourceReport;
   activity(question: ActivityQuestion): ActivityReport;
 }

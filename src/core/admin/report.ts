@@ -15,6 +15,7 @@ import { selectActiveMoves } from "../ring/active-moves.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { ProcessMonitor, ResourceReport } from "./activity.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
+import { type NodeHealth, ownHealth } from "./health-issues.ts";
 import { type KeyCountReport, reportKeyCounts } from "./key-counts.ts";
 
 export interface VersionsQuestion {
@@ -48,6 +49,8 @@ export interface StateReport extends CertificateExpiry {
   readonly epoch: number;
   /** Members that the node suspects or is not connected to. Release 0.1.0 omits this field. */
   readonly unreachable?: readonly NodeId[];
+  /** Releases before 0.5.0 omit this field. */
+  readonly health?: NodeHealth;
   readonly addressChangePending?: boolean;
   /** True if the node lost its Paxos votes and cannot vote until it recovers them from peers. */
   readonly hasForgottenVotes: boolean;
@@ -123,6 +126,7 @@ export function reportState(
       epoch: ring.state.epoch,
       addressChangePending: deps.isAddressChangePending(),
       unreachable: currentMemberIds(ring.state).filter((node) => !deps.isConnected(node)),
+      health: ownHealth(deps.self, deps.health, deps.monitor?.hasSlowSync() === true),
       hasForgottenVotes: deps.hasForgottenVotes(),
       hints,
       rebuilding: states.filter((state) => state === "rebuilding").length,

@@ -5,6 +5,7 @@
 import type { DamagedTable } from "../base/damage.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
+import type { HealthCause } from "../health/verdict.ts";
 import type { NodeContext } from "../node-context.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
 import {
@@ -16,6 +17,7 @@ import {
   type RingState,
 } from "../ring/ring-state.ts";
 import { diagnoseQuorumLoss, type Reports } from "./force.ts";
+import { type HealthIssue, issuesOf, type NodeHealth } from "./health-issues.ts";
 import { countClusterKeys, type KeyCount, unknownCount } from "./key-counts.ts";
 import { type CertificateExpiry, estimateRebalanceTime, type StateReport } from "./report.ts";
 
@@ -29,6 +31,8 @@ export interface NodeStatus extends CertificateExpiry {
   readonly weight: number;
   readonly state: Member["state"];
   readonly live: boolean;
+  /** Why the node is unhealthy; null if it is healthy. Absent if an older release answers. */
+  readonly health?: HealthCause | null;
   /** The Everwrite release that the node runs; null if the node did not answer. */
   readonly version: string | null;
   /** The newest protocol version that the node supports; null if the node did not answer. */
@@ -91,6 +95,8 @@ export interface Status {
   readonly addressChangePending?: boolean;
   /** Running members where `from` cannot reach `to`. */
   readonly missingLinks?: readonly { readonly from: NodeId; readonly to: NodeId }[];
+  /** What is wrong with running nodes, and the remedies. Absent if an older release answers. */
+  readonly healthIssues?: readonly HealthIssue[];
   /** Number of replicas in the cluster that are rebuilding. */
   readonly rebuilding: number;
   /** Damaged tables that are not repaired yet. */
@@ -135,6 +141,11 @@ export function buildStatus(
     for (const { target, keys } of hints) hintsFor.set(target, (hintsFor.get(target) ?? 0) + keys);
   }
   const estimates = [...reports.values()].map((report) => report.timeLeftMs);
+  const healthOf = (node: NodeId): NodeHealth => {
+    const report = reports.get(node);
+    return report === undefined ? { cause: deps.health.causeOf(node) } : (report.health ?? {});
+  };
+  const running = present.filter(({ id }) => isLive(id) || deps.health.relayFor(id) !== undefined);
   const differing = findDifferingPartitions(state, reports, earlier);
   return {
     clusterId: state.clusterId,
@@ -149,6 +160,7 @@ export function buildStatus(
       weight,
       state: role === "member" && isJoining(state, id, owned) ? "joining" : role,
       live: isLive(id),
+      health: healthOf(id).cause ?? null,
       ...releaseAndProtocolOf(reports.get(id)),
       hasForgottenVotes: reports.get(id)?.hasForgottenVotes === true,
       diskFull: reports.get(id)?.diskFull === true,
@@ -172,6 +184,7 @@ export function buildStatus(
     missingLinks: [...reports].flatMap(([from, { unreachable = [] }]) =>
       unreachable.filter((to) => reports.has(to)).map((to) => ({ from, to })),
     ),
+    healthIssues: running.flatMap(({ id }) => issuesOf(id, healthOf(id))),
     damagedTables: present.flatMap(({ id }) =>
       (reports.get(id)?.damagedTables ?? []).map((table) => ({ node: id, ...table })),
     ),

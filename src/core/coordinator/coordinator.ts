@@ -459,6 +459,10 @@ export class Coordinator {
     return this.#loadShedder.shouldShed(now, this.#unansweredCount, deadlineMs);
   }
 
+  backPressureWaits(node: NodeId): number {
+    return this.#deps.backlogs.holdCountOf(node);
+  }
+
   #overloadedError() {
     const retryAfterMs = retryMsMin + this.#deps.random.below(retryJitterMs);
     const message = `node is overloaded with ${this.#unansweredCount} pending requests; retry later`;

@@ -21,6 +21,7 @@ interface HeldResult {
 interface Backlog {
   weight: number;
   held: HeldResult[];
+  holdCount: number;
 }
 
 /** A write counts once more for each of these in its value. */
@@ -65,7 +66,13 @@ export class ReplicaBacklogs {
   /** Calls `release` when `node` has caught up, and after a quarter of `remainingMs` at the latest. */
   hold(now: Millis, node: NodeId, remainingMs: Millis, release: () => void): void {
     const until = now + Math.min(this.#tuning.backPressureMsMax, remainingMs / 4);
-    this.#backlogOf(node).held.push({ until, release });
+    const backlog = this.#backlogOf(node);
+    backlog.held.push({ until, release });
+    backlog.holdCount += 1;
+  }
+
+  holdCountOf(node: NodeId): number {
+    return this.#byNode.get(node)?.holdCount ?? 0;
   }
 
   tick(now: Millis): void {
@@ -83,7 +90,7 @@ export class ReplicaBacklogs {
   #backlogOf(node: NodeId): Backlog {
     let backlog = this.#byNode.get(node);
     if (backlog === undefined) {
-      backlog = { weight: 0, held: [] };
+      backlog = { weight: 0, held: [], holdCount: 0 };
       this.#byNode.set(node, backlog);
     }
     return backlog;

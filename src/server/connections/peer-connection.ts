@@ -100,9 +100,13 @@ export class PeerConnection {
     return this.#outbox?.isAbove(this.#deps.highWaterBytes) === true;
   }
 
+  unsentBytes(): number {
+    return this.#outbox?.pendingBytes() ?? 0;
+  }
+
   /** Returns the unsent bytes above the high-water mark. */
   overflowBytes(): number {
-    return Math.max(0, (this.#outbox?.pendingBytes() ?? 0) - this.#deps.highWaterBytes);
+    return Math.max(0, this.unsentBytes() - this.#deps.highWaterBytes);
   }
 
   send(message: Message): void {

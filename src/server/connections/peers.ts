@@ -110,6 +110,15 @@ export class Peers {
     return droppedCount;
   }
 
+  /** Sums over the lanes to one peer. */
+  sendQueueOf(id: NodeId): { unsentBytes: number; droppedCount: number } {
+    const links = lanes.flatMap((lane) => this.#peers.get(id)?.links[lane] ?? []);
+    return {
+      unsentBytes: links.reduce((sum, link) => sum + link.unsentBytes(), 0),
+      droppedCount: links.reduce((sum, link) => sum + link.droppedCount, 0),
+    };
+  }
+
   /** Returns the address of each peer to which all three connections are open. */
   connectedAddresses(): MemberAddresses {
     return this.#addressesWhere(({ isUp }) => isUp === true);

@@ -1,6 +1,6 @@
 /** The HTTP routes of the health probes and of `/metrics`. */
 
-import { livenessFailure, readinessFailure } from "../metrics/health.ts";
+import { liveness, type ProbeResult } from "../metrics/health.ts";
 import type { NodeMonitor } from "../metrics/node-monitor.ts";
 import { metricsContentType } from "../metrics/registry.ts";
 import { commonErrors } from "./openapi.ts";
@@ -8,26 +8,30 @@ import { contentHeaders, textResponse } from "./responses.ts";
 import type { AuthenticatedRequest, Route } from "./route.ts";
 
 export function monitoringRoutes(monitor: NodeMonitor): Route[] {
-  const probe = (path: string, summary: string, check: typeof livenessFailure): Route => ({
+  const probe = (path: string, summary: string, check: () => ProbeResult): Route => ({
     method: "GET",
     path,
     isPublic: true,
     describe: () => ({
       operationId: path.slice(1),
       summary,
-      responses: { 200: describeText("The text `ok`."), 503: describeText("The reason.") },
+      responses: {
+        200: describeText("The line `ok`, then any warnings."),
+        503: describeText("The reason."),
+      },
     }),
     handle: () => {
-      const reason = check(monitor.phase);
-      return reason === undefined ? textResponse(200, "ok\n") : textResponse(503, `${reason}\n`);
+      const { isOk, text } = check();
+      return textResponse(isOk ? 200 : 503, `${text}\n`);
     },
   });
+  const checkLiveness = (): ProbeResult => liveness(monitor.phase);
   return [
-    probe("/livez", "Fails if the node needs a restart", livenessFailure),
-    probe("/readyz", "Fails if the node cannot serve requests", readinessFailure),
+    probe("/livez", "Fails if the node needs a restart", checkLiveness),
+    probe("/readyz", "Fails if the node cannot serve requests", () => monitor.readiness),
     // Release 0.1.0 answered 200 on every path, so existing health checks may use these two.
-    probe("/health", "Alias of /livez", livenessFailure),
-    probe("/healthz", "Alias of /livez", livenessFailure),
+    probe("/health", "Alias of /livez", checkLiveness),
+    probe("/healthz", "Alias of /livez", checkLiveness),
     {
       method: "GET",
       path: "/metrics",

@@ -22,6 +22,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "core.refused": "an internal operation or a peer's message failed or was rejected",
   "disk.has-room": "the disk has free space again, and the node accepts writes",
   "disk.not-merged": "compaction failed on a full disk; remove other files to free space",
+  "disk.slow-sync": "an fsync took over 1 s; check the disk for errors, throttling and other load",
   "job.done": "a client reported the outcome of a backup, a restore or a bucket drop",
   "job.started": "a client reported the start of a backup, a restore or a bucket drop",
   "join.tried": "no seed node has accepted the join request yet",
@@ -38,6 +39,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "node.hint-kept": "stored a hint for an unreachable owner",
   "node.insecure": "listening on a non-loopback address with TLS or authentication missing",
   "node.moves-stuck": 'partition moves are not progressing; check "kvctl transfers"',
+  "node.recovering": "a node works again, and leads again after its hold-down",
   "node.rival":
     "stopping: this node created a new cluster, but another cluster lists it as a member",
   "node.setting-ignored": "ignored a changed setting that applies only at the first start",

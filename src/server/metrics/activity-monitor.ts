@@ -22,6 +22,7 @@ interface ActivityMonitorDeps {
   readonly clock: NodeClock;
   readonly events: RecentEvents;
   requestTotals(): RequestTotals;
+  hasSlowSync(): boolean;
   backlog(): Pick<ActivitySample, "hints" | "transfers">;
   readDiskFreeBytes(): Promise<number>;
 }
@@ -38,6 +39,10 @@ export class ActivityMonitor implements ProcessMonitor {
   constructor(deps: ActivityMonitorDeps) {
     this.#deps = deps;
     this.#startedAt = deps.clock.now();
+  }
+
+  hasSlowSync(): boolean {
+    return this.#deps.hasSlowSync();
   }
 
   start(): void {

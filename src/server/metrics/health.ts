@@ -2,6 +2,7 @@
  * Decides the liveness and readiness probes. Both ignore stopped peers: restarting a node does not
  * repair another one, and the last live node still serves requests with r = 1 and w = 1.
  */
+import type { HealthIssue } from "../../core/admin/health-issues.ts";
 import type { Member } from "../../core/ring/ring-state.ts";
 
 /** A node's lifecycle phase. While the node runs, this is its membership state. */
@@ -26,12 +27,36 @@ const unreadyReasons: Readonly<Record<NodePhase, string | undefined>> = {
   "core-failed": "INTERNAL: the node is stopping after an internal error; restart the node",
 };
 
-/** Returns why the node needs a restart, or undefined if it does not. */
-export function livenessFailure(phase: NodePhase): string | undefined {
-  return phase === "log-failed" || phase === "core-failed" ? unreadyReasons[phase] : undefined;
+export interface ProbeResult {
+  readonly isOk: boolean;
+  readonly text: string;
 }
 
-/** Returns why the node cannot serve requests, or undefined if it can. */
-export function readinessFailure(phase: NodePhase): string | undefined {
-  return unreadyReasons[phase];
+export interface ReadinessInput {
+  /** This node's own issues. */
+  readonly issues: readonly HealthIssue[];
+  /** True if another member of the data centre responds and has no fault. */
+  readonly hasHealthyPeer: boolean;
+}
+
+/** Fails if the node needs a restart. */
+export function liveness(phase: NodePhase): ProbeResult {
+  return phase === "log-failed" || phase === "core-failed"
+    ? readiness(phase)
+    : { isOk: true, text: "ok" };
+}
+
+/** Fails if the node cannot serve requests, or if it is slow and a peer can serve them instead. */
+export function readiness(phase: NodePhase, health?: ReadinessInput): ProbeResult {
+  const reason = unreadyReasons[phase];
+  if (reason !== undefined) return { isOk: false, text: reason };
+  const problems = health?.issues.filter(({ severity }) => severity !== "info") ?? [];
+  const describe = ({ message, cause, remedy }: HealthIssue): string =>
+    `${message} (${cause}); ${remedy}`;
+  const fault = problems.find(
+    ({ cause, severity }) =>
+      cause === "stalled-disk" || (severity === "fault" && health?.hasHealthyPeer),
+  );
+  if (fault !== undefined) return { isOk: false, text: `NOT_READY: ${describe(fault)}` };
+  return { isOk: true, text: ["ok", ...problems.map(describe)].join("\nwarning: ") };
 }

@@ -9,7 +9,8 @@ import type { BucketSize } from "../../core/base/key-counts.ts";
 import { releaseVersion } from "../../core/base/protocol-version.ts";
 import type { RequestTotals } from "./activity-monitor.ts";
 import { bucketSizes, dataMetrics, type LocalCounts } from "./data-metrics.ts";
-import { type NodePhase, readinessFailure } from "./health.ts";
+import { type NodePhase, type ProbeResult, type ReadinessInput, readiness } from "./health.ts";
+import { type HealthSnapshot, healthMetrics } from "./health-metrics.ts";
 import { counter, gauge, type Metric } from "./metric.ts";
 import { processMetrics } from "./process-metrics.ts";
 import { createRegistry } from "./registry.ts";
@@ -19,6 +20,7 @@ import {
   requestMetrics,
   requestTotals,
 } from "./request-metrics.ts";
+import type { SyncMonitor } from "./sync-monitor.ts";
 
 interface NodeSnapshot extends LocalStatus {
   readonly clockSkewMs: number;
@@ -40,11 +42,13 @@ interface NodeSnapshot extends LocalStatus {
 interface MonitoredNode {
   phase(): NodePhase;
   snapshot(): NodeSnapshot;
+  readonly health: { readiness(): ReadinessInput; snapshot(): HealthSnapshot };
   countKeys(): Promise<LocalCounts | undefined>;
 }
 
 interface NodeMonitorDeps {
   readonly engine: Pick<Engine, "stats">;
+  readonly syncs: SyncMonitor;
   certificateExpiry?(): CertificateExpiry | undefined;
 }
 
@@ -67,6 +71,14 @@ export class NodeMonitor {
 
   get phase(): NodePhase {
     return this.#node?.phase() ?? "starting";
+  }
+
+  get readiness(): ProbeResult {
+    return readiness(this.phase, this.#node?.health.readiness());
+  }
+
+  get syncs(): SyncMonitor {
+    return this.#deps.syncs;
   }
 
   /** Exports the connections and requests of a protocol. Its listener records requests in the result. */
@@ -96,6 +108,8 @@ export class NodeMonitor {
     this.#registry ??= createRegistry([
       ...requestMetrics(this.#protocols.map(({ stats }) => stats)),
       ...this.#nodeMetrics(),
+      ...healthMetrics(() => this.#node?.health.snapshot()),
+      ...this.syncs.metrics(),
       certificateMetric(this.#deps),
       ...engineMetrics(this.#deps.engine),
       ...processMetrics(),
@@ -116,7 +130,7 @@ export class NodeMonitor {
         { labels: { version: releaseVersion }, value: 1 },
       ]),
       gauge("everwrite_ready", "1 if /readyz succeeds, otherwise 0.", () =>
-        Number(readinessFailure(this.phase) === undefined),
+        Number(this.readiness.isOk),
       ),
       gauge("everwrite_connections", "Open client connections, including probes and scrapes.", () =>
         this.#protocols.map((one) => ({
@@ -256,7 +270,7 @@ function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
     ),
     counter(
       "everwrite_engine_stall_seconds_total",
-      "Time that writes waited for flushes or compactions.",
+      "Time that writes waited for flushes or compactions, including the current stall.",
       () => engine.stats().stallMs / 1000,
     ),
   ];

@@ -365,7 +365,7 @@ export class Operations {
 
   /** Returns what `kvctl status --json` prints. */
   async status(): Promise<object> {
-    return statusJson(await this.admin("status"));
+    return statusJson(await this.admin("status", { skipSlowNodes: true }));
   }
 
   #requireFeature(feature: Feature, subject: string): void {

@@ -50,8 +50,9 @@ test("a starting node is live but not ready, and already exports every series", 
     series = Object.keys(await scrape(deps.membership.identity));
     return start(deps);
   });
-  // Key counts have no series until they are known.
-  const isCount = (name: string) => /^(keys|data_bytes|bucket_(keys|bytes))\b/.test(name);
+  // Key counts and the node's ID are not known yet.
+  const isCount = (name: string) =>
+    /^(node_unhealthy|keys|data_bytes|bucket_(keys|bytes))\b/.test(name);
   const started = Object.keys(await scrape(await fixture.start("a")));
   expect(started.filter((name) => !isCount(name))).toEqual(series);
 });

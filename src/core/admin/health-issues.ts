@@ -1,0 +1,89 @@
+/** Describes a node's health. The status, the log, the probes and the metrics share these issues. */
+import type { NodeId } from "../base/ids.ts";
+import { type HealthCause, type HealthView, isDiskCause } from "../health/verdict.ts";
+import type { NodeContext } from "../node-context.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
+
+/** A condition of a running node that an operator should know of. */
+export interface HealthIssue {
+  readonly node: NodeId;
+  /** `slow-sync` and `send-queue` are absolute limits, which can apply to all nodes at once. */
+  readonly cause: HealthCause | "slow-sync" | "send-queue";
+  /** A `fault` lasts until the node is repaired. `info` needs no action. */
+  readonly severity: "fault" | "warning" | "info";
+  /** The other ends of the affected links. */
+  readonly peers: readonly NodeId[];
+  readonly message: string;
+  readonly remedy: string;
+}
+
+/** Only the node itself knows the fields other than `cause`. */
+export interface NodeHealth {
+  readonly cause?: HealthCause | undefined;
+  readonly unreachable?: readonly NodeId[];
+  readonly congested?: readonly NodeId[];
+  readonly hasSlowSync?: boolean;
+}
+
+type Description = readonly [severity: HealthIssue["severity"], problem: string, remedy: string];
+
+const checkDisk = "check the disk for errors, throttling and other load";
+
+/** The probes are public, so these texts contain no paths or addresses. */
+const descriptions: Readonly<Record<HealthIssue["cause"], Description>> = {
+  "stalled-disk": ["fault", "has a stalled disk", `${checkDisk}, or replace the node`],
+  "slow-disk": ["fault", "has a much slower disk than its peers", checkDisk],
+  "slow-node": [
+    "fault",
+    "responds much more slowly than its peers",
+    "check its CPU limit, swapping and network latency",
+  ],
+  "slow-link": ["fault", "has a slow network link", "check its bandwidth and packet loss"],
+  unresponsive: ["fault", "does not respond", "check its process, disk and network"],
+  flapping: ["warning", "has had repeated outages", "check its network, and its log for restarts"],
+  "partly-connected": ["warning", "cannot reach", "check the firewall and the routes between them"],
+  "send-queue": ["warning", "has long send queues to", "lower the write rate, or add bandwidth"],
+  "slow-sync": ["warning", "took over 1 s for an fsync", checkDisk],
+  recovering: ["info", "is recovering from a fault", "it leads again after its hold-down"],
+};
+
+export const issueCauses = Object.keys(descriptions) as readonly HealthIssue["cause"][];
+
+export function severityOf(cause: HealthCause): HealthIssue["severity"] {
+  return descriptions[cause][0];
+}
+
+export function ownHealth(self: NodeId, view: HealthView, hasSlowSync: boolean): NodeHealth {
+  const cause = view.causeOf(self);
+  // While a peer starts, it is briefly reachable only through a relay. That is no verdict yet.
+  const unreachable = cause === undefined ? [] : view.unreachablePeers();
+  return { cause, unreachable, congested: view.congestedPeers(), hasSlowSync };
+}
+
+export function issuesOf(node: NodeId, health: NodeHealth): HealthIssue[] {
+  const { cause, unreachable = [], congested = [], hasSlowSync } = health;
+  const issues: HealthIssue[] = [];
+  const add = (found: HealthIssue["cause"], peers: readonly NodeId[] = []): void => {
+    const [severity, problem, remedy] = descriptions[found];
+    const ends = peers.map((peer) => ` node ${peer}`).join(",");
+    const message = `node ${node} ${problem}${ends}`;
+    issues.push({ node, cause: found, severity, peers, message, remedy });
+  };
+  if (cause !== undefined && cause !== "partly-connected") add(cause);
+  if (unreachable.length > 0) add("partly-connected", unreachable);
+  if (congested.length > 0) add("send-queue", congested);
+  if (hasSlowSync && !isDiskCause(cause)) add("slow-sync");
+  return issues;
+}
+
+/** Returns the issues that a node knows without a survey: its own, and the verdicts on its live peers. */
+export function knownIssues(
+  { ring, health, liveness }: Pick<NodeContext, "ring" | "health" | "liveness">,
+  hasSlowSync: boolean,
+): HealthIssue[] {
+  const { self, state } = ring();
+  return currentMemberIds(state).flatMap((node) => {
+    if (node === self) return issuesOf(node, ownHealth(self, health, hasSlowSync));
+    return liveness.isLive(node) ? issuesOf(node, { cause: health.causeOf(node) }) : [];
+  });
+}

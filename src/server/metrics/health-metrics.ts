@@ -1,0 +1,76 @@
+/** The metrics of each member's health, and of this node's links to its peers. */
+import { type HealthIssue, issueCauses } from "../../core/admin/health-issues.ts";
+import type { Millis, NodeId } from "../../core/base/ids.ts";
+import { counter, gauge, type Metric, type Sample } from "./metric.ts";
+
+interface PeerSnapshot {
+  readonly node: NodeId;
+  readonly roundTripMs: Millis | undefined;
+  readonly sendDelayMs: Millis;
+  readonly unsentBytes: number;
+  readonly droppedCount: number;
+  readonly backPressureWaits: number;
+}
+
+export interface HealthSnapshot {
+  readonly self: NodeId;
+  readonly issues: readonly HealthIssue[];
+  readonly peers: readonly PeerSnapshot[];
+}
+
+/** `read` returns undefined while the node starts. */
+export function healthMetrics(read: () => HealthSnapshot | undefined): Metric[] {
+  const byPeer =
+    (field: keyof PeerSnapshot, divisor = 1) =>
+    () =>
+      (read()?.peers ?? []).flatMap(({ node, [field]: value }) =>
+        value === undefined ? [] : [{ labels: { peer: node }, value: value / divisor }],
+      );
+  return [
+    gauge(
+      "everwrite_node_unhealthy",
+      "1 for each node and cause that this node knows of. Its own causes are otherwise 0, and those of peers absent.",
+      () => {
+        const snapshot = read();
+        return snapshot === undefined ? [] : issueSamples(snapshot);
+      },
+    ),
+    gauge(
+      "everwrite_peer_round_trip_seconds",
+      "Round trip of the latest ping, by peer. Absent while the peer does not answer.",
+      byPeer("roundTripMs", 1000),
+    ),
+    gauge(
+      "everwrite_peer_send_delay_seconds",
+      "Time that requests queue on the way to a peer in this data centre, including in the kernel and the network.",
+      byPeer("sendDelayMs", 1000),
+    ),
+    gauge(
+      "everwrite_peer_send_queue_bytes",
+      "Bytes that wait in this process to be sent, by peer.",
+      byPeer("unsentBytes"),
+    ),
+    counter(
+      "everwrite_peer_dropped_messages_total",
+      "Messages dropped because a peer's connection was down or its send queue was full.",
+      byPeer("droppedCount"),
+    ),
+    counter(
+      "everwrite_back_pressure_waits_total",
+      "Batches of writes that had their quorum, and then waited for a lagging replica, by peer.",
+      byPeer("backPressureWaits"),
+    ),
+  ];
+}
+
+function issueSamples({ self, issues }: HealthSnapshot): Sample[] {
+  const own = new Set(issues.filter(({ node }) => node === self).map(({ cause }) => cause));
+  const others = issues.filter(({ node }) => node !== self);
+  return [
+    ...issueCauses.map((cause) => ({
+      labels: { node: self, cause },
+      value: Number(own.has(cause)),
+    })),
+    ...others.map(({ node, cause }) => ({ labels: { node, cause }, value: 1 })),
+  ];
+}
