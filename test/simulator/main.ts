@@ -1,7 +1,5 @@
 /** `npm run sim`: the command line for random runs. See run.ts. */
-import { mkdirSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
-import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { runCampaign, type SeedReport, serveSeeds } from "./campaign.ts";
 import { operationNames } from "./client/operations.ts";
@@ -30,9 +28,8 @@ const { values } = parseArgs({
     without: { type: "string" },
     script: { type: "string" },
     "until-event": { type: "string" },
-    /** Minimizes a failing run. With `--name`, saves it in test/simulator/corpus. */
+    /** Minimizes a failing run. */
     shrink: { type: "boolean", default: false },
-    name: { type: "string" },
   },
 });
 
@@ -84,7 +81,7 @@ async function main(): Promise<void> {
     },
   });
   const failed = reports.filter(({ violations }) => violations.length > 0);
-  if (values.shrink) for (const { options } of failed) await shrinkAndSave(options);
+  if (values.shrink) for (const { options } of failed) await printShrunk(options);
   const isDefaultMix = Object.values(overrides).every((value) => value === undefined);
   const unmet = runs.length > 1 ? printMeetings(reports, isDefaultMix) : [];
   const seconds = reports.map(({ cpuSeconds }) => cpuSeconds).sort((a, b) => a - b);
@@ -119,19 +116,10 @@ function printMeetings(reports: readonly SeedReport[], isDefaultMix: boolean): s
   return [];
 }
 
-async function shrinkAndSave(options: RunOptions): Promise<void> {
+async function printShrunk(options: RunOptions): Promise<void> {
   const shrunk = await shrink(options, { run: runSeed, runsMax: shrinkRunsMax });
   if (shrunk === undefined) return print("the failure did not reproduce");
   const { options: run, violations, runs } = shrunk;
   print(`after ${runs} runs: ${reproCommand(run)}`);
   for (const violation of violations.slice(0, violationsShownMax)) print(`VIOLATION ${violation}`);
-  if (values.name === undefined) return;
-  const corpus = join("test", "simulator", "corpus");
-  const why = `found by seed ${options.seed}: ${violations[0]?.split("\n")[0] ?? ""}`;
-  mkdirSync(corpus, { recursive: true });
-  writeFileSync(
-    join(corpus, `${values.name}.json`),
-    `${JSON.stringify({ why, run }, undefined, 2)}\n`,
-  );
-  print(`saved in ${corpus}`);
 }

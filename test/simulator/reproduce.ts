@@ -1,4 +1,4 @@
-/** Command lines and corpus files that reproduce a run. */
+/** The command line that reproduces a run. */
 import type { RunOptions } from "./situation.ts";
 
 export function reproCommand(options: RunOptions): string {
@@ -13,17 +13,4 @@ export function reproCommand(options: RunOptions): string {
   if (without.length > 0) args.push(`--without ${without.join(",")}`);
   if (script !== undefined) args.push(`--script "${script.join(",")}"`);
   return args.join(" ");
-}
-
-/** A saved run that exposed a bug or covers many faults. */
-export interface CorpusEntry {
-  readonly why: string;
-  readonly run: RunOptions;
-}
-
-export function parseCorpusEntry(text: string): CorpusEntry {
-  const { why, run } = JSON.parse(text) as Partial<CorpusEntry>;
-  if (typeof why !== "string" || why === "") throw new Error('corpus entry needs a "why" string');
-  if (typeof run?.seed !== "number") throw new Error('corpus entry needs a numeric "run.seed"');
-  return { why, run };
 }

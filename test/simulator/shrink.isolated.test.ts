@@ -1,6 +1,6 @@
 /** Minimization of failing runs. */
 import { expect, test } from "vitest";
-import { parseCorpusEntry, reproCommand } from "./reproduce.ts";
+import { reproCommand } from "./reproduce.ts";
 import { shrink, type Trial } from "./shrink.ts";
 import type { RunOptions } from "./situation.ts";
 
@@ -61,14 +61,9 @@ test("shrinking stops after runsMax runs", async () => {
   expect(shrunk?.runs).toBe(9);
 });
 
-test("a run formats as a command and parses from a corpus entry", () => {
+test("a run formats as a command", () => {
   const run = { seed: 7, seconds: 5, nodes: 4, without: ["cut"], script: ["crash 3", "join 1"] };
   expect(reproCommand(run)).toBe(
     'npm run sim -- --seed 7 --seconds 5 --nodes 4 --without cut --script "crash 3,join 1"',
   );
-  expect(parseCorpusEntry(JSON.stringify({ why: "found once", run }))).toEqual({
-    why: "found once",
-    run,
-  });
-  expect(() => parseCorpusEntry('{"why":"no seed","run":{}}')).toThrow("seed");
 });
