@@ -5,6 +5,7 @@
  * one per epoch.
  */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
@@ -210,6 +211,7 @@ export class Proposer {
       }
       return;
     }
+    assert(attempt.value === undefined, "a ballot proposes one ring");
     attempt.value = next;
     if (earlier === undefined) this.#proposalQueue[0]?.proposedRings.push(encodeRing(next));
     if (this.#voters().length === 1) this.#decide(attempt);
@@ -250,8 +252,9 @@ export class Proposer {
   }
 
   #decide(attempt: BallotAttempt): void {
+    assert(attempt.value !== undefined, "a ballot decides the ring that it proposed");
     attempt.phase = "deciding";
-    if (attempt.value !== undefined) this.#deps.decide(attempt.value);
+    this.#deps.decide(attempt.value);
   }
 
   /** Sends the current phase's request to the voters that have not replied. */
