@@ -59,7 +59,7 @@ async function serve(invocation: Invocation): Promise<number> {
     ),
   );
   const signal = await Promise.race([stopped, node.died, node.left.then(() => "left" as const)]);
-  // `node.died` resolves to a fatal disk error. Exit with that error, so that a supervisor can
+  // `node.died` resolves to a fatal error. Exit with that error, so that a supervisor can
   // restart the node.
   if (typeof signal !== "string") throw signal;
   if (signal === "left") {

@@ -32,9 +32,9 @@ export interface RunningNode extends AsyncDisposable {
   /** Resolves when the node has left the cluster or was removed. The node can then be closed. */
   readonly left: Promise<void>;
   /**
-   * Resolves with the error after the node has shut itself down: its disk failed (LOG_FAILED), its
-   * staged join was aborted (JOIN_ABORTED), or it duplicates a running node or created a new
-   * cluster at the address of another cluster's member (IDENTITY_MISMATCH).
+   * Resolves with the error after the node has shut itself down: its disk failed (LOG_FAILED), it
+   * hit a bug (INTERNAL), its staged join was aborted (JOIN_ABORTED), or it duplicates a running node
+   * or created a new cluster at the address of another cluster's member (IDENTITY_MISMATCH).
    */
   readonly died: Promise<ClusterError>;
   /** Reloads changed certificate, secret and token files now. The node also checks every 2 s. */
