@@ -1,11 +1,11 @@
 /** Real sockets through proxies that drop connections silently, pause them or limit their bandwidth. */
 import { afterEach, expect, test } from "vitest";
+import { LinkTable, perfectQuality } from "../../../bench/cluster/injection/links.ts";
+import { NodeProxy } from "../../../bench/cluster/injection/proxy.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { connect } from "../../../src/index.ts";
 import { parseAddress } from "../../../src/transport/address.ts";
-import { LinkTable, perfectQuality } from "../../nemesis/links.ts";
-import { NodeProxy } from "../../nemesis/proxy.ts";
 import { ringOf, until } from "../network-fixture.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import {

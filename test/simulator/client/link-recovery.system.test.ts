@@ -1,0 +1,69 @@
+/** A real client at a fixed rate, while connections are dropped or a burst fills narrow links. */
+import { describe, expect, test } from "vitest";
+import type { Bucket } from "../../../src/client/api.ts";
+import { type BucketScenario, runInBucket } from "./scenario.ts";
+
+/** Starts `calls` every 100 ms. Returns a function that waits for their outcome. */
+async function runLoad(
+  { cluster }: BucketScenario,
+  ms: number,
+  calls: () => Promise<unknown>[],
+): Promise<() => Promise<{ errors: string[]; slowestMs: number }>> {
+  const outcome = { errors: [] as string[], slowestMs: 0 };
+  const started: Promise<void>[] = [];
+  for (let at = 0; at < ms; at += 100) {
+    const startedAt = cluster.timeline.now;
+    const onSuccess = (): void => {
+      outcome.slowestMs = Math.max(outcome.slowestMs, cluster.timeline.now - startedAt);
+    };
+    for (const call of calls())
+      started.push(call.then(onSuccess, (error) => void outcome.errors.push(`at ${at}: ${error}`)));
+    await cluster.run(100);
+  }
+  return () => cluster.settle(Promise.all(started)).then(() => outcome);
+}
+
+/** Requires that calls succeed from 5 s after the fault, and take under 300 ms from 10 s. */
+async function expectRecovery(s: BucketScenario, calls: () => Promise<unknown>[]): Promise<void> {
+  await runLoad(s, 5_000, calls);
+  const early = await runLoad(s, 5_000, calls);
+  const late = await (await runLoad(s, 6_000, calls))();
+  expect([...(await early()).errors, ...late.errors]).toEqual([]);
+  expect(late.slowestMs).toBeLessThan(300);
+}
+
+function smallCalls(bucket: Bucket<unknown>): () => Promise<unknown>[] {
+  let count = 0;
+  return () => {
+    const n = count++ % 20;
+    return [bucket.set(`s${n}`, n), bucket.get(`g${n}`), bucket.increment(`i${n}`)];
+  };
+}
+
+describe.each(["siblings", "consistent"] as const)("calls in a %s bucket recover", (kind) => {
+  test("after every connection is dropped silently", () =>
+    runInBucket(kind, {}, async (s) => {
+      const { ids, connections } = s.cluster;
+      const calls = smallCalls(await s.via(ids, { routing: "aware" }));
+      await runLoad(s, 2_000, calls);
+      for (const from of ids) {
+        s.network.dropConnections(from);
+        for (const to of ids) if (to !== from) connections.drop(from, to);
+      }
+      await expectRecovery(s, calls);
+    }));
+
+  test("after a burst of 6 MB on links of 20 Mbit/s", () =>
+    runInBucket(kind, {}, async (s) => {
+      const { ids, network } = s.cluster;
+      for (const from of ids) for (const to of ids) network.limitBandwidth(from, to, 2_500);
+      const bucket = await s.via<unknown>([1]);
+      const small = smallCalls(bucket);
+      let count = 0;
+      const setLarge = () => bucket.set(`large${count++}`, "v".repeat(100 << 10));
+      const calls = () => [...small(), setLarge()];
+      await runLoad(s, 1_000, calls);
+      await runLoad(s, 100, () => Array.from({ length: 60 }, setLarge));
+      await expectRecovery(s, calls);
+    }));
+});
