@@ -29,6 +29,52 @@ groups:
           summary: "A member of {{ $labels.job }} is unreachable from its peers"
           description: Run kvctl status. If every node is running, check the network between them.
 
+      # The next four fire at once, because a node reports only a condition that has lasted.
+      - alert: EverwriteDiskStalled
+        expr: max by (job, node, cause) (everwrite_node_unhealthy{cause=~"stalled-disk"}) == 1
+        for: 0s
+        labels:
+          severity: critical
+        annotations:
+          summary: "Node {{ $labels.node }} of {{ $labels.job }} has a stalled disk"
+          description: Check the disk for errors, throttling and other load, or replace the node.
+
+      - alert: EverwriteDiskSlow
+        expr: max by (job, node, cause) (everwrite_node_unhealthy{cause=~"slow-disk|slow-sync"}) == 1
+        for: 0s
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} of {{ $labels.job }} has a slow disk ({{ $labels.cause }})"
+          description: Check the disk for errors, throttling and other load.
+
+      - alert: EverwriteNodeUnhealthy
+        expr: max by (job, node, cause) (everwrite_node_unhealthy{cause=~"slow-node|unresponsive|flapping"}) == 1
+        for: 0s
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} of {{ $labels.job }} is unhealthy ({{ $labels.cause }})"
+          description: Check the node's process, CPU limit, swapping and network.
+
+      - alert: EverwriteLinkUnhealthy
+        expr: max by (job, node, cause) (everwrite_node_unhealthy{cause=~"slow-link|send-queue|partly-connected"}) == 1
+        for: 0s
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} of {{ $labels.job }} has a slow or cut link ({{ $labels.cause }})"
+          description: Run kvctl status to find the peers. Check the bandwidth, firewall and routes between them.
+
+      - alert: EverwriteBackPressure
+        expr: sum by (job, peer) (rate(everwrite_back_pressure_waits_total[5m])) > 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes in {{ $labels.job }} wait for node {{ $labels.peer }}"
+          description: Check that node's disk and CPU. Lower the write rate or add nodes.
+
       - alert: EverwriteUnderReplicated
         expr: max by (job) (everwrite_partitions_under_replicated) > 0
         for: 5m

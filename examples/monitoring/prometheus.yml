@@ -1,7 +1,7 @@
 # Scrapes a local three-node cluster. Use one job per cluster, with a name that starts with "everwrite".
 global:
-  scrape_interval: 5s
-  evaluation_interval: 5s
+  scrape_interval: 2s
+  evaluation_interval: 2s
 
 rule_files:
   - alerts.yml
