@@ -60,7 +60,15 @@ export async function stopAll(servers: readonly ServerProcess[]): Promise<void> 
 }
 
 /** Finds unused TCP ports. They are not reserved, so another process could take one first. */
-export async function freePorts(count: number): Promise<number[]> {
+export function freePorts(count: number): Promise<number[]> {
+  return withFreePorts(count, async (ports) => ports);
+}
+
+/** Holds unused TCP ports during `use`, so that the listeners that it opens get other ports. */
+export async function withFreePorts<T>(
+  count: number,
+  use: (ports: number[]) => Promise<T>,
+): Promise<T> {
   const servers = Array.from({ length: count }, () => createServer());
   const ports = await Promise.all(
     servers.map(
@@ -74,8 +82,11 @@ export async function freePorts(count: number): Promise<number[]> {
         }),
     ),
   );
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
-  return ports;
+  try {
+    return await use(ports);
+  } finally {
+    await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
+  }
 }
 
 /** Polls `isReady`. On timeout, throws an error that includes the last failure. */

@@ -1,7 +1,7 @@
 /** An etcd cluster with default settings, whose client and peer ports are behind proxies. */
 import { loadPeer } from "../../../lib/peers.ts";
 import { TracedSyncs } from "../../injection/traced-syncs.ts";
-import { freePorts } from "../../servers.ts";
+import { waitUntilReady, withFreePorts } from "../../servers.ts";
 import { type EtcdModule, spawnEtcdMembers, waitForEtcd } from "../../stores/etcd.ts";
 import { type ClusterSetup, type FaultCluster, type FaultStore, keysPerCall } from "./cluster.ts";
 
@@ -12,15 +12,16 @@ const timeoutMs = 5_000;
 export const etcdUnderFaults: FaultStore = { name: row, start };
 
 async function start({ directory, nodes, network, defer }: ClusterSetup): Promise<FaultCluster> {
-  const ports = await freePorts(2 * nodes);
-  const members = await Promise.all(
-    Array.from({ length: nodes }, async (_, i) => ({
-      host: i + 1,
-      client: `127.0.0.1:${ports[2 * i]}`,
-      peer: `127.0.0.1:${ports[2 * i + 1]}`,
-      clientProxy: await network.addProxy(i + 1, ports[2 * i]!, { clientsOnly: true }),
-      advertisedPeer: await network.addProxy(i + 1, ports[2 * i + 1]!),
-    })),
+  const members = await withFreePorts(2 * nodes, (ports) =>
+    Promise.all(
+      Array.from({ length: nodes }, async (_, i) => ({
+        host: i + 1,
+        client: `127.0.0.1:${ports[2 * i]}`,
+        peer: `127.0.0.1:${ports[2 * i + 1]}`,
+        clientProxy: await network.addProxy(i + 1, ports[2 * i]!, { clientsOnly: true }),
+        advertisedPeer: await network.addProxy(i + 1, ports[2 * i + 1]!),
+      })),
+    ),
   );
   for (const [i, server] of spawnEtcdMembers(directory, members).entries()) {
     network.pids.set(i + 1, server.pid);
@@ -57,10 +58,13 @@ async function start({ directory, nodes, network, defer }: ClusterSetup): Promis
       send: (i, value) => client.put(key("large", i)).value(value),
     },
     async findTarget() {
-      const leads = await Promise.all(members.map((member) => isLeader(member.client)));
-      const host = leads.indexOf(true) + 1;
-      const pid = network.pids.get(host);
-      if (pid === undefined) throw new Error("etcd has no leader before the fault");
+      let host = 0;
+      await waitUntilReady("etcd's leader", async () => {
+        const leads = await Promise.all(members.map((member) => isLeader(member.client)));
+        host = leads.indexOf(true) + 1;
+        return host > 0;
+      });
+      const pid = network.pids.get(host)!;
       const peers = members.map((member) => member.host).filter((other) => other !== host);
       return { host, peers, pid, syncs: new TracedSyncs(pid) };
     },

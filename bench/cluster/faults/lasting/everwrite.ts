@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { type Bucket, type Client, connect } from "../../../../src/index.ts";
 import { everwriteName } from "../../../report/table.ts";
 import { SlowSyncs } from "../../injection/slow-syncs.ts";
-import { freePorts } from "../../servers.ts";
+import { withFreePorts } from "../../servers.ts";
 import { spawnBenchNode, waitUntilStable } from "../../stores/everwrite.ts";
 import {
   type CallKind,
@@ -85,17 +85,13 @@ async function spawnNodes({
   network,
   defer,
 }: ClusterSetup): Promise<ProxiedNode[]> {
-  const nodes: ProxiedNode[] = [];
-  for (const [i, port] of (await freePorts(count)).entries()) {
-    const host = i + 1;
-    const syncs = new SlowSyncs(join(directory, `n${host}.sync-ms`));
-    nodes.push({
-      host,
-      syncs,
-      listen: `127.0.0.1:${port}`,
-      address: await network.addProxy(host, port),
-    });
-  }
+  const addNode = async (port: number, i: number): Promise<ProxiedNode> => ({
+    host: i + 1,
+    syncs: new SlowSyncs(join(directory, `n${i + 1}.sync-ms`)),
+    listen: `127.0.0.1:${port}`,
+    address: await network.addProxy(i + 1, port),
+  });
+  const nodes = await withFreePorts(count, (ports) => Promise.all(ports.map(addNode)));
   const addresses = nodes.map(({ address }) => address);
   await Promise.all(
     nodes.map(({ host, listen, address, syncs }) =>
