@@ -124,7 +124,11 @@ class Relay implements ProxiedConnection {
   }
 
   reset(): void {
-    for (const socket of [this.#options.downstream, this.#upstream]) socket?.resetAndDestroy();
+    for (const socket of [this.#options.downstream, this.#upstream]) {
+      // Resetting a socket during its shutdown leaks the handle, and Node then cannot exit.
+      if (socket?.writableEnded) socket.destroy();
+      else socket?.resetAndDestroy();
+    }
     this.#onSocketClose();
   }
 
