@@ -420,7 +420,7 @@ export class NodeServer implements RunningNode {
     this.#failure ??= "core-failed";
     // The driver's caller may still be starting the node or reading a frame.
     queueMicrotask(() => {
-      this.#abort(new ClusterError("INTERNAL", why, { cause: error }));
+      this.#abort(new ClusterError("INTERNAL", why, { cause: error, applied: "no" }));
       // The core sends no more replies, so clients and peers must not wait for the drain.
       requests.close();
       this.#peers.close();

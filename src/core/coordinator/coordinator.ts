@@ -259,8 +259,6 @@ export class Coordinator {
   }
 
   tick(now: Millis): void {
-    // If an exception made the driver skip `schedule-flush`, no `flush` event would ever arrive.
-    this.flush(now);
     this.deliverDeferred(now);
     this.#loadShedder.tick(now);
     this.#advanceTimers(now);

@@ -18,7 +18,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
     "at the connection limit: closing idle HTTP connections and refusing clients; look for a " +
     "connection leak, or raise the limit on open files",
   "context-key.not-kept": "could not save a context signing key; check the disk",
-  "core.failed": "an internal error interrupted one request or message; report it as a bug",
+  "core.failed": "an internal error occurred; report it as a bug",
   "core.refused": "an internal operation or a peer's message failed or was rejected",
   "disk.has-room": "the disk has free space again, and the node accepts writes",
   "disk.not-merged": "compaction failed on a full disk; remove other files to free space",
