@@ -1,11 +1,21 @@
 /**
  * `npm run sim -- --seed S [--seeds 10] [--jobs 2] [--until-event N]` compiles and runs the cluster
  * simulator; test/simulator/main.ts lists its flags. `--v8=FLAG` passes a flag to V8. `--same` checks determinism: the
- * trace must be identical across V8 optimisation settings and available Node versions.
+ * trace must be identical across V8 optimisation settings and available Node versions. For a few
+ * seeds, `--v8=--no-turbo-inlining` saves compilation time.
  */
 import { execFile } from "node:child_process";
 import { NodeDownloader, supportedNodeMajors } from "../support/nodes.mjs";
 import { compile, compiledPath, runCompiled } from "../support/run-compiled.mjs";
+
+/** A larger heap halves the number of collections. The workers leave no core for parallel GC. */
+const gcFlags = [
+  "--min-semi-space-size=32",
+  "--max-semi-space-size=32",
+  "--initial-old-space-size=512",
+  "--single-threaded-gc",
+  "--no-flush-bytecode",
+];
 
 const argv = process.argv.slice(2);
 const isWrapperFlag = (arg) => arg === "--same" || arg.startsWith("--v8=");
@@ -14,7 +24,7 @@ const programArgs = argv.filter((arg) => !isWrapperFlag(arg));
 const main = compiledPath("simulator");
 
 if (argv.includes("--same")) await checkDeterminism();
-else runCompiled("simulator", { flags, programArgs });
+else runCompiled("simulator", { flags: [...gcFlags, ...flags], programArgs });
 
 async function checkDeterminism() {
   compile("simulator");
