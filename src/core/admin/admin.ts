@@ -19,6 +19,7 @@ import { diagnoseQuorumLoss } from "./force.ts";
 import { type AdminCommand, isObject, toResult, tryParseJson } from "./handler.ts";
 import type { MembershipDeps } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
+import { ScriptSharing } from "./script-sharing.ts";
 import { EpochWaiters, Surveys } from "./survey.ts";
 import type { AnswerDeps, PassedCommand, SurveyAnswers } from "./survey-schema.ts";
 
@@ -39,6 +40,7 @@ export type AdminDeps = Omit<
   | "replyAtEpoch"
   | "runForPeer"
   | "now"
+  | "shareScripts"
   | "createConsistentBucket"
 >;
 
@@ -47,6 +49,7 @@ export class Admin {
   readonly #surveys: Surveys;
   readonly #protocolUpgrade: ProtocolUpgrade;
   readonly #bucketCreations: BucketCreations;
+  readonly #scriptSharing: ScriptSharing;
   readonly #epochWaiters: EpochWaiters;
   readonly #handlerDeps: CommandDeps & AnswerDeps;
   #now: Millis = 0;
@@ -66,6 +69,7 @@ export class Admin {
         if (!this.#surveys.ask(this.#now, question, broadcastTimeoutMs, () => done())) done();
       },
       createConsistentBucket: (...args) => this.#bucketCreations.create(...args),
+      shareScripts: (request) => this.#scriptSharing.request(request),
       replyAtEpoch: (epoch, reply) => this.#epochWaiters.waitFor(epoch, reply),
       runForPeer: (command, reply) => {
         if (adminCommandEntry(command.name).needsVoter) this.#run(command, reply);
@@ -74,6 +78,7 @@ export class Admin {
     };
     this.#surveys = new Surveys(this.#handlerDeps);
     this.#bucketCreations = new BucketCreations({ surveys: this.#surveys, ...this.#handlerDeps });
+    this.#scriptSharing = new ScriptSharing(this.#handlerDeps);
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
   }
 
@@ -150,6 +155,7 @@ export class Admin {
     this.#surveys.tick(now);
     this.#epochWaiters.tick();
     this.#bucketCreations.tick(now);
+    this.#scriptSharing.tick(now);
     this.#protocolUpgrade.tick(now);
   }
 

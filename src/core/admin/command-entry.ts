@@ -10,7 +10,7 @@ import type { MembershipDeps } from "./membership.ts";
 import type { ScanDeps } from "./scan-buckets.ts";
 import type { StatusDeps } from "./status.ts";
 import { selectMembers } from "./storage.ts";
-import type { SurveyAnswers, SurveyQuestion } from "./survey-schema.ts";
+import type { ScriptsAnswer, SurveyAnswers, SurveyQuestion } from "./survey-schema.ts";
 
 export interface AdminCommandEntry<Reply = object> {
   /**
@@ -38,6 +38,7 @@ export interface AdminCommandEntry<Reply = object> {
 type Handler<Reply> = (deps: CommandDeps, request: AdminRequest<Reply>) => void;
 
 export interface CommandDeps extends MembershipDeps, BucketDeps, StatusDeps, ScanDeps {
+  shareScripts(request: AdminRequest<ScriptsAnswer>): void;
   /** Sends the question to the live `recipients` (default: all) and passes the answers to `done`. */
   runSurvey<Question extends SurveyQuestion>(
     question: Question,

@@ -7,6 +7,7 @@ import { failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { setBucket } from "../ring/bucket-changes.ts";
 import { supports } from "../ring/features.ts";
+import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
 import type { ActivityReply } from "./activity.ts";
 import type { BucketListing } from "./bucket-listing.ts";
 import {
@@ -32,9 +33,9 @@ import {
 } from "./membership.ts";
 import { transfersReply } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
-import { shareScripts } from "./script-sharing.ts";
 import { buildStatus } from "./status.ts";
 import { membersSince, selectMembers, storageReply } from "./storage.ts";
+import type { ScriptsAnswer } from "./survey-schema.ts";
 import { parseQuestion, previousStatusOf } from "./survey-schema.ts";
 
 const scrubFeature = { feature: "storageSurveys", unsupportedCode: "NOT_READY" } as const;
@@ -67,7 +68,11 @@ const adminCommands = {
       }),
     }),
   },
-  ring: { role: "read", joiningNode: "allowed", run: local((deps) => deps.ring().state) },
+  ring: {
+    role: "read",
+    joiningNode: "allowed",
+    run: local((deps) => withoutReplicaEpochs(deps.ring().state)),
+  },
   sizes: {
     role: "read",
     run: survey({
@@ -182,7 +187,10 @@ const adminCommands = {
   "rotate-context-key": serverCommand<{ readonly number: number }>({ role: "admin", audit: true }),
 
   // Redis.
-  "share-scripts": { role: "internal", run: shareScripts },
+  "share-scripts": {
+    role: "internal",
+    run: (deps, request: AdminRequest<ScriptsAnswer>) => deps.shareScripts(request),
+  },
 
   // Buckets.
   "bucket-list": {

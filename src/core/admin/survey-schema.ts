@@ -71,7 +71,15 @@ export interface AnswerDeps extends ReportDeps {
   /** Runs a command that a node without a vote has passed on. */
   runForPeer(command: PassedCommand, reply: ResultCallback): void;
   now(): Millis;
-  readonly scriptCache?: { answer(question: ScriptsQuestion): ScriptsAnswer } | undefined;
+  readonly scriptCache?: ScriptSource | undefined;
+}
+
+/** A node's cache of Redis scripts. */
+interface ScriptSource {
+  answer(question: ScriptsQuestion): ScriptsAnswer;
+  digests(): string[];
+  /** Removes leading digests from `queue`, and returns their scripts for one message. */
+  takeForMessage(queue: string[]): string[];
 }
 
 /** Applies to a node's cache of Redis scripts, in the order of the fields. */
@@ -81,11 +89,15 @@ export interface ScriptsQuestion {
   readonly add: readonly string[];
   /** SHA-1 digests in hex. */
   readonly find: readonly string[];
+  /** Digests of scripts that the sender can supply. Needs protocol 5. */
+  readonly offer?: readonly string[];
 }
 
 export interface ScriptsAnswer {
   /** The scripts that were found. The answer has a size limit, but holds at least one of them. */
   readonly sources: readonly string[];
+  /** The offered digests that the node lacks. */
+  readonly missing?: readonly string[] | undefined;
 }
 
 export type PassedCommand = Omit<AdminCommand, "kind">;
@@ -318,9 +330,14 @@ export const questions: {
     isAnswer: fields({ engine: isObject, compaction: isString }),
   },
   scripts: {
-    isValid: fields({ flush: isBoolean, add: listOf(isScript), find: listOf(isString) }),
+    isValid: fields({
+      flush: isBoolean,
+      add: listOf(isScript),
+      find: listOf(isString),
+      offer: optional(listOf(isString)),
+    }),
     answer: ({ scriptCache }, question, reply) => reply(scriptCache?.answer(question) ?? null),
-    isAnswer: fields({ sources: listOf(isScript) }),
+    isAnswer: fields({ sources: listOf(isScript), missing: optional(listOf(isString)) }),
   },
   cleanup: {
     answer: (deps, _, reply) => reply(deps.gcReport()),

@@ -52,9 +52,14 @@ export class ScriptCache {
     this.#flushCount += 1;
   }
 
+  /** Returns the least recently used first. */
+  digests(): string[] {
+    return [...this.#sources.keys()];
+  }
+
   /** Returns the most recently used scripts that fit in one message, oldest first. */
   newestForMessage(): string[] {
-    return this.takeForMessage([...this.#sources.keys()].reverse()).reverse();
+    return this.takeForMessage(this.digests().reverse()).reverse();
   }
 
   /** Removes leading digests from `queue`, and returns their scripts for one message. */
@@ -71,9 +76,10 @@ export class ScriptCache {
   }
 
   /** Handles the message of another node. */
-  answer({ flush, add, find }: ScriptsQuestion): ScriptsAnswer {
+  answer({ flush, add, find, offer }: ScriptsQuestion): ScriptsAnswer {
     if (flush) this.clear();
     for (const source of add) this.add(source);
-    return { sources: this.takeForMessage([...find]) };
+    const missing = offer?.filter((sha1) => !this.#sources.has(sha1));
+    return { sources: this.takeForMessage([...find]), missing };
   }
 }

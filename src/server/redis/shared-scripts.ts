@@ -7,6 +7,8 @@
  * cannot use up the surveys of admin commands, and peers see a load and a flush in order.
  */
 import type { ScriptsAnswer, ScriptsQuestion } from "../../core/admin/survey-schema.ts";
+import { currentMemberIds } from "../../core/ring/ring-state.ts";
+import { ClusterError } from "../../errors.ts";
 import type { RequestService } from "../requests/request-service.ts";
 import { type ScriptCache, scriptsMax } from "./script-cache.ts";
 
@@ -23,13 +25,25 @@ const deadlineMs = 625;
 
 export class SharedScripts {
   readonly #cache: ScriptCache;
-  readonly #requests: Pick<RequestService, "isReady" | "isDraining" | "submit">;
+  readonly #requests: RequestService;
   #next: Batch | undefined;
   #last = Promise.resolve();
 
   constructor(cache: ScriptCache, requests: RequestService) {
     this.#cache = cache;
     this.#requests = requests;
+  }
+
+  /** Caches and shares a script, and returns its digest. Rejects if the peers may have ignored it. */
+  async load(source: string): Promise<string> {
+    const sha1 = this.#cache.add(source);
+    await this.share(sha1);
+    // A node that is still starting offers the script to its peers when they connect.
+    if (!this.#requests.isReady) return sha1;
+    const { node } = this.#requests;
+    if (!node.pubsub.isRetiring() && currentMemberIds(node.ring()).includes(node.id)) return sha1;
+    const message = `node ${node.id} has handed over its data and is leaving; retry on another node`;
+    throw new ClusterError("NOT_READY", message, { applied: "no" });
   }
 
   /** Sends a cached script to the live nodes. Never rejects. */
@@ -61,8 +75,8 @@ export class SharedScripts {
   }
 
   /**
-   * Call just before the node drains. Nodes start with an empty cache, so a rolling restart would
-   * otherwise lose a script. One message bounds the delay of the shutdown.
+   * Call just before the node drains. Before protocol 5, a restarted peer is offered no scripts, so a
+   * rolling restart would otherwise lose them. One message bounds the delay of the shutdown.
    */
   handOver(): void {
     const add = this.#cache.newestForMessage();

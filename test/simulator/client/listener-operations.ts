@@ -180,23 +180,29 @@ export const listenerOperations: Record<string, Operation> = {
     const [loader, user] = [connect(caller, name, "get"), connect(caller, name, "get")];
     if (loader === undefined || user === undefined) return;
     const source = `return ${caller.model.newId()}`;
-    // Without sharing, the second node must fetch the script, as it does after a restart.
-    const isShared = caller.chance(50);
+    const isEvicted = caller.chance(50);
     const via = [...loader.attempt.via!, ...user.attempt.via!];
     const { cluster } = caller.network;
-    const isLoaderReady = !cluster.coreOf(via[0]!).isConnecting;
-    await caller.model.attempt({ ...loader.attempt, access: "admin", via }, async () => {
-      const sha1 = await loader.send(async (requests, cache) => {
-        const added = cache.add(source);
-        if (isShared) await new SharedScripts(cache, requests).share(added);
-        return added;
+    let sha1 = "";
+    const hasCopy = () =>
+      cluster.serving.includes(via[0]!) &&
+      cluster.hostOf(via[0]!)?.incarnation?.scriptCache.get(sha1) !== undefined;
+    await caller.model.attempt({ ...loader.attempt, access: "admin" }, async () => {
+      sha1 = await loader.send((requests, cache) =>
+        new SharedScripts(cache, requests).load(source),
+      );
+    });
+    if (sha1 === "") return;
+    await caller.model.attempt({ ...user.attempt, access: "admin" }, async () => {
+      const reply = await user.send((requests, cache) => {
+        // Make the second node fetch the script, unless that could remove the last copy.
+        const isLoaderStaying = cluster.newestRing.members.some(
+          ({ id, state }) => id === via[0] && state === "member",
+        );
+        if (isEvicted && isLoaderStaying && hasCopy() && via[0] !== via[1]) cache.delete(sha1);
+        return runRedis(requests, cache, [["script", "exists", sha1]]);
       });
-      const reply = await user.send((...node) => runRedis(...node, [["script", "exists", sha1]]));
-      // Members do not fetch scripts from a node that has left, or that they still see as down.
-      const { members } = cluster.newestRing;
-      const hasLeft = members.some(({ id, state }) => id === via[0] && state === "left");
-      if (reply !== "*1\r\n:1\r\n" && !hasLeft && isLoaderReady)
-        throw new ClusterError("NOT_FOUND", "the script is missing");
+      if (reply !== "*1\r\n:1\r\n") throw new ClusterError("NOT_FOUND", "the script is missing");
     });
   },
 

@@ -42,7 +42,5 @@ async function load(session: Session, [source = ""]: Argv): Promise<Reply> {
   const commands = [["eval_ro", syntaxCheck, "0", parseScript(source).body]];
   const [reply = ""] = (await session.evaluate({ commands, revision: undefined })) ?? [];
   if (isEncodedError(reply)) throw new ReplyError(reply.slice(1, -2));
-  const sha1 = session.server.scriptCache.add(source);
-  await session.server.sharedScripts.share(sha1);
-  return sha1;
+  return session.server.sharedScripts.load(source);
 }
