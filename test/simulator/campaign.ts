@@ -4,6 +4,7 @@
  */
 import { fork } from "node:child_process";
 import { countMeetings, type Meetings } from "./coverage.ts";
+import { type Demand, emptyDemand } from "./model/progress.ts";
 import { formatError, runSeed } from "./run.ts";
 import type { RunOptions } from "./situation.ts";
 
@@ -16,6 +17,8 @@ export interface SeedReport {
   readonly details: string;
   readonly cpuSeconds: number;
   readonly meetings: Meetings;
+  readonly exemptions: Readonly<Record<string, number>>;
+  readonly demand: Demand;
 }
 
 export interface CampaignOptions {
@@ -58,7 +61,14 @@ function runWorker(waiting: RunOptions[], campaign: CampaignOptions): Promise<vo
     child.on("exit", (code, signal) => {
       clearTimeout(timer);
       const why = signal === "SIGKILL" ? "did not finish" : `ended its process (${signal ?? code})`;
-      const empty = { summary: "", details: "", cpuSeconds: 0, meetings: {} };
+      const empty = {
+        summary: "",
+        details: "",
+        cpuSeconds: 0,
+        meetings: {},
+        exemptions: {},
+        demand: emptyDemand(),
+      };
       if (current)
         campaign.onReport({ ...empty, options: current, violations: [`the run ${why}`] });
       resolve();
@@ -90,6 +100,8 @@ export function serveSeeds(): void {
       details: [report, ...cluster.trace.lines].join("\n"),
       cpuSeconds,
       meetings: countMeetings(model.attempts, injections),
+      exemptions: cluster.exemptions.counts,
+      demand: model.demand,
     } satisfies SeedReport);
   });
 }

@@ -569,6 +569,7 @@ export class SimCluster {
     host.isFrozen = false;
     host.cpuQuota = undefined;
     host.diskState.syncDelayMs = 0;
+    host.diskState.isFailing = false;
     this.connections.onExit(host.id);
     this.monitor.onCrash(host.id);
     this.network.onCrash(host.id);

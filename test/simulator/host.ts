@@ -46,6 +46,9 @@ export interface DiskState {
   syncDelayMs: number;
   /** Whether the free space is so low that the engine refuses puts, but not deletes. */
   isBelowReserve: boolean;
+  /** Whether an I/O error was injected since the process started. */
+  isFailing?: boolean;
+  isDamaged?: boolean;
 }
 
 /** One node's part of a checkpoint. */

@@ -47,7 +47,6 @@ export class InvariantMonitor {
   /** The partitions that each node last reported as rebuilding. */
   readonly #rebuilding = new Map<NodeId, Set<Partition>>();
   /** The current ring of each node. */
-  readonly #haveSkippedEpochs = new Set<NodeId>();
   readonly #rings = new Map<NodeId, RingState>();
   readonly #options: MonitorOptions;
 
@@ -180,15 +179,7 @@ export class InvariantMonitor {
     return [...(this.#rebuilding.get(node) ?? [])];
   }
 
-  /** A node that skips epochs cannot know that it kept its partitions, so it rebuilds them. */
-  rebuildsAfterSkippedEpochs(node: NodeId): boolean {
-    return this.#haveSkippedEpochs.has(node) && this.rebuildingAt(node).length > 0;
-  }
-
   onRingInstalled(node: NodeId, state: RingState): void {
-    if (state.epoch > (this.#rings.get(node)?.epoch ?? state.epoch) + 1)
-      this.#haveSkippedEpochs.add(node);
-    else if (this.rebuildingAt(node).length === 0) this.#haveSkippedEpochs.delete(node);
     // The node may have lost ownership of partitions that it was rebuilding. Stop tracking those
     // rebuilds, because the node will never report them as finished.
     const isHeld = (partition: Partition): boolean =>

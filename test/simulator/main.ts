@@ -5,10 +5,11 @@ import { runCampaign, type SeedReport, serveSeeds } from "./campaign.ts";
 import { operationNames } from "./client/operations.ts";
 import { addMeetings, formatMeetings, type Meetings, pairsThatNeverMet } from "./coverage.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
+import { exemptionTable } from "./model/exemptions.ts";
 import { reproCommand } from "./reproduce.ts";
 import { runSeed } from "./run.ts";
 import { shrink } from "./shrink.ts";
-import type { RunOptions } from "./situation.ts";
+import { lastingNames, type RunOptions } from "./situation.ts";
 
 const { values } = parseArgs({
   options: {
@@ -21,6 +22,7 @@ const { values } = parseArgs({
     "until-failure": { type: "boolean", default: false },
     nodes: { type: "string" },
     seconds: { type: "string" },
+    lasting: { type: "string" },
     clients: { type: "string" },
     consistent: { type: "boolean" },
     "idle-days": { type: "string" },
@@ -37,6 +39,8 @@ const shrinkRunsMax = 200;
 const seedTimeoutMs = 300_000;
 /** From this many seeds, a campaign fails if a pair never met. */
 const coverageSeedsMin = 2_000;
+/** From `coverageSeedsMin` seeds, this share of the calls under a single fault must have had to succeed. */
+const requiredPercentMin = 70;
 const violationsShownMax = 5;
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
@@ -53,6 +57,7 @@ async function main(): Promise<void> {
     nodes: parseNumber(values.nodes),
     seconds: parseNumber(values.seconds),
     clients: parseNumber(values.clients),
+    lasting: values.lasting,
     consistent: values.consistent,
     idleDays: parseNumber(values["idle-days"]),
     with: parseList(values.with),
@@ -64,6 +69,10 @@ async function main(): Promise<void> {
   for (const name of [...(overrides.with ?? []), ...(overrides.without ?? [])]) {
     if (known.includes(name)) continue;
     print(`unknown operation, change or fault ${name}; use one of ${known.join(", ")}`);
+    process.exit(2);
+  }
+  if (values.lasting !== undefined && !lastingNames.includes(values.lasting)) {
+    print(`unknown lasting fault ${values.lasting}; use one of ${lastingNames.join(", ")}`);
     process.exit(2);
   }
   const runs = parseList(values.seed)!.flatMap((first) =>
@@ -84,13 +93,25 @@ async function main(): Promise<void> {
   if (values.shrink) for (const { options } of failed) await printShrunk(options);
   const isDefaultMix = Object.values(overrides).every((value) => value === undefined);
   const unmet = runs.length > 1 ? printMeetings(reports, isDefaultMix) : [];
+  const isLenient =
+    runs.length > 1 &&
+    printExemptions(reports) < requiredPercentMin &&
+    isDefaultMix &&
+    reports.length >= coverageSeedsMin;
+  if (isLenient)
+    print(
+      `TOO LENIENT: under a single fault, ${requiredPercentMin}% of the calls must have to succeed`,
+    );
   const seconds = reports.map(({ cpuSeconds }) => cpuSeconds).sort((a, b) => a - b);
   const at = (fraction: number) => seconds[Math.floor(fraction * (seconds.length - 1))]!.toFixed(1);
-  print(`CPU time per seed: median ${at(0.5)} s, 90th percentile ${at(0.9)} s, maximum ${at(1)} s`);
+  const mean = (seconds.reduce((sum, one) => sum + one) / seconds.length).toFixed(1);
+  print(
+    `CPU time per seed: mean ${mean} s, median ${at(0.5)} s, 90th percentile ${at(0.9)} s, maximum ${at(1)} s`,
+  );
   const failedSeeds = failed.map(({ options }) => options.seed).sort((a, b) => a - b);
   if (failed.length > 0) print(`failed seeds: ${failedSeeds.join(",")}`);
   print(`${reports.length - failed.length} of ${reports.length} seeds passed`);
-  process.exitCode = failed.length > 0 || unmet.length > 0 ? 1 : 0;
+  process.exitCode = failed.length > 0 || unmet.length > 0 || isLenient ? 1 : 0;
 }
 
 function printSeed({ options, violations, summary, details }: SeedReport): void {
@@ -98,6 +119,25 @@ function printSeed({ options, violations, summary, details }: SeedReport): void 
   for (const violation of violations.slice(0, violationsShownMax)) print(`VIOLATION ${violation}`);
   print(`seed ${options.seed}: ${violations.length === 0 ? "ok" : "FAILED"}, ${summary}`);
   if (violations.length > 0) print(`repeat with: ${reproCommand(options)}`);
+}
+
+/** Returns the percentage of the calls under a single fault that had to succeed. */
+function printExemptions(reports: readonly SeedReport[]): number {
+  const sum = (select: (report: SeedReport) => number): number =>
+    reports.reduce((total, report) => total + select(report), 0);
+  for (const name of Object.keys(exemptionTable))
+    print(
+      `exemption ${name.padEnd(28)}${`${sum(({ exemptions }) => exemptions[name] ?? 0)}`.padStart(9)}`,
+    );
+  const printShare = (group: keyof SeedReport["demand"], title: string): number => {
+    const calls = sum(({ demand }) => demand[group].calls);
+    const percent = (100 * sum(({ demand }) => demand[group].required)) / (calls || 1);
+    print(`under ${title}, ${percent.toFixed(1)}% of ${calls} calls had to succeed`);
+    return percent;
+  };
+  printShare("none", "no fault");
+  printShare("several", "several faults");
+  return printShare("single", "a single fault");
 }
 
 /** Returns the pairs that should have met, but did not. */

@@ -45,6 +45,8 @@ const echoMsMax = 10_000;
 /** Maximum number of recent frames kept per sender, for redelivery by `replay`. */
 const recordedFramesMax = 48;
 
+type Link = readonly [from: NodeId, to: NodeId];
+
 interface SentFrame {
   readonly from: NodeId;
   readonly to: NodeId;
@@ -80,8 +82,7 @@ export class Network {
   readonly #framesBeforeCrash = new Map<NodeId, SentFrame[]>();
   /** Whether to keep recently sent frames, so that `replay` can redeliver them. */
   recordsFrames = false;
-  /** Disables all cuts, including those that a flapping link has yet to make. */
-  ignoresCuts = false;
+  #areCutsFrozen = false;
 
   constructor(timeline: Timeline, seed: number, conditions: NetworkConditions) {
     this.#timeline = timeline;
@@ -114,13 +115,27 @@ export class Network {
 
   isCut(from: NodeId, to: NodeId): boolean {
     if (this.unreachable.has(from) || this.unreachable.has(to)) return true;
-    if (this.#cuts.size === 0 || this.ignoresCuts) return false;
+    if (this.#cuts.size === 0) return false;
     const link = linkOf(from, to);
     for (const links of this.#cuts.values()) if (links.has(link)) return true;
     return false;
   }
 
+  get cutLinks(): Link[] {
+    return [...this.#cuts.values()].flatMap((links) =>
+      [...links].map((link): Link => [link >> 16, link & 0xffff]),
+    );
+  }
+
+  /** Cuts exactly these links. `cut` and `heal`, which a flapping link has yet to call, then do nothing. */
+  freezeCuts(links: readonly Link[]): void {
+    this.#cuts.clear();
+    if (links.length > 0) this.#cuts.set("", new Set(links.map((link) => linkOf(...link))));
+    this.#areCutsFrozen = true;
+  }
+
   cut(from: NodeId, to: NodeId, tag = ""): void {
+    if (this.#areCutsFrozen) return;
     const links = this.#cuts.get(tag) ?? new Set();
     this.#cuts.set(tag, links.add(linkOf(from, to)));
   }
@@ -137,6 +152,7 @@ export class Network {
 
   /** Restores the links that were cut with `tag`. Without a tag, restores all links. */
   heal(tag?: string): void {
+    if (this.#areCutsFrozen) return;
     if (tag === undefined) this.#cuts.clear();
     else this.#cuts.delete(tag);
   }

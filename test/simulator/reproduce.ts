@@ -7,6 +7,7 @@ export function reproCommand(options: RunOptions): string {
   if (seconds !== undefined) args.push(`--seconds ${seconds}`);
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (clients !== undefined) args.push(`--clients ${clients}`);
+  if (options.lasting !== undefined) args.push(`--lasting ${options.lasting}`);
   if (options.consistent) args.push("--consistent");
   if (options.idleDays !== undefined) args.push(`--idle-days ${options.idleDays}`);
   if (enabled.length > 0) args.push(`--with ${enabled.join(",")}`);

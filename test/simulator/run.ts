@@ -4,14 +4,22 @@
  */
 import { seededRandom } from "../../src/core/base/random.ts";
 import { ClientNetwork } from "./client/client-network.ts";
+import { FixedRateLoad } from "./client/fixed-rate-load.ts";
 import { RealClients } from "./client/real-clients.ts";
 import { SimCluster } from "./cluster.ts";
 import { converge } from "./convergence.ts";
 import type { Injection } from "./coverage.ts";
 import { withDeterminismGuard } from "./determinism-guard.ts";
 import { DiskLossBudget } from "./disk-loss-budget.ts";
-import { createCatalog, frameFaultNames, networkConditionsWith } from "./faults/catalog.ts";
-import { healAndSettle, runWithFaults } from "./faults/schedule.ts";
+import {
+  type CatalogDeps,
+  createCatalog,
+  frameFaultNames,
+  networkConditionsWith,
+} from "./faults/catalog.ts";
+import { LastingFaults } from "./faults/lasting.ts";
+import { healMajority } from "./faults/majority.ts";
+import { healAndSettle, randomStream, runWithFaults } from "./faults/schedule.ts";
 import { awaitCollection } from "./gc-state.ts";
 import { checkHistory, type ObservedWrite } from "./history-checker.ts";
 import { idleForDays } from "./idle.ts";
@@ -44,6 +52,8 @@ export interface SimResult {
 
 /** A run that needs more events is in a loop. A day of idle time takes about 200,000. */
 const eventsMax = 3_000_000;
+/** The calls continue for this long after the steady phase, to meet the end of its faults. */
+const recoveryMs = 3_000;
 const contextKeys = ["a", "b", "c", "d"];
 /** Violations that are expected in a run that may lose writes. */
 const dataLossPattern = /was acknowledged but lost$|was superseded but reappeared$/;
@@ -70,6 +80,9 @@ class Run {
   readonly #conditions: Conditions;
   readonly #model: Model;
   readonly #clients: RealClients;
+  readonly #load: FixedRateLoad | undefined;
+  readonly #faultDeps: CatalogDeps;
+  readonly #lasting: LastingFaults;
   readonly #contextClients: SimClient[] = [];
   readonly #contextLoops: Promise<unknown>[] = [];
   readonly #contextHistory: ObservedWrite[] = [];
@@ -88,6 +101,9 @@ class Run {
     this.#conditions = new Conditions(cluster, (node) => network.isHolding(node));
     this.#model = new Model(cluster.timeline, this.#conditions);
     this.#clients = new RealClients(network, this.#model, situation);
+    this.#load = situation.load && new FixedRateLoad(network, this.#model, situation.load);
+    this.#faultDeps = { operator: this.#operator, network, conditions: this.#conditions };
+    this.#lasting = new LastingFaults(this.#faultDeps);
   }
 
   async run(): Promise<SimResult> {
@@ -95,7 +111,10 @@ class Run {
     try {
       await this.#network.run(async () => {
         await this.#start();
-        await this.#injectEvents();
+        const { seconds, steadySeconds, changes, faults, focus, hasLastingFault } = this.#situation;
+        const early = faults.filter((name) => !hasLastingFault || name !== focus);
+        await this.#injectEvents([...changes, ...early], seconds);
+        if (steadySeconds > 0) await this.#runSteadyPhase();
         await this.#heal();
         await this.#checkConvergedCluster();
       });
@@ -134,6 +153,7 @@ class Run {
   }
 
   #check(model: Model): string[] {
+    model.roundMs = this.#roundMs;
     return model.check(({ isConsistent }) => ({
       keepsWrites: this.#keepsWrites(isConsistent),
       keepsTombstones: this.#situation.gc === "default",
@@ -158,13 +178,15 @@ class Run {
 
   async #start(): Promise<void> {
     const { network } = this.#cluster;
-    const { seconds, faults, clientClockMs, operations, crossDcMsMax } = this.#situation;
+    const { seconds, steadySeconds, faults, clientClockMs, operations, crossDcMsMax } =
+      this.#situation;
     this.#network.globals.clock.setOffset(clientClockMs);
     await this.#cluster.start();
     this.#conditions.start();
     const mayLosePower = faults.some((name) => powerFaults.includes(name));
     if (mayLosePower && this.#situation.cluster.durability === "os")
       this.#cluster.monitor.replies.checksStrictReads = false;
+    await this.#load?.prepare();
     await this.#clients.prepare();
     network.recordsFrames = faults.includes("replay");
     network.conditions = networkConditionsWith(faults);
@@ -175,22 +197,22 @@ class Run {
     };
     const { now } = this.#cluster.timeline;
     for (const name of faults.filter((one) => frameFaultNames.includes(one))) {
-      this.#conditions.isDisturbed = true;
       this.#injections.push({ name, from: now, to: now + seconds * 1_000 });
     }
-    this.#clients.start(seconds * 1_000);
-    if (operations.includes("contexts")) this.#startContextClients(now + seconds * 1_000);
+    const ms = (seconds + steadySeconds) * 1_000 + (steadySeconds > 0 ? recoveryMs : 0);
+    this.#clients.start(ms);
+    this.#load?.start(ms);
+    if (operations.includes("contexts")) this.#startContextClients(now + ms);
   }
 
-  async #injectEvents(): Promise<void> {
-    const [cluster, conditions, operator] = [this.#cluster, this.#conditions, this.#operator];
-    const { seconds, changes, faults, pace, changesFollowFaults } = this.#situation;
-    const catalog = createCatalog({ operator, network: this.#network, conditions });
+  async #injectEvents(names: readonly string[], seconds: number): Promise<void> {
+    const [cluster, conditions] = [this.#cluster, this.#conditions];
+    const { changes, pace, changesFollowFaults } = this.#situation;
+    const catalog = createCatalog(this.#faultDeps);
     const isIn = (group: keyof typeof catalog, name: string): boolean =>
       catalog[group].some((kind) => kind.name === name);
-    const kinds = Object.values(catalog)
-      .flat()
-      .filter(({ name }) => changes.includes(name) || faults.includes(name))
+    const kinds = [...Object.values(catalog).flat(), ...this.#lasting.kinds]
+      .filter(({ name }) => names.includes(name))
       .map((kind) => ({ ...kind, everyMs: Math.ceil(kind.everyMs / pace) }));
     await runWithFaults(cluster, {
       seed: this.#options.seed,
@@ -202,24 +224,61 @@ class Run {
       injected: this.#injected,
       chore: () => this.#retireLeftNodes(),
       onInjected: ({ name }, from) => {
-        this.#injections.push({ name, from, to: cluster.timeline.now });
-        if (isIn("restarts", name) || isIn("disturbances", name)) conditions.add("disturbed", from);
+        if (isIn("losses", name)) conditions.add("disturbed", from, { fault: "lost-disk" });
         if (isIn("changes", name)) conditions.add("moving", from);
-        conditions.isDisturbed ||= isIn("disturbances", name);
-        conditions.sample();
-        this.#clients.onEvent(name);
+        this.#onInjected(name, from);
       },
     });
   }
 
+  #onInjected(name: string, from: number): void {
+    this.#injections.push({ name, from, to: this.#cluster.timeline.now });
+    this.#conditions.sample();
+    this.#clients.onEvent(name);
+  }
+
+  async #runSteadyPhase(): Promise<void> {
+    const { steadySeconds, hasLastingFault, focus, faults, changes, load } = this.#situation;
+    const random = randomStream(this.#options.seed, "steady phase");
+    const { now } = this.#cluster.timeline;
+    const kind = this.#lasting.kinds.find(({ name }) => name === focus && faults.includes(name));
+    if (kind !== undefined) {
+      this.#log(await kind.inject(this.#cluster, random));
+      this.#onInjected(kind.name, now);
+    }
+    const minority = await healMajority(this.#faultDeps, this.#lasting, random);
+    this.#log(`the steady phase begins; nodes [${minority}] keep their faults`);
+    if (load?.hasBurst) this.#load?.burst();
+    await this.#injectEvents(hasLastingFault ? changes : [], steadySeconds);
+  }
+
+  #log(event: string): void {
+    const { now, start } = this.#cluster.timeline;
+    this.#faultLog.push(`${Math.round(now - start)} ms: ${event}`);
+  }
+
+  /** A write may wait for the sync of an earlier one. */
+  get #roundMs(): number {
+    const { cluster, faults, crossDcMsMax } = this.#situation;
+    const hadSeveralDcs = this.#conditions.held("several-dcs", 0, Infinity);
+    const delayMs = Math.max(
+      networkConditionsWith(faults).delayMsMax,
+      hadSeveralDcs ? crossDcMsMax : 0,
+    );
+    return 2 * delayMs + 2 * cluster.diskMsMax!;
+  }
+
   async #heal(): Promise<void> {
     const [cluster, operator] = [this.#cluster, this.#operator];
-    cluster.network.ignoresCuts = true;
+    this.#log("all faults end");
+    cluster.network.freezeCuts([]);
+    this.#lasting.endExceptAt(new Set());
     // A failed sync may stop its node only at the next flush, so the operator restarts the nodes.
-    if (this.#injections.some(({ name }) => name === "disk-error"))
-      for (const id of cluster.live) cluster.crash(id, 1);
+    for (const id of cluster.live)
+      if (cluster.hostOf(id)!.diskState.isFailing) cluster.crash(id, 1);
     await healAndSettle(cluster, 0, (id) => operator.start(cluster, id));
     await this.#clients.finish();
+    await this.#load?.finish();
     await this.#network.settle(Promise.all(this.#contextLoops));
     // A disk error may have stopped a node since.
     for (const id of cluster.stopped) await operator.start(cluster, id);
@@ -231,9 +290,9 @@ class Run {
   async #checkConvergedCluster(): Promise<void> {
     const [cluster, history] = [this.#cluster, this.#contextHistory];
     const { idleDays, gc } = this.#situation;
-    this.#conditions.stop();
     const keys = [...new Set(history.map(({ key }) => key))];
     let converged = await converge(cluster, keys);
+    this.#conditions.stop();
     if (idleDays > 0 && converged.violations.length === 0) {
       await idleForDays(cluster, idleDays);
       converged = await converge(cluster, keys);

@@ -6,9 +6,11 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Random } from "../../src/core/base/random.ts";
 import type { CallMix } from "./client/caller.ts";
+import type { LoadPlan } from "./client/fixed-rate-load.ts";
 import { operationNames } from "./client/operations.ts";
 import type { SimClusterOptions } from "./cluster-options.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
+import { lastingFaultNames } from "./faults/lasting.ts";
 import { dataCentres } from "./faults/membership.ts";
 import { randomStream } from "./faults/schedule.ts";
 import { type BucketKind, bucketKinds } from "./model/history.ts";
@@ -20,6 +22,8 @@ export interface RunOptions {
   readonly nodes?: number | undefined;
   /** Duration of the phase with clients and faults. */
   readonly seconds?: number | undefined;
+  /** Makes this fault, or "burst", the run's only one. It lasts for the steady phase. */
+  readonly lasting?: string | undefined;
   readonly clients?: number | undefined;
   /** Uses only consistent buckets. */
   readonly consistent?: boolean | undefined;
@@ -37,6 +41,12 @@ export interface RunOptions {
 export interface Situation extends CallMix {
   readonly cluster: SimClusterOptions;
   readonly seconds: number;
+  /** The phase after `seconds`, in which a majority is healthy and the other faults stay. May be 0. */
+  readonly steadySeconds: number;
+  /** Whether the only fault is `focus`, or the load's burst, and begins with the steady phase. */
+  readonly hasLastingFault: boolean;
+  readonly load: LoadPlan | undefined;
+  readonly faults: readonly string[];
   readonly idleDays: number;
   readonly clients: number;
   /** How far the clients' wall clock is ahead. */
@@ -98,6 +108,13 @@ const rareFaults: Readonly<Record<string, readonly string[]>> = {
 };
 /** These operations use an ordinary bucket of their own. */
 const ordinaryOnly = ["contexts", "equal-results", "call-order", "session", "last-write"];
+export const lastingNames = [...lastingFaultNames, "burst"];
+const lastingShapes: { nodes?: number; n?: number; dcs?: number }[] = [
+  ...Array(7).fill({}),
+  { nodes: 5 },
+  { nodes: 5, n: 5 },
+  { nodes: 6, dcs: 2 },
+];
 const hourMs = 3_600_000;
 
 export function chooseSituation(options: RunOptions): Situation {
@@ -113,7 +130,16 @@ export function chooseSituation(options: RunOptions): Situation {
       (name) => (chosen.includes(name) || options.with?.includes(name)) && !without.includes(name),
     );
 
-  const focus = stream("rare").below(8) === 0 ? pick("focus", Object.keys(rareFaults)) : undefined;
+  const isRare = options.lasting === undefined && stream("rare").below(8) === 0;
+  const lasting =
+    options.lasting ??
+    (!isRare && stream("lasting").below(3) === 0 ? pick("lasting fault", lastingNames) : undefined);
+  const hasBurst = lasting === "burst";
+  const hasLoad =
+    hasBurst ||
+    lasting === "link-limit" ||
+    (lasting !== undefined && stream("load").below(6) === 0);
+  const focus = isRare ? pick("focus", Object.keys(rareFaults)) : undefined;
   const isConsistent =
     options.consistent ?? (!focus && pick("consistent", [true, false, false, false]));
   const kinds = bucketKinds.filter(
@@ -128,29 +154,44 @@ export function chooseSituation(options: RunOptions): Situation {
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
     ...subset(operationNames, focus ? 100 : pick("operations", [10, 25, 50])),
     ...subset(["increment", "drop-bucket", "atomic"], 50),
-  ]).filter((name) =>
-    name === "transfer" ? hasConsistent : !isConsistent || !ordinaryOnly.includes(name),
-  );
-  const changes = override(changeNames, subset(changeNames, pick("changes", [0, 15, 30, 30, 60])));
+  ])
+    .filter((name) =>
+      name === "transfer" ? hasConsistent : !isConsistent || !ordinaryOnly.includes(name),
+    )
+    // A backup would copy the large values several times a second.
+    .filter((name) => !hasLoad || name !== "backup");
+  const changePercent = hasBurst ? 0 : pick("changes", lasting ? [0, 0, 15] : [0, 15, 30, 30, 60]);
+  const changes = override(changeNames, subset(changeNames, changePercent));
   const mild = [pick("mild fault", ["outage", "outage", ...mildFaults]), ...subset(mildFaults, 15)];
   const some = [...mild, ...subset(faultNames, 12)];
   const chosen = override(
     faultNames,
     focus
       ? [focus, ...rareFaults[focus]!]
-      : pick("faults", [[], mild, mild, mild, some, some, subset(faultNames, 50)]),
+      : lasting
+        ? [lasting]
+        : pick("faults", [[], mild, mild, mild, some, some, subset(faultNames, 50)]),
   );
   const mayFill = chosen.includes("disk-full") || chosen.includes("disk-reserve");
   const faults = chosen.filter((name) => !mayFill || !repeatingFaults.includes(name));
 
   // The model requires most of a cluster that keeps its quorums without one node.
-  const isUsual = focus !== undefined || pick("usual cluster", [true, false, false, false]);
+  const isUsual =
+    focus !== undefined ||
+    lasting !== undefined ||
+    pick("usual cluster", [true, false, false, false]);
+  // Some lasting faults meet five owners, or two data centres.
+  const shape = lasting && !hasLoad ? pick("shape", lastingShapes) : {};
   const nodes =
-    options.nodes ?? pick("nodes", isUsual ? [3, 3, 4] : [1, 1, 2, 2, 2, 3, 3, 4, 4, 5, 6, 7, 8]);
-  const n = isUsual ? 3 : pick("n", [1, 2, 3, 3, 3, 4, 5]);
-  const dcs = isUsual ? 1 : pick("dcs", [1, 2, 2, 3]);
+    options.nodes ??
+    shape.nodes ??
+    pick("nodes", isUsual ? [3, 3, 4] : [1, 1, 2, 2, 2, 3, 3, 4, 4, 5, 6, 7, 8]);
+  const n = isUsual ? (shape.n ?? 3) : pick("n", [1, 2, 3, 3, 3, 4, 5]);
+  const dcs = isUsual ? (shape.dcs ?? 1) : pick("dcs", [1, 2, 2, 3]);
   const firstDc = stream("first dc").below(dataCentres.length);
   const gc = pick<Situation["gc"]>("gc", ["default", isConsistent ? "eager" : "frequent"]);
+  const hasSteadyPhase =
+    faults.length > 0 && n >= 3 && nodes >= 3 * dcs && stream("steady").below(2) === 0;
   const quorum = (n >> 1) + 1;
   return {
     cluster: {
@@ -163,7 +204,7 @@ export function chooseSituation(options: RunOptions): Situation {
       partitions: pick("partitions", [2, 2, 4, 8]),
       groupsFirstOwners: pick("first owners", [true, false]),
       diskMsMax: pick("disk", [1, 5, 20]),
-      memtableBytes: pick("memtable", [8 << 10, 16 << 10, 64 << 10]),
+      memtableBytes: lasting ? 256 << 10 : pick("memtable", [8 << 10, 16 << 10, 64 << 10]),
       durability: pick("durability", ["sync", "sync", "sync", "os"] as const),
       selfHealing: pick("healing", [true, false, false]),
       gcTuning: gcTunings[gc],
@@ -171,7 +212,24 @@ export function chooseSituation(options: RunOptions): Situation {
       // A few callers cannot reach the default limit.
       quorumTuning: pick("backlog", [{}, {}, {}, { replicaBacklogMax: 2 }]),
     },
-    seconds: options.seconds ?? pick("seconds", [6, 8, 12]),
+    seconds:
+      options.seconds ?? (lasting ? 1 : pick("seconds", hasSteadyPhase ? [4, 6] : [6, 8, 12])),
+    steadySeconds: lasting
+      ? lasting === "node-pause"
+        ? pick("pause", [5, 16])
+        : 16
+      : hasSteadyPhase
+        ? 12
+        : 0,
+    hasLastingFault: lasting !== undefined,
+    load: hasLoad
+      ? {
+          kind: isConsistent ? "consistent" : pick("load bucket", ["consistent", "lww"] as const),
+          valueBytes: pick("value size", [16, 16, 32, 100]) << 10,
+          hasBurst,
+        }
+      : undefined,
+    impatientPercent: faults.length === 0 || lasting ? 0 : 25,
     idleDays: options.idleDays ?? (gc === "default" && stream("idle").below(100) === 0 ? 1 : 0),
     clients: options.clients ?? pick("clients", [2, 2, 3]),
     clientClockMs: faults.includes("clock-skew")
@@ -185,8 +243,8 @@ export function chooseSituation(options: RunOptions): Situation {
     operations,
     changes,
     faults,
-    focus,
-    pace: focus ? 3 : pick("pace", [1, 2, 3]),
+    focus: focus ?? lasting,
+    pace: focus ? 3 : lasting ? 1 : pick("pace", [1, 2, 3]),
     changesFollowFaults: pick("order", [true, true, false]),
     isLockstep: pick("lockstep", [true, false]),
     crossDcMsMax: pick("distance", [40, 40, 120]),
@@ -198,9 +256,10 @@ export function describeSituation({ cluster, buckets, gc, ...rest }: Situation):
   const { nodes, n, partitions, durability, dcOf = () => "" } = cluster;
   const dcs = Array.from({ length: nodes }, (_, i) => dcOf(i + 1));
   return [
-    `nodes in ${dcs.join(" ")}, n=${n}, ${partitions} partitions, durability ${durability}, ${gc} GC`,
+    `nodes in ${dcs.join(" ")}, n=${n}, ${partitions} partitions, durability ${durability}, ${gc} GC, syncs of up to ${cluster.diskMsMax} ms`,
     `buckets: ${buckets.join(" ")}; clients' clock: ${rest.clientClockMs} ms`,
     `operations: ${rest.operations.join(" ")}`,
+    ...(rest.load ? [`load: ${JSON.stringify(rest.load)}`] : []),
     `changes: ${rest.changes.join(" ")}`,
     `faults: ${rest.faults.join(" ")}${rest.allowsDataLoss ? "; data loss allowed" : ""}`,
   ].join("\n");

@@ -32,18 +32,24 @@ export async function createBucket(
   const { model, network, client } = caller;
   const bucket = new ModelBucket(name, kind, keys);
   const members = network.cluster.newestRing.members.filter(({ state }) => state === "member");
+  const home = bucket.isConsistent ? caller.pick(members)?.dc : undefined;
   const properties = (
-    bucket.isConsistent ? { consistent: true, home: caller.pick(members)?.dc } : { resolver: kind }
+    bucket.isConsistent ? { consistent: true, home } : { resolver: kind }
   ) as NewBucketProperties;
-  // The home may have left meanwhile, and a dropped bucket may still have a value.
-  const answers = ["BUCKET_EXISTS", "INVALID_ARGUMENT"];
+  const hasHome = (): boolean =>
+    network.cluster.newestRing.members.some(({ dc, state }) => dc === home && state === "member");
+  // A dropped bucket may still have a value.
+  const answers = ["BUCKET_EXISTS"];
   const create = async () => {
     // The first write creates a Redis database.
     if (kind === "redis" && caller.chance(50)) {
       const { version } = await client.bucket(name).set("first", "");
       if (version === undefined) throw new ClusterError("QUORUM_UNAVAILABLE", "it stayed ordinary");
       await client.bucket(name).delete("first");
-    } else await client.createBucket(name, properties);
+    } else
+      await client.createBucket(name, properties).finally(() => {
+        if (home !== undefined && !hasHome()) answers.push("INVALID_ARGUMENT");
+      });
   };
   const { outcome } = await model.attempt(adminAttempt(caller, operation), create, answers);
   if (outcome !== "ok") return undefined;

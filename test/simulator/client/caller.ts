@@ -26,7 +26,8 @@ export interface CallMix {
   readonly buckets: readonly BucketKind[];
   /** Whether a bucket may be ordinary when it is created again. */
   readonly allowsOrdinary: boolean;
-  readonly faults: readonly string[];
+  /** The percentage of calls with a timeout below a second. */
+  readonly impatientPercent: number;
 }
 
 export interface CallerDeps {
@@ -117,9 +118,8 @@ export class Caller {
     return this.chance(this.situation.ttlPercent) ? 50 + this.random.below(3_000) : 0;
   }
 
-  /** Under faults, some callers give up early. */
   newAttempt(operation: string, access: Attempt["access"]): Attempt {
-    const isImpatient = this.situation.faults.length > 0 && this.chance(25);
+    const isImpatient = this.chance(this.situation.impatientPercent);
     const timeoutMs = isImpatient ? 100 + this.random.below(900) : deadlineMsDefault;
     return { operation, access, timeoutMs, via: this.via };
   }

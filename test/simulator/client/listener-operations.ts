@@ -31,8 +31,10 @@ export function connect(
 ) {
   const { network, random } = caller;
   const { cluster } = network;
-  // A paused node would not read the request.
-  const running = cluster.serving.filter((id) => cluster.hostOf(id)?.backlog === undefined);
+  // A paused or unreachable node would not read the request.
+  const running = cluster.serving.filter(
+    (id) => cluster.hostOf(id)?.backlog === undefined && !cluster.network.unreachable.has(id),
+  );
   const node =
     pickNode(
       running.filter((id) => preferred.includes(id)),

@@ -50,7 +50,10 @@ export async function list(
   perform: () => Promise<Listed>,
 ): Promise<void> {
   const { result, start, end } = await model.holding([bucket], () =>
-    model.attempt({ ...attempt, subject: `${attempt.operation} of ${bucket.name}` }, perform),
+    model.attempt(
+      { ...attempt, bucket, subject: `${attempt.operation} of ${bucket.name}` },
+      perform,
+    ),
   );
   if (result === undefined) return;
   const names = [...result.keys()];
@@ -76,7 +79,10 @@ export async function clear(
   perform: () => Promise<unknown>,
 ): Promise<void> {
   const { start, end, outcome } = await model.holding([bucket], () =>
-    model.attempt({ ...attempt, subject: `${attempt.operation} of ${bucket.name}` }, perform),
+    model.attempt(
+      { ...attempt, bucket, subject: `${attempt.operation} of ${bucket.name}` },
+      perform,
+    ),
   );
   for (const key of bucket.keys.filter(({ name }) => isInRange(name, range)))
     model.record(key, attempt, { kind: "clear", start, end, outcome });

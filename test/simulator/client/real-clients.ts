@@ -170,8 +170,10 @@ export class RealClients {
   }
 
   #pauseMsOf({ random }: Caller): number {
-    if (!this.#situation.isLockstep) return 1 + random.below(pauseMsMax);
-    const periodMs = pauseMsMax / 2;
+    const { isLockstep, steadySeconds } = this.#situation;
+    // A run with a steady phase is twice as long, so it makes its calls at half the rate.
+    const periodMs = steadySeconds > 0 ? pauseMsMax : pauseMsMax / 2;
+    if (!isLockstep) return 1 + random.below(2 * periodMs);
     const { now } = this.#network.cluster.timeline;
     return periodMs - (now % periodMs) + random.below(lockstepJitterMs);
   }
@@ -282,8 +284,7 @@ export class RealClients {
 
   async #newReader(): Promise<Caller> {
     const deps = this.#depsOf(`reader ${this.#model.newId()}`);
-    // Without faults, every call has the default timeout.
-    const situation = { ...deps.situation, faults: [] };
+    const situation = { ...deps.situation, impatientPercent: 0 };
     return this.#network.settle(this.#connect({ ...deps, situation }));
   }
 }

@@ -97,6 +97,7 @@ export async function transact(
   const transaction = model.newId();
   const subject = `${attempt.operation} of ${bucket.name}/{${parts.map(({ key }) => key.name)}}`;
   const earlierCalls = bucket.pendingCalls;
+  const keys = [...new Set(parts.map(({ key }) => key))];
   let refusedAt: number | undefined;
   const run = () =>
     perform().catch((error) => {
@@ -104,7 +105,7 @@ export async function transact(
       throw error;
     });
   const { result, ...settled } = await model.holding([bucket], () =>
-    model.attempt({ ...attempt, subject, earlierCalls }, run),
+    model.attempt({ ...attempt, subject, earlierCalls, bucket, keys }, run),
   );
   // A Redis reply does not say which condition was false.
   if (
@@ -130,8 +131,7 @@ export async function transact(
     }
   }
   // The keys may still be locked.
-  if (bucket.isOpen && caller.chance(30))
-    await readKeys(caller, "get after atomic", bucket, [...new Set(parts.map(({ key }) => key))]);
+  if (bucket.isOpen && caller.chance(30)) await readKeys(caller, "get after atomic", bucket, keys);
 }
 
 const isConsistent = (bucket: ModelBucket): boolean => bucket.isConsistent;

@@ -13,6 +13,7 @@ import {
   fullDisks,
   slowDisks,
 } from "./disk.ts";
+import { lastingFaultNames } from "./lasting.ts";
 import { MembershipFaults, rollingRestarts } from "./membership.ts";
 import { moveCuts } from "./moves.ts";
 import {
@@ -50,10 +51,8 @@ interface Catalog {
   readonly changes: readonly SimFaultKind[];
   /** `Conditions` records when each of these faults begins and ends. */
   readonly observed: readonly SimFaultKind[];
-  /** Faults that stop a node too briefly to be observed. */
-  readonly restarts: readonly SimFaultKind[];
-  /** Faults that may fail any call until the run heals them. */
-  readonly disturbances: readonly SimFaultKind[];
+  /** Faults that destroy data. */
+  readonly losses: readonly SimFaultKind[];
 }
 
 /** Faults that can affect any frame, with the settings that turn them on. */
@@ -90,9 +89,9 @@ export function createCatalog({ operator, network, conditions }: CatalogDeps): C
       clockSkews,
       clockJumps,
       clockDrifts,
-    ],
-    restarts: [blackouts(operator), cleanRestarts(operator, 0), foreignDisks(operator)],
-    disturbances: [
+      blackouts(operator),
+      cleanRestarts(operator, 0),
+      foreignDisks(operator),
       networkPartitions,
       bridgedPartitions,
       flappingLinks,
@@ -104,6 +103,8 @@ export function createCatalog({ operator, network, conditions }: CatalogDeps): C
       fullDisks(0),
       failingDisks(0),
       slowDisks,
+    ],
+    losses: [
       diskRollbacks(operator),
       nodeRestores(operator),
       diskCorruption(operator, "rot"),
@@ -119,6 +120,7 @@ export const changeNames = changes.map(({ name }) => name);
 export const faultNames = [
   ...Object.values(faults).flatMap((kinds) => kinds.map(({ name }) => name)),
   ...frameFaultNames,
+  ...lastingFaultNames,
 ];
 
 /** Returns the conditions of a network with those of `enabled` that are frame faults. */

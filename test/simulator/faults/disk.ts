@@ -57,6 +57,7 @@ export function failingDisks(liveMin: number): SimFaultKind {
       const [isRead, steps] = [random.below(3) === 0, 1 + random.below(stepsMax)];
       if (node === undefined || cluster.live.length <= liveMin) return "";
       const disk = cluster.diskOf(node);
+      cluster.hostOf(node)!.diskState.isFailing = true;
       if (isRead) disk.failReadAt(disk.reads + steps, "EIO");
       else disk.failAt(disk.operations + steps, fault);
       const description = isRead
@@ -142,6 +143,7 @@ export function diskCorruption(operator: Operator, mode: "rot" | "misdirected"):
       if (description === "") return "";
       operator.lossBudget.recordLoss();
       operator.lossBudget.damaged.add(node);
+      cluster.hostOf(node)!.diskState.isDamaged = true;
       cluster.monitor.onDiskLost(node);
       return `${description} on the disk of node ${node}`;
     },

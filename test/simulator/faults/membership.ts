@@ -219,6 +219,7 @@ export function rollingRestarts(
       // The operator waits until the node is ready.
       const isConnecting = () => cluster.live.includes(node) && cluster.coreOf(node).isConnecting;
       await cluster.pollUntil(() => !isConnecting(), 2_000);
+      conditions.sample();
       conditions.restarting.delete(node);
       nextAt = cluster.timeline.now + catchUpMs;
       return `node ${node} drains and stops; ${started}`;

@@ -100,6 +100,17 @@ export function scheduleFaults({
   return [...leaders, ...faults.filter(follows).map(afterNextLeader)].sort(byTime);
 }
 
+/** Ends the faults of the node's process, disk and inbound link. A stopped node stays stopped. */
+export function healNode(cluster: SimCluster, id: NodeId): void {
+  cluster.network.throttle(id);
+  cluster.setCapacity(id, Number.POSITIVE_INFINITY);
+  cluster.setDiskSlowdown(id, 1);
+  cluster.hostOf(id)!.diskState.isBelowReserve = false;
+  cluster.diskOf(id).heal();
+  cluster.clockOf(id).drift(0);
+  cluster.thaw(id);
+}
+
 /** Heals all faults, restarts crashed nodes and runs for `ms`. */
 export async function healAndSettle(
   cluster: SimCluster,
@@ -109,15 +120,7 @@ export async function healAndSettle(
   cluster.network.heal();
   cluster.network.conditions = healthyNetwork;
   cluster.network.crossDcConditions = undefined;
-  for (const id of cluster.ids) {
-    cluster.network.throttle(id);
-    cluster.setCapacity(id, Number.POSITIVE_INFINITY);
-    cluster.setDiskSlowdown(id, 1);
-    cluster.hostOf(id)!.diskState.isBelowReserve = false;
-    cluster.diskOf(id).heal();
-    cluster.clockOf(id).drift(0);
-    cluster.thaw(id);
-  }
+  for (const id of cluster.ids) healNode(cluster, id);
   // Wait before restarting stopped nodes, because a node that hit a disk error may not have crashed
   // yet.
   await cluster.run(1_000);

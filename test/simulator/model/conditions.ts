@@ -5,10 +5,12 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../cluster.ts";
+import type { Host } from "../host.ts";
+import { lossyNetwork } from "../network.ts";
 import type { Exemptions } from "./exemptions.ts";
 
 export type Condition =
-  /** A network or disk fault, under which any call may fail. */
+  /** A fault of a link, a disk or a running process. `Span.fault` names it. */
   | "disturbed"
   | "down"
   | "paused"
@@ -21,16 +23,35 @@ export type Condition =
   /** Some key's owners, or pending owners, lack a majority in some data centre. */
   | "no-majority"
   | "moving"
+  /** A rolling restart. */
+  | "restarting"
+  /** A rebuild that a lost disk or a change of owners explains. */
   | "rebuilding"
-  /** The node rebuilds its replicas only because it skipped several epochs. */
-  | "skipped-epochs"
+  /** The node has restarted, and may not have its hints yet. */
+  | "catching-up"
   | "several-dcs"
   | "wrong-clock";
+
+export type Disturbance =
+  | "cut-link"
+  | "narrow-link"
+  | "lost-frames"
+  | "repeated-frames"
+  | "dropped-connections"
+  | "burst"
+  | "slow-node"
+  | "flapping-node"
+  | "slow-disk"
+  | "failing-disk"
+  | "lost-disk";
 
 export interface Span {
   readonly condition: Condition;
   /** 0 for a condition of the whole cluster. */
   readonly node: NodeId;
+  readonly fault?: Disturbance | undefined;
+  /** The receiver of a link from `node`. */
+  readonly peer?: NodeId | undefined;
   readonly from: number;
   /** Infinity while the condition holds. */
   to: number;
@@ -48,19 +69,25 @@ export const faultConditions: readonly Condition[] = [
 export const settleMs = 2_000;
 /** `kvctl status --wait` returns once a restarted node has caught up, which takes at most this long. */
 export const catchUpMs = 4_000;
+/** Beside a fault, a node must also detect it, and then waits 5 s for the faulty node's hints. */
+const catchUpBesideFaultMs = 10_000;
 const sampleMs = 50;
+
+type Report = (condition: Condition, node?: NodeId, fault?: Disturbance, peer?: NodeId) => void;
 
 export class Conditions {
   /** The largest error of any node's or client's clock so far. */
   clockErrorMs = 0;
-  /** Whether a network or disk fault may be active. */
-  isDisturbed = false;
   /** Nodes that an operator is restarting one at a time. That is not a fault. */
   readonly restarting = new Set<NodeId>();
   readonly #cluster: SimCluster;
   readonly #isDelayed: (node: NodeId) => boolean;
   readonly #spans: Span[] = [];
   readonly #open = new Map<string, Span>();
+  readonly #rings: { readonly ring: RingState; readonly from: number; to: number }[] = [];
+  /** The process of each node at the last sample, and the fraction of its catch-up that remains. */
+  readonly #processes = new Map<NodeId, { started: number; catchUp: number }>();
+  #haveOwnersChanged = false;
   #sampledAt: number;
   #isStopped = false;
 
@@ -68,6 +95,7 @@ export class Conditions {
     this.#cluster = cluster;
     this.#isDelayed = isDelayed;
     this.#sampledAt = cluster.timeline.now;
+    this.#rings.push({ ring: cluster.newestRing, from: -Infinity, to: Infinity });
   }
 
   get exemptions(): Exemptions {
@@ -84,9 +112,15 @@ export class Conditions {
     this.#isStopped = true;
   }
 
-  /** Records a condition that was too short to be sampled. */
-  add(condition: Condition, from: number): void {
-    this.#spans.push({ condition, node: 0, from, to: this.#cluster.timeline.now });
+  /** Records a condition that sampling cannot see. By default it ends now. */
+  add(condition: Condition, from: number, details: Partial<Span> = {}): Span {
+    const span = { condition, node: 0, from, to: this.#cluster.timeline.now, ...details };
+    this.#spans.push(span);
+    return span;
+  }
+
+  ringsDuring(from: number, to: number): RingState[] {
+    return this.#rings.filter((one) => one.from <= to && one.to >= from).map(({ ring }) => ring);
   }
 
   /** Returns the spans of `conditions` that overlap the interval. */
@@ -108,14 +142,18 @@ export class Conditions {
   sample(): void {
     const { now } = this.#cluster.timeline;
     const current = new Set<string>();
-    this.#observe((condition, node = 0) => {
-      const name = `${condition} ${node}`;
+    const report: Report = (condition, node = 0, fault, peer) => {
+      const name = `${condition} ${node} ${fault} ${peer}`;
       current.add(name);
       if (this.#open.has(name)) return;
-      const span = { condition, node, from: this.#sampledAt, to: Number.POSITIVE_INFINITY };
-      this.#spans.push(span);
-      this.#open.set(name, span);
-    });
+      this.#open.set(
+        name,
+        this.add(condition, this.#sampledAt, { node, fault, peer, to: Infinity }),
+      );
+    };
+    this.#observeRing();
+    this.#observeNodes(report);
+    this.#observeNetwork(report);
     for (const [name, span] of this.#open) {
       if (current.has(name)) continue;
       span.to = now;
@@ -124,7 +162,56 @@ export class Conditions {
     this.#sampledAt = now;
   }
 
-  #observe(report: (condition: Condition, node?: NodeId) => void): void {
+  get #hasDiskFailed(): boolean {
+    return this.#spans.some(({ fault }) => fault === "lost-disk" || fault === "failing-disk");
+  }
+
+  #observeRing(): void {
+    const { newestRing: ring, timeline } = this.#cluster;
+    const last = this.#rings.at(-1)!;
+    if (ring === last.ring) return;
+    last.to = timeline.now;
+    this.#rings.push({ ring, from: this.#sampledAt, to: Infinity });
+    this.#haveOwnersChanged ||= ring.moves.length > 0 || `${ring.owners}` !== `${last.ring.owners}`;
+  }
+
+  #observeNetwork(report: Report): void {
+    const { network, ids } = this.#cluster;
+    const { loss, repeat, echo, delayMsMax } = network.conditions;
+    if (loss > 0 || delayMsMax > lossyNetwork.delayMsMax) report("disturbed", 0, "lost-frames");
+    else if (repeat + echo > 0) report("disturbed", 0, "repeated-frames");
+    for (const [from, to] of network.cutLinks)
+      if (from !== to && ids.includes(from) && ids.includes(to))
+        report("disturbed", from, "cut-link", to);
+  }
+
+  #observeHost({ id, diskState, cpuQuota, isFrozen, image }: Host, report: Report): void {
+    const { network } = this.#cluster;
+    if (isFrozen) report("paused", id);
+    if (this.#isDelayed(id)) report("delayed", id);
+    if (diskState.isBelowReserve) report("full", id);
+    if (diskState.slowdown > 1 || diskState.syncDelayMs > 0) report("disturbed", id, "slow-disk");
+    if (diskState.isFailing || diskState.isDamaged || image.disk.capacityBytes !== Infinity)
+      report("disturbed", id, "failing-disk");
+    if (cpuQuota !== undefined || network.nodeDelays.has(id)) report("disturbed", id, "slow-node");
+    if (network.isThrottled(id)) report("disturbed", id, "narrow-link");
+  }
+
+  #observeCatchUp({ id, image: { started } }: Host, report: Report): void {
+    const last = this.#processes.get(id);
+    if (last?.started === started && last.catchUp <= 0) return;
+    const { now } = this.#cluster.timeline;
+    const faults = this.during([...faultConditions, "no-majority"], now, now);
+    const isBlocked = faults.some(({ node, peer }) => node === 0 || node === id || peer === id);
+    const needsMs = isBlocked ? Infinity : faults.length > 0 ? catchUpBesideFaultMs : catchUpMs;
+    const hasRestarted = last !== undefined && last.started !== started;
+    const left = hasRestarted ? 1 : (last?.catchUp ?? Number(faults.length > 0));
+    this.#processes.set(id, { started, catchUp: left - (now - this.#sampledAt) / needsMs });
+    if (hasRestarted && !this.restarting.has(id)) report("down", id);
+    if (left > 0) report("catching-up", id);
+  }
+
+  #observeNodes(report: Report): void {
     const cluster = this.#cluster;
     const ring = cluster.newestRing;
     const failed = new Set<NodeId>();
@@ -134,27 +221,23 @@ export class Conditions {
       const host = cluster.hostOf(id);
       if (state !== "member" || this.restarting.has(id)) report("unavailable", id);
       // Clients may use a node that has left until it stops.
-      if (state === "left" && host?.backlog !== undefined) report("paused", id);
+      if (host !== undefined) this.#observeHost(host, report);
       if (state === "left") continue;
       dcs.add(dc);
-      const conditions = {
-        down: host?.incarnation === undefined && !this.restarting.has(id),
-        paused: host?.backlog !== undefined,
-        delayed: this.#isDelayed(id),
-        full: host?.diskState.isBelowReserve === true,
-        rebuilding: cluster.monitor.rebuildingAt(id).length > 0,
-        "skipped-epochs": cluster.monitor.rebuildsAfterSkippedEpochs(id),
-      };
-      for (const [name, holds] of Object.entries(conditions))
-        if (holds) report(name as Condition, id);
-      if (conditions.down || conditions.paused || conditions.delayed) report("unavailable", id);
-      if (conditions.down || conditions.paused || this.restarting.has(id)) failed.add(id);
+      const isDown = host?.incarnation === undefined && !this.restarting.has(id);
+      if (this.restarting.has(id)) report("restarting", id);
+      if (isDown) report("down", id);
+      if (host !== undefined) this.#observeCatchUp(host, report);
+      const isRebuilding = cluster.monitor.rebuildingAt(id).length > 0;
+      if (isRebuilding && (this.#haveOwnersChanged || this.#hasDiskFailed))
+        report("rebuilding", id);
+      if (isDown || host?.isFrozen || this.#isDelayed(id)) report("unavailable", id);
+      if (isDown || host?.isFrozen || this.restarting.has(id)) failed.add(id);
       if (host !== undefined) errorsMs.push(host.clock.wall() - cluster.timeline.now);
     }
     const errorMs = Math.max(...errorsMs.map(Math.abs));
     this.clockErrorMs = Math.max(this.clockErrorMs, errorMs);
     if (errorMs > 0) report("wrong-clock");
-    if (this.isDisturbed) report("disturbed");
     if (dcs.size > 1) report("several-dcs");
     if (ring.moves.length > 0 || !cluster.haveNewestRing) report("moving");
     if (failed.size > 0 && !hasQuorums(ring, failed)) report("no-majority");

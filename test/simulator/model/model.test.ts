@@ -4,7 +4,6 @@ import { SimCluster } from "../cluster.ts";
 import { type Condition, Conditions } from "./conditions.ts";
 import { type BucketKind, type KeyCall, ModelBucket, ModelKey } from "./history.ts";
 import { checkKey } from "./key-rules.ts";
-import { isExcused } from "./progress.ts";
 
 type Step = Partial<KeyCall> & Pick<KeyCall, "kind">;
 
@@ -64,18 +63,4 @@ test("two increments of a consistent key must not miss each other", () => {
   const both = [1, 4].map((by) => increment(by, { start: 0, end: 10, values: [by] }));
   expect(check("siblings", both)).toBe("");
   expect(check("consistent", both)).toContain("not linearizable");
-});
-
-test.each([
-  [[], "write", "WRITE_TIMEOUT", false],
-  [["moving", "wrong-clock"], "write", "WRITE_TIMEOUT", false],
-  [["down"], "write", "WRITE_TIMEOUT", false],
-  [["down", "no-majority"], "read", "READ_TIMEOUT", true],
-  [["disturbed"], "read", "READ_TIMEOUT", true],
-  [["full"], "write", "DISK_FULL", true],
-  [["full"], "write", "WRITE_TIMEOUT", false],
-  [["full"], "delete", "DISK_FULL", false],
-] as const)("under %j, a %s that fails with %s is excused: %s", (held, access, code, expected) => {
-  const call = { operation: "call", timeoutMs: 5_000, via: undefined, start: 0, end: 10 };
-  expect(isExcused({ ...call, access, code, message: "" }, conditionsWith(...held))).toBe(expected);
 });

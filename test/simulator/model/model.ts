@@ -21,7 +21,13 @@ import {
   type RuleContext,
   replicationMs,
 } from "./key-rules.ts";
-import { type Attempt, type Failure, isDegradation, isExcused } from "./progress.ts";
+import {
+  type Attempt,
+  checkProgress,
+  countDemand,
+  type Demand,
+  type FinishedCall,
+} from "./progress.ts";
 
 export type Settled<T> = { readonly start: number; readonly end: number } & (
   | { readonly outcome: "ok"; readonly result: T }
@@ -56,8 +62,12 @@ export class Model {
   mayLoseDisks = false;
   /** Set once the replicas have converged. Every later call must succeed. */
   isFinal = false;
+  /** The longest time, without a fault, for a round trip between two nodes and a synced write. */
+  roundMs = Number.POSITIVE_INFINITY;
   readonly #timeline: Timeline;
-  readonly #failures: Failure[] = [];
+  readonly #finished: FinishedCall[] = [];
+  /** The keys of each call. Those of a batch share one attempt. */
+  readonly #keysOf = new WeakMap<Attempt, ModelKey[]>();
   #lastId = 0;
 
   constructor(timeline: Timeline, conditions: Conditions) {
@@ -67,6 +77,10 @@ export class Model {
 
   get openBuckets(): ModelBucket[] {
     return this.buckets.filter(({ isOpen }) => isOpen);
+  }
+
+  get demand(): Demand {
+    return countDemand(this.#finished, this.conditions, this.roundMs);
   }
 
   /** Returns a number for a new name. */
@@ -86,8 +100,9 @@ export class Model {
     try {
       const result = await perform();
       Object.assign(record, { end: this.#timeline.now, isOk: true });
-      if ((result as Observation | undefined)?.isDegraded)
-        this.#fail({ ...attempt, ...record, code: "degraded", message: "" });
+      const isDegraded = (result as Observation | undefined)?.isDegraded;
+      const error = isDegraded ? { code: "degraded", message: "" } : undefined;
+      this.#finished.push({ ...attempt, start, end: record.end, error });
       return { start, end: record.end, outcome: "ok", result };
     } catch (error) {
       if (!isClusterError(error) || error.code === "INTERNAL") throw error;
@@ -95,8 +110,10 @@ export class Model {
       const end = this.#timeline.now;
       const isRefused = code === "PRECONDITION_FAILED";
       Object.assign(record, { end, isOk: isRefused || answers.includes(code) });
-      if (!record.isOk)
-        this.#fail({ ...attempt, start, end, code, message: `(${applied}) ${message}` });
+      const failure = record.isOk ? undefined : { code, message: `(${applied}) ${message}` };
+      this.#finished.push({ ...attempt, start, end, error: failure });
+      if (this.isFinal && failure)
+        this.violations.push(`after healing, ${attempt.subject} failed with ${code}: ${message}`);
       return {
         start,
         end,
@@ -112,15 +129,12 @@ export class Model {
     request: KeyRequest,
     perform: () => Promise<Observation>,
   ): Promise<void> {
-    // Siblings that differ have no single value to read or change.
-    const needsOneValue = request.kind === "modify" || request.kind === "increment";
-    const mayConflict =
-      !bucket.isConsistent && (needsOneValue || attempt.operation === "getNumber");
-    const answers = mayConflict ? ["CONFLICT", "WRONG_TYPE", "INVALID_ARGUMENT"] : [];
     const operation = `${attempt.operation} of ${bucket.name}/${key.name}`;
-    const keyCalls = bucket.isConsistent ? undefined : key.calls;
+    const keys = this.#keysOf.get(attempt) ?? [];
+    keys.push(key);
+    this.#keysOf.set(attempt, keys);
     const { result, ...settled } = await this.holding([bucket], () =>
-      this.attempt({ ...attempt, subject: operation, keyCalls }, perform, answers),
+      this.attempt({ ...attempt, subject: operation, bucket, keys, kind: request.kind }, perform),
     );
     this.record(key, attempt, { ...request, ...settled, ...result });
   }
@@ -165,8 +179,10 @@ export class Model {
 
   check(contextOf: (bucket: ModelBucket) => Omit<RuleContext, "conditions">): string[] {
     const { conditions } = this;
-    const unexcused = this.#failures.filter((failure) => !isExcused(failure, conditions));
-    const violations = [...this.violations, ...unexcused.slice(0, 3).map(describeFailure)];
+    const problems = this.#finished.flatMap(
+      (call) => checkProgress(call, conditions, this.roundMs) ?? [],
+    );
+    const violations = [...this.violations, ...problems.slice(0, 3)];
     for (const bucket of this.buckets) {
       const context = { conditions, ...contextOf(bucket) };
       for (const key of bucket.keys)
@@ -183,19 +199,8 @@ export class Model {
     }
     return violations;
   }
-
-  #fail(failure: Failure): void {
-    if (!this.isFinal) this.#failures.push(failure);
-    else if (!isDegradation(failure))
-      this.violations.push(`after healing, ${describeFailure(failure)}`);
-  }
 }
 
 function historyOf({ calls }: ModelKey): string {
   return calls.map((call) => `\n  ${describeCall(call)}`).join("");
-}
-
-function describeFailure({ via, operation, subject, start, end, code, message }: Failure): string {
-  const when = `[${(start % 1e8).toFixed(1)}, ${(end % 1e8).toFixed(1)}]`;
-  return `a call failed with ${code}: ${subject ?? operation}${via ? ` through ${via}` : ""} ${when}: ${message}`;
 }

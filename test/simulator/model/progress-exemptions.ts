@@ -1,11 +1,212 @@
 /** The entries of the exemption table that let a call fail, be degraded or be slow. */
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import type { Circumstances } from "./circumstances.ts";
+import { type Span, settleMs } from "./conditions.ts";
 import type { Exemption } from "./exemptions.ts";
-import type { Failure } from "./progress.ts";
+import { isWrite, type KeyCall, mayBeApplied } from "./history.ts";
+
+type Entries = Record<string, Exemption<[Circumstances]>>;
+
+/** Calls succeed, and meet the latency bound, from this long after a fault began. */
+const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } as const;
+const page = "guarantees.md";
+const majoritySentence = "While a healthy majority of a key's owners is connected";
+
+/** The nodes and links that do not count towards a majority. A disk below its reserve still counts. */
+function unhealthyIn(at: Circumstances): Span[] {
+  const faults = at.faults.filter(({ condition }) => condition !== "full");
+  const restarts = at.spansOf("restarting");
+  return faults.length === 0 ? [] : [...faults, ...restarts, ...at.spansOf("rebuilding")];
+}
+
+/** The calls of the same keys that may have been in progress beside this one. */
+function rivalsOf({
+  call: { bucket, keys = bucket?.keys ?? [], start, end },
+}: Circumstances): KeyCall[] {
+  const endOf = (other: KeyCall): number =>
+    other.end + (other.outcome === "unknown" || other.outcome === "failed" ? deadlineMsDefault : 0);
+  return keys.flatMap(({ calls }) =>
+    calls.filter(
+      (other) =>
+        other.kind !== "list" &&
+        (other.start !== start || other.end !== end) &&
+        other.start <= end &&
+        endOf(other) >= start,
+    ),
+  );
+}
+
+/** These apply to every promise. */
+export const faultExemptions = {
+  "lossy-network": {
+    page,
+    sentence: majoritySentence,
+    applies: ({ faults }) => faults.some(({ fault }) => fault === "lost-frames"),
+  },
+  "no-majority": {
+    page,
+    sentence: majoritySentence,
+    applies: (at) => !at.hasMajority(unhealthyIn(at)),
+  },
+  "unhealthy-endpoint": {
+    page,
+    sentence: "calls that can reach it succeed",
+    applies: (at) => {
+      const { via } = at.call;
+      const unavailable = at.spansOf("unavailable");
+      const serving = via?.filter((id) => !unavailable.some(({ node }) => node === id));
+      return (
+        serving !== undefined && (serving.length === 0 || !at.hasMajority(unhealthyIn(at), serving))
+      );
+    },
+  },
+  failover: {
+    page,
+    sentence:
+      "succeed from 5 s after a fault began. From 10 s, they take at most 300 ms longer than without the fault.",
+    applies: ({ faults, call, promise, isSloppy }) =>
+      faults.some(({ condition, node, from }) => {
+        if (isSloppy && node !== 0) return false;
+        // A node that stops closes its connections, so its peers know at once.
+        const isEvident = condition === "down" || condition === "full";
+        return (
+          call.start < from + (isEvident && promise !== "latency" ? settleMs : graceMs[promise])
+        );
+      }),
+  },
+  burst: {
+    page,
+    sentence:
+      "Load above the capacity of the nodes or links delays or fails calls until the backlog has drained.",
+    applies: ({ faults }) => faults.some(({ fault }) => fault === "burst"),
+  },
+} satisfies Entries;
+
+export const failureExemptions = {
+  "full-disk": {
+    page,
+    sentence: "Below the reserve, puts fail with `DISK_FULL` until 1.5 times the reserve is free.",
+    applies: (at) => {
+      const [{ access, via, bucket }, full] = [at.call, at.spansOf("full")];
+      if (full.length === 0 || access === "read") return false;
+      // A delete keeps the value of a concurrent write, and sends it to the other replicas.
+      if (access === "delete" && (bucket?.isConsistent || !rivalsOf(at).some(isWrite)))
+        return false;
+      return (
+        (access === "admin" || at.mayHaveCode(/DISK_FULL/)) &&
+        !at.hasMajority([...unhealthyIn(at), ...full], via)
+      );
+    },
+  },
+  "backup-needs-all": {
+    page: "backup.md",
+    sentence:
+      "Create therefore waits until no hints, transfers or rebuilds are pending, and then reads every owner.",
+    applies: (at) =>
+      at.call.operation === "backup" &&
+      unhealthyIn(at).length + at.spansOf("restarting", "rebuilding").length > 0,
+  },
+  "bucket-creation": {
+    page,
+    sentence: "The creation fails while w nodes, or all owners in a data centre, are unreachable.",
+    applies: (at) => {
+      if (!["create-bucket", "drop-bucket"].includes(at.call.operation)) return false;
+      const [{ n } = { n: 1 }] = at.conditions.ringsDuring(at.call.start, at.call.end);
+      return new Set(unhealthyIn(at).map(({ node }) => node)).size > n >> 1;
+    },
+  },
+  "script-holder": {
+    page: "redis.md",
+    sentence: "A node that lacks it asks",
+    applies: (at) =>
+      at.call.operation === "redis-script" &&
+      [...unhealthyIn(at), ...at.spansOf("unavailable")].some(({ node }) =>
+        at.call.via!.includes(node),
+      ),
+  },
+  "lock-queue": {
+    page: "transactions.md",
+    sentence: "many callers on few keys can queue for seconds, and fail with `CONFLICT`",
+    // During a move between data centres, each step needs a majority in both. An earlier
+    // transaction then holds its primary for up to eight round trips, which is 1.7 s.
+    applies: (at) =>
+      (at.call.earlierCalls ?? 0) >= 3 &&
+      at.mayHaveCode(/^CONFLICT/) &&
+      at.spansOf("moving").length > 0 &&
+      at.spansOf("several-dcs").length > 0,
+  },
+} satisfies Entries;
+
+export const degradationExemptions = {
+  "catching-up": {
+    page,
+    sentence:
+      "A read is **degraded** if no owner with complete data replied, or if it found no value and fewer than r such owners replied.",
+    applies: (at) => {
+      const incomplete = at.conditions.during(["catching-up"], at.call.start, at.call.end);
+      if (incomplete.length === 0) return false;
+      return !at.hasMajority(
+        [...unhealthyIn(at), ...incomplete, ...at.spansOf("rebuilding", "unavailable")],
+        at.call.via,
+      );
+    },
+  },
+} satisfies Entries;
+
+const latencySentence =
+  "The latency bound is for reads and writes that wait for no other call of their keys, and for no change of owners.";
+
+export const latencyExemptions = {
+  "many-steps": {
+    page,
+    sentence: latencySentence,
+    applies: ({ call }) =>
+      call.bucket === undefined ||
+      call.access === "admin" ||
+      (!call.keys && call.access === "delete"),
+  },
+  "busy-key": {
+    page,
+    sentence: latencySentence,
+    applies: (at) => rivalsOf(at).some((call) => isWrite(call) || call.transaction),
+  },
+  "owner-change": {
+    page,
+    sentence: latencySentence,
+    applies: (at) => at.spansOf("moving", "restarting", "rebuilding").length > 0,
+  },
+} satisfies Entries;
 
 export const progressExemptions = {
-  "full-disk": {
-    page: "guarantees.md",
-    sentence: "Below the reserve, puts fail with `DISK_FULL` until 1.5 times the reserve is free.",
-    applies: ({ code, message }: Failure): boolean => `${code} ${message}`.includes("DISK_FULL"),
+  ...faultExemptions,
+  ...failureExemptions,
+  ...degradationExemptions,
+  ...latencyExemptions,
+  /** The latency rule still judges such a call. */
+  "short-timeout": {
+    page,
+    sentence: "A call with a shorter timeout can time out.",
+    applies: ({ call: { timeoutMs, start, end, error } }) =>
+      // A node answers shortly before the deadline, so that its reply arrives in time.
+      timeoutMs < deadlineMsDefault && (error === undefined || end - start >= timeoutMs / 2),
   },
-} satisfies Record<string, Exemption>;
+  siblings: {
+    page: "siblings.md",
+    sentence: "Without a resolver, `modify` fails with `CONFLICT` on siblings, even on equal ones.",
+    applies: ({ call: { bucket, keys, kind, end, error }, conditions }) => {
+      if (bucket?.isConsistent !== false || !["modify", "increment", "list"].includes(kind ?? ""))
+        return false;
+      if (error?.code !== "CONFLICT") return false;
+      const writes = keys![0]!.calls.filter((call) => mayBeApplied(call) && call.start <= end);
+      const mayMissAnother = (write: KeyCall): boolean =>
+        write.kind === "put" ||
+        write.outcome === "unknown" ||
+        !conditions.isHealthy(write.start, write.end) ||
+        conditions.during(["several-dcs", "moving"], write.start, write.end).length > 0 ||
+        writes.some(
+          (other) => other !== write && other.start <= write.end && other.end >= write.start,
+        );
+      return writes.some(mayMissAnother);
+    },
+  },
+} satisfies Entries;

@@ -1,87 +1,125 @@
-/** Decides whether a call was allowed to fail. */
+/** Checks that each call succeeded, completely and in time, unless an exemption applies. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
-import { type Conditions, catchUpMs, faultConditions, type Span, settleMs } from "./conditions.ts";
-import { isWrite, type KeyCall } from "./history.ts";
+import { Circumstances } from "./circumstances.ts";
+import type { Conditions } from "./conditions.ts";
+import type { KeyRequest, ModelBucket, ModelKey } from "./history.ts";
+import {
+  degradationExemptions,
+  failureExemptions,
+  faultExemptions,
+  latencyExemptions,
+  progressExemptions,
+} from "./progress-exemptions.ts";
 
 export interface Attempt {
   readonly operation: string;
   /** Describes the call in a violation. Default: `operation`. */
   readonly subject?: string;
-  /** `admin` calls may need every node. */
+  /** `admin` calls also need a majority of the voters. */
   readonly access: "read" | "write" | "delete" | "admin";
   readonly timeoutMs: number;
   /** The nodes that the caller can use. Undefined if it follows the ring. */
   readonly via: readonly NodeId[] | undefined;
   /** For a transaction, the calls of its bucket that were pending when it began. */
   readonly earlierCalls?: number;
-  /** The history of the call's key, if it is in an ordinary bucket. */
-  readonly keyCalls?: readonly KeyCall[] | undefined;
+  readonly bucket?: ModelBucket;
+  /** Default: the whole bucket. */
+  readonly keys?: readonly ModelKey[];
+  readonly kind?: KeyRequest["kind"];
 }
 
-export interface Failure extends Attempt {
+export interface FinishedCall extends Attempt {
   readonly start: number;
   readonly end: number;
-  readonly code: string;
-  readonly message: string;
+  readonly error?: { readonly code: string; readonly message: string } | undefined;
+}
+
+/** The number of calls, and of those that had to succeed, under no fault, one fault and several. */
+export type Demand = Record<"none" | "single" | "several", { calls: number; required: number }>;
+
+type Name = keyof typeof progressExemptions;
+
+const extraLatencyMsMax = 300;
+const namesOf = (group: object) => Object.keys({ ...faultExemptions, ...group }) as Name[];
+const exemptionsFrom = {
+  success: namesOf(failureExemptions),
+  completeness: namesOf(degradationExemptions),
+  latency: namesOf(latencyExemptions),
+};
+
+/** `roundMs` is the longest time, without a fault, for a round trip and a synced write. */
+export function checkProgress(
+  call: FinishedCall,
+  conditions: Conditions,
+  roundMs: number,
+): string | undefined {
+  const isExempt = (
+    promise: Circumstances["promise"],
+    names = exemptionsFrom[promise],
+  ): boolean => {
+    const at = new Circumstances(call, promise, conditions);
+    return names.some((name) => conditions.exemptions.applies(name, at));
+  };
+  const { error, start, end } = call;
+  if (error !== undefined) {
+    // `clear` reports a degraded delete as an error.
+    const isDegraded =
+      error.code === "degraded" || error.message.includes("too few owners of a key replied");
+    if (isExempt(isDegraded ? "completeness" : "success")) return undefined;
+    if (isDegraded || !isExempt("success", ["siblings", "short-timeout"]))
+      return `a call failed with ${error.code}: ${describe(call)}: ${error.message}`;
+  }
+  const limitMs = latencyLimitOf(call, conditions, roundMs);
+  if (end - start <= limitMs || isExempt("latency")) return undefined;
+  return `a call took ${Math.round(end - start)} ms, over the limit of ${limitMs} ms: ${describe(call)}`;
+}
+
+export function emptyDemand(): Demand {
+  const zero = { calls: 0, required: 0 };
+  return { none: { ...zero }, single: { ...zero }, several: { ...zero } };
+}
+
+/** Counts the calls for which no error, other than that for siblings, would have been accepted. */
+export function countDemand(
+  calls: readonly FinishedCall[],
+  conditions: Conditions,
+  roundMs: number,
+): Demand {
+  const demand = emptyDemand();
+  for (const finished of calls) {
+    const call = { ...finished, error: undefined };
+    const success = new Circumstances(call, "success", conditions);
+    const isExempt = (at: Circumstances): boolean =>
+      exemptionsFrom[at.promise].some((name) => progressExemptions[name].applies(at));
+    const mayTimeOut =
+      progressExemptions["short-timeout"].applies(success) &&
+      (call.timeoutMs / 2 <= latencyLimitOf(call, conditions, roundMs) ||
+        isExempt(new Circumstances(call, "latency", conditions)));
+    // The links that one partition cuts are one fault.
+    const active = success.faults.filter(({ to }) => to >= call.start);
+    const { size } = new Set(active.map((span) => (span.peer === undefined ? span : span.from)));
+    const count = demand[size === 0 ? "none" : size === 1 ? "single" : "several"];
+    count.calls += 1;
+    if (!mayTimeOut && !isExempt(success)) count.required += 1;
+  }
+  return demand;
 }
 
 /**
- * Without a fault, no call fails, also during a membership change or with a wrong clock. With a
- * majority of owners up, calls succeed once the fault is detected. A full disk fails only writes,
- * with an error that names DISK_FULL.
+ * A call of one key takes up to four rounds: forwarding, an election, a read and a write. A
+ * transaction takes that for each key, and a listing for each partition.
  */
-export function isExcused(failure: Failure, conditions: Conditions): boolean {
-  const { start, end, access, via, timeoutMs, code, message } = failure;
-  const from = start - settleMs;
-  const unavailable = conditions.during(["unavailable"], from, end);
-  if (via?.every((id) => unavailable.some(({ node }) => node === id))) return true;
-  // A backup reads every owner, so it waits for a rolling restart and for rebuilds.
-  const isBusy =
-    unavailable.some(({ to }) => to !== Number.POSITIVE_INFINITY) ||
-    conditions.held("rebuilding", from, end);
-  if (failure.operation === "backup" && isBusy) return true;
-  // A node that has restarted does not vouch for a key's absence until it has caught up.
-  if (isDegradation(failure) && conditions.during(faultConditions, 0, end).length > 0) return true;
-  if (isDegradation(failure) && conditions.held("skipped-epochs", start, end)) return true;
-  // After a rolling restart, the other owners vouch for it, unless one of them leaves meanwhile.
-  const recent = conditions.during(["unavailable"], start - catchUpMs, end);
-  const hasEnded = ({ to }: Span): boolean => to !== Number.POSITIVE_INFINITY;
-  if (isDegradation(failure) && recent.some(hasEnded) && !recent.every(hasEnded)) return true;
-  // A replica that is rebuilt after a crash does not count towards the quorum of a listing.
-  const rebuilds = conditions.during(["rebuilding"], start, end);
-  const followsCrash = ({ node, from: began }: Span): boolean =>
-    conditions.during(["down"], began - settleMs, began).some((down) => down.node === node);
-  if (message.includes("required owners answered") && rebuilds.some(followsCrash)) return true;
-  // During a move between data centres, each step needs a majority in both. An earlier transaction
-  // then holds its primary for up to eight round trips, which is 1.7 s.
-  const isQueued = code === "CONFLICT" && (failure.earlierCalls ?? 0) >= 3;
-  if (
-    isQueued &&
-    conditions.held("moving", start, end) &&
-    conditions.held("several-dcs", start, end)
-  )
-    return true;
-  const faults = conditions.during(faultConditions, from, end);
-  if (faults.length === 0) return timeoutMs < deadlineMsDefault;
-  const isSteady = (span: Span): boolean => span.from <= from && span.to >= end;
-  const has = (wanted: Span["condition"]) => faults.some(({ condition }) => condition === wanted);
-  if (timeoutMs < deadlineMsDefault || access === "admin" || !faults.every(isSteady)) return true;
-  if (has("disturbed") || has("delayed") || has("paused")) return true;
-  if (has("down") && conditions.during(["no-majority", "rebuilding"], from, end).length > 0)
-    return true;
-  const storesValue = access === "write" || (access === "delete" && hasConcurrentWrite(failure));
-  return has("full") && storesValue && conditions.exemptions.applies("full-disk", failure);
+function latencyLimitOf(
+  { keys, kind, start, end }: FinishedCall,
+  conditions: Conditions,
+  roundMs: number,
+): number {
+  const parts =
+    kind === undefined ? (keys ?? conditions.ringsDuring(start, end)[0]!.owners).length : 1;
+  return 4 * parts * roundMs + extraLatencyMsMax;
 }
 
-/** A delete keeps the value of a concurrent write, and sends it to the other replicas. */
-function hasConcurrentWrite({ keyCalls = [], start, end }: Failure): boolean {
-  return keyCalls.some(
-    (call) => isWrite(call) && call.kind !== "delete" && call.start <= end && call.end >= start,
-  );
-}
-
-/** `clear` reports a degraded delete as an error. */
-export function isDegradation({ code, message }: Failure): boolean {
-  return code === "degraded" || message.includes("too few owners of a key replied");
+function describe({ via, operation, subject, start, end }: FinishedCall): string {
+  const when = `[${(start % 1e8).toFixed(1)}, ${(end % 1e8).toFixed(1)}]`;
+  return `${subject ?? operation}${via ? ` through ${via}` : ""} ${when}`;
 }

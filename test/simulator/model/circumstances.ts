@@ -1,0 +1,105 @@
+/** The faults around one call, and whether they left the nodes that the call needs. */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
+import { votersOf } from "../../../src/core/consensus/proposer.ts";
+import { currentMemberIds, type RingState } from "../../../src/core/ring/ring-state.ts";
+import {
+  type Condition,
+  type Conditions,
+  faultConditions,
+  type Span,
+  settleMs,
+} from "./conditions.ts";
+import type { FinishedCall } from "./progress.ts";
+
+/** The call needs `size` of `nodes`. */
+interface Quorum {
+  readonly nodes: readonly NodeId[];
+  readonly size: number;
+}
+
+export class Circumstances {
+  readonly call: FinishedCall;
+  /** What the call is excused from. */
+  readonly promise: "success" | "completeness" | "latency";
+  readonly conditions: Conditions;
+  readonly faults: readonly Span[];
+
+  constructor(call: FinishedCall, promise: Circumstances["promise"], conditions: Conditions) {
+    this.call = call;
+    this.promise = promise;
+    this.conditions = conditions;
+    this.faults = this.spansOf(...faultConditions).filter(
+      ({ fault }) => fault !== "repeated-frames" && fault !== "lost-disk",
+    );
+  }
+
+  /** Includes the spans whose end the nodes may not have noticed yet. */
+  spansOf(...wanted: Condition[]): Span[] {
+    return this.conditions.during(wanted, this.call.start - settleMs, this.call.end);
+  }
+
+  /** A call that succeeded has no code, and is judged as if it had any. */
+  mayHaveCode(pattern: RegExp): boolean {
+    const { error } = this.call;
+    return error === undefined || pattern.test(`${error.code} ${error.message}`);
+  }
+
+  /** Whether the client may repeat the call on any node, and fallback nodes count for it. */
+  get isSloppy(): boolean {
+    const { bucket, kind } = this.call;
+    return (
+      this.promise === "success" &&
+      bucket?.isConsistent === false &&
+      (kind === "get" || kind === "put")
+    );
+  }
+
+  /**
+   * Whether some nodes are connected to each other, have every quorum that the call needs, and
+   * include one of `via`. `spans` name the nodes and links that do not count.
+   */
+  hasMajority(spans: readonly Span[], via?: readonly NodeId[]): boolean {
+    if (spans.length === 0) return true;
+    const quorums = this.conditions
+      .ringsDuring(this.call.start - settleMs, this.call.end)
+      .flatMap((ring) => this.#quorumsIn(ring));
+    if (via !== undefined) quorums.push({ nodes: via, size: 1 });
+    const cuts = spans.filter(({ peer }) => peer !== undefined);
+    const holdsWithout = (excluded: readonly NodeId[]): boolean => {
+      const counts = (id: NodeId): boolean => !excluded.includes(id);
+      if (quorums.some(({ nodes, size }) => nodes.filter(counts).length < size)) return false;
+      const cut = cuts.find(({ node, peer }) => counts(node) && counts(peer!));
+      return !cut || [cut.node, cut.peer!].some((end) => holdsWithout([...excluded, end]));
+    };
+    return holdsWithout(spans.filter(({ peer }) => peer === undefined).map(({ node }) => node));
+  }
+
+  #quorumsIn(ring: RingState): Quorum[] {
+    const { bucket, keys, access } = this.call;
+    const dcOf = (node: NodeId) => ring.members.find(({ id }) => id === node)?.dc;
+    const partitions = keys?.map(({ name }) =>
+      partitionOf(keyOf(bucket!.name, Buffer.from(name)), ring.owners.length),
+    ) ?? [...ring.owners.keys()];
+    const rows = [
+      ...partitions.map((partition) => ring.owners[partition]!),
+      ...ring.moves.filter(({ partition }) => partitions.includes(partition)).map(({ to }) => to),
+    ];
+    const home = ring.buckets.find(({ name }) => name === bucket?.name)?.consistency?.home;
+    const quorums = rows.flatMap((row) => {
+      const dcs = [...new Set(row.map(dcOf))];
+      return (dcs.includes(home) ? [home] : dcs).map((dc): Quorum => {
+        const owners = row.filter((id) => dcOf(id) === dc);
+        const nodes =
+          this.isSloppy && ring.moves.length === 0
+            ? currentMemberIds(ring).filter((id) => dcOf(id) === dc)
+            : owners;
+        const majority = ((bucket?.isConsistent ? owners.length : ring.n) >> 1) + 1;
+        return { nodes, size: Math.min(owners.length, majority) };
+      });
+    });
+    if (access !== "admin") return quorums;
+    const voters = votersOf(ring);
+    return [...quorums, { nodes: voters, size: (voters.length >> 1) + 1 }];
+  }
+}

@@ -1,0 +1,80 @@
+import { expect, test } from "vitest";
+import { SimCluster } from "../cluster.ts";
+import { Conditions, type Span } from "./conditions.ts";
+import { ModelBucket, ModelKey } from "./history.ts";
+import { checkProgress, countDemand, type FinishedCall } from "./progress.ts";
+
+type Fault = Partial<Span>;
+type Call = Partial<FinishedCall>;
+
+/** Three nodes. Each fault begins at time 0. */
+function conditionsWith(faults: Fault[]): Conditions {
+  const conditions = new Conditions(new SimCluster({ seed: 1, nodes: 3 }), () => false);
+  for (const fault of faults) conditions.add("disturbed", 0, fault);
+  return conditions;
+}
+
+function callWith({ start = 20_000, ...rest }: Call): FinishedCall {
+  const target = {
+    bucket: new ModelBucket("b", "consistent"),
+    keys: [new ModelKey("k", "decimal")],
+  };
+  const times = { timeoutMs: 5_000, start, end: start + 10 };
+  return {
+    operation: "set",
+    kind: "set",
+    access: "write",
+    via: undefined,
+    ...target,
+    ...times,
+    ...rest,
+  };
+}
+
+const failed = (code: string, rest: Call = {}): Call => ({ error: { code, message: "" }, ...rest });
+const timedOut = (rest?: Call): Call => failed("WRITE_TIMEOUT", rest);
+const slow = (node: number): Fault => ({ fault: "slow-node", node });
+const cut = (node: number, peer: number): Fault => ({ fault: "cut-link", node, peer });
+const full = [1, 2, 3].map((node): Fault => ({ condition: "full", node }));
+const ordinary = new ModelBucket("b", "siblings");
+
+test.each<[string, Fault[], Call]>([
+  ["failover", [slow(1)], timedOut({ start: 4_900 })],
+  ["failover", [slow(1)], { start: 9_900, end: 11_000 }],
+  ["no-majority", [slow(1), cut(2, 3)], timedOut()],
+  ["unhealthy-endpoint", [cut(1, 2), cut(3, 1)], timedOut({ via: [1] })],
+  ["full-disk", full, failed("DISK_FULL")],
+  ["short-timeout", [], timedOut({ timeoutMs: 10 })],
+])("exemption %s applies, and is counted (%#)", (name, faults, call) => {
+  const conditions = conditionsWith(faults);
+  expect(checkProgress(callWith(call), conditions, 5)).toBeUndefined();
+  expect(conditions.exemptions.counts).toEqual({ [name]: 1 });
+});
+
+test.each<[string, Fault[], Call]>([
+  ["a failure during a move", [{ condition: "moving" }], timedOut()],
+  ["a failure 5 s after a fault began", [slow(1)], timedOut({ start: 5_000 })],
+  ["a failure at the end of a fault", [{ ...slow(1), to: 20_005 }], timedOut()],
+  ["a failure at an end of one cut link", [cut(1, 2)], timedOut({ via: [1] })],
+  [
+    "a failed sloppy write at the start of a fault",
+    [slow(1)],
+    timedOut({ start: 0, kind: "put", bucket: ordinary }),
+  ],
+  ["a slow call 10 s after a fault began", [slow(1)], { start: 10_000, end: 10_400 }],
+  ["a degraded result beside one fault", [slow(1)], failed("degraded")],
+  ["an early failure of a call with a short timeout", [], failed("NOT_READY", { timeoutMs: 500 })],
+  ["a conflict without siblings", [], failed("CONFLICT", { kind: "modify", bucket: ordinary })],
+  ["a timeout on full disks", full, timedOut()],
+  ["a failed delete on full disks", full, failed("DISK_FULL", { access: "delete" })],
+])("%s is a violation", (_, faults, call) => {
+  expect(checkProgress(callWith(call), conditionsWith(faults), 5)).toMatch(/^a call (failed|took)/);
+});
+
+test("a call that succeeded counts as required only if its failure would be a violation", () => {
+  const calls = [{ start: 1_000 }, { via: [1] }, { timeoutMs: 100 }, {}].map(callWith);
+  expect(countDemand(calls, conditionsWith([slow(1)]), 5).single).toEqual({
+    calls: 4,
+    required: 1,
+  });
+});
