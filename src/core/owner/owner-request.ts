@@ -110,16 +110,16 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     this.#retry(now, result.applied !== "no");
   }
 
-  handOver(now: Millis): boolean {
+  handOver(now: Millis, isForced: boolean): boolean {
     const { self } = this.deps;
-    // An older node would not tell the next owner about this refusal. But a lock's waiters must move:
-    // the new leader passes a busy key from one lock to the next, so this node might never find it free.
-    if (!this.#route.isOrigin && this.#route.path === undefined && !this.hasMetLock) return false;
-    const others = this.#triedNodes.filter((node) => node !== self);
+    // An older node would not tell the next owner about this refusal.
+    if (!this.#route.isOrigin && this.#route.path === undefined && !isForced) return false;
+    const others = isForced ? noNodes : this.#triedNodes.filter((node) => node !== self);
     if ((this.#chooseOwner(others) ?? self) === self) return false;
     this.hasMetLock = false;
     if (this.#route.isOrigin) {
       this.#triedNodes = others;
+      if (isForced) this.#refusedBy = noNodes;
       this.#tryNextOwner(now);
     } else this.#reply(failed("NOT_READY", `node ${self} is not the key's first owner; retry`));
     return true;

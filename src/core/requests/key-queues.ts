@@ -14,8 +14,11 @@ export interface KeyTask {
   /** Set once the task has waited for a transaction. */
   hasMetLock: boolean;
   finish(now: Millis, result: Result): void;
-  /** Sends the task to a better owner, if there is one that has not refused it. Returns true if so. */
-  handOver(now: Millis): boolean;
+  /**
+   * Sends the task to a better owner that has not refused it, or with `isForced` to any better owner.
+   * Returns false if there is none.
+   */
+  handOver(now: Millis, isForced: boolean): boolean;
 }
 
 export interface KeyQueue {
@@ -47,10 +50,15 @@ export class KeyQueues {
   }
 }
 
-/** Call before a batch, on a node that is not the key's first owner. */
-export function handOverTasks(now: Millis, queue: KeyQueue): void {
+/**
+ * Call before a batch, on a node that is not the key's first owner. Another leader passes a busy key
+ * from one lock to the next, so a deposed one keeps no task that waits for a lock.
+ */
+export function handOverTasks(now: Millis, queue: KeyQueue, isDeposed = false): void {
   // A task that is handed over can fail at once, and its caller can add another.
-  const kept = queue.tasks.splice(0).filter((task) => !task.isAnswered && !task.handOver(now));
+  const kept = queue.tasks
+    .splice(0)
+    .filter((task) => !task.isAnswered && !task.handOver(now, isDeposed && task.hasMetLock));
   queue.tasks = [...kept, ...queue.tasks];
 }
 

@@ -62,7 +62,7 @@ test("a new leader finds a write that it missed", async () => {
   const [a, b] = scenario.owners;
   scenario.bypass(b);
   await scenario.call(a, set(10));
-  scenario.drop((_, to, message) => (to === a ? isRequestOrData(message) : "entries" in message));
+  scenario.block((_, to, message) => (to === a ? isRequestOrData(message) : "entries" in message));
   await expectFinalValue(scenario, b, 10);
 });
 
@@ -74,7 +74,7 @@ test("a timed-out write stays once it was read", async () => {
   expect(await scenario.call(a, set(20), 300)).toMatchObject({ outcome: "unknown" });
   scenario.drop((_from, _to, message) => "entries" in message);
   await scenario.call(a, get);
-  scenario.drop((_, to, message) => (to === a ? isRequestOrData(message) : "entries" in message));
+  scenario.block((_, to, message) => (to === a ? isRequestOrData(message) : "entries" in message));
   await expectFinalValue(scenario, b, 20);
 });
 
@@ -119,7 +119,7 @@ test("a write that a new leader overtakes in a store does not count", async () =
     else run(work, done);
   };
   // Resent requests are dropped too.
-  scenario.drop(
+  scenario.block(
     (from, to, message) =>
       isRequestOrData(message) && (to === a || (from === a && (to === b || resume !== undefined))),
   );
@@ -188,7 +188,7 @@ test.each([
       holdMove(from, to, message) || (!holders.includes(to) && carriesRecords(message)),
   );
   await scenario.call(leader, set(10), 500);
-  scenario.drop(
+  scenario.block(
     (_, to, message) =>
       "entries" in message ||
       (holders.includes(to) ? isRequestOrData(message) : carriesRecords(message)),

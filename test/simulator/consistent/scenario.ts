@@ -1,4 +1,5 @@
 /** A cluster with a consistent bucket, for scripted tests of one key. */
+import { failed } from "../../../src/core/base/failure.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
@@ -68,9 +69,26 @@ export class Scenario {
     this.cluster.intercept = matches;
   }
 
+  /**
+   * Like `drop`, but a matching forward is refused. Its sender then uses the next owner although all
+   * nodes seem healthy, so that only the ballots keep the key safe.
+   */
+  block(matches: (from: NodeId, to: NodeId, message: Message) => boolean): void {
+    this.drop((from, to, message) => {
+      if (!matches(from, to, message)) return false;
+      if (message.kind !== "forward") return true;
+      const result = failed("NOT_READY", "the scenario blocks this owner");
+      const reply = { kind: "forward-reply", request: message.request, result } as const;
+      this.cluster.timeline.after(1, () =>
+        this.cluster.inject(from, { kind: "message", from: to, message: reply }),
+      );
+      return true;
+    });
+  }
+
   /** Keeps requests and data from the node. It still gets gossip and replies. */
   bypass(node: NodeId): void {
-    this.drop((_, to, message) => to === node && isRequestOrData(message));
+    this.block((_, to, message) => to === node && isRequestOrData(message));
   }
 }
 
@@ -95,7 +113,7 @@ export async function fill(
 }
 
 export function isRequestOrData(message: Message): boolean {
-  return ["probe", "forward", "ballot-requests"].includes(message.kind) || "entries" in message;
+  return ["forward", "ballot-requests"].includes(message.kind) || "entries" in message;
 }
 
 /** Matches the writes of a leader, and anti-entropy. */

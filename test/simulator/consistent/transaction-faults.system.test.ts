@@ -1,7 +1,8 @@
 /** Transactions under faults, membership changes and contention. */
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import { HoldDown } from "../../../src/core/health/hold-down.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
@@ -44,6 +45,9 @@ async function timeUntilUsable(scenario: TransactionScenario, node: NodeId): Pro
 async function waitUntilStable({ cluster }: TransactionScenario): Promise<void> {
   expect(await cluster.pollUntil(() => cluster.isStable, 120_000)).toBe(true);
 }
+
+// A hold-down would give the victim's keys to another leader for the later steps.
+vi.spyOn(HoldDown.prototype, "remainingMs").mockReturnValue(0);
 
 describe.each(["killed", "paused"])("if a node is %s at any step", (fault) => {
   test.each([
