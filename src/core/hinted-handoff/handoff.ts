@@ -18,7 +18,7 @@ import type { HintMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { digestOf } from "../versions/digest.ts";
-import type { Entry } from "../versions/versions.ts";
+import { type Entry, isEmpty } from "../versions/versions.ts";
 import {
   canStoreHints,
   hintFallbacksOf,
@@ -26,6 +26,7 @@ import {
   isInRemoteDc,
   localPeerReplicasOf,
   newOwnersOf,
+  quorumOwnersOf,
 } from "./hint-routing.ts";
 
 const tuning = {
@@ -105,6 +106,8 @@ export class HintedHandoff {
   /** The ring at the time of the last hint count. Undefined before the first count. */
   #ringAtLastCount: RingView | undefined;
   #inboundBatchCount = 0;
+  /** True while a leaving node's batch is checked or stored. Two such batches could share a key. */
+  #isTakingOver = false;
 
   constructor(deps: HintedHandoffDeps) {
     this.#deps = deps;
@@ -269,7 +272,10 @@ export class HintedHandoff {
       return;
     }
     const findRecipients = recipient === undefined ? hintFallbacksOf : hintRecipientsOf;
-    const entries = batch.filter(({ key }) => findRecipients(ring, node, key).includes(to));
+    const accepted = batch.filter(({ key }) => findRecipients(ring, node, key).includes(to));
+    // A fallback node refuses a whole batch because of one key, so each refusal halves the next batch.
+    const share = recipient === undefined ? 2 ** -Math.min(target.failureCount, 16) : 1;
+    const entries = accepted.slice(0, Math.ceil(accepted.length * share));
     const keepFor = recipient === undefined ? node : undefined;
     const request = ++this.#lastRequestId;
     target.batchInFlight = {
@@ -387,19 +393,61 @@ export class HintedHandoff {
       keepFor === undefined
         ? entries.every(({ key }) => ring.holds(ring.partitionOf(key)))
         : canStoreHints(ring) && ring.isMember(keepFor) && !liveness.isLive(keepFor);
-    const isAccepted = isValidRecipient && this.#inboundBatchCount < tuning.inboundBatchesMax;
+    const isBusy =
+      this.#inboundBatchCount >= tuning.inboundBatchesMax ||
+      (keepFor !== undefined && this.#isTakingOver);
+    const isAccepted = isValidRecipient && !isBusy;
     if (!isAccepted) {
       effects.send(from, { kind: "hints-reply", request, stored: false });
       return;
     }
     this.#inboundBatchCount += 1;
+    const reply = (stored: boolean): void => {
+      this.#inboundBatchCount -= 1;
+      if (keepFor !== undefined) this.#isTakingOver = false;
+      effects.send(from, { kind: "hints-reply", request, stored });
+    };
+    if (keepFor === undefined) this.#storeBatch(from, message, reply);
+    else {
+      this.#isTakingOver = true;
+      this.#findOtherHints(entries, keepFor, (mayExist) =>
+        mayExist ? reply(false) : this.#storeBatch(from, message, reply),
+      );
+    }
+  }
+
+  /**
+   * Looks for hints of the same keys for other owners. Each hint may be an acknowledged copy of the
+   * same write, so one disk must not hold both.
+   */
+  #findOtherHints(
+    entries: readonly Entry[],
+    target: NodeId,
+    done: (mayExist: boolean) => void,
+  ): void {
+    const ring = this.#deps.ring();
+    const reads = entries.flatMap(({ key }) => {
+      const owners = quorumOwnersOf(ring, key);
+      const targets = owners.filter((owner) => owner !== target);
+      return owners.includes(target) && targets.length > 0 ? [{ key, targets }] : [];
+    });
+    if (reads.length === 0) done(false);
+    else
+      this.#deps.effects.store({ kind: "read-batch", reads }, (outcome) => {
+        const results = outcome.kind === "read-results" ? outcome.results : [outcome];
+        done(results.some((one) => one.kind !== "versions" || !isEmpty(one.versions)));
+      });
+  }
+
+  #storeBatch(from: NodeId, message: MessageOf<"hints">, done: (stored: boolean) => void): void {
+    const { effects } = this.#deps;
+    const { entries, keepFor } = message;
+    const ring = this.#deps.ring();
     let [remaining, stored] = [1, true];
     const step = (isDone: boolean): void => {
       remaining -= 1;
       stored &&= isDone;
-      if (remaining > 0) return;
-      this.#inboundBatchCount -= 1;
-      effects.send(from, { kind: "hints-reply", request, stored });
+      if (remaining === 0) done(stored);
     };
     const isRelayed = keepFor !== undefined || isInRemoteDc(ring, from);
     for (const entry of isRelayed ? entries : []) {

@@ -29,6 +29,8 @@ export function hintRecipientsOf(ring: RingView, target: NodeId, key: Key): read
   const replicas = ring.replicas(ring.partitionOf(key));
   const isReplica = ring.isMember(target) && replicas.includes(target);
   if (!isInRemoteDc(ring, target)) return isReplica ? [target] : [];
+  // Another owner may hold a second acknowledged copy of the write.
+  if (isReplica && quorumOwnersOf(ring, key).includes(target)) return [target];
   const dc = ring.dcOf(target);
   const others = replicas.filter((node) => node !== target && ring.dcOf(node) === dc);
   return isReplica ? [target, ...others] : others;
@@ -36,13 +38,13 @@ export function hintRecipientsOf(ring: RingView, target: NodeId, key: Key): read
 
 /**
  * Returns the nodes that can take over a hint when this node is leaving and the target is down. If
- * the target is in this data centre, the key's replicas are excluded, because the hint must remain
+ * the hint counted towards a quorum, the key's replicas are excluded, because the hint must remain
  * an additional copy of the write.
  */
 export function hintFallbacksOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   if (canStoreHints(ring)) return [];
   const partition = ring.partitionOf(key);
-  const replicas = isInRemoteDc(ring, target) ? [] : ring.replicas(partition);
+  const replicas = quorumOwnersOf(ring, key).includes(target) ? ring.replicas(partition) : [];
   const others = ring.preferenceList(partition).filter((node) => node !== ring.self);
   return others.filter((node) => !replicas.includes(node));
 }
@@ -59,8 +61,16 @@ export function newOwnersOf(ring: RingView, target: NodeId, key: Key): readonly 
   if (inTargetDc.length > 0)
     return isInRemoteDc(ring, target) ? inTargetDc.slice(0, 1) : inTargetDc;
   const remote = ring.remoteReplicas(partition).flatMap((replicas) => replicas.slice(0, 1));
-  const local = unionOf(ring.localOwners(partition), ring.localPendingOwners(partition) ?? []);
-  return unionOf(local, remote);
+  return unionOf(quorumOwnersOf(ring, key), remote);
+}
+
+/**
+ * The owners whose copies and hints count towards this node's quorums. They are in another data
+ * centre if this one has no replica of the key.
+ */
+export function quorumOwnersOf(ring: RingView, key: Key): readonly NodeId[] {
+  const partition = ring.partitionOf(key);
+  return unionOf(ring.localOwners(partition), ring.localPendingOwners(partition) ?? []);
 }
 
 /** The other replicas of the key in this data centre. */

@@ -157,6 +157,11 @@ describe("hint recipients", () => {
     expect(hintRecipientsOf(at(1), 7, key)).toEqual([4, 5, 6]);
   });
 
+  test("a hint that counted towards a remote quorum goes only to its target", () => {
+    const onlyEast = { owners: owners.map(() => [4, 5, 6]) };
+    expect(hintRecipientsOf(at(1, onlyEast), 5, key)).toEqual([5]);
+  });
+
   test("the receiver relays a hint to the other owners in its data centre", () => {
     expect(localPeerReplicasOf(at(5), key)).toEqual([4, 6]);
     expect(localPeerReplicasOf(at(2), key)).toEqual([1, 3]);

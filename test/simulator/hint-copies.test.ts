@@ -1,0 +1,29 @@
+/** Hinted handoff keeps the acknowledged copies of a write on separate disks. */
+import { expect, test } from "vitest";
+import type { NodeId } from "../../src/core/base/ids.ts";
+import { votersOf } from "../../src/core/consensus/proposer.ts";
+import { SimCluster } from "./cluster.ts";
+import { ownersOf, put } from "./scenario-steps.ts";
+import { keyFrom } from "./workload.ts";
+
+function holdersOf({ monitor }: SimCluster, key: string): NodeId[] {
+  return [...monitor.durability.acknowledgedWrites(keyFrom(key))[0]!.locations.keys()];
+}
+
+test("a leaving node passes its hint to a node without another hint of the key", async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 7, n: 2, r: 2, w: 2, partitions: 2 });
+  await cluster.start();
+  const keepsMajority = (name: string): boolean =>
+    ownersOf(cluster, name).some((id) => !votersOf(cluster.ring).includes(id));
+  const key = [..."abcdefgh"].find(keepsMajority)!;
+  for (const owner of ownersOf(cluster, key)) cluster.crash(owner);
+  await cluster.run(5_000);
+  // A node without partitions can leave while both owners are down.
+  const leaving = cluster.live.findLast((id) => !cluster.ring.owners.flat().includes(id))!;
+  expect(await put(cluster, leaving, key, "v")).toMatchObject({ kind: "stored", acks: 2 });
+  expect(holdersOf(cluster, key)).toContain(leaving);
+  await cluster.admin(leaving, "leave", { node: leaving });
+  expect(await cluster.runUntil(() => !holdersOf(cluster, key).includes(leaving))).toBe(true);
+  expect(holdersOf(cluster, key)).toHaveLength(2);
+  expect(cluster.monitor.violations).toEqual([]);
+});
