@@ -81,6 +81,7 @@ import {
   toDeleteOperations,
   toPutOperations,
 } from "./write/bulk.ts";
+import { spaceCheck } from "./write/space-check.ts";
 import { type HasStallQueue, type StallQueue, stallQueue } from "./write/stall-queue.ts";
 import { type HasSyncTimes, type SyncTimes, syncTimes } from "./write/sync-latency.ts";
 import { decodeCounter, Updater, type UpdateSettings } from "./write/updater.ts";
@@ -127,6 +128,10 @@ export class LsmEngine
 
   [directGet](key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined> {
     return this.#components.reader.getDirect(key, this.#prepareRead(noOptions));
+  }
+
+  [spaceCheck](): void {
+    this.#components.diskSpace.checkWriteAllowed("normal");
   }
 
   [stallQueue](): StallQueue | undefined {

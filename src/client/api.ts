@@ -542,7 +542,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
   /** Returns the ms until the key expires, Infinity if it never does, or undefined if it is absent. */
   ttl(key: BytesInput, options?: ReadOptions): Promise<number | undefined>;
   /**
-   * Rewrites the key's distinct values with a new TTL; Infinity removes the expiry. Returns false
+   * Gives the key's values a new TTL; Infinity removes the expiry. Returns false
    * and writes nothing if the key is absent. It is applied in order with the increments and
    * deletes of all clients.
    */

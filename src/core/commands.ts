@@ -15,7 +15,7 @@ import {
 } from "./updates/transaction-step.ts";
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
-import type { CausalContext, Entry } from "./versions/versions.ts";
+import type { CausalContext, CounterBase, Entry, Sibling, Versions } from "./versions/versions.ts";
 
 /** A client request. The server verifies the context's signature before the core sees it. */
 export type Command =
@@ -33,6 +33,8 @@ export type Command =
       readonly watermark?: "wanted" | "unwanted" | "implied" | undefined;
       /** The owner that applies the key's updates coordinates the read. Older nodes ignore it. */
       readonly atOwner?: true | undefined;
+      /** Asks for `stored` in the result. Not sent. */
+      readonly wantsStored?: true | undefined;
       /** Makes an ordinary read ask every reachable owner in this data centre, and need a majority. */
       readonly watchDc?: string | undefined;
     }
@@ -53,6 +55,10 @@ export type Command =
       readonly olderSiblings?: readonly ExpiringValue[] | undefined;
       /** Last-write-wins timestamp to store if it is in the past. Not sent under protocol 1. */
       readonly writtenAt?: Millis | undefined;
+      /** Set by the node that read the counter. Sent only in a forwarded write. */
+      readonly counterBase?: CounterBase | undefined;
+      /** Versions that a put without a value stores again, under their own dots. Not sent. */
+      readonly kept?: Versions | undefined;
       /** Makes this put a set: the node reads the context with quorum `r`. Needs protocol 2. */
       readonly readFirst?: ReadFirst | undefined;
       /** Set by the node that received the request. Sent only in a forwarded write. */
@@ -128,6 +134,11 @@ export type Command =
       readonly deadlineMs: number;
     };
 
+export interface StoredKey {
+  readonly versions: Versions;
+  readonly visible: readonly Sibling[];
+}
+
 export interface PageEntry extends Entry {
   /** The causal context for a write of the key. The listener sets it on all entries of a page, or none. */
   readonly signedContext?: Uint8Array;
@@ -192,6 +203,8 @@ export type Result =
       readonly written: readonly { readonly time: Millis; readonly actor: Actor }[];
       /** The expiry time of each value, 0 for never. Absent in protocol 1. */
       readonly expiries?: readonly Millis[] | undefined;
+      /** The replicas' merged versions, and the sibling of each value. Not sent. */
+      readonly stored?: StoredKey | undefined;
       /** The value's version, in a consistent bucket. */
       readonly version?: string | undefined;
       readonly trace: string | undefined;
@@ -359,6 +372,8 @@ export function copyPut(put: PutCommand): Mutable<PutCommand> {
     expiresAt: put.expiresAt,
     olderSiblings: put.olderSiblings,
     writtenAt: put.writtenAt,
+    counterBase: put.counterBase,
+    kept: put.kept,
     readFirst: put.readFirst,
     sent: put.sent,
     clientClock: put.clientClock,

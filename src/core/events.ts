@@ -102,6 +102,10 @@ export interface ClientWrite {
   readonly change: Change;
   /** Older siblings, written atomically with `change` and with the same causal context. */
   readonly olderChanges?: readonly Change[] | undefined;
+  /** Merged with the stored versions before `change` is applied. */
+  readonly kept?: Versions | undefined;
+  /** Whether a change without a counter base derives one from the siblings that it supersedes. */
+  readonly derivesCounterBase?: boolean;
   /** If not empty, the write is stored as hints for these nodes. */
   readonly targets: readonly NodeId[];
   /** The write is rejected if the key's sibling count or total size would exceed these limits. */

@@ -5,11 +5,14 @@
 
 import {
   type BatchOperation,
-  isEngineError,
   valueBytesMax,
   type WriteOptions,
 } from "../../native-free-engine/index.ts";
-import { getDirect, stallQueueOf } from "../../native-free-engine/online-repair.ts";
+import {
+  checkSpaceForPut,
+  getDirect,
+  stallQueueOf,
+} from "../../native-free-engine/online-repair.ts";
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import { hasOwnToken, type Key, partitionOf } from "../core/base/key.ts";
 import { stampOf } from "../core/versions/ballots.ts";
@@ -45,7 +48,7 @@ export interface RecordStoreDeps extends StoreContext {
 }
 
 /** Why a record is written. This decides whether the write may use the reserved disk space. */
-export type WriteCause = "update" | "restamp" | "gc";
+export type WriteCause = "update" | "restamp" | "delete" | "gc";
 
 /** Allows a write on a full disk. Used for tombstones and for writes that shrink a record. */
 const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
@@ -62,8 +65,6 @@ export class RecordStore {
   readonly cache: RecordCache;
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
-  /** The error of a write that found the disk full, until the disk has space again. */
-  #diskFullError: unknown;
 
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
@@ -101,6 +102,8 @@ export class RecordStore {
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
     const usesReserve = this.#mayUseReserve(cause, before, versions, record.length);
+    // Refuse before the cache has the value. A delete would otherwise store it in the reserved space.
+    if (!usesReserve && !isRemoval) checkSpaceForPut(this.#deps.engine);
     const engineKey = encodeRecordKey(key, cached.target);
     const header = this.#headerOf(key, cached, versions, record);
     const changesIndex = header.length > 0 || this.#changesIndex(key, cached, isRemoval);
@@ -151,14 +154,9 @@ export class RecordStore {
 
   /** Throws DISK_FULL if the disk is known to be too full for `write` to store `next`. */
   checkSpace({ key, target, state }: CachedRecord, next: Versions): void {
-    if (this.#diskFullError === undefined) return;
-    if (!this.#deps.engine.stats().diskFull) {
-      this.#diskFullError = undefined;
-      return;
-    }
     const versions = this.#strip(key, target, next);
     if (!this.#mayUseReserve("update", state, versions, this.#encode(versions).length))
-      throw this.#diskFullError;
+      checkSpaceForPut(this.#deps.engine);
   }
 
   /** Returns the partition's cached data records. They may be newer than the engine's. */
@@ -190,6 +188,8 @@ export class RecordStore {
   ): boolean {
     // A read waits for a leader's restamp.
     if (cause === "restamp" || isTombstone(after)) return true;
+    // A delete adds no value, although its record may keep that of a concurrent write.
+    if (cause === "delete") return true;
     if (cause === "gc") return after.siblings.length < before.versions.siblings.length;
     if (afterBytes >= before.bytes) return false;
     // A large record that only loses metadata frees almost nothing.
@@ -273,10 +273,7 @@ export class RecordStore {
     if (this.#lastCommit?.promise !== promise) {
       this.#lastCommit = new PendingCommit(promise);
       this.#lastCommit.onComplete((failure) => {
-        if (failure === undefined) return;
-        if (isEngineError(failure, "DISK_FULL") && failure.applied === "no")
-          this.#diskFullError = failure;
-        this.#deps.onFailure(failure);
+        if (failure !== undefined) this.#deps.onFailure(failure);
       });
     }
     return this.#lastCommit;

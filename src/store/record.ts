@@ -9,7 +9,7 @@
  *               each time after the first is the difference from the previous one
  *   siblings    single: sibling, value to the end of the record
  *               otherwise: count, then each: flags (1), sibling, value length, value
- *   sibling     actor, counter, time, operation?, expiry?
+ *   sibling     actor, counter, time, operation?, expiry?, time of the expiry change?, counter base?
  *
  * The header is 0x40 plus the flags defined below. After tombstone GC, a record with one sibling
  * has about 12 bytes of overhead.
@@ -17,7 +17,13 @@
 import { append } from "../core/base/append.ts";
 import { noOperations, type Operation, type OperationList } from "../core/versions/operations.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
-import type { Dot, Sibling, Versions } from "../core/versions/versions.ts";
+import {
+  type Dot,
+  hasOptionalFields,
+  type Sibling,
+  type Versions,
+  withOptionalFields,
+} from "../core/versions/versions.ts";
 import type { ActorIndex } from "./actor-table.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
 
@@ -40,6 +46,9 @@ const isSingleSibling = 8;
 const singleFlagsShift = 4;
 const siblingHasOperation = 1;
 const siblingExpires = 2;
+/** These do not fit in the header, so their record uses the layout for several siblings. */
+const siblingHasExpirySetAt = 4;
+const siblingHasCounterBase = 8;
 
 const recordWriter = new RecordWriter();
 /** Headers have their own buffer, because one batch holds a record and its header. */
@@ -75,7 +84,8 @@ export function encodeHeader(
 
 function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions): Uint8Array {
   const { vector, dots, operations, siblings } = versions;
-  const single = siblings.length === 1 ? siblings[0] : undefined;
+  const single =
+    siblings.length === 1 && !hasOptionalFields(siblings[0]!) ? siblings[0] : undefined;
   let header = headerTag;
   if (vector.length > 0) header |= hasVector;
   if (dots.length > 0) header |= hasDots;
@@ -110,7 +120,7 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
   const siblings =
     (header & isSingleSibling) === 0
       ? readSiblings(actors)
-      : [readSibling(actors, header >> singleFlagsShift, true)];
+      : [readSibling(actors, (header & ~headerTagMask) >> singleFlagsShift, true)];
   const why = reader.finish();
   if (why !== undefined) return { kind: "invalid", why };
   return { kind: "versions", versions: { vector, dots, operations, siblings } };
@@ -130,7 +140,8 @@ export function valueBytesOf({ siblings }: Versions): number {
 
 function encodedBytesMax({ vector, dots, operations, siblings }: Versions): number {
   let bytes = 40 + 24 * vector.length + 16 * dots.length + 16 * operations.length;
-  for (const { value } of siblings) bytes += 56 + value.length;
+  for (const { value, counterBase } of siblings)
+    bytes += 80 + value.length + (counterBase?.replaced.length ?? 0);
   return bytes;
 }
 
@@ -174,15 +185,26 @@ function writeSiblings(siblings: readonly Sibling[], actors: ActorIndex): void {
   }
 }
 
-function flagsOf({ operation, expiresAt }: Sibling): number {
-  return (operation ? siblingHasOperation : 0) | (expiresAt > 0 ? siblingExpires : 0);
+function flagsOf({ operation, expiresAt, expirySetAt, counterBase }: Sibling): number {
+  return (
+    (operation ? siblingHasOperation : 0) |
+    (expiresAt > 0 ? siblingExpires : 0) |
+    (expirySetAt === undefined ? 0 : siblingHasExpirySetAt) |
+    (counterBase ? siblingHasCounterBase : 0)
+  );
 }
 
-function writeSibling({ dot, time, operation, expiresAt }: Sibling, actors: ActorIndex): void {
+function writeSibling(sibling: Sibling, actors: ActorIndex): void {
+  const { dot, time, operation, expiresAt, expirySetAt, counterBase } = sibling;
   writeDot(dot, actors);
   writer.varint(time);
   if (operation !== undefined) writeOperation(operation);
   if (expiresAt > 0) writer.varint(expiresAt);
+  if (expirySetAt !== undefined) writer.varint(expirySetAt);
+  if (counterBase === undefined) return;
+  writer.varint(counterBase.setAt);
+  writer.varint(counterBase.replaced.length);
+  writer.bytes(counterBase.replaced);
 }
 
 function readVector(actors: ActorIndex): Vector {
@@ -225,8 +247,7 @@ function readSiblings(actors: ActorIndex): readonly Sibling[] {
   const count = reader.checkCount(reader.varint());
   for (let i = 0; i < count; i++) {
     const flags = reader.byte();
-    if (flags > (siblingHasOperation | siblingExpires))
-      reader.fail(`unknown sibling flags ${flags}`);
+    if (flags >= 2 * siblingHasCounterBase) reader.fail(`unknown sibling flags ${flags}`);
     siblings.push(readSibling(actors, flags, false));
   }
   return siblings;
@@ -237,8 +258,13 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
   const time = reader.varint();
   const operation = (flags & siblingHasOperation) !== 0 ? readOperation() : undefined;
   const expiresAt = (flags & siblingExpires) !== 0 ? reader.varint() : 0;
+  const expirySetAt = (flags & siblingHasExpirySetAt) !== 0 ? reader.varint() : undefined;
+  const counterBase =
+    (flags & siblingHasCounterBase) !== 0
+      ? { setAt: reader.varint(), replaced: reader.bytes(reader.varint()) }
+      : undefined;
   const value = reader.bytes(isSingle ? reader.remainingBytes : reader.varint());
-  return { dot, operation, time, expiresAt, value };
+  return withOptionalFields({ dot, operation, time, expiresAt, value }, expirySetAt, counterBase);
 }
 
 function readDot(actors: ActorIndex): Dot {

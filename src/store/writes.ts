@@ -12,6 +12,7 @@ import type {
   StoreOutcome,
   StoreWorkOf,
 } from "../core/events.ts";
+import { baseOfOverwrite, baseOfRewrite } from "../core/updates/counter-base.ts";
 import { type Ballot, highestBallotIn, isRestamped } from "../core/versions/ballots.ts";
 import { isSameHash } from "../core/versions/digest.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
@@ -23,10 +24,14 @@ import {
 import { mergeLww } from "../core/versions/lww-merge.ts";
 import { truncate } from "../core/versions/vector.ts";
 import {
+  type AppliedWrite,
   applyWrite,
   type Change,
+  type CounterBase,
+  coversDot,
   isEmpty,
   isNoOpMerge,
+  isTombstone,
   merge,
   noVersions,
   type Versions,
@@ -212,16 +217,23 @@ export class StoreWriter {
     if (targets.length > 0) this.#checkHintCapacity(targets);
     const partition = partitionOf(key, partitions);
     const watermark = watermarks.effectiveAt(partition, now);
-    const stored = withoutFutureOperations(mergedVersions(records), now, change);
+    const known = merge(mergedVersions(records), work.kept ?? noVersions);
+    const stored = withoutFutureOperations(known, now, change);
     // Garbage-collect this record now, in case background GC has not reached it. Peers receive the
     // result with the current GC round number and assume that the round was applied to it.
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
     const round = targets.length === 0 ? watermark.round : hintGcRound;
+    const counterBase = derivedCounterBase(work, current);
+    const apply = (to: Versions, one: Change): AppliedWrite =>
+      applyWrite(
+        to,
+        context,
+        dotAllocator.nextDot(partition, targets),
+        counterBase ? { ...one, counterBase } : one,
+      );
     let base = current;
-    for (const older of olderChanges) {
-      base = applyWrite(base, context, dotAllocator.nextDot(partition, targets), older).versions;
-    }
-    const written = applyWrite(base, context, dotAllocator.nextDot(partition, targets), change);
+    for (const older of olderChanges) base = apply(base, older).versions;
+    const written = apply(base, change);
     let versions = withoutFutureOperations(written.versions, now, change);
     const siblings = versions.siblings.length;
     // Enforce the sibling limits only if the write adds to existing siblings. A write that replaces
@@ -235,10 +247,13 @@ export class StoreWriter {
     if (vectorEntriesMax !== undefined) {
       versions = { ...versions, vector: truncate(versions.vector, vectorEntriesMax) };
     }
-    // A write that fails after it is sent to the peers costs an actor, which every watermark keeps.
-    if (!written.isDuplicate) this.#deps.records.checkSpace(records[0]!, versions);
+    const cause = change.value === undefined && work.kept === undefined ? "delete" : "update";
+    // A refused write must not be in any of its records.
+    if (records.length > 1 && cause === "update" && !written.isDuplicate)
+      for (const record of records) this.#deps.records.checkSpace(record, versions);
     for (const record of records)
-      if (!isNoOpMerge(record.state.versions, versions)) this.#deps.records.write(record, versions);
+      if (!isNoOpMerge(record.state.versions, versions))
+        this.#deps.records.write(record, versions, cause);
     const { isDuplicate, context: seen } = written;
     return { kind: "written", versions, context: seen, isDuplicate, round };
   }
@@ -275,7 +290,8 @@ export class StoreWriter {
       merged = this.#pruneVector(key, merged);
     }
     if (isNoOpMerge(state.versions, merged)) return false;
-    this.#deps.records.write(record, merged, isRestamp ? "restamp" : "update");
+    const cause = isTombstone(versions) ? "delete" : "update";
+    this.#deps.records.write(record, merged, isRestamp ? "restamp" : cause);
     return true;
   }
 
@@ -296,6 +312,15 @@ export class StoreWriter {
     const message = `hint storage for node ${full} is full; restart or remove that node`;
     throw new ClusterError("HINTS_FULL", message);
   }
+}
+
+/** A client's put has only a context, so the local replica supplies the counts that it replaces. */
+function derivedCounterBase(work: ClientWrite, { siblings }: Versions): CounterBase | undefined {
+  const { change, context, olderChanges, derivesCounterBase } = work;
+  if (!derivesCounterBase || change.counterBase || siblings.length === 0) return undefined;
+  const superseded = siblings.filter(({ dot }) => coversDot(context, dot));
+  if (olderChanges?.length) return baseOfRewrite(superseded);
+  return baseOfOverwrite(change.value, superseded, change.time);
 }
 
 function toMerged(rejected: readonly RejectedWrite[], changed: number): StoreOutcome {

@@ -83,6 +83,8 @@ const siblings = dots.chain((found) =>
           time,
           expiresAt: time,
           value,
+          expirySetAt: fc.option(time, { nil: undefined }),
+          counterBase: fc.option(fc.record({ setAt: time, replaced: value }), { nil: undefined }),
         }),
     ),
   ),

@@ -13,6 +13,7 @@ import type {
   Result,
   ResultCallback,
   ResultOf,
+  StoredKey,
   UpdateCommand,
 } from "../commands.ts";
 import { failedReadPrefix } from "../quorum/set.ts";
@@ -25,7 +26,14 @@ import {
 } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
+import { supports } from "../ring/features.ts";
 import { isPnCounter } from "../updates/counter.ts";
+import {
+  baseOfIncrement,
+  baseOfReset,
+  type CounterSibling,
+  replacedByAll,
+} from "../updates/counter-base.ts";
 import { CounterWriters } from "../updates/counter-writers.ts";
 import { readDigestOf } from "../updates/read-digest.ts";
 import { isTransactionStep } from "../updates/transaction-step.ts";
@@ -43,6 +51,7 @@ import {
   joinOperations,
   type Operation,
 } from "../versions/operations.ts";
+import { type CounterBase, contextOf, noVersions, withExpiry } from "../versions/versions.ts";
 
 export interface OrdinaryUpdatesDeps extends CoordinatorDeps {
   now(): Millis;
@@ -61,6 +70,9 @@ interface Plan {
   readonly operations: readonly Operation[];
   /** True if the values are those that were read. */
   readonly keepsValues: boolean;
+  /** False if every update was a duplicate or had no effect. */
+  readonly hasChanged: boolean;
+  readonly counterBase: CounterBase | undefined;
 }
 
 export class OrdinaryUpdates {
@@ -100,15 +112,18 @@ export class OrdinaryUpdates {
     const taken = takeTasksWithSameQuorums(queue);
     const { key, r, strict } = updateOf(taken[0]!);
     const deadlineMs = this.#remainingMs(taken);
-    this.#deps.run({ kind: "get", key, r, strict, deadlineMs, trace: false }, (result) => {
-      const tasks = taken.filter(({ isAnswered }) => !isAnswered);
-      if (result.kind === "found") this.#write(queue, tasks, result);
-      else {
-        assert(result.kind === "failed", "a get has no other result");
-        const failure = { ...result, message: failedReadPrefix + result.message };
-        this.#finish(queue, tasks, () => failure);
-      }
-    });
+    this.#deps.run(
+      { kind: "get", key, r, strict, deadlineMs, trace: false, wantsStored: true },
+      (result) => {
+        const tasks = taken.filter(({ isAnswered }) => !isAnswered);
+        if (result.kind === "found") this.#write(queue, tasks, result);
+        else {
+          assert(result.kind === "failed", "a get has no other result");
+          const failure = { ...result, message: failedReadPrefix + result.message };
+          this.#finish(queue, tasks, () => failure);
+        }
+      },
+    );
   }
 
   #write(queue: KeyQueue, tasks: readonly KeyTask[], found: Found): void {
@@ -130,7 +145,13 @@ export class OrdinaryUpdates {
     tasks.forEach((task, index) => {
       task.mayBeApplied = plan.outcomes[index]!.kind === "applied";
     });
-    this.#deps.run(this.#putFor(tasks, found, plan, plan.state), finish);
+    const { ring, run, wallTime, now } = this.#deps;
+    const put = this.#putFor(tasks, found, plan, plan.state);
+    if (plan.keepsValues && put.value !== undefined && supports(ring().state, "expiryChanges"))
+      run(keepingDots(put, found.stored!, plan, wallTime(now())), (result) =>
+        finish(result.kind === "stored" ? { ...result, context: found.context } : result),
+      );
+    else run(put, finish);
   }
 
   #plan({ key, name }: KeyQueue, tasks: readonly KeyTask[], found: Found): Plan {
@@ -148,12 +169,14 @@ export class OrdinaryUpdates {
         digest ??= readDigestOf(found);
         return state === read ? digest : undefined;
       },
-      add: (values, by) => this.#counterWriters.add(name, isOwner, values, by),
+      add: (values, by) =>
+        this.#counterWriters.add(name, isOwner, values, by, replacedByAll(siblings)),
     };
     const check = new LateCheck(this.#deps, now());
     const isLww = resolver === "lww";
     const read = stateOf(found, isLww);
     let state = read;
+    let siblings: readonly CounterSibling[] = found.stored!.visible;
     let digest: string | undefined;
     let mustWrite = false;
     let keepsValues = true;
@@ -182,9 +205,25 @@ export class OrdinaryUpdates {
       mustWrite ||= outcome.state !== read || update.kind === "delete";
       keepsValues &&= update.kind === "expire";
       state = outcome.state;
+      if (update.kind !== "expire")
+        siblings = state.values.map((value) => ({
+          value,
+          time: Math.floor(context.now),
+          counterBase:
+            update.kind === "increment"
+              ? baseOfIncrement(siblings)
+              : baseOfReset(value, siblings, context.now),
+        }));
       return outcome;
     });
-    return { outcomes, state: mustWrite ? state : undefined, operations, keepsValues };
+    return {
+      outcomes,
+      state: mustWrite ? state : undefined,
+      operations,
+      keepsValues,
+      hasChanged: state !== read,
+      counterBase: keepsValues ? undefined : siblings[0]?.counterBase,
+    };
   }
 
   #putFor(tasks: readonly KeyTask[], found: Found, plan: Plan, state: KeyState): PutCommand {
@@ -204,6 +243,7 @@ export class OrdinaryUpdates {
         ? found.context
         : { vector, dots, operations: joinOperations(operations, plan.operations) },
       value: values.at(-1),
+      counterBase: plan.counterBase,
       ttlMs: undefined,
       expiresAt,
       olderSiblings:
@@ -235,6 +275,27 @@ export class OrdinaryUpdates {
   }
 }
 
+/**
+ * Converts a put of unchanged values to one that keeps their dots. Under a new dot, a value would
+ * survive a concurrent write that has superseded it.
+ */
+function keepingDots(put: PutCommand, stored: StoredKey, plan: Plan, now: Millis): PutCommand {
+  const { versions, visible } = stored;
+  const setAt = Math.max(Math.floor(now), ...visible.map(({ expirySetAt = 0 }) => expirySetAt + 1));
+  const siblings = versions.siblings.map((one) =>
+    plan.hasChanged && visible.includes(one) ? withExpiry(one, put.expiresAt!, setAt) : one,
+  );
+  const hidden = versions.siblings.filter((one) => !visible.includes(one));
+  const operations = joinOperations(noVersions.operations, plan.operations);
+  return {
+    ...put,
+    context: contextOf({ ...noVersions, operations, siblings: hidden }),
+    value: undefined,
+    olderSiblings: undefined,
+    kept: { ...versions, siblings },
+  };
+}
+
 function updateOf({ command }: KeyTask): UpdateCommand {
   assert(command.kind === "update", "only a consistent bucket queues reads");
   return command;
@@ -251,7 +312,10 @@ function takeTasksWithSameQuorums({ tasks }: KeyQueue): KeyTask[] {
   const differs = ({ r, w, strict, trace }: UpdateCommand): boolean =>
     r !== first.r || w !== first.w || strict !== first.strict || trace !== first.trace;
   const end = tasks.findIndex((task) => differs(updateOf(task)));
-  return tasks.splice(0, end < 0 ? tasks.length : end);
+  const taken = end < 0 ? tasks : tasks.slice(0, end);
+  // The batch ends with its last delete. A full disk would refuse it together with a later value.
+  const lastDelete = taken.findLastIndex((task) => updateOf(task).update.kind === "delete");
+  return tasks.splice(0, lastDelete < 0 ? taken.length : lastDelete + 1);
 }
 
 /** Under last-write-wins the winner's expiry counts, and otherwise the latest. */

@@ -27,7 +27,7 @@ import {
   writeCreationEpochs,
 } from "./ring.ts";
 import { readInteger, writeInteger } from "./update.ts";
-import { watermarkCounters } from "./versions.ts";
+import { counterBaseCodec, watermarkCounters } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
 export interface Field {
@@ -151,6 +151,7 @@ export const extensionFields: readonly Field[] = [
   field(53, ring, hasCreationEpochs, { write: writeCreationEpochs, read: readCreationEpochs }),
   property(55, result("failed"), "index", varint),
   property(57, ring, "replicaEpochs", replicaEpochs),
+  property(69, { ...put, kinds: ["forward"] }, "counterBase", counterBaseCodec),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),
 ];

@@ -8,6 +8,7 @@ import { noOperations, type Operation, type OperationList } from "../versions/op
 import { emptyVector, type Vector, type VectorEntry } from "../versions/vector.ts";
 import {
   type CausalContext,
+  type CounterBase,
   compareDots,
   type Dot,
   type Entry,
@@ -16,6 +17,7 @@ import {
   payloadBytesOf,
   type Sibling,
   type Versions,
+  withOptionalFields,
 } from "../versions/versions.ts";
 import { encodedKeyBytesMin, readKey, writeKey } from "./key.ts";
 import type { Codec } from "./layout.ts";
@@ -25,6 +27,8 @@ import type { WireWriter } from "./writer.ts";
 const operationFlag = 1;
 const retriedFlag = 2;
 const expiryFlag = 4;
+const expirySetFlag = 8;
+const counterBaseFlag = 16;
 
 /** Minimum encoded sizes, used to validate list lengths. */
 const vectorEntryBytesMin = 10;
@@ -69,9 +73,11 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
   const { vector, siblings } = versions;
   writeContext(writer, versions);
   writer.count(siblings.length);
-  for (const { dot, operation, time, expiresAt, value } of siblings) {
+  for (const { dot, operation, time, expiresAt, value, expirySetAt, counterBase } of siblings) {
     const operationFlags = operation === undefined ? 0 : operation.retried ? 3 : 1;
-    writer.u8(operationFlags | (expiresAt === 0 ? 0 : expiryFlag));
+    const optionalFlags =
+      (expirySetAt === undefined ? 0 : expirySetFlag) | (counterBase ? counterBaseFlag : 0);
+    writer.u8(operationFlags | optionalFlags | (expiresAt === 0 ? 0 : expiryFlag));
     writeDot(writer, vector, dot);
     writer.varint(time);
     if (operation !== undefined) {
@@ -79,6 +85,8 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
       writer.u32(operation.nonce);
     }
     if (expiresAt !== 0) writer.varint(expiresAt);
+    if (expirySetAt !== undefined) writer.varint(expirySetAt);
+    if (counterBase !== undefined) counterBaseCodec.write(writer, counterBase);
     writer.block(value);
   }
 }
@@ -117,6 +125,14 @@ export function readEntries(reader: WireReader): readonly Entry[] {
   const readEntry = (): Entry => ({ key: readKey(reader), versions: readVersions(reader) });
   return reader.list(readEntry, encodedKeyBytesMin + 4);
 }
+
+export const counterBaseCodec: Codec<CounterBase> = {
+  write: (writer, { setAt, replaced }) => {
+    writer.varint(setAt);
+    writer.block(replaced);
+  },
+  read: (reader) => ({ setAt: reader.varint(), replaced: reader.block() }),
+};
 
 /** One dot per actor, sorted by actor. */
 export const watermarkCounters: Codec<readonly Dot[]> = {
@@ -218,7 +234,7 @@ function readOperations(reader: WireReader): OperationList {
 }
 
 function readSibling(reader: WireReader, vector: Vector): Sibling {
-  const flags = reader.u8Below(8, "sibling flags");
+  const flags = reader.u8Below(32, "sibling flags");
   if ((flags & (operationFlag | retriedFlag)) === retriedFlag)
     reader.fail("retried flag is set without an operation ID");
   const dot = readDot(reader, vector);
@@ -228,7 +244,10 @@ function readSibling(reader: WireReader, vector: Vector): Sibling {
   const expiresAt = (flags & expiryFlag) === 0 ? 0 : reader.varint();
   if ((flags & expiryFlag) !== 0 && expiresAt === 0)
     reader.fail("expiry flag is set but the expiry time is 0");
-  return { dot, operation, time, expiresAt, value: reader.block() };
+  const expirySetAt = (flags & expirySetFlag) === 0 ? undefined : reader.varint();
+  const counterBase = (flags & counterBaseFlag) === 0 ? undefined : counterBaseCodec.read(reader);
+  const sibling = { dot, operation, time, expiresAt, value: reader.block() };
+  return withOptionalFields(sibling, expirySetAt, counterBase);
 }
 
 /** Reads an operation ID. Its timestamp must fit in 48 bits, or the ID could not be stored. */

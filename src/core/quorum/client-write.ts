@@ -1,12 +1,19 @@
-/** Converts a put to the write that the coordinator's store applies. */
+/** Converts a put to the write that the coordinator's store applies, and to its replicas' copy. */
 
 import type { Millis } from "../base/ids.ts";
 import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
 import type { ExpiringValue, PutCommand } from "../commands.ts";
-import type { ClientWrite } from "../events.ts";
+import type { ClientWrite, Written } from "../events.ts";
 import type { RequestDefaults } from "../requests/pending-request.ts";
 import type { WritePlacement } from "../requests/placement.ts";
-import { type Change, emptyContext } from "../versions/versions.ts";
+import { supports } from "../ring/features.ts";
+import {
+  type Change,
+  emptyContext,
+  merge,
+  noVersions,
+  type Versions,
+} from "../versions/versions.ts";
 
 export function toClientWrite(
   put: PutCommand,
@@ -14,7 +21,7 @@ export function toClientWrite(
   wallTime: Millis,
   placement: WritePlacement,
 ): ClientWrite {
-  const { key, context = emptyContext, operation, value, olderSiblings } = put;
+  const { key, context = emptyContext, operation, value, olderSiblings, kept } = put;
   const targets = placement.writes[0]!.hintFor;
   // An owner that is down, or a stored hint, may deliver a duplicate write much later. In that
   // case, the store must keep the key's operation IDs longer to detect the duplicate.
@@ -27,7 +34,8 @@ export function toClientWrite(
   const isFirstBlindWrite = put.context === undefined && !operation.retried;
   const isLww = defaults.resolver === "lww";
   // Of a multi-value put, only the oldest value makes room, so that the others are all kept.
-  const dropsLosers = isLww && !olderSiblings?.length;
+  const dropsLosers = isLww && !olderSiblings?.length && kept === undefined;
+  const hasCounterBases = !isLww && supports(placement.options.ring.state, "counterBases");
   const replacesAll = isFirstBlindWrite && dropsLosers;
   const time = Math.floor(wallTime);
   const writtenAt = Math.min(put.writtenAt ?? time, time);
@@ -37,6 +45,7 @@ export function toClientWrite(
     writtenAt,
     expiresAt,
     value,
+    counterBase: hasCounterBases ? put.counterBase : undefined,
     isOwnerDown,
     replacesAll,
     dropsLosers,
@@ -46,10 +55,26 @@ export function toClientWrite(
     context,
     change,
     olderChanges: olderSiblings && olderSiblingChanges(change, olderSiblings, isLww),
+    kept,
+    derivesCounterBase: hasCounterBases,
     targets,
     siblingsMax: isLww ? Number.POSITIVE_INFINITY : siblingsMax,
     siblingBytesMax: isLww ? Number.POSITIVE_INFINITY : siblingBytesMax,
   };
+}
+
+/**
+ * A delete is sent without the values of concurrent writes, which a full replica would refuse. A
+ * duplicate's context was not applied, so it is sent as it is stored.
+ */
+export function versionsToReplicate(put: PutCommand, written: Written): Versions {
+  const { value, kept, context: read = emptyContext } = put;
+  const { versions, context, isDuplicate } = written;
+  if (value !== undefined || kept !== undefined || isDuplicate || versions.siblings.length === 0)
+    return versions;
+  // The reply's vector also covers the writes that those values superseded.
+  const { dots, operations } = context;
+  return merge({ ...noVersions, ...read }, { ...noVersions, dots, operations });
 }
 
 /**

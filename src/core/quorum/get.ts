@@ -492,7 +492,9 @@ export class PendingGet extends PendingBatch {
     const fastest = this.fastestOwner ?? deps.self;
     const degraded = isDegradedRead(reads, merged, this.quorumSize);
     const trace = this.trace?.text();
-    const found = toFoundResult(merged, { now: wallTime, resolver, fastest, degraded, trace });
+    const { wantsStored } = command;
+    const options = { now: wallTime, resolver, fastest, degraded, trace, wantsStored };
+    const found = toFoundResult(merged, options);
     const watermark = wantsWatermark(deps, command) && watermarkOf(reads, merged);
     answer(watermark ? { ...found, context: withWatermark(found.context, watermark) } : found);
     for (const { node } of stale) this.#sendReadRepair(node, id, command.key, merged);

@@ -35,7 +35,7 @@ import { unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
-import { toClientWrite } from "./client-write.ts";
+import { toClientWrite, versionsToReplicate } from "./client-write.ts";
 import { isSuccess, PendingWrite, type Write } from "./pending-write.ts";
 import { PendingRemoteWrite } from "./remote-replicas.ts";
 
@@ -184,12 +184,12 @@ export class PendingPut extends PendingWrite {
     const action = written[0]!.isDuplicate ? "duplicate operation: resends" : "sends";
     trace?.add(now, deps.self, `${action} the version`);
     const writes = written.map(
-      ({ versions, round }, index): Write => ({
+      (one, index): Write => ({
         kind: "write",
         request: this.id + index,
         key: this.puts[index]!.command.key,
-        versions,
-        round,
+        versions: versionsToReplicate(this.puts[index]!.command, one),
+        round: one.round,
         hintFor: noNodes,
         relay: noNodes,
         repair: false,

@@ -8,8 +8,8 @@
  * also prevents two retried sets from superseding each other. A set with only one attempt, such as
  * a PUT or DELETE over HTTP, needs no check.
  *
- * A set that finds a PN-Counter goes through the owner's queue. A concurrent increment would
- * otherwise write a sibling with all the earlier counts.
+ * A set that finds a PN-Counter goes through the owner's queue. If the owner does not answer, the set
+ * is written directly, and records the counts that it replaces (updates/counter-base.ts).
  */
 
 import { asUncertain, failed } from "../base/failure.ts";
@@ -25,6 +25,7 @@ import {
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { QuorumCommand } from "../requests/validate.ts";
 import { isPnCounter } from "../updates/counter.ts";
+import { baseOfOverwrite } from "../updates/counter-base.ts";
 import { operationAheadMsMax } from "../versions/future-operations.ts";
 import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
@@ -53,7 +54,15 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
   const remainingMs = (): Millis => Math.max(deadlineMsMin, Math.round(deadlineAt - deps.now()));
   const read = (onFound: (found: ResultOf<"found">) => void): void =>
     deps.run(
-      { kind: "get", key, r: set.readFirst?.r, strict, deadlineMs: remainingMs(), trace: false },
+      {
+        kind: "get",
+        key,
+        r: set.readFirst?.r,
+        strict,
+        deadlineMs: remainingMs(),
+        trace: false,
+        wantsStored: true,
+      },
       (result) => {
         if (result.kind === "found") onFound(result);
         else if (result.kind !== "failed") answer(result);
@@ -75,6 +84,9 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       put.context = seen;
       put.fastest = coordinator;
       put.readFirst = undefined;
+      // After an earlier attempt, the counts that were read may follow this set.
+      if (!set.olderSiblings?.length && isNew())
+        put.counterBase = baseOfOverwrite(set.value, found.stored!.visible, deps.wallTime());
       put.deadlineMs = remainingMs();
       deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten);
     };

@@ -3,6 +3,7 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { ResultOf } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
+import { rebasedValues } from "../updates/counter-base.ts";
 import { isBallot } from "../versions/ballots.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
 import { withoutLock } from "../versions/locks.ts";
@@ -10,6 +11,7 @@ import { counterOf } from "../versions/vector.ts";
 import {
   compareDots,
   contextOf,
+  hasOptionalFields,
   isExpired,
   type Sibling,
   type Versions,
@@ -27,13 +29,14 @@ export function toFoundResult(
     readonly fastest: NodeId;
     readonly degraded: boolean;
     readonly trace: string | undefined;
+    readonly wantsStored?: boolean | undefined;
   },
 ): ResultOf<"found"> {
   const { fastest, degraded, trace } = options;
   const visible = visibleSiblings(withoutLock(versions).siblings, options);
   return {
     kind: "found",
-    values: visible.map(({ value }) => value),
+    values: rebasedValues(visible),
     // The context covers expired siblings too, so that the next write supersedes them.
     context: contextOf(versions),
     fastest,
@@ -41,22 +44,35 @@ export function toFoundResult(
     written: visible.map(({ time, dot }) => ({ time, actor: dot.actor })),
     expiries: visible.map(({ expiresAt }) => expiresAt),
     trace,
+    stored: options.wantsStored ? { versions, visible } : undefined,
   };
 }
 
 /**
  * Removes expired siblings and, under last-write-wins, all siblings older than an expired one. The
- * removed siblings are recorded as overwritten.
+ * removed siblings are recorded as overwritten. The others lose the fields that only nodes know.
  */
 export function withoutHidden(versions: Versions, options: VisibilityOptions): Versions {
   const { vector, dots, operations } = versions;
   const siblings = visibleSiblings(withoutLock(versions).siblings, options);
-  if (siblings === versions.siblings) return versions;
+  if (siblings === versions.siblings && !siblings.some(hasOptionalFields)) return versions;
   const hiddenDots = versions.siblings
     .filter((sibling) => !siblings.includes(sibling))
     .map(({ dot }) => dot)
     .filter(({ actor, counter }) => counterOf(vector, actor) < counter);
-  return { vector, dots: [...dots, ...hiddenDots].sort(compareDots), operations, siblings };
+  return {
+    vector,
+    dots: [...dots, ...hiddenDots].sort(compareDots),
+    operations,
+    siblings: toClientSiblings(siblings),
+  };
+}
+
+function toClientSiblings(siblings: readonly Sibling[]): Sibling[] {
+  return rebasedValues(siblings).map((value, i) => {
+    const { dot, operation, time, expiresAt } = siblings[i]!;
+    return { dot, operation, time, expiresAt, value };
+  });
 }
 
 /**

@@ -54,6 +54,10 @@ const protocolOfFeature = {
   relayedCopies: 5,
   /** A node sends pongs while it reads, and keeps a connection until its successor is used. */
   redials: 5,
+  /** A sibling may have a `counterBase`. */
+  counterBases: 5,
+  /** `expire` changes the expiry time of a sibling, and keeps its dot. */
+  expiryChanges: 5,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

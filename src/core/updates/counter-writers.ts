@@ -8,7 +8,7 @@ import { setBounded } from "../base/bounded-map.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
-import { counterFailure, counterOf, outOfRange, totalsOf } from "./counter.ts";
+import { addCounts, counterFailure, counterOf, outOfRange, totalsOf } from "./counter.ts";
 import type { Sum } from "./update.ts";
 
 const rememberedKeysMax = 16_384;
@@ -28,16 +28,29 @@ export class CounterWriters {
     this.#prefix = `${node}.${Math.floor(started).toString(36)}.`;
   }
 
-  /** `isOwner` means that the values include the local replica, and so this node's older writes. */
-  add(key: string, isOwner: boolean, values: readonly Uint8Array[], by: number): Sum | Failed {
+  /**
+   * `isOwner` means that the values include the local replica, and so this node's older writes. A
+   * writer's totals include the `replaced` counts, so that it keeps its name after a reset.
+   */
+  add(
+    key: string,
+    isOwner: boolean,
+    values: readonly Uint8Array[],
+    by: number,
+    replaced: PnCounter = pnCounter.empty,
+  ): Sum | Failed {
     const current = counterOf(values);
     if (current === undefined) return counterFailure(values);
-    const writer = this.#currentWriter(key, isOwner, current) ?? this.#newWriter();
-    const total = ((by < 0 ? current.down : current.up).get(writer) ?? 0) + Math.abs(by);
     const count = pnCounter.value(current) + by;
-    if (!Number.isSafeInteger(total) || !Number.isSafeInteger(count)) return outOfRange(by);
+    if (!Number.isSafeInteger(by) || !Number.isSafeInteger(count)) return outOfRange(by);
+    const totals = addCounts(current, replaced);
+    const fits = ({ up, down }: PnCounter, name: string): boolean =>
+      Number.isSafeInteger(((by < 0 ? down : up).get(name) ?? 0) + Math.abs(by));
+    const known = this.#currentWriter(key, isOwner, totals);
+    if (known !== undefined && !fits(current, known)) return outOfRange(by);
+    const writer = known !== undefined && fits(totals, known) ? known : this.#newWriter();
     const counter = pnCounter.add(current, { by, writer });
-    const last = { writer, totals: totalsOf(counter, writer) };
+    const last = { writer, totals: totalsOf(addCounts(counter, replaced), writer) };
     setBounded(this.#lastWritten, key, last, rememberedKeysMax);
     return { kind: "sum", value: pnCounter.encode(counter), count };
   }

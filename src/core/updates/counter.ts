@@ -42,8 +42,8 @@ export function isPnCounter(value: Uint8Array): boolean {
  * Merges the values into one PN-Counter. Returns undefined if any of them is not a counter, or if
  * two are different decimal integers.
  *
- * A decimal sibling replaces the counter's start value. It comes from a set that raced with the
- * first increment, which converted the value that the set replaced.
+ * A decimal sibling replaces the counter's start value. It comes from a set that raced with an
+ * increment. The node has already removed the counts that the set replaced (counter-base.ts).
  */
 export function counterOf(values: readonly Uint8Array[]): PnCounter | undefined {
   let merged: PnCounter | undefined;
@@ -58,7 +58,7 @@ export function counterOf(values: readonly Uint8Array[]): PnCounter | undefined 
     }
     const counter = pnCounter.decode(value);
     if (counter === undefined) return undefined;
-    const start = (counter.up.get(initialWriter) ?? 0) - (counter.down.get(initialWriter) ?? 0);
+    const start = startOf(counter);
     if (start !== 0) starts.push(start);
     merged = merged === undefined ? counter : pnCounter.merge(merged, counter);
   }
@@ -68,7 +68,26 @@ export function counterOf(values: readonly Uint8Array[]): PnCounter | undefined 
   return start === undefined ? merged : withStart(merged, start);
 }
 
-function withStart(counter: PnCounter, start: number): PnCounter {
+export function startOf({ up, down }: PnCounter): number {
+  return (up.get(initialWriter) ?? 0) - (down.get(initialWriter) ?? 0);
+}
+
+/** Adds or subtracts the totals of each writer. Omits a total that is no longer positive. */
+export function addCounts(a: PnCounter, b: PnCounter, sign: 1 | -1 = 1): PnCounter {
+  const add = (left: PnCounter["up"], right: PnCounter["up"]): PnCounter["up"] => {
+    if (right.size === 0) return left;
+    const sums = new Map(left);
+    for (const [writer, count] of right) {
+      const sum = (left.get(writer) ?? 0) + sign * count;
+      if (sum > 0) sums.set(writer, sum);
+      else sums.delete(writer);
+    }
+    return sums;
+  };
+  return { up: add(a.up, b.up), down: add(a.down, b.down) };
+}
+
+export function withStart(counter: PnCounter, start: number): PnCounter {
   const [up, down] = [new Map(counter.up), new Map(counter.down)];
   up.delete(initialWriter);
   down.delete(initialWriter);
@@ -91,7 +110,7 @@ export function outOfRange(by: number): Failed {
   return failed("INVALID_ARGUMENT", `cannot add ${by}: totals must be integers below 2^53`);
 }
 
-function parseDecimal(bytes: Uint8Array): number | undefined {
+export function parseDecimal(bytes: Uint8Array): number | undefined {
   if (bytes.length > decimalBytesMax) return undefined;
   const text = String.fromCharCode(...bytes);
   const number = Number(text) + 0;

@@ -1,7 +1,8 @@
 /**
  * A 64-bit hash of a key's versions, compared by reads and anti-entropy. It covers the vector, the
  * extra dots and the siblings' dots. Values are skipped because a dot identifies its value.
- * Operation IDs and times are skipped because differences in them need no repair.
+ * Operation IDs and times are skipped because differences in them need no repair, except an
+ * expiry time that `expire` has changed.
  */
 import type { Actor, Hash } from "../base/ids.ts";
 import { memoize } from "../base/memoize.ts";
@@ -20,7 +21,12 @@ export function digestOf({ vector, dots, siblings }: Versions): Hash {
   mixWord(siblings.length);
   for (const entry of vector) mixDot(entry);
   for (const dot of dots) mixDot(dot);
-  for (const { dot } of siblings) mixDot(dot);
+  for (const { dot, expirySetAt, expiresAt } of siblings) {
+    mixDot(dot);
+    if (expirySetAt === undefined) continue;
+    mixNumber(expirySetAt);
+    mixNumber(expiresAt);
+  }
   const high = avalanche(laneA ^ laneB);
   return { high, low: avalanche((laneB + Math.imul(high, 0x9e3779b1)) | 0) };
 }
@@ -44,8 +50,12 @@ const wordsOfActor = memoize((actor: Actor): readonly number[] => {
 /** Mixes in the actor and the counter as two 32-bit words each. */
 function mixDot({ actor, counter }: Dot): void {
   for (const word of wordsOfActor(actor)) mixWord(word);
-  mixWord(counter | 0);
-  mixWord(Math.floor(counter / 4294967296) | 0);
+  mixNumber(counter);
+}
+
+function mixNumber(number: number): void {
+  mixWord(number | 0);
+  mixWord(Math.floor(number / 4294967296) | 0);
 }
 
 function mixWord(word: number): void {

@@ -43,9 +43,35 @@ export interface Sibling {
   readonly operation: Operation | undefined;
   /** Write time by the coordinator's clock. Used for last-write-wins and for display. */
   readonly time: Millis;
-  /** Reads hide the value from this time on; 0 means never. Not part of the digest. */
+  /** Reads hide the value from this time on; 0 means never. */
   readonly expiresAt: Millis;
   readonly value: Uint8Array;
+  /** When `expire` last changed `expiresAt`. Of two copies of a write, the later change wins. */
+  readonly expirySetAt?: Millis | undefined;
+  readonly counterBase?: CounterBase | undefined;
+}
+
+/** The last reset of a counter (updates/counter-base.ts). */
+export interface CounterBase {
+  /** When the start value was written. Always later than the start values that it replaced. */
+  readonly setAt: Millis;
+  /** The replaced totals of each writer, as an encoded PN-Counter. Empty if there are none. */
+  readonly replaced: Uint8Array;
+}
+
+/** Adds the optional fields. A sibling that has neither keeps the usual V8 hidden class. */
+export function withOptionalFields(
+  sibling: Sibling,
+  expirySetAt: Millis | undefined,
+  counterBase: CounterBase | undefined,
+): Sibling {
+  if (expirySetAt === undefined && counterBase === undefined) return sibling;
+  const { dot, operation, time, expiresAt, value } = sibling;
+  return { dot, operation, time, expiresAt, value, expirySetAt, counterBase };
+}
+
+export function hasOptionalFields({ expirySetAt, counterBase }: Sibling): boolean {
+  return expirySetAt !== undefined || counterBase !== undefined;
 }
 
 /** The writes that a read saw. A write with this context supersedes them. Opaque to clients. */
@@ -71,6 +97,7 @@ export interface Change {
   readonly writtenAt?: Millis;
   readonly expiresAt: Millis;
   readonly value: Uint8Array | undefined;
+  readonly counterBase?: CounterBase | undefined;
   /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
   readonly isOwnerDown?: boolean;
   /** Overwrite every sibling stored locally. Set for last-write-wins writes without a context. */
@@ -119,7 +146,18 @@ export function merge(a: Versions, b: Versions): Versions {
     if (match === undefined && !coversDot(a, sibling.dot)) kept.push(sibling);
     else if (match !== undefined) mergeSameDot(kept, match, sibling);
   }
+  copyExpiryChanges(a, kept);
+  copyExpiryChanges(b, kept);
   return normalize(joinVectors(a.vector, b.vector), concat(a.dots, b.dots), operations, kept);
+}
+
+/** An `expire` may have changed one attempt of a retried write, while the merge keeps another. */
+function copyExpiryChanges({ siblings }: Versions, kept: Sibling[]): void {
+  for (const changed of siblings) {
+    if (changed.expirySetAt === undefined || changed.operation === undefined) continue;
+    for (const [i, sibling] of kept.entries())
+      if (isOperationOf(sibling, changed.operation)) kept[i] = withMergedExpiry(sibling, changed);
+  }
 }
 
 /** Returns 0 unless both have a stamp. */
@@ -193,8 +231,10 @@ export function applyWrite(
   }
   const { actor, counter } = dot;
   const vector = withEvent(joinVectors(current.vector, context.vector), { actor, counter, time });
-  if (value !== undefined)
-    kept.push({ dot, operation, time: writeTimeOf(change, kept), expiresAt, value });
+  if (value !== undefined) {
+    const sibling = { dot, operation, time: writeTimeOf(change, kept), expiresAt, value };
+    kept.push(withOptionalFields(sibling, undefined, change.counterBase));
+  }
   const known = joinOperations(
     current.operations,
     superseded.length === 0 ? context.operations : [...superseded, ...context.operations],
@@ -287,7 +327,7 @@ export function includesContext(whole: CausalContext, part: CausalContext): bool
   );
 }
 
-/** Compares vectors, dots and sibling dots. Ignores operation IDs. */
+/** Compares vectors, dots, sibling dots and changes of expiry. Ignores operation IDs. */
 export function isEqual(a: Versions, b: Versions): boolean {
   if (a === b) return true;
   const { vector, dots, siblings } = a;
@@ -296,8 +336,13 @@ export function isEqual(a: Versions, b: Versions): boolean {
   return (
     vector.every((entry, i) => isSameDot(entry, b.vector[i])) &&
     dots.every((dot, i) => isSameDot(dot, b.dots[i])) &&
-    siblings.every(({ dot }, i) => isSameDot(dot, b.siblings[i]?.dot))
+    siblings.every((sibling, i) => isSameSibling(sibling, b.siblings[i]!))
   );
+}
+
+function isSameSibling(a: Sibling, b: Sibling): boolean {
+  if (!isSameDot(a.dot, b.dot) || a.expirySetAt !== b.expirySetAt) return false;
+  return a.expirySetAt === undefined || a.expiresAt === b.expiresAt;
 }
 
 /** Whether `merged` adds nothing to `versions`, not even an operation's `retried` flag. */
@@ -345,7 +390,7 @@ function normalize(
     if (match < 0) continue;
     const first = siblings[match]!;
     const known = operation?.retried ? withOperation(first, operation) : first;
-    siblings[match] = withEarlierExpiry(known, sibling);
+    siblings[match] = withMergedExpiry(known, sibling);
   }
   const extra = concat(dots, supersededDots);
   const beyond = extra.filter(
@@ -458,22 +503,35 @@ function mergeSameDot(kept: Sibling[], match: Sibling, other: Sibling): void {
   const preferOther =
     match.operation !== undefined &&
     (other.operation === undefined || (other.operation.retried && !match.operation.retried));
-  const merged = preferOther ? withEarlierExpiry(other, match) : withEarlierExpiry(match, other);
+  const merged = preferOther ? withMergedExpiry(other, match) : withMergedExpiry(match, other);
   if (merged !== match) kept[kept.indexOf(match)] = merged;
 }
 
-/** Keeps the earlier expiry of two copies of a write, so a late copy cannot revive the value. */
-function withEarlierExpiry(sibling: Sibling, { expiresAt }: Sibling): Sibling {
+/**
+ * Merges the expiry times of two copies of a write. The later `expire` wins. Otherwise the earlier
+ * expiry does, so that a late copy cannot revive the value.
+ */
+function withMergedExpiry(sibling: Sibling, { expiresAt, expirySetAt }: Sibling): Sibling {
   const isSooner = expiresAt !== 0 && (sibling.expiresAt === 0 || expiresAt < sibling.expiresAt);
-  if (!isSooner) return sibling;
-  const { dot, operation, time, value } = sibling;
-  return { dot, operation, time, expiresAt, value };
+  const order = (expirySetAt ?? -1) - (sibling.expirySetAt ?? -1);
+  return order > 0 || (order === 0 && isSooner)
+    ? withExpiry(sibling, expiresAt, expirySetAt)
+    : sibling;
+}
+
+export function withExpiry(
+  sibling: Sibling,
+  expiresAt: Millis,
+  setAt: Millis | undefined,
+): Sibling {
+  const { dot, operation, time, value, counterBase } = sibling;
+  return withOptionalFields({ dot, operation, time, expiresAt, value }, setAt, counterBase);
 }
 
 /** Avoids a spread: a second V8 hidden class would deoptimize all code that handles siblings. */
 export function withOperation(sibling: Sibling, operation: Operation | undefined): Sibling {
-  const { dot, time, expiresAt, value } = sibling;
-  return { dot, operation, time, expiresAt, value };
+  const { dot, time, expiresAt, value, expirySetAt, counterBase } = sibling;
+  return withOptionalFields({ dot, operation, time, expiresAt, value }, expirySetAt, counterBase);
 }
 
 function isOperationOf(sibling: Sibling, operation: Operation): boolean {
@@ -514,6 +572,7 @@ export interface Entry {
 /** Returns the total size of the key and its values. */
 export function payloadBytesOf({ key, versions }: Entry): number {
   let bytes = key.bytes.length;
-  for (const { value } of versions.siblings) bytes += value.length;
+  for (const { value, counterBase } of versions.siblings)
+    bytes += value.length + (counterBase?.replaced.length ?? 0);
   return bytes;
 }

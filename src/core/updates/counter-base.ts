@@ -1,0 +1,137 @@
+/**
+ * Merges a counter's reset with concurrent increments. An increment's sibling holds all earlier
+ * counts, so adding it to the number of a concurrent `set` or `modify` would count them twice.
+ *
+ * A sibling's base therefore records the counts that its start value replaced, and its value holds
+ * only the counts above that base. Reads subtract the highest base from every sibling. Clients never
+ * receive a base.
+ */
+import type { Millis } from "../base/ids.ts";
+import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
+import type { CounterBase, Sibling } from "../versions/versions.ts";
+import {
+  addCounts,
+  initialWriter,
+  isPnCounter,
+  parseDecimal,
+  startOf,
+  withStart,
+} from "./counter.ts";
+import { isNodeWriter } from "./counter-writers.ts";
+
+export type CounterSibling = Pick<Sibling, "value" | "time" | "counterBase">;
+
+/** Above this number, a reset forgets the writers that have not counted since the previous reset. */
+const replacedWritersMax = 256;
+const noBytes = new Uint8Array(0);
+
+/** Returns the base of a value that overwrites `siblings`, or undefined if they are no counter. */
+export function baseOfOverwrite(
+  value: Uint8Array | undefined,
+  siblings: readonly CounterSibling[],
+  now: Millis,
+): CounterBase | undefined {
+  if (value === undefined || !siblings.some((one) => hasBase(one) || isPnCounter(one.value)))
+    return undefined;
+  return isPnCounter(value) ? baseOfRewrite(siblings) : baseOfReset(value, siblings, now);
+}
+
+/** Returns the base of a decimal integer that replaces `siblings`. Other values have none. */
+export function baseOfReset(
+  value: Uint8Array,
+  siblings: readonly CounterSibling[],
+  now: Millis,
+): CounterBase | undefined {
+  if (parseDecimal(value) === undefined) return undefined;
+  const setAt = Math.max(Math.floor(now), ...siblings.map((one) => setAtOf(one) + 1));
+  const totals = mergeAll(siblings.map((one) => addCounts(countsOf(one), replacedBy(one))));
+  if (writersOf(totals).size <= replacedWritersMax) return toBase(setAt, totals);
+  const active = writersOf(mergeAll(siblings.map(countsOf)));
+  return toBase(
+    setAt,
+    filterWriters(totals, (writer) => active.has(writer)),
+  );
+}
+
+/** Returns the base of the counter that an increment makes of `siblings`. */
+export function baseOfIncrement(siblings: readonly CounterSibling[]): CounterBase {
+  // A decimal sibling supplies the start value, which must then outrank those of the counters.
+  const hasDecimal = siblings.some(isDecimal);
+  const times = siblings.map((one) => setAtOf(one) + Number(hasDecimal && !isDecimal(one)));
+  return toBase(Math.max(0, ...times), replacedByAll(siblings));
+}
+
+/** Returns the base of values that a client has read from `siblings` and writes back. */
+export function baseOfRewrite(siblings: readonly CounterSibling[]): CounterBase | undefined {
+  return siblings.some(hasBase) ? baseOfIncrement(siblings) : undefined;
+}
+
+/** Returns the siblings' values. Each counter gets the latest start value, and loses replaced counts. */
+export function rebasedValues(siblings: readonly CounterSibling[]): Uint8Array[] {
+  if (siblings.length < 2 || !siblings.some(hasBase)) return siblings.map(({ value }) => value);
+  const replaced = replacedByAll(siblings);
+  const counters = siblings.filter(({ value }) => isPnCounter(value));
+  const start = latestStartOf(counters);
+  return siblings.map((one) => {
+    if (!counters.includes(one)) return one.value;
+    // An application's own writer counts from 0 after a reset, under the same name.
+    const known = hasBase(one) ? replaced : filterWriters(replaced, isNodeWriter);
+    const counts = addCounts(addCounts(countsOf(one), replacedBy(one)), known, -1);
+    return pnCounter.encode(withStart(counts, start));
+  });
+}
+
+export function replacedByAll(siblings: readonly CounterSibling[]): PnCounter {
+  return mergeAll(siblings.map(replacedBy));
+}
+
+function latestStartOf(counters: readonly CounterSibling[]): number {
+  const latest = Math.max(...counters.map(setAtOf));
+  const starts = counters
+    .filter((one) => setAtOf(one) === latest)
+    .map(({ value }) => startOf(pnCounter.decode(value)!))
+    .filter((start) => start !== 0);
+  return starts.length === 0 ? 0 : Math.max(...starts);
+}
+
+function hasBase({ counterBase }: CounterSibling): boolean {
+  return counterBase !== undefined;
+}
+
+function isDecimal({ value }: CounterSibling): boolean {
+  return parseDecimal(value) !== undefined;
+}
+
+function setAtOf(sibling: CounterSibling): Millis {
+  return sibling.counterBase?.setAt ?? (isDecimal(sibling) ? sibling.time : 0);
+}
+
+function replacedBy({ counterBase }: CounterSibling): PnCounter {
+  if (counterBase === undefined || counterBase.replaced.length === 0) return pnCounter.empty;
+  return pnCounter.decode(counterBase.replaced) ?? pnCounter.empty;
+}
+
+/** The counts in the sibling's value, without its start value. */
+function countsOf({ value }: CounterSibling): PnCounter {
+  if (!isPnCounter(value)) return pnCounter.empty;
+  return filterWriters(pnCounter.decode(value)!, (writer) => writer !== initialWriter);
+}
+
+function toBase(setAt: Millis, counts: PnCounter): CounterBase {
+  const isEmpty = counts.up.size + counts.down.size === 0;
+  return { setAt, replaced: isEmpty ? noBytes : pnCounter.encode(counts) };
+}
+
+function mergeAll(counters: readonly PnCounter[]): PnCounter {
+  return counters.length === 0 ? pnCounter.empty : counters.reduce(pnCounter.merge);
+}
+
+function writersOf({ up, down }: PnCounter): ReadonlySet<string> {
+  return new Set([...up.keys(), ...down.keys()]);
+}
+
+function filterWriters({ up, down }: PnCounter, keeps: (writer: string) => boolean): PnCounter {
+  const filter = (counts: PnCounter["up"]): PnCounter["up"] =>
+    new Map([...counts].filter(([writer]) => keeps(writer)));
+  return { up: filter(up), down: filter(down) };
+}
