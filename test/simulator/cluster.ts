@@ -95,6 +95,7 @@ export class SimCluster {
     for (const id of currentMemberIds(this.#initialRing)) this.#addHost(id);
     this.network.isCrossDc = (from, to) => this.#dcOf(from) !== this.#dcOf(to);
     this.monitor = new InvariantMonitor({
+      exemptions: this.exemptions,
       partitions: resolved.partitions,
       isCrossDc: this.network.isCrossDc,
     });

@@ -104,7 +104,6 @@ export class DurabilityChecker {
   readonly #watermarks = new Map<string, number>();
   readonly #partitions: number;
   readonly #ownersOf: (partition: Partition) => number;
-  readonly #isCrossDc: (from: NodeId, to: NodeId) => boolean;
   readonly #byKey = new Map<string, TrackedKey>();
   /**
    * Hints that are being delivered. The map key combines the holding node, the target node, the key
@@ -118,13 +117,8 @@ export class DurabilityChecker {
   readonly #written = new Map<TestWork, Versions>();
 
   /** `ownersOf` returns a partition's number of owners, excluding pending owners. */
-  constructor(
-    partitions: number,
-    ownersOf: (partition: Partition) => number,
-    isCrossDc: (from: NodeId, to: NodeId) => boolean,
-  ) {
+  constructor(partitions: number, ownersOf: (partition: Partition) => number) {
     this.#partitions = partitions;
-    this.#isCrossDc = isCrossDc;
     this.#ownersOf = ownersOf;
   }
 
@@ -182,14 +176,12 @@ export class DurabilityChecker {
     const attempts = this.#byKey.get(toMapKey(key))?.attemptsOf(value) ?? [];
     const [first] = attempts;
     if (first === undefined) return;
-    const nodes = new Set(attempts.flatMap(({ locations }) => [...locations.keys()]));
+    const nodes = locationsOf(attempts);
     const lost = attempts.reduce((sum, one) => sum + one.lost, 0);
     // Fewer than `acks` copies may remain in the long term. If an owner and its fallback node both
     // acknowledge, hinted handoff merges their copies. If an old and a new owner both acknowledge
     // during a move, the old owner later drops its copy.
-    const lasting = lastingCopies(
-      attempts.flatMap(({ locations }) => [...locations].map(ownersOfCopies)),
-    );
+    const lasting = lastingCopies([...nodes].map(ownersOfCopies));
     first.requiredCopies = Math.min(acks, lasting + lost, this.#ownersOf(first.partition));
     const delivered = attempts.reduce((sum, one) => sum + one.delivered, 0);
     if (nodes.size + lost + delivered < acks) {
@@ -276,20 +268,16 @@ export class DurabilityChecker {
     tracked.locations.delete(node);
     const isDelivered = slot !== "own" && tracked.locations.get(slot)?.has("own") === true;
     if (tracked.requiredCopies === 0 && isDelivered) tracked.delivered += 1;
-    // A leaving node cannot know that the node which takes its hint has another hint of the write.
-    // A hint for another data centre may also go to an owner there, which relays it.
-    const isRelayed = slot !== "own" && this.#isCrossDc(node, slot);
-    const sharesNode = (others: ReadonlySet<Slot>): boolean =>
-      others.has(slot) && others.size > 1 && (isRelayed || !others.has("own"));
-    if (tracked.requiredCopies > 1 && [...tracked.locations.values()].some(sharesNode))
-      tracked.requiredCopies -= 1;
+    // A retried write may survive under the dot of any attempt.
+    const { value, partition } = tracked;
+    const attempts = history?.attemptsOf(value) ?? [];
+    const first = attempts[0] ?? tracked;
     // Removing lost nodes can leave fewer owners than the write had acknowledgements.
-    tracked.requiredCopies = Math.min(tracked.requiredCopies, this.#ownersOf(tracked.partition));
-    if (tracked.locations.size + tracked.lost >= tracked.requiredCopies) return;
-    const { value, requiredCopies } = tracked;
-    // Do not report a retried write, because it may survive under the dot of another attempt.
-    if ((history?.attemptsOf(value).length ?? 0) > 1) return;
-    const left = `${tracked.locations.size} copies of ${value} are left`;
+    first.requiredCopies = Math.min(first.requiredCopies, this.#ownersOf(partition));
+    const { requiredCopies } = first;
+    const copies = locationsOf(attempts).size;
+    if (attempts.reduce((sum, { lost }) => sum + lost, copies) >= requiredCopies) return;
+    const left = `${copies} copies of ${value} are left`;
     this.violations.push(
       `${left} after node ${node} dropped it; ${requiredCopies} were acknowledged`,
     );
@@ -316,6 +304,15 @@ export class DurabilityChecker {
   #writesOf(key: Key): readonly TrackedWrite[] {
     return this.#byKey.get(toMapKey(key))?.all ?? [];
   }
+}
+
+/** Returns where each node stores any attempt of a write. */
+function locationsOf(attempts: readonly TrackedWrite[]): Map<NodeId, Set<Slot>> {
+  const all = new Map<NodeId, Set<Slot>>();
+  for (const { locations } of attempts)
+    for (const [node, slots] of locations)
+      all.set(node, new Set([...(all.get(node) ?? []), ...slots]));
+  return all;
 }
 
 function isSameDot(a: Dot, b: Dot): boolean {

@@ -1,7 +1,7 @@
 /**
  * Watches messages and store results to check two invariants that must hold under any fault. Each
  * dot identifies only one write, and all nodes install the same ring for an epoch. The monitor also
- * passes events to `DurabilityChecker`, `ReplyChecker` and `SetObserver`.
+ * passes events to the other checkers and observers.
  */
 
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
@@ -17,17 +17,23 @@ import { lockSiblingOf } from "../../src/core/versions/locks.ts";
 import type { Dot, Versions } from "../../src/core/versions/versions.ts";
 import { forEachOutcome, type TestWork } from "../core/harness/single-writes.ts";
 import { DurabilityChecker } from "./durability-checker.ts";
+import { Exemptions } from "./model/exemptions.ts";
+import { OverwriteObserver } from "./overwrite-observer.ts";
 import { ReplyChecker } from "./reply-checker.ts";
 import { SetObserver } from "./set-observer.ts";
+import { StrictQuorums } from "./strict-quorums.ts";
 
 export interface MonitorOptions {
   readonly partitions: number;
+  readonly exemptions?: Exemptions;
   isCrossDc(from: NodeId, to: NodeId): boolean;
 }
 
 export class InvariantMonitor {
   readonly durability: DurabilityChecker;
   readonly replies: ReplyChecker;
+  readonly strictQuorums: StrictQuorums;
+  readonly overwrites = new OverwriteObserver();
   readonly sets = new SetObserver();
   readonly #violations: string[] = [];
   readonly messageCounts = new Map<Message["kind"], number>();
@@ -61,8 +67,12 @@ export class InvariantMonitor {
       // Only one data centre acknowledges a write, so the owners in the others promise no copy.
       return Math.min(newest.n, newest.owners[partition]?.length ?? newest.n);
     };
-    this.durability = new DurabilityChecker(options.partitions, ownersOf, options.isCrossDc);
-    this.replies = new ReplyChecker(this.durability, options.isCrossDc);
+    this.durability = new DurabilityChecker(options.partitions, ownersOf);
+    this.strictQuorums = new StrictQuorums(
+      options.partitions,
+      options.exemptions ?? new Exemptions(),
+    );
+    this.replies = new ReplyChecker(this.durability, this.strictQuorums, options.isCrossDc);
   }
 
   get violations(): readonly string[] {
@@ -87,20 +97,22 @@ export class InvariantMonitor {
     // A poll waits by design. client/real-clients.ts checks that none outlasts its watch.
     if (!isOrdinary() || command.kind === "changes") return onReply;
     if (command.kind === "put") this.sets.onRequest(command);
+    if ("key" in command) this.strictQuorums.onRequest(node, command.key);
     const checkReply = this.replies.onRequest(node, command, isOrdinary);
     return (result) => {
       checkReply(result);
+      this.overwrites.onReply(command, result);
       onReply(result);
     };
   }
 
   /**
    * Called when a disk is lost, rolled back or damaged. Stops counting the copies on that disk, and
-   * disables the check for stale strict reads.
+   * disables the check for stale strict reads of its partitions.
    */
   onDiskLost(node: NodeId): void {
     this.durability.onDiskLost(node);
-    this.replies.checksStrictReads = false;
+    this.strictQuorums.onDiskLost(node);
   }
 
   onStoreResult(node: NodeId, work: TestWork, outcome: StoreOutcome): void {
@@ -111,6 +123,7 @@ export class InvariantMonitor {
     if (work.kind === "write" && outcome.kind === "written") {
       this.#checkDots(work.key, outcome.versions, `node ${node} writes`);
     }
+    this.overwrites.onStoreResult(work, outcome);
     this.sets.onStoreResult(work, outcome);
     this.replies.onStoreResult(node, work, outcome);
     this.durability.onStoreResult(node, work, outcome);
@@ -191,7 +204,7 @@ export class InvariantMonitor {
     const text = JSON.stringify(state);
     const known = this.#epochs.get(name);
     this.#epochs.set(name, known ?? text);
-    if (known === undefined && hasSmallDataCentre(state)) this.replies.checksStrictReads = false;
+    if (known === undefined) this.strictQuorums.onRing(state);
     if (known !== undefined && known !== text) {
       this.#violations.push(
         `epoch ${name} has a conflicting state at node ${node}: ${known} and ${text}`,
@@ -220,12 +233,6 @@ export class InvariantMonitor {
       }
     }
   }
-}
-
-/** Whether some data centre has fewer than n owners of a partition. */
-function hasSmallDataCentre({ members, owners, n }: RingState): boolean {
-  const dcs = new Set(members.map(({ dc }) => dc));
-  return owners.some((row) => row.length < n * dcs.size);
 }
 
 function hasSeveralKeys(requests: readonly { readonly key: Key }[]): boolean {

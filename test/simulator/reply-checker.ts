@@ -14,6 +14,7 @@ import { emptyContext } from "../../src/core/versions/versions.ts";
 import type { TestWork } from "../core/harness/single-writes.ts";
 import { includesContext, includesDot } from "./causality.ts";
 import type { DurabilityChecker, TrackedWrite } from "./durability-checker.ts";
+import type { StrictQuorums } from "./strict-quorums.ts";
 
 interface Attempts {
   sent: number;
@@ -41,14 +42,15 @@ export class ReplyChecker {
   readonly #isCrossDc: (from: NodeId, to: NodeId) => boolean;
   /** Number of pending requests per node. */
   readonly #pendingRequests = new Map<NodeId, number>();
-  /**
-   * Whether strict reads must see all earlier strict writes. The guarantee ends once a disk is lost
-   * or a data centre has fewer than n owners. It still holds during partition moves.
-   */
-  checksStrictReads = true;
+  readonly #strictQuorums: StrictQuorums;
 
-  constructor(durability: DurabilityChecker, isCrossDc: (from: NodeId, to: NodeId) => boolean) {
+  constructor(
+    durability: DurabilityChecker,
+    strictQuorums: StrictQuorums,
+    isCrossDc: (from: NodeId, to: NodeId) => boolean,
+  ) {
     this.#isCrossDc = isCrossDc;
+    this.#strictQuorums = strictQuorums;
     this.#durability = durability;
   }
 
@@ -78,7 +80,7 @@ export class ReplyChecker {
     const before = this.#priorStrictWrites(node, command);
     return (result) => {
       this.#pendingRequests.set(node, (this.#pendingRequests.get(node) ?? 1) - 1);
-      if (command.kind === "get") this.#checkRead(command.key, result, before);
+      if (command.kind === "get") this.#checkRead(node, command.key, result, before);
       if (command.kind === "put" && isOrdinary()) this.#checkWrite(node, command, result);
     };
   }
@@ -109,7 +111,7 @@ export class ReplyChecker {
     );
   }
 
-  #checkRead(key: Key, result: Result, before: readonly TrackedWrite[]): void {
+  #checkRead(node: NodeId, key: Key, result: Result, before: readonly TrackedWrite[]): void {
     if (result.kind !== "found") return;
     const { context } = result;
     for (const operation of context.operations) this.#visible.add(formatOperationId(operation));
@@ -125,7 +127,7 @@ export class ReplyChecker {
         );
       }
     }
-    if (!this.checksStrictReads || before.length === 0) return;
+    if (before.length === 0 || !this.#strictQuorums.overlapAt(node, key)) return;
     // Skip writes that fell below the GC watermark during the read, because tombstone GC may have
     // removed their dots from the context.
     const stillTracked = new Set(this.#durability.acknowledgedWrites(key));

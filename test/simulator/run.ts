@@ -2,6 +2,7 @@
  * One random run: start the seed's cluster and clients, inject its membership changes and faults,
  * heal them and check the guarantees. The same options reproduce the run byte for byte.
  */
+import { keyOf } from "../../src/core/base/key.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import { ClientNetwork } from "./client/client-network.ts";
 import { FixedRateLoad } from "./client/fixed-rate-load.ts";
@@ -133,6 +134,7 @@ class Run {
       ...cluster.monitor.violations,
       ...this.#contextClients.flatMap((client) => client.violations),
       ...(this.#keepsWrites(false) ? new Set(this.#clients.violations) : []),
+      ...(this.#keepsWrites(true) ? new Set(this.#clients.consistentViolations) : []),
     ];
     const report = [describeSituation(this.#situation), ...this.#faultLog, describeRing(cluster)];
     return {
@@ -154,7 +156,12 @@ class Run {
 
   #check(model: Model): string[] {
     model.roundMs = this.#roundMs;
-    return model.check(({ isConsistent }) => ({
+    const { overwrites } = this.#cluster.monitor;
+    return model.check(({ name, isConsistent }) => ({
+      storedValuesOf:
+        model === this.#model && !isConsistent
+          ? (key) => overwrites.valuesOf(keyOf(name, Buffer.from(key.name)))
+          : undefined,
       keepsWrites: this.#keepsWrites(isConsistent),
       keepsTombstones: this.#situation.gc === "default",
     }));
@@ -185,7 +192,7 @@ class Run {
     this.#conditions.start();
     const mayLosePower = faults.some((name) => powerFaults.includes(name));
     if (mayLosePower && this.#situation.cluster.durability === "os")
-      this.#cluster.monitor.replies.checksStrictReads = false;
+      this.#cluster.monitor.strictQuorums.mayLoseUnsyncedWrites = true;
     await this.#load?.prepare();
     await this.#clients.prepare();
     network.recordsFrames = faults.includes("replay");

@@ -70,7 +70,7 @@ test.each([
   cluster.network.heal();
   await cluster.run(10_000);
   expect(await strictGet(cluster, move.staying, key)).toEqual(["new"]);
-  expect(cluster.monitor.replies.checksStrictReads).toBe(true);
+  expect(cluster.monitor.strictQuorums.overlapEverywhere).toBe(true);
   expect(cluster.monitor.violations).toEqual([]);
 });
 

@@ -69,7 +69,7 @@ test.each([seed, seed + 1])("strict reads see strict writes, seed %i", async (ru
   const faultLog = await runWithFaults(cluster, { seed: runSeed, ms: 20_000, kinds });
   await healAndSettle(cluster, 60_000);
   expect(cluster.monitor.violations, [`SEED=${runSeed}`, ...faultLog].join("\n")).toEqual([]);
-  expect(cluster.monitor.replies.checksStrictReads).toBe(true);
+  expect(cluster.monitor.strictQuorums.overlapEverywhere).toBe(true);
   expect(await checkQuiescence(cluster)).toEqual([]);
   expect(counts.read, JSON.stringify(counts)).toBeGreaterThan(50);
   expect(counts.wrote).toBeGreaterThan(50);
@@ -91,7 +91,7 @@ test.each(seeds)(
     const kinds = [...changes, moveCuts(), ...others];
     const faultLog = await runWithFaults(cluster, { seed: runSeed, ms: 30_000, kinds });
     expect(cluster.monitor.violations, [`SEED=${runSeed}`, ...faultLog].join("\n")).toEqual([]);
-    expect(cluster.monitor.replies.checksStrictReads).toBe(true);
+    expect(cluster.monitor.strictQuorums.overlapEverywhere).toBe(true);
     expect(counts.wrote).toBeGreaterThan(10);
   },
 );

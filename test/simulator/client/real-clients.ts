@@ -31,6 +31,7 @@ const adminIntervalMs = 1_500;
 export class RealClients {
   /** The violations of the workloads that check themselves. */
   readonly violations: string[] = [];
+  readonly consistentViolations: string[] = [];
   readonly #network: ClientNetwork;
   readonly #model: Model;
   readonly #situation: Situation;
@@ -65,7 +66,8 @@ export class RealClients {
       // Quorums intersect only within one data centre.
       const options = { timeoutMs, dc: network.cluster.ring.members[0]?.dc };
       const [client, rival] = [await network.connect(options), await network.connect(options)];
-      const deps = { network, client, rival, violations: this.violations };
+      const { violations, consistentViolations } = this;
+      const deps = { network, client, rival, violations, consistentViolations };
       const workload = create({ ...deps, random: randomStream(cluster.seed, name) });
       await network.settle(Promise.resolve(workload.prepare?.()));
       this.#workloads.set(name, workload);

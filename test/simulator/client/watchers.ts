@@ -1,5 +1,7 @@
 /** The watches of a random run. Each keeps a view of its keys, which must end equal to the cluster's. */
 import type { Client, Found, Watch, WatchEvent } from "../../../src/client/api.ts";
+import { isPnCounter } from "../../../src/core/updates/counter.ts";
+import { faultConditions, settleMs } from "../model/conditions.ts";
 import type { ModelBucket, ModelKey } from "../model/history.ts";
 import type { ModelWatcher } from "../model/model.ts";
 import type { Caller } from "./caller.ts";
@@ -22,6 +24,22 @@ export const watchOperations: Record<string, Operation> = {
   },
 };
 
+interface KeyState {
+  readonly state: string;
+  readonly writes: readonly string[];
+  /** For each replaced write, the earliest time of the read that first lacked it. */
+  readonly replacedAt: Map<string, number>;
+}
+
+/** An event that showed a replaced write again. */
+interface Regression {
+  readonly key: string;
+  readonly from: number;
+  readonly to: number;
+  readonly isConsistent: boolean;
+  readonly description: string;
+}
+
 class SimWatcher implements ModelWatcher {
   readonly #caller: Caller;
   readonly #bucket: ModelBucket;
@@ -29,12 +47,16 @@ class SimWatcher implements ModelWatcher {
   readonly #changesOnly: boolean;
   readonly #view = new Map<string, Found<string> | undefined>();
   /** Each key's last state, and the writes that it has shown, since the last reset or resume. */
-  readonly #states = new Map<string, { state: string; writes: string[]; replaced: string[] }>();
+  readonly #states = new Map<string, KeyState>();
+  /** Judged at the end, because the history lacks the calls that are still pending. */
+  readonly #regressions: Regression[] = [];
   readonly #log: string[] = [];
   readonly #startedAt: number;
   #client: Client;
   #watch!: Watch<string, string>;
   #readyAt: number | undefined;
+  /** An event may have waited this long for the consumer. */
+  #pausedMs = 0;
   #isReady = false;
   #hasResumed = false;
   #isFinal = false;
@@ -64,6 +86,8 @@ class SimWatcher implements ModelWatcher {
       problem = await network.settle(this.#findDifference(reader, mayLose));
     }
     if (problem !== undefined) model.violations.push(this.#describe(problem));
+    for (const regression of this.#regressions)
+      if (!this.#mayGoBack(regression)) model.violations.push(regression.description);
     await this.#watch.return();
   }
 
@@ -104,7 +128,11 @@ class SimWatcher implements ModelWatcher {
       isFirst = false;
       this.#apply(event);
       if (this.#isFinal) continue;
-      if (caller.chance(4)) await cluster.pause(caller.random.below(2_000));
+      if (caller.chance(4)) {
+        const pauseMs = caller.random.below(2_000);
+        this.#pausedMs += pauseMs;
+        await cluster.pause(pauseMs);
+      }
       if (caller.chance(3) && !this.#isFinal) this.#resume(caller.pick(caller.model.clients)!);
     }
   }
@@ -132,28 +160,38 @@ class SimWatcher implements ModelWatcher {
 
   /** A whole state may recur, if a sibling or a TTL is added and removed. A replaced write may not. */
   #checkOrder(key: string, state: string, writes: string[]): void {
-    const { conditions } = this.#caller.model;
-    const last = this.#states.get(key) ?? { state: "", writes: [], replaced: [] };
-    const replaced = [...last.replaced, ...last.writes.filter((one) => !writes.includes(one))];
-    this.#states.set(key, { state, writes, replaced });
-    if (last.state === state) this.#fail(`the event of ${key} was repeated`);
-    const isOrdered =
-      conditions.clockErrorMs === 0 &&
-      ((this.#bucket.isConsistent && this.#bucket.isOpen && !this.#caller.model.mayLoseDisks) ||
-        conditions.isHealthy(this.#startedAt, this.#now));
-    if (isOrdered && writes.some((one) => replaced.includes(one)) && !this.#mayBeRewritten(key))
-      this.#fail(`${key} went back`);
+    const last = this.#states.get(key);
+    const replacedAt = last?.replacedAt ?? new Map<string, number>();
+    for (const one of last?.writes ?? [])
+      if (!writes.includes(one)) replacedAt.set(one, this.#now - this.#pausedMs - settleMs);
+    this.#states.set(key, { state, writes, replacedAt });
+    if (last?.state === state) this.#fail(`the event of ${key} was repeated`);
+    const isConsistent = this.#bucket.isConsistent && this.#bucket.isOpen;
+    for (const one of writes) {
+      const from = replacedAt.get(one);
+      if (from === undefined) continue;
+      replacedAt.delete(one);
+      const description = this.#describe(`${key} went back`);
+      this.#regressions.push({ key, from, to: this.#now, isConsistent, description });
+    }
   }
 
-  /** An `expire` rewrites the value that its data centre has, which another one may have replaced. */
-  #mayBeRewritten(name: string): boolean {
-    const { conditions } = this.#caller.model;
-    const calls = this.#bucket.keys.find((key) => key.name === name)?.calls ?? [];
+  #mayGoBack({ key, from, to, isConsistent }: Regression): boolean {
+    const { conditions, buckets, mayLoseDisks } = this.#caller.model;
+    const { exemptions, clockErrorMs } = conditions;
+    if (isConsistent)
+      return exemptions.applies("lost-copies", mayLoseDisks && !conditions.isHealthy(0, to));
+    // Delayed client requests and full disks leave the owners readable.
+    const outages = faultConditions.filter((one) => one !== "delayed" && one !== "full");
+    const hadOutage = conditions.during(outages, from - settleMs, to).length > 0;
+    const calls = buckets.flatMap(({ keys }) => keys.find(({ name }) => name === key)?.calls ?? []);
+    const mayHaveExpired = calls.some(
+      ({ start, ttlMs = 0 }) => ttlMs > 0 && start + ttlMs - 2 * clockErrorMs <= to,
+    );
+    const mayBeExtended = clockErrorMs > 0 || calls.some(({ kind }) => kind === "expire");
     return (
-      !this.#bucket.isConsistent &&
-      calls.some(
-        ({ kind, start, end }) => kind === "expire" && conditions.held("several-dcs", start, end),
-      )
+      exemptions.applies("watch-unreachable-owner", hadOutage) ||
+      exemptions.applies("watch-expired-value", mayHaveExpired && mayBeExtended)
     );
   }
 
@@ -221,7 +259,11 @@ class SimWatcher implements ModelWatcher {
 
 function writesIn(found: Found<string> | undefined): string[] {
   if (found === undefined) return [];
-  return found.values.map((value, i) => `${value} ${found.version ?? found.written[i]?.time}`);
+  return found.values.map((value, i) => {
+    const { actor, time } = found.written[i] ?? {};
+    // The counts that a counter shows depend on its siblings.
+    return `${isPnCounter(Buffer.from(value)) ? actor : value} ${found.version ?? time}`;
+  });
 }
 
 function describeState(found: Found<string> | undefined): string {

@@ -3,6 +3,7 @@
  * single keys cannot express. Each uses its own keys.
  */
 import type { Bucket, Client, Session } from "../../../src/client/api.ts";
+import { keyOf } from "../../../src/core/base/key.ts";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { isClusterError, messageOf } from "../../../src/errors.ts";
@@ -23,8 +24,9 @@ export interface WorkloadDeps {
   readonly client: Client;
   /** A second client, for concurrent calls. */
   readonly rival: Client;
-  /** Output array. */
+  /** Output arrays, for ordinary and for consistent keys. */
   readonly violations: string[];
+  readonly consistentViolations: string[];
 }
 
 export interface Workload {
@@ -70,8 +72,9 @@ class LastWriteWins implements Workload {
       await this.#write(register);
     }
     const { cluster } = this.#deps.network;
-    if (isCheckable && doClocksAgree(cluster) && doStrictQuorumsOverlap(cluster))
-      this.#finished.push(register);
+    if (cluster.exemptions.applies("lww-clock-error", !isCheckable || !doClocksAgree(cluster)))
+      return;
+    if (haveQuorumsOverlapped(cluster, lwwBucket, register.key)) this.#finished.push(register);
   }
 
   async verify(client: Client): Promise<void> {
@@ -133,14 +136,14 @@ class CallOrder implements Workload {
     // If a clock is far off, a hedged set adds a sibling instead of overwriting.
     const isClockWrong = Math.abs(Date.now() - cluster.timeline.now) > 10_000;
     const later = await unlessFailed(
-      random.below(2) === 0 || isClockWrong || !doClocksAgree(cluster)
+      random.below(2) === 0 || isClockWrong || !doClocksAgree(cluster, 10_000)
         ? this.#bucket.delete(key, strict)
         : this.#bucket.set(key, "later", strict),
     );
     // A call that times out, and a merge that does, may still be applied afterwards.
     const isAcknowledged = (await update) !== undefined && later !== undefined;
     if (isAcknowledged && cluster.timeline.now - startedAt < timeoutMs / 2)
-      if (doStrictQuorumsOverlap(cluster)) this.#finished.push(key);
+      if (haveQuorumsOverlapped(cluster, plainBucket, key)) this.#finished.push(key);
   }
 
   async verify(client: Client): Promise<void> {
@@ -303,7 +306,9 @@ class Transfers implements Workload {
 
   #checkSum(balances: readonly (string | undefined)[], reader: string): void {
     if (balances.reduce((sum, balance) => sum + Number(balance ?? 0), 0) !== 0)
-      this.#deps.violations.push(`${reader} read the balances ${balances}; their sum must be 0`);
+      this.#deps.consistentViolations.push(
+        `${reader} read the balances ${balances}; their sum must be 0`,
+      );
   }
 }
 
@@ -321,14 +326,12 @@ export async function evictOperationIds(
   }
 }
 
-function doClocksAgree(cluster: SimCluster): boolean {
+function doClocksAgree(cluster: SimCluster, errorMsMax = 0.5): boolean {
   return cluster.ids.every(
-    (id) => Math.abs(cluster.clockOf(id).wall() - cluster.timeline.now) < 0.5,
+    (id) => Math.abs(cluster.clockOf(id).wall() - cluster.timeline.now) < errorMsMax,
   );
 }
 
-/** A client may retry in another data centre. Quorums of different data centres do not overlap. */
-function doStrictQuorumsOverlap({ newestRing, monitor }: SimCluster): boolean {
-  const hasOneDc = new Set(newestRing.members.map(({ dc }) => dc)).size === 1;
-  return hasOneDc && monitor.replies.checksStrictReads;
+function haveQuorumsOverlapped({ monitor }: SimCluster, bucket: string, key: string): boolean {
+  return monitor.strictQuorums.haveOverlapped(keyOf(bucket, Buffer.from(key)));
 }

@@ -3,6 +3,7 @@
  * manual that permits it, and a campaign prints how often each applied.
  */
 import { progressExemptions } from "./progress-exemptions.ts";
+import { valueExemptions } from "./value-exemptions.ts";
 
 export interface Exemption<Args extends unknown[] = never> {
   /** A file in docs/. */
@@ -13,6 +14,7 @@ export interface Exemption<Args extends unknown[] = never> {
 
 export const exemptionTable = {
   ...progressExemptions,
+  ...valueExemptions,
 } satisfies Record<string, Exemption>;
 
 type Table = typeof exemptionTable;

@@ -4,6 +4,7 @@
  */
 import { checkGroupLinearizable, checkLinearizable } from "../consistent/linearizability.ts";
 import type { Call } from "../consistent/model.ts";
+import type { StoredValue } from "../overwrite-observer.ts";
 import { type Condition, type Conditions, settleMs } from "./conditions.ts";
 import {
   countIn,
@@ -12,7 +13,9 @@ import {
   type ModelBucket,
   type ModelKey,
   mayBeApplied,
+  numberIn,
 } from "./history.ts";
+import type { valueExemptions } from "./value-exemptions.ts";
 
 export interface RuleContext {
   readonly conditions: Conditions;
@@ -20,6 +23,8 @@ export interface RuleContext {
   readonly keepsWrites: boolean;
   /** False if GC may remove a tombstone before a delayed write arrives. */
   readonly keepsTombstones: boolean;
+  /** Every value that a node has stored for an ordinary key. Unknown after a restore. */
+  readonly storedValuesOf?: ((key: ModelKey) => readonly StoredValue[]) | undefined;
 }
 
 /** On a healthy cluster, a write has reached every owner in every data centre after this time. */
@@ -27,6 +32,8 @@ export const replicationMs = 1_000;
 /** Expiry times are rounded, and a node reads its wall clock once per tick. */
 const expiryToleranceMs = 5;
 const hedgeDelayMsMin = 25;
+/** A node orders a set by its ID if that is at most a minute old. The rest is for its retries. */
+const orderedSkewMsMax = 50_000;
 const never = Number.POSITIVE_INFINITY;
 
 export function checkKey(bucket: ModelBucket, key: ModelKey, context: RuleContext): string[] {
@@ -69,7 +76,6 @@ class KeyRules {
   }
 
   check(): string[] {
-    if (this.#mayCountTwice()) return [];
     return this.#key.calls.flatMap((call) => {
       const problem = call.values ? this.#checkValues(call, call.values) : this.#checkListed(call);
       return problem === undefined ? [] : [`${problem}: ${describeCall(call)}`];
@@ -81,14 +87,18 @@ class KeyRules {
       const problem = this.#checkOrigin(read, value);
       if (problem !== undefined) return problem;
     }
-    if (!this.#context.keepsWrites) return undefined;
+    if (this.#isExempt("lost-copies", !this.#context.keepsWrites)) return undefined;
+    const stored = (read.isFinal && this.#context.storedValuesOf?.(this.#key)) || [];
     for (const write of this.#valueWrites) {
       const isSeen = values.some((value) => countIn(value, write.amount!) > 0);
-      if (!isSeen && this.#mustSee(read, write))
+      if (!isSeen && this.#mustSee(read, write, values.length === 0))
         return `an acknowledged write is missing, ${describeCall(write)}`;
       const overwrite = isSeen ? this.#findOverwrite(read, write) : undefined;
       if (overwrite !== undefined)
         return `an overwritten write is visible, ${describeCall(write)} before ${describeCall(overwrite)}`;
+      const copies = stored.filter(({ value }) => countIn(numberIn(value), write.amount!) > 0);
+      if (isSeen && copies.length > 0 && copies.every(({ isSuperseded }) => isSuperseded))
+        return `a superseded write is back, ${describeCall(write)}`;
       if (values.includes(write.amount!) && this.#hasExpired(read, write))
         return `an expired value is visible, ${describeCall(write)}`;
     }
@@ -98,7 +108,7 @@ class KeyRules {
   #checkListed(listing: KeyCall): string | undefined {
     if (listing.isListed === undefined || !this.#context.keepsWrites) return undefined;
     if (!listing.isListed) {
-      const missed = this.#valueWrites.find((write) => this.#mustSee(listing, write));
+      const missed = this.#valueWrites.find((write) => this.#mustSee(listing, write, true));
       return missed && `a listing lacks a key, ${describeCall(missed)}`;
     }
     const isGone = (write: KeyCall): boolean =>
@@ -127,39 +137,60 @@ class KeyRules {
   /** Before the replicas converge, a node that missed the drop can serve or rewrite an old value. */
   #hidesDroppedValues(read: KeyCall): boolean {
     if (this.#bucket.isConsistent) return true;
-    if (this.#writes.some(({ kind }) => kind === "expire")) return false;
     const others = ["several-dcs", "moving", "disturbed"] as const;
     const meetsTombstone =
       this.#key.wasConsistent && this.#conditions.during(others, 0, read.end).length === 0;
     return read.isFinal === true || (meetsTombstone && !read.isDegraded);
   }
 
-  /** An acknowledged write is kept until it expires or another write replaces it. */
-  #mustSee(read: KeyCall, write: KeyCall): boolean {
+  /**
+   * An acknowledged write is kept until it expires or another write replaces it. Only a delete or an
+   * expiry leaves the key absent.
+   */
+  #mustSee(read: KeyCall, write: KeyCall, isAbsent: boolean): boolean {
     if (write.outcome !== "ok" || !this.#isBefore(write, read)) return false;
     const isFresh =
       this.#bucket.isConsistent ||
       read.isFinal ||
       this.#conditions.isHealthy(write.start, read.end);
+    const begun = this.#writes.filter(({ start }) => start <= read.end);
+    const mayRemove = (other: KeyCall): boolean =>
+      this.#mayExpire(other, read) || (isDelete(other) && this.#mayEnd(other, write, read));
+    const mayBeReplaced = begun.some((other) => this.#mayEnd(other, write, read));
+    const mustExist = isAbsent && !begun.some(mayRemove);
+    if ((mayBeReplaced && !mustExist) || this.#isExempt("stale-read", !isFresh)) return false;
     return (
-      isFresh &&
-      !this.#writes.some((other) => other.start <= read.end && this.#mayEnd(other, write, read))
+      mustExist || !this.#isExempt("concurrent-start-values", this.#mayLoseStart(write, begun))
     );
+  }
+
+  #mayExpire({ start, ttlMs = 0 }: KeyCall, read: KeyCall): boolean {
+    return ttlMs > 0 && start + ttlMs - this.#expiryErrorMs <= read.end;
   }
 
   /** Whether `other` may have replaced `write`, or made it expire before the end of `read`. */
   #mayEnd(other: KeyCall, write: KeyCall, read: KeyCall): boolean {
     const isLww = this.#bucket.kind === "lww";
     const mayFollow = this.#latestEffectOf(other) + (isLww ? this.#skewMs : 0) >= write.start;
-    const { ttlMs = 0 } = other;
-    const mayExpire = ttlMs > 0 && other.start + ttlMs - this.#expiryErrorMs <= read.end;
+    const mayExpire = this.#mayExpire(other, read);
     if (mayExpire && (mayFollow || write.kind === "increment" || write.kind === "modify"))
       return true;
     // Under last-write-wins, any write hides a concurrent one.
     if (other === write) return false;
-    // An integer that is written beside a counter replaces the counter's start value.
-    if (other.kind === "put" && this.#isCounter && this.#mayBeInStartValue(write)) return true;
     return mayFollow && (isLww || this.#overwrites(other));
+  }
+
+  /** Whether `write` may be part of a counter's start value that lost to a concurrent one. */
+  #mayLoseStart(write: KeyCall, writes: readonly KeyCall[]): boolean {
+    if (!this.#isCounter || !this.#mayBeInStartValue(write)) return false;
+    const starts = writes.filter(({ kind, amount }) => amount && kind !== "increment");
+    const isReadBy = (first: KeyCall, second: KeyCall): boolean =>
+      first.outcome === "ok" &&
+      second.kind !== "put" &&
+      this.#isBefore(first, second) &&
+      this.#conditions.isHealthy(first.start, second.end) &&
+      (second.kind === "modify" || !this.#conditions.held("wrong-clock", first.start, second.end));
+    return starts.some((a) => starts.some((b) => a !== b && !isReadBy(a, b) && !isReadBy(b, a)));
   }
 
   /** A `modify` stores the whole total, with the earlier increments, as the start value. */
@@ -185,10 +216,6 @@ class KeyRules {
 
   #replacesInOrdinaryBucket(later: KeyCall, write: KeyCall, read: KeyCall): boolean {
     const conditions = this.#conditions;
-    // A hedged set orders itself by operation IDs, which hold wall times.
-    const mayBeHedged = later.kind === "set" && later.end - later.start >= hedgeDelayMsMin;
-    const usesClocks = later.kind === "put" || mayBeHedged;
-    if (usesClocks && conditions.held("wrong-clock", write.start, later.end)) return false;
     if (later.kind === "clear" && !this.#isListedReliably()) return false;
     const isVisible = read.isFinal || conditions.isHealthy(later.start, read.end);
     const wasSeen =
@@ -196,7 +223,25 @@ class KeyRules {
         ? conditions.isHealthy(write.start, later.end + replicationMs)
         : this.#isLateWrite(write, later);
     const mayRestore = (one: KeyCall): boolean => one !== write && this.#mayUndo(one, later);
-    return isVisible && wasSeen && !this.#writes.some(mayRestore);
+    const clockError = later.kind === "put" ? "lww-clock-error" : "set-with-clock-error";
+    return !(
+      this.#isExempt("stale-read", !isVisible) ||
+      this.#isExempt("unread-value", !wasSeen) ||
+      this.#isExempt("concurrent-update", this.#writes.some(mayRestore)) ||
+      this.#isExempt(clockError, this.#mayBeMisordered(later, write))
+    );
+  }
+
+  /** An `lww` put is ordered by its timestamp, and a hedged set by its ID. Both hold wall times. */
+  #mayBeMisordered(later: KeyCall, write: KeyCall): boolean {
+    const mayBeHedged = later.kind === "set" && later.end - later.start >= hedgeDelayMsMin;
+    if (later.kind !== "put" && !mayBeHedged) return false;
+    if (!this.#conditions.held("wrong-clock", write.start, later.end)) return false;
+    const maySeemNewer = (one: KeyCall): boolean =>
+      one !== later &&
+      one.start <= later.end &&
+      this.#latestEffectOf(one) + this.#skewMs >= later.start;
+    return this.#skewMs > orderedSkewMsMax || this.#writes.some(maySeemNewer);
   }
 
   /**
@@ -220,10 +265,11 @@ class KeyRules {
 
   /** An update that is concurrent with an overwrite can store the old value again. */
   #mayUndo(update: KeyCall, overwrite: KeyCall): boolean {
-    if (!["modify", "expire", "increment"].includes(update.kind)) return false;
+    if (!["modify", "increment"].includes(update.kind)) return false;
     if (this.#latestEffectOf(update) < overwrite.start) return false;
     if (update.outcome !== "ok" && this.#isLateWrite(update, overwrite)) return false;
     if (update.start > this.#latestEffectOf(overwrite)) return false;
+    if (update.kind === "increment" && this.#recordsReplacedCounts(overwrite)) return false;
     // While the nodes agree on the key's first owner, only the increment itself survives.
     const [from, to] = [overwrite.start - settleMs, overwrite.end + replicationMs];
     const hasOneOwner = this.#conditions.during(
@@ -237,25 +283,39 @@ class KeyRules {
     return !isQueued || hasOneOwner.some((span) => span.to !== never || span.node === 0);
   }
 
-  #hasExpired(read: KeyCall, write: KeyCall): boolean {
-    const { ttlMs = 0, outcome, start, end } = write;
-    if (ttlMs === 0 || outcome !== "ok" || write.kind === "increment") return false;
-    if (this.#writes.some(({ kind }) => kind === "expire")) return false;
-    // A repeated attempt starts the TTL again.
-    const isWrittenOnce = this.#bucket.isConsistent || this.#conditions.isHealthy(start, end);
-    return isWrittenOnce && read.start > end + replicationMs + ttlMs + this.#expiryErrorMs;
+  /** A set records the counts that it replaces. A delete or an expiry removes that record. */
+  #recordsReplacedCounts(overwrite: KeyCall): boolean {
+    const mayDropRecord = (one: KeyCall): boolean =>
+      (isDelete(one) || one.operation === "import" || (one.ttlMs ?? 0) > 0) &&
+      this.#latestEffectOf(one) >= overwrite.start;
+    // Clocks order the start values of a key that was not a counter yet.
+    return this.#skewMs === 0 && !this.#writes.some(mayDropRecord);
   }
 
-  /** A counter that two owners change at once adds its earlier counts to the result of a `modify`. */
-  #mayCountTwice(): boolean {
-    const conditions = this.#conditions;
-    const hadTwoOwners = ({ start, end }: KeyCall): boolean =>
-      !conditions.isHealthy(start, end + replicationMs) ||
-      conditions.during(["moving", "several-dcs"], start - settleMs, end + settleMs).length > 0;
-    const isUpdate = ({ kind }: KeyCall): boolean => kind === "modify" || kind === "increment";
-    const updates = this.#writes.filter(isUpdate);
-    const hasModify = updates.some(({ kind }) => kind === "modify");
-    return this.#isCounter && hasModify && updates.some(hadTwoOwners);
+  /** Whether the TTL of `write`, or that of a later `expire`, ended before `read`. */
+  #hasExpired(read: KeyCall, write: KeyCall): boolean {
+    if (write.outcome !== "ok" || write.kind === "increment") return false;
+    const isHealthy = (from: number, to: number): boolean =>
+      this.#bucket.isConsistent || this.#conditions.isHealthy(from, to);
+    const hasEnded = ({ ttlMs = 0 }: KeyCall, setAt: number): boolean =>
+      ttlMs > 0 && read.start > setAt + replicationMs + ttlMs + this.#expiryErrorMs;
+    const expires = this.#writes.filter(
+      (one) =>
+        one.kind === "expire" && one.start <= read.end && this.#latestEffectOf(one) >= write.start,
+    );
+    if (!expires.every((one) => hasEnded(one, this.#latestEffectOf(one)))) return false;
+    // A repeated attempt starts the TTL again.
+    if (isHealthy(write.start, write.end) && hasEnded(write, write.end)) return true;
+    return expires.some(
+      (one) =>
+        one.existed &&
+        this.#isBefore(write, one) &&
+        isHealthy(write.start, read.isFinal ? one.end : read.end),
+    );
+  }
+
+  #isExempt(name: keyof typeof valueExemptions, holds: boolean): boolean {
+    return this.#conditions.exemptions.applies(name, holds);
   }
 
   get #isCounter(): boolean {
@@ -293,6 +353,10 @@ class KeyRules {
   get #expiryErrorMs(): number {
     return this.#skewMs + expiryToleranceMs;
   }
+}
+
+function isDelete({ kind }: KeyCall): boolean {
+  return kind === "delete" || kind === "clear";
 }
 
 /** Converts the calls of a consistent key for the linearizability checker. */

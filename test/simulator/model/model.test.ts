@@ -1,6 +1,7 @@
 /** The model accepts the histories that the guarantees allow, and reports the others. */
 import { describe, expect, test } from "vitest";
 import { SimCluster } from "../cluster.ts";
+import type { StoredValue } from "../overwrite-observer.ts";
 import { type Condition, Conditions } from "./conditions.ts";
 import { type BucketKind, type KeyCall, ModelBucket, ModelKey } from "./history.ts";
 import { checkKey } from "./key-rules.ts";
@@ -15,13 +16,24 @@ function conditionsWith(...held: Condition[]): Conditions {
 }
 
 /** Each step takes 10 ms, and starts 10 s after the one before. */
-function check(kind: BucketKind, steps: Step[], held: Condition[] = [], firstAmount = 1): string {
+function check(
+  kind: BucketKind,
+  steps: Step[],
+  held: Condition[] = [],
+  firstAmount = 1,
+  stored: StoredValue[] = [],
+): string {
   const key = new ModelKey("k", "decimal", firstAmount);
   for (const [i, step] of steps.entries()) {
     const times = { start: i * 10_000, end: i * 10_000 + 10, timeoutMs: 5_000 };
     key.calls.push({ operation: step.kind, outcome: "ok", ...times, ...step });
   }
-  const context = { conditions: conditionsWith(...held), keepsWrites: true, keepsTombstones: true };
+  const context = {
+    conditions: conditionsWith(...held),
+    keepsWrites: true,
+    keepsTombstones: true,
+    storedValuesOf: () => stored,
+  };
   return checkKey(new ModelBucket("b", kind), key, context).join();
 }
 
@@ -58,6 +70,27 @@ test("under faults only an ordinary read may be stale, and only until the replic
   expect(check("siblings", [set(1), final()], ["disturbed"])).toContain("is missing");
   expect(check("consistent", [set(1), list()], ["disturbed"])).toContain("is missing");
 });
+
+test("only a delete or an expiry may leave an ordinary key absent", () => {
+  const unknown = { outcome: "unknown" } as const;
+  expect(check("siblings", [set(1), set(4, unknown), final()])).toContain("is missing");
+  expect(check("siblings", [set(1), { kind: "delete", ...unknown }, final()])).toBe("");
+});
+
+test("an expire ends an ordinary value, unless another one may have extended it", () => {
+  const expire = (ttlMs: number): Step => ({ kind: "expire", ttlMs, existed: true });
+  expect(check("siblings", [set(1), expire(100), list(1)])).toContain("expired value");
+  expect(check("siblings", [set(1), expire(15_000), expire(0), list(1)])).toBe("");
+});
+
+test.each([true, false])(
+  "under faults, a value must be gone if a write superseded it: %s",
+  (isSuperseded) => {
+    const stored = [{ value: Buffer.from("1"), isSuperseded }];
+    const problem = check("siblings", [set(1), set(4), final(1, 4)], ["disturbed"], 1, stored);
+    expect(problem.includes("superseded write is back")).toBe(isSuperseded);
+  },
+);
 
 test("two increments of a consistent key must not miss each other", () => {
   const both = [1, 4].map((by) => increment(by, { start: 0, end: 10, values: [by] }));

@@ -87,11 +87,8 @@ export const failureExemptions = {
     page,
     sentence: "Below the reserve, puts fail with `DISK_FULL` until 1.5 times the reserve is free.",
     applies: (at) => {
-      const [{ access, via, bucket }, full] = [at.call, at.spansOf("full")];
-      if (full.length === 0 || access === "read") return false;
-      // A delete keeps the value of a concurrent write, and sends it to the other replicas.
-      if (access === "delete" && (bucket?.isConsistent || !rivalsOf(at).some(isWrite)))
-        return false;
+      const [{ access, via }, full] = [at.call, at.spansOf("full")];
+      if (full.length === 0 || access === "read" || access === "delete") return false;
       return (
         (access === "admin" || at.mayHaveCode(/DISK_FULL/)) &&
         !at.hasMajority([...unhealthyIn(at), ...full], via)

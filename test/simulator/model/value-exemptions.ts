@@ -1,0 +1,50 @@
+/** The entries of the exemption table that let a read lack a write, or return a replaced one. */
+
+/** The checker that has the key's history decides whether the condition holds. */
+function permittedBy(page: string, sentence: string) {
+  return { page, sentence, applies: (holds: boolean): boolean => holds };
+}
+
+const guarantees = "guarantees.md";
+
+export const valueExemptions = {
+  "lost-copies": permittedBy(
+    guarantees,
+    "In a cluster, a write is lost only if every node that stored it loses it.",
+  ),
+  "stale-read": permittedBy(
+    guarantees,
+    "Read and write quorums then need not overlap, so a read can be stale even if r + w > n.",
+  ),
+  "unread-value": permittedBy(
+    guarantees,
+    "An acknowledged write is kept until it expires or a write that saw it replaces it.",
+  ),
+  "concurrent-update": permittedBy(
+    guarantees,
+    "An increment or a `modify` keeps the value that it read, so it may undo a concurrent `delete` or `expire`.",
+  ),
+  "concurrent-start-values": permittedBy(
+    guarantees,
+    "If two `set`, `put` or `modify` calls of a counter are concurrent and it is also incremented, only one of their numbers may remain.",
+  ),
+  "set-with-clock-error": permittedBy(
+    guarantees,
+    "A retried or hedged `set` overwrites nothing if it finds a write that began after it and an earlier attempt may be stored.",
+  ),
+  "lww-clock-error": permittedBy(guarantees, "A concurrent `lww` write with a future time wins."),
+  "strict-lost-copy": permittedBy(guarantees, "no acknowledged copy is lost"),
+  "strict-several-dcs": permittedBy(guarantees, "both requests go to the same data centre"),
+  "strict-small-dc": permittedBy(
+    guarantees,
+    "The data centre has n owners of the key before and after the move.",
+  ),
+  "watch-unreachable-owner": permittedBy(
+    "watch.md",
+    "An ordinary bucket goes back only if every owner with the newer value has become unreachable.",
+  ),
+  "watch-expired-value": permittedBy(
+    "watch.md",
+    "An expired value can return if a clock was wrong, or if an `expire` that extends it arrives late.",
+  ),
+};
