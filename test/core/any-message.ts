@@ -588,6 +588,8 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
   "go-away": {},
   probe: probeFields,
   "probe-reply": probeFields,
+  "handover-ask": { partition: safeInteger, id: safeInteger, time: safeInteger },
+  handover: { partition: safeInteger, id: safeInteger },
   "ballot-requests": { requests: fc.array(ballotRequest, { maxLength: 3 }) },
   "ballot-replies": { epoch: safeInteger, replies: fc.array(ballotReply, { maxLength: 3 }) },
   publish: {

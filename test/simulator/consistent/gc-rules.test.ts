@@ -32,7 +32,7 @@ test.each([
   expect(await scenario.call(a, get)).toMatchObject({ outcome: "ok", result: undefined });
   // The second owner can learn the watermark only once it leads.
   let isLeading = false;
-  scenario.drop((from, to, message) => {
+  scenario.block((from, to, message) => {
     isLeading ||=
       from === b && message.kind === "ballot-requests" && message.requests[0]?.kind === "read";
     return to === a ? isRequestOrData(message) : message.kind === "floor" && !isLeading;
@@ -58,8 +58,8 @@ test("a delayed write of an old leader does not undo a collected delete", async 
   };
   expect(await scenario.call(a, set(20), 200)).toMatchObject({ outcome: "unknown" });
   store.run = run;
-  scenario.drop((_, to, { kind }) =>
-    to === c ? kind === "ballot-requests" : to === a && /^(probe|forward)$/.test(kind),
+  scenario.block((_, to, { kind }) =>
+    to === c ? kind === "ballot-requests" : to === a && kind === "forward",
   );
   await scenario.call(b, get);
   expect(await scenario.call(b, { kind: "delete" })).toMatchObject({ outcome: "ok" });
