@@ -61,6 +61,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   /** The chosen owner is the last. */
   #triedNodes: readonly NodeId[];
   #refusedBy: readonly NodeId[];
+  /** The nodes that know the request under its current ID. */
+  #sentTo = noNodes;
   /** An earlier attempt of a deduplicated update may have been applied. */
   #isRetry = false;
   #lastFailure: Failed | undefined;
@@ -131,6 +133,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       // An owner repeats its refusal of a known ID, and a late copy of that refusal would pass for
       // the result of the next attempt.
       this.deps.table.renumber(this);
+      this.#sentTo = noNodes;
       this.#tryNextOwner(now);
     } else if (this.#state !== "local") this.#checkTarget(now);
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
@@ -177,8 +180,9 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     this.#state = "waiting";
     if (this.deadlineAt - now < deadlineMsMin / 2) return;
     if (target !== undefined) {
-      this.#triedNodes = [...this.#triedNodes, target];
       this.#target = health.relayFor(target) ?? target;
+      if (this.#sentTo.includes(this.#target)) return;
+      this.#triedNodes = [...this.#triedNodes, target];
       if (target === self) this.#runLocally(now);
       else this.#forward(now);
     } else if (!this.#route.isOrigin) {
@@ -232,6 +236,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     }
     this.#recordAttempt(now, "forwarded to the leader");
     this.#state = "forwarded";
+    this.#sentTo = [...this.#sentTo, target];
     this.mayBeApplied = true;
     // The owner's timeout error arrives before this request times out.
     const remainingMs = this.deadlineAt - now;
