@@ -14,13 +14,14 @@ export class ProxiedCluster extends ProcessCluster {
   #lastHostId = 0;
 
   async createNode(port) {
-    const { data, flags } = super.createNode(port);
+    const { data, flags, address: listen } = super.createNode(port);
     const hostId = ++this.#lastHostId;
     const address = await this.#network.addProxy(hostId, port);
     const syncs = new SlowSyncs(`${data}.sync-ms`);
     return {
       data,
       address,
+      listen,
       hostId,
       syncs,
       flags: [...flags, "--advertise", address],
@@ -31,7 +32,7 @@ export class ProxiedCluster extends ProcessCluster {
 
   /** Begins the fault at the node that leads most partitions. Returns a function that ends it. */
   async injectAtLeader(fault, writeLarge) {
-    const counts = await Promise.all(this.addresses.map(countPartitionsLed));
+    const counts = await Promise.all(this.nodes.map(countPartitionsLed));
     const leader = this.nodes[counts.indexOf(Math.max(...counts))];
     log(`  node ${leader.hostId} is the target; partitions led: ${counts.join(", ")}`);
     return fault.begin({
@@ -50,7 +51,8 @@ export class ProxiedCluster extends ProcessCluster {
   }
 }
 
-async function countPartitionsLed(address) {
-  const metrics = await (await fetch(`http://${address}/metrics`)).text();
+/** Bypasses the proxy, because `fetch` would reuse a connection that a fault has dropped. */
+async function countPartitionsLed({ listen }) {
+  const metrics = await (await fetch(`http://${listen}/metrics`)).text();
   return Number(/^everwrite_partitions_led\S* (\d+)/m.exec(metrics)[1]);
 }
