@@ -5,6 +5,7 @@
  */
 
 import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
+import { idleTickMs } from "../core/base/timeouts.ts";
 import type { Command, Result } from "../core/commands.ts";
 import type {
   BatchedRequest,
@@ -316,7 +317,7 @@ const activeTickMs = 10;
 /** The next interval, by the number of ticks without activity: after 1 s, and after 11 s. */
 const idleTickMsByCount: ReadonlyMap<number, Millis> = new Map([
   [100, 50],
-  [300, 200],
+  [300, idleTickMs],
 ]);
 
 /** Even idle nodes send these kinds of message, so sending one does not count as activity. */
@@ -381,8 +382,8 @@ class Ticker {
     this.#deps.counters.recordTickDelay(now - this.#dueAt);
     this.#dueAt = now + this.#intervalMs;
     this.#ticksSinceActivity += 1;
-    const idleTickMs = idleTickMsByCount.get(this.#ticksSinceActivity);
-    if (idleTickMs !== undefined && this.#intervalMs > 0) this.#schedule(idleTickMs);
+    const nextMs = idleTickMsByCount.get(this.#ticksSinceActivity);
+    if (nextMs !== undefined && this.#intervalMs > 0) this.#schedule(nextMs);
     this.#tick(this.#intervalMs);
   }
 }

@@ -28,8 +28,10 @@ function checksAt(arrivals: readonly number[], value = Uint8Array.of(1)) {
     };
     const sent = estimator.sendTimeOf(write, now);
     const check = new LateCheck(deps, 0);
-    if (check.isAbandoned(sent, false)) return "refused";
-    return check.mayBeAbandoned(sent) ? "checked" : "applied";
+    const isRefused = (writtenAt: number): boolean =>
+      check.verdict(sent, { kind: "consistent", writtenAt }) === "refuse";
+    if (isRefused(Number.NEGATIVE_INFINITY)) return "refused";
+    return isRefused(Number.POSITIVE_INFINITY) ? "checked" : "applied";
   });
 }
 

@@ -103,7 +103,8 @@ export function evaluatorInputOf(
       const command = commands[index]!;
       const sent = command.kind === "update" ? command.sent : undefined;
       const writtenAt = followsWrite ? time : writeTimeOf(stored);
-      const isLate = sent !== undefined && lateCheck.refusesConsistentWrite(sent, writtenAt);
+      const isLate =
+        sent && lateCheck.verdict(sent, { kind: "consistent", writtenAt }) === "refuse";
       return isLate ? lateCheck.refusal(sent) : undefined;
     },
   };

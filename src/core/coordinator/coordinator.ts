@@ -27,13 +27,13 @@ import { PendingRange } from "../pages/range.ts";
 import { PendingScan } from "../pages/scan.ts";
 import { ForwardReceiver, PendingForward } from "../quorum/forward.ts";
 import { PendingGet } from "../quorum/get.ts";
-import { coordinateLatePut, mayBeLate } from "../quorum/late-put.ts";
+import { coordinateLatePut } from "../quorum/late-put.ts";
 import type { Write } from "../quorum/pending-write.ts";
 import { PendingPut } from "../quorum/put.ts";
 import { lacksReplica } from "../quorum/read-replies.ts";
 import { PendingRelay } from "../quorum/relay.ts";
 import { coordinateSet, type SetDeps } from "../quorum/set.ts";
-import { LateCheck } from "../requests/late-writes.ts";
+import { LateCheck, mayBeLate } from "../requests/late-writes.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {
   type CoordinatorDeps,

@@ -187,14 +187,14 @@ export class OrdinaryUpdates {
       const isRemembered = isDeduplicated(update);
       const known = [found.context.operations, operations];
       if (isRemembered && known.some((ids) => containsOperation(ids, operation))) {
-        const isLateCopy = sent?.caller === "first" && check.mayBeAbandoned(sent);
-        if (sent && (isLateCopy || check.isAbandoned(sent, true))) return check.refusal(sent);
+        if (sent && check.verdict(sent, { kind: "duplicate" }) === "refuse")
+          return check.refusal(sent);
         // The earlier attempt may be on fewer than w replicas.
         mustWrite = true;
         return { kind: "applied", state, count: 1 };
       }
       const write = { operation, isDeduplicated: isRemembered, isLww, followsWrite: mustWrite };
-      if (sent !== undefined && check.refusesOrdinaryWrite({ sent, ...write }, found))
+      if (sent && check.verdict(sent, { kind: "update", found, ...write }) === "refuse")
         return check.refusal(sent);
       if (maySupersedeNewerSet(command, found))
         return failed("CONFLICT", "the key may have been written after this set began");

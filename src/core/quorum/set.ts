@@ -74,7 +74,7 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
     const { context, fastest, degraded } = found;
     const check = deps.lateCheck();
     const isNew = (): boolean => !containsOperation(context.operations, operation);
-    if (sent !== undefined && check.mayUndoWrite(operation, sent, found) && isNew())
+    if (sent && check.verdict(sent, { kind: "set", operation, found }) === "refuse" && isNew())
       return answer(check.refusal(sent));
     const onWritten: ResultCallback = (result) =>
       answer(degraded && result.kind === "stored" ? { ...result, degraded } : result);

@@ -8,7 +8,8 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import { recentOperationsMax } from "../base/limits.ts";
+import { deadlineMsMax, recentOperationsMax } from "../base/limits.ts";
+import { silentNodeMs, silentOwnerMs } from "../base/timeouts.ts";
 import {
   isWrite,
   type KeyCommand,
@@ -17,13 +18,10 @@ import {
   type WriteCaller,
 } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
-import { isNewerThanAll, type Operation } from "../versions/operations.ts";
+import { containsOperation, isNewerThanAll, type Operation } from "../versions/operations.ts";
 
-/** A forwarding node can give up on a silent owner after 800 ms, and a client after 1,600 ms. */
-export const silentOwnerMs = 750;
-const silentNodeMs = 1_500;
-/** Under last-write-wins, a put is late after this time. */
-export const lwwAgeMsMax = 50;
+/** A call can be aborted at any time, so only a write younger than this needs no check. */
+const freshMsMax = 50;
 const never = Number.POSITIVE_INFINITY;
 
 interface DelayLimits {
@@ -34,20 +32,49 @@ interface DelayLimits {
 }
 
 const delayLimits: Record<WriteCaller, DelayLimits> = {
-  // A call can be aborted at any time.
-  first: { checkMs: 50, refuseMs: silentOwnerMs },
+  first: { checkMs: freshMsMax, refuseMs: silentOwnerMs },
   repeat: { checkMs: silentOwnerMs, refuseMs: silentNodeMs },
   waiting: { checkMs: silentOwnerMs, refuseMs: never },
   unknown: { checkMs: -1, refuseMs: never },
 };
 
-interface OrdinaryWrite {
+/** A put needs no read of its own, so only a put can get the verdict `read-first`. */
+interface Put {
+  readonly kind: "put";
   readonly operation: Operation;
-  readonly sent: SendTime;
+  readonly isLww: boolean;
+  /** The reads that earlier verdicts asked for, oldest first. */
+  readonly reads: readonly ResultOf<"found">[];
+  readonly firstCheckedAt: Millis;
+}
+
+interface OrdinaryUpdate {
+  readonly kind: "update";
+  readonly operation: Operation;
+  readonly found: ResultOf<"found">;
   readonly isDeduplicated: boolean;
   readonly isLww: boolean;
   /** An earlier update of the same batch has changed the key. */
   readonly followsWrite: boolean;
+}
+
+/** A write, and what the node knows about its key. `found` does not include the write. */
+type CheckedWrite =
+  | Put
+  | OrdinaryUpdate
+  /** A set between its read and its put, which is checked too. */
+  | { readonly kind: "set"; readonly operation: Operation; readonly found: ResultOf<"found"> }
+  /** An update of which an earlier attempt is stored. */
+  | { readonly kind: "duplicate" }
+  /** `writtenAt` is the timestamp of the key's latest write. */
+  | { readonly kind: "consistent"; readonly writtenAt: Millis };
+
+type LateVerdict = "apply" | "read-first" | "refuse";
+
+/** Whether a put could be late in some bucket. It saves most puts the bucket lookup. */
+export function mayBeLate({ at, deadlineAt, caller, isAwaited }: SendTime, now: Millis): boolean {
+  if (caller === "unknown" || now > deadlineAt) return true;
+  return now - at > (isAwaited ? silentOwnerMs : freshMsMax);
 }
 
 export type LateCheckDeps = Pick<NodeContext, "wallTime" | "resumedAt" | "clockSkewMs">;
@@ -66,39 +93,73 @@ export class LateCheck {
     this.#resumedAt = deps.resumedAt();
   }
 
-  /** Whether a write must be refused, given a read of its key that does not include it. */
-  refusesOrdinaryWrite(write: OrdinaryWrite, found: ResultOf<"found">): boolean {
-    const { operation, sent } = write;
-    return (
-      this.isAbandoned(sent, write.isDeduplicated) ||
-      (write.followsWrite && this.mayBeAbandoned(sent)) ||
-      this.mayUndoWrite(operation, sent, found) ||
-      (write.isLww && this.#mayRepeatEvictedWrite(operation, sent, found))
-    );
+  verdict(sent: SendTime, write: CheckedWrite): LateVerdict {
+    if (write.kind === "put") return this.#putVerdict(sent, write);
+    return this.#refuses(sent, write) ? "refuse" : "apply";
   }
 
-  /** Whether a write must be refused, given the timestamp of its key's latest write. */
-  refusesConsistentWrite(sent: SendTime, writtenAt: Millis): boolean {
-    const mayUndo = this.mayBeAbandoned(sent) && this.#mayFollow(writtenAt, sent);
-    return mayUndo || this.isAbandoned(sent, false);
+  #putVerdict(sent: SendTime, { operation, isLww, reads, firstCheckedAt }: Put): LateVerdict {
+    const found = reads.at(-1);
+    if (found === undefined) return this.#verdictBeforeRead(sent, isLww);
+    const isDuplicate = containsOperation(found.context.operations, operation);
+    // Read again if this node may have paused during the read. Also do so for a duplicate, so
+    // that read repair first delivers the stored attempt, whose timestamp then stands.
+    const isSlow = Math.round(this.now - firstCheckedAt) > freshMsMax;
+    if (reads.length === 1 && (isSlow || isDuplicate)) return "read-first";
+    if (isDuplicate) return "apply";
+    const update = { operation, found, isLww, isDeduplicated: true, followsWrite: false };
+    return this.verdict(sent, { kind: "update", ...update });
+  }
+
+  #verdictBeforeRead(sent: SendTime, isLww: boolean): LateVerdict {
+    if (this.#isAbandoned(sent, true)) return "refuse";
+    // In other buckets a put replaces only what it saw, so a short delay is not worth a read.
+    const isLongDelay = sent.caller === "unknown" || this.#delayMs(sent) > silentOwnerMs;
+    const needsRead = (isLww && !sent.isAwaited) || (isLongDelay && this.#mayBeAbandoned(sent));
+    if (!needsRead) return "apply";
+    // Tombstone GC may have removed every trace of a later delete.
+    return isLww && this.now - sent.at > deadlineMsMax ? "refuse" : "read-first";
+  }
+
+  #refuses(sent: SendTime, write: Exclude<CheckedWrite, Put>): boolean {
+    switch (write.kind) {
+      case "update":
+        return (
+          this.#isAbandoned(sent, write.isDeduplicated) ||
+          (write.followsWrite && this.#mayBeAbandoned(sent)) ||
+          this.#mayUndoWrite(write.operation, sent, write.found) ||
+          (write.isLww && this.#mayRepeatEvictedWrite(write.operation, sent, write.found))
+        );
+      case "set":
+        return this.#mayUndoWrite(write.operation, sent, write.found);
+      case "duplicate":
+        return (
+          this.#isAbandoned(sent, true) || (sent.caller === "first" && this.#mayBeAbandoned(sent))
+        );
+      case "consistent":
+        return (
+          this.#isAbandoned(sent, false) ||
+          (this.#mayBeAbandoned(sent) && this.#mayFollow(write.writtenAt, sent))
+        );
+    }
   }
 
   /** The time that the write spent in the network or in a paused node, but not in a key's queue. */
-  delayMs({ at, arrivedAt }: SendTime): Millis {
+  #delayMs({ at, arrivedAt }: SendTime): Millis {
     return Math.max(arrivedAt, this.#resumedAt) - at;
   }
 
   /** Whether the write must be refused whatever the key's state. */
-  isAbandoned(sent: SendTime, isDeduplicated: boolean): boolean {
+  #isAbandoned(sent: SendTime, isDeduplicated: boolean): boolean {
     if (sent.caller === "unknown") return false;
     if (this.now > sent.deadlineAt) return true;
-    return !isDeduplicated && this.delayMs(sent) > delayLimits[sent.caller].refuseMs;
+    return !isDeduplicated && this.#delayMs(sent) > delayLimits[sent.caller].refuseMs;
   }
 
   /** Whether the write must be refused if the key was written since it was sent. */
-  mayBeAbandoned(sent: SendTime): boolean {
+  #mayBeAbandoned(sent: SendTime): boolean {
     if (sent.caller === "waiting" && sent.isAwaited) return false;
-    return this.delayMs(sent) > delayLimits[sent.caller].checkMs;
+    return this.#delayMs(sent) > delayLimits[sent.caller].checkMs;
   }
 
   /** Whether a write with this timestamp, by any member's wall clock, may follow the send time. */
@@ -108,8 +169,8 @@ export class LateCheck {
   }
 
   /** Whether the caller may have given up on the write, and the key was written since it was sent. */
-  mayUndoWrite(operation: Operation, sent: SendTime, found: ResultOf<"found">): boolean {
-    if (!this.mayBeAbandoned(sent)) return false;
+  #mayUndoWrite(operation: Operation, sent: SendTime, found: ResultOf<"found">): boolean {
+    if (!this.#mayBeAbandoned(sent)) return false;
     // A value and a tombstone's vector have the coordinator's time, and an ID has the client's.
     const { vector, operations } = found.context;
     const times = [...vector, ...found.written].map(({ time }) => time);
@@ -119,7 +180,7 @@ export class LateCheck {
 
   /** Whether another attempt may have succeeded, and later writes may have evicted its ID. */
   #mayRepeatEvictedWrite(operation: Operation, sent: SendTime, found: ResultOf<"found">): boolean {
-    if (sent.isAwaited || this.now - sent.at <= lwwAgeMsMax) return false;
+    if (sent.isAwaited || this.now - sent.at <= freshMsMax) return false;
     const oldestRecent = found.context.operations[recentOperationsMax - 1];
     return oldestRecent !== undefined && !isNewerThanAll(operation, [oldestRecent]);
   }
@@ -131,7 +192,7 @@ export class LateCheck {
   withoutWait<C extends KeyCommand>(command: C): C {
     if (!isWrite(command) || command.sent?.isAwaited !== true) return command;
     const { sent } = command;
-    const at = this.now - (sent.caller === "waiting" ? 0 : this.delayMs(sent));
+    const at = this.now - (sent.caller === "waiting" ? 0 : this.#delayMs(sent));
     return { ...command, sent: { ...sent, at } };
   }
 

@@ -230,7 +230,8 @@ export class Transaction {
     const { sent } = this.#command;
     const check = new LateCheck(this.#deps, this.#deps.now());
     const writtenAt = Math.max(...locked.map((one) => one.writtenAt));
-    return sent && check.refusesConsistentWrite(sent, writtenAt) ? check.refusal(sent) : undefined;
+    const isLate = sent && check.verdict(sent, { kind: "consistent", writtenAt }) === "refuse";
+    return isLate ? check.refusal(sent) : undefined;
   }
 
   /** A commit that outlasts the timeout would leave the caller with `applied: "maybe"`. */

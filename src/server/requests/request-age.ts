@@ -15,8 +15,8 @@ import {
 import { setBounded } from "../../core/base/bounded-map.ts";
 import { ClockOffset } from "../../core/base/clock-offset.ts";
 import type { Millis } from "../../core/base/ids.ts";
+import { silentOwnerMs } from "../../core/base/timeouts.ts";
 import type { SendTime, WriteCaller, WriteCommand } from "../../core/commands.ts";
-import { silentOwnerMs } from "../../core/requests/late-writes.ts";
 import { valueBytesIn } from "../../core/updates/atomic.ts";
 import type { Operation } from "../../core/versions/operations.ts";
 
