@@ -7,6 +7,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { ResultCallback } from "../commands.ts";
 import { votersOf } from "../consensus/proposer.ts";
+import { isDiskCause, repliesLate } from "../health/verdict.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
 import { fromWireFailure } from "../protocol/failure.ts";
@@ -17,6 +18,7 @@ import type { CommandDeps } from "./command-entry.ts";
 import { adminCommandEntry } from "./command-table.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
 import { type AdminCommand, isObject, toResult, tryParseJson } from "./handler.ts";
+import { knownIssues } from "./health-issues.ts";
 import type { MembershipDeps } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { ScriptSharing } from "./script-sharing.ts";
@@ -91,16 +93,20 @@ export class Admin {
     else this.#run(command, send);
   }
 
-  /** Returns a live voter if this node is not one, as while it joins. */
+  /** Returns a live voter if this node is not one, as while it joins, or if its disk would delay a vote. */
   #findOtherVoter(): NodeId | undefined {
-    const { self, liveness, ring } = this.#deps;
+    const { self, health, liveness, ring } = this.#deps;
     const voters = votersOf(ring().state);
-    if (voters.includes(self) || !supports(ring().state, "passedCommands")) return undefined;
+    const isVoter = voters.includes(self);
+    if (isVoter && !isDiskCause(health.causeOf(self))) return undefined;
+    if (!supports(ring().state, "passedCommands")) return undefined;
     // A leaving voter may lose its vote first. The voter's data centre is a new bucket's default home.
-    const rank = ({ state, dc }: Member): number =>
-      2 * Number(state === "leaving") + Number(dc !== ring().dcOf(self));
+    const rank = ({ id, state, dc }: Member): number =>
+      4 * Number(state === "leaving") +
+      2 * Number(dc !== ring().dcOf(self)) +
+      Number(repliesLate(health, id, "disk"));
     const live = ring().state.members.filter(
-      ({ id }) => voters.includes(id) && liveness.isLive(id),
+      (one) => voters.includes(one.id) && liveness.isLive(one.id) && (!isVoter || rank(one) === 0),
     );
     return live.sort((a, b) => rank(a) - rank(b))[0]?.id;
   }
@@ -191,8 +197,11 @@ export class Admin {
         const { liveness } = this.#deps;
         const isLive = (node: NodeId): boolean => liveness.isLive(node);
         const diagnosis = diagnoseQuorumLoss({ state: this.#deps.ring().state, reports, isLive });
-        if (diagnosis === null) failWithoutDetail();
-        else done({ ...outcome, message: `${outcome.message}; ${diagnosis}` });
+        const faults = knownIssues(this.#deps, false).filter(
+          ({ severity }) => severity === "fault",
+        );
+        const details = [...faults.map(({ message }) => message), diagnosis ?? []].flat();
+        done({ ...outcome, message: [outcome.message, ...details].join("; ") });
       });
     };
     this.#deps.propose(now, change, onOutcome, (1 - diagnosisTimeFraction) * timeoutMs);

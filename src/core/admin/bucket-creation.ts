@@ -31,7 +31,7 @@ export interface BucketCreationDeps extends NodeContext {
   readonly w: number;
   readonly propose: Propose;
   readonly surveys: Surveys;
-  /** Calls `done` when every live node has installed the epoch, or on timeout. */
+  /** Calls `done` when every healthy node has installed the epoch, or on timeout. */
   waitForEpoch(epoch: number, done: () => void): void;
 }
 
@@ -47,7 +47,7 @@ type CheckCallback = (refusal: Failed | undefined) => void;
 type Answers = ReadonlyMap<NodeId, { readonly hasValue: boolean; readonly promised?: Ballot }>;
 
 const tuning = {
-  /** A frozen member counts as unreachable after this time. */
+  /** Bounds the wait for a lost message, and for a sick member without a verdict. */
   surveyMs: 1_500,
   proposalMs: 5_000,
   /** The first voter takes over a bucket that has been pending for this long. */
@@ -150,6 +150,13 @@ export class BucketCreations {
     const { state } = ring();
     const w = findBucket(state, bucket)?.w || this.#deps.w;
     const members = dataBearingMembers(state);
+    const checkQuorum = (answers: Answers): Failed | undefined => {
+      const silent = members.filter((node) => !answers.has(node));
+      if (silent.length >= w) return unreachableError(bucket, silent, w);
+      const dc = findSilentDataCentre(ring(), silent, w);
+      return dc === undefined ? undefined : silentDataCentreError(bucket, dc);
+    };
+    const suffices = (answers: Answers): boolean => checkQuorum(answers) === undefined;
     const ask = (
       place: "hints" | "data",
       nodes: readonly NodeId[],
@@ -159,14 +166,12 @@ export class BucketCreations {
       const question = { ask: "bucket-value", bucket, epoch, place, fence } as const;
       const onAnswers = (answers: Answers): void => {
         const holder = nodes.find((node) => answers.get(node)?.hasValue);
-        const silent = members.filter((node) => !answers.has(node));
-        const small = findSilentDataCentre(ring(), silent, w);
-        if (holder !== undefined) done(notEmptyError(bucket, holder, place));
-        else if (silent.length >= w) done(unreachableError(bucket, silent, w));
-        else if (small !== undefined) done(silentDataCentreError(bucket, small));
+        const refusal =
+          holder === undefined ? checkQuorum(answers) : notEmptyError(bucket, holder, place);
+        if (refusal !== undefined) done(refusal);
         else next(answers);
       };
-      if (!surveys.ask(this.#now, question, tuning.surveyMs, onAnswers, nodes))
+      if (!surveys.ask(this.#now, question, tuning.surveyMs, onAnswers, nodes, suffices))
         done(failed("OVERLOADED", "too many admin commands are running; try again later"));
     };
     const askForData = (answers: Answers): void =>

@@ -49,6 +49,8 @@ const adminCommands = {
         ask: "state",
         partitions: previousStatusOf(args)?.differing,
         withUsage: args["withUsage"] !== false,
+        // A backup needs the report of every node, so the caller must ask for this.
+        skipSlowNodes: args["skipSlowNodes"] === true,
       }),
       reply: (reports, { deps, args, question }) =>
         buildStatus(deps, reports, previousStatusOf(args), question.withUsage),

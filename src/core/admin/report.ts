@@ -32,6 +32,8 @@ export interface PartitionSelection {
 export interface StateQuestion extends PartitionSelection {
   /** Asks for `keyCounts` and `resources`. Releases before 0.3.0 ignore this field. */
   readonly withUsage?: boolean;
+  /** The node that asks does not wait for slow or unresponsive nodes. */
+  readonly skipSlowNodes?: boolean;
 }
 
 /** Expiry times of a node's certificate chain, in milliseconds since the Unix epoch. */

@@ -11,6 +11,7 @@ import { expiresAtMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import type { ResultCallback, ResultOf } from "../commands.ts";
 import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
+import { healthCauses } from "../health/verdict.ts";
 import type { WireFailure } from "../protocol/failure.ts";
 import { findBucket, validateBucketName } from "../ring/buckets.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
@@ -175,6 +176,14 @@ const isStateReport = fields({
   protocol: optional(Number.isInteger),
   epoch: isNonNegative,
   unreachable: optional(listOf(isNonNegative)),
+  health: optional(
+    fields({
+      cause: optional(oneOf(...healthCauses)),
+      unreachable: listOf(isNonNegative),
+      congested: listOf(isNonNegative),
+      hasSlowSync: isBoolean,
+    }),
+  ),
   hasForgottenVotes: isBoolean,
   hints: listOf(fields({ target: isNonNegative, keys: isNonNegative })),
   rebuilding: isNonNegative,

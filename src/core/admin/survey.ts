@@ -1,9 +1,11 @@
 /**
  * Sends a question to every live member and collects the answers for an admin command. Nodes that
- * send no valid answer in time are omitted from the result.
+ * send no valid answer in time are omitted from the result. So are unhealthy nodes, if the other
+ * answers suffice.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import { repliesLate } from "../health/verdict.ts";
 import type { MessageOf, SurveyMessage } from "../messages.ts";
 import type { RingView } from "../ring/ring.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
@@ -19,7 +21,26 @@ import {
 /** Limit on concurrent surveys. Each one sends a message to every node. */
 const surveysMax = 64;
 
+/** The answers to these questions wait for a write to the disk. */
+const diskQuestions: ReadonlySet<SurveyQuestion["ask"]> = new Set<SurveyQuestion["ask"]>([
+  "bucket-value",
+  "checkpoint",
+  "epoch",
+  "repair",
+]);
+
+/** Other surveys start work on each node, or their callers rely on every answer, as `ring force` does. */
+function acceptsPartialAnswers(question: SurveyQuestion, answerCount: number): boolean {
+  if (question.ask === "state") return question.skipSlowNodes === true;
+  if (question.ask === "buckets") return question.withUsage === true;
+  // A script must reach one peer, and an offer has only one recipient.
+  if (question.ask === "scripts") return answerCount > 0;
+  return question.ask === "epoch";
+}
+
 interface PendingSurvey {
+  readonly needs: "disk" | "memory";
+  hasEnoughAnswers(): boolean;
   readonly awaitedNodes: Set<NodeId>;
   readonly deadline: Millis;
   onAnswer(from: NodeId, answer: unknown): void;
@@ -42,14 +63,23 @@ export class Surveys {
     timeoutMs: Millis,
     done: (answers: SurveyAnswers<Question>) => void,
     recipients: readonly NodeId[] = currentMemberIds(this.#deps.ring().state),
+    suffices: (answers: SurveyAnswers<Question>) => boolean = ({ size }) =>
+      acceptsPartialAnswers(question, size),
   ): boolean {
     if (this.#pendingSurveys.size >= surveysMax) return false;
-    const { effects, liveness } = this.#deps;
-    const awaitedNodes = new Set(recipients.filter((id) => liveness.isLive(id)));
+    const { effects, health, liveness } = this.#deps;
+    const needs = diskQuestions.has(question.ask) ? "disk" : "memory";
+    const live = recipients.filter((id) => liveness.isLive(id));
+    // A stall that begins later may be caused by the requested work.
+    const isStalled = (id: NodeId): boolean =>
+      needs === "disk" && health.causeOf(id) === "stalled-disk";
+    const awaitedNodes = new Set(live.filter((id) => !isStalled(id)));
     const request = ++this.#lastRequestId;
     const answers = new Map<NodeId, unknown>();
     this.#pendingSurveys.set(request, {
       awaitedNodes,
+      needs,
+      hasEnoughAnswers: () => suffices(answers as SurveyAnswers<Question>),
       deadline: now + timeoutMs,
       onAnswer: (from, answer) => {
         if (questions[question.ask].isAnswer(answer)) answers.set(from, answer);
@@ -68,7 +98,7 @@ export class Surveys {
       const survey = this.#pendingSurveys.get(message.request);
       if (survey === undefined || !survey.awaitedNodes.delete(from)) return;
       survey.onAnswer(from, tryParseJson(message.answer));
-      if (survey.awaitedNodes.size === 0) this.#finish(message.request, survey);
+      if (this.#isComplete(survey)) this.#finish(message.request, survey);
     }
   }
 
@@ -77,8 +107,15 @@ export class Surveys {
       const { awaitedNodes } = survey;
       for (const node of awaitedNodes)
         if (!this.#deps.liveness.isLive(node)) awaitedNodes.delete(node);
-      if (awaitedNodes.size === 0 || now >= survey.deadline) this.#finish(request, survey);
+        else this.#deps.health.expectReply(now, node);
+      if (this.#isComplete(survey) || now >= survey.deadline) this.#finish(request, survey);
     }
+  }
+
+  #isComplete({ awaitedNodes, needs, hasEnoughAnswers }: PendingSurvey): boolean {
+    const { health, self } = this.#deps;
+    const isLate = (node: NodeId): boolean => node !== self && repliesLate(health, node, needs);
+    return awaitedNodes.size === 0 || ([...awaitedNodes].every(isLate) && hasEnoughAnswers());
   }
 
   #answerQuestion(from: NodeId, { request, question }: MessageOf<"survey">): void {

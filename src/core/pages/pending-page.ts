@@ -12,6 +12,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type { CommandOf, Result } from "../commands.ts";
+import { isDiskCause, repliesLate } from "../health/verdict.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { PendingCommand, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
 import { isSameSet } from "../ring/check-ring.ts";
@@ -210,12 +211,15 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
 
   /** Queries owners until the replies that are expected would complete every quorum. */
   #queryMoreOwners(now: Millis, missing: number[]): void {
-    for (const { reply, isUnresponsive, partitions } of this.#queries)
-      if (reply === undefined && !isUnresponsive) subtract(missing, partitions);
+    const { health, self } = this.deps;
+    const isLate = (node: NodeId): boolean =>
+      node === self ? isDiskCause(health.causeOf(node)) : repliesLate(health, node, "disk");
+    for (const { node, reply, isUnresponsive, partitions } of this.#queries)
+      if (reply === undefined && !isUnresponsive && !isLate(node)) subtract(missing, partitions);
     for (const { node, partitions } of this.#plan.sources) {
       if (this.#queries.some((query) => query.node === node)) continue;
       if (!partitions.some((partition) => isPositive(missing[partition]))) continue;
-      subtract(missing, partitions);
+      if (!isLate(node)) subtract(missing, partitions);
       this.#addQuery(now, node, partitions);
     }
     for (const node of this.#unconfirmedMove ?? []) {

@@ -4,6 +4,7 @@
  * numbered and never resent: a node that misses one disconnects its subscribers.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
+import { repliesLate } from "../health/verdict.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type {
@@ -22,14 +23,17 @@ export interface PubSubDeps extends NodeContext {
 
 type Request = MessageOf<"publish" | "pubsub-query">;
 
+type Done = (answers: readonly PubSubAnswer[]) => void;
+
 interface PendingBroadcast {
   readonly deadlineAt: Millis;
   readonly awaited: Set<NodeId>;
   readonly answers: PubSubAnswer[];
-  done(answers: readonly PubSubAnswer[]): void;
+  /** Undefined once the caller has its answer. A drain still waits for the slow peers. */
+  done: Done | undefined;
 }
 
-/** With the delay of a tick, a caller waits at most 1 s for a silent node. */
+/** With the delay of a tick, a caller waits at most 1 s for a lost message. */
 const replyTimeoutMs = 900;
 const announceIntervalMs = 250;
 const batchBytesTarget = 256 << 10;
@@ -40,8 +44,6 @@ export class PubSub {
   readonly #receiver = new PubSubReceiver();
   /** By request number, oldest first. */
   readonly #pending = new Map<number, PendingBroadcast>();
-  /** The peers that missed a deadline. No caller waits for them until they reply again. */
-  readonly #silentPeers = new Set<NodeId>();
   /** The peers that are known to have seen the current `#sequence`. */
   readonly #currentPeers = new Set<NodeId>();
   #batch: PublishCall[] = [];
@@ -101,12 +103,11 @@ export class PubSub {
       if (answer !== undefined)
         this.#deps.effects.send(from, { kind: "pubsub-reply", started, request, ...answer });
     } else if (started === this.#deps.started) {
-      this.#silentPeers.delete(from);
       if (request === this.#lastPublishRequest) this.#currentPeers.add(from);
       const pending = this.#pending.get(request);
       if (!pending?.awaited.delete(from)) return;
       pending.answers.push(message);
-      if (pending.awaited.size === 0) this.#finish(request, pending);
+      this.#settle(request, pending);
     }
   }
 
@@ -116,11 +117,14 @@ export class PubSub {
   }
 
   tick(now: Millis): void {
-    const { liveness, ring } = this.#deps;
+    const { health, liveness, ring } = this.#deps;
     for (const [request, pending] of this.#pending) {
       const { awaited, deadlineAt } = pending;
-      if (now >= deadlineAt) for (const peer of awaited) this.#silentPeers.add(peer);
-      if (![...awaited].some((peer) => this.#isAwaited(peer))) this.#finish(request, pending);
+      for (const peer of awaited) {
+        if (now >= deadlineAt || !health.isResponsive(peer)) awaited.delete(peer);
+        else health.expectReply(now, peer);
+      }
+      this.#settle(request, pending);
     }
     if (now - this.#announcedAt < announceIntervalMs) return;
     this.#announcedAt = now;
@@ -128,8 +132,7 @@ export class PubSub {
     if (selfState === "left") this.subscriptions.disconnect(now, "this node has left the cluster");
     if (this.#lastRequest === 0 || selfState === "left") return;
     // Without an announcement, a peer would notice a lost batch only at the next one.
-    const isBehind = (peer: NodeId): boolean =>
-      this.#silentPeers.has(peer) || (this.#sequence > 0 && !this.#currentPeers.has(peer));
+    const isBehind = (peer: NodeId): boolean => this.#sequence > 0 && !this.#currentPeers.has(peer);
     const behind = this.#peers().filter((peer) => liveness.isLive(peer) && isBehind(peer));
     if (behind.length === 0 || now - this.#publishedAt < announceIntervalMs) return;
     const announcement = this.#newBatch(now, []);
@@ -149,15 +152,15 @@ export class PubSub {
   }
 
   /** Also sends to suspected peers, so that a node that was only paused misses nothing. */
-  #broadcast(now: Millis, message: Request, done: PendingBroadcast["done"]): void {
-    const { effects, self } = this.#deps;
+  #broadcast(now: Millis, message: Request, done: Done): void {
+    const { effects, health, self } = this.#deps;
     const peers = this.#peers();
     for (const peer of peers) effects.send(peer, message);
     const answers = [this.#serve(now, self, message)!];
-    const awaited = new Set(peers.filter((peer) => this.#isAwaited(peer)));
-    const deadlineAt = now + replyTimeoutMs;
-    if (awaited.size === 0) done(answers);
-    else this.#pending.set(message.request, { deadlineAt, awaited, answers, done });
+    const awaited = new Set(peers.filter((peer) => health.isResponsive(peer)));
+    const pending = { deadlineAt: now + replyTimeoutMs, awaited, answers, done };
+    this.#pending.set(message.request, pending);
+    this.#settle(message.request, pending);
   }
 
   #serve(now: Millis, from: NodeId, message: Request): PubSubAnswer | undefined {
@@ -165,13 +168,12 @@ export class PubSub {
     return this.#receiver.deliver(now, from, message);
   }
 
-  #finish(request: number, { answers, done }: PendingBroadcast): void {
-    this.#pending.delete(request);
-    done(answers);
-  }
-
-  #isAwaited(peer: NodeId): boolean {
-    return this.#deps.liveness.isLive(peer) && !this.#silentPeers.has(peer);
+  #settle(request: number, pending: PendingBroadcast): void {
+    const { awaited, answers, done } = pending;
+    if (awaited.size === 0) this.#pending.delete(request);
+    for (const peer of awaited) if (!repliesLate(this.#deps.health, peer, "memory")) return;
+    pending.done = undefined;
+    done?.([...answers]);
   }
 
   #peers(): NodeId[] {

@@ -15,6 +15,7 @@ import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { CommandOf, Result } from "../commands.ts";
+import { repliesLate } from "../health/verdict.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {
@@ -189,7 +190,7 @@ export class PendingGet extends PendingBatch {
     return this.gets[0]!.command;
   }
 
-  /** A watcher must see the write of whichever owner reported it, so it waits for all that reply. */
+  /** A watcher must see the write of whichever owner reported it, so it waits for all healthy ones. */
   get #isForWatch(): boolean {
     return this.#command.watchDc !== undefined;
   }
@@ -289,11 +290,18 @@ export class PendingGet extends PendingBatch {
     this.trace?.add(now, read.node, describeReply(message));
   }
 
+  /** A write that only a skipped owner has is reported again when the other owners store it. */
+  #expectsHealthyOwner(): boolean {
+    const isCounted = ({ node, state }: ReplicaRead): boolean =>
+      state !== "waiting" || !repliesLate(this.deps.health, node, "disk");
+    return countVotes(this.reads.filter(isCounted)).expected > 0;
+  }
+
   #checkQuorum(now: Millis): void {
     this.#fetchMismatches(now);
     let count = this.#countVotes();
     if (count.strong >= this.quorumSize && this.#hasPendingOwnerQuorum()) {
-      if (count.expected === 0 || !this.#isForWatch) this.#succeed(now);
+      if (!this.#isForWatch || !this.#expectsHealthyOwner()) this.#succeed(now);
       return;
     }
     while (count.strong + count.expected < this.quorumSize) {

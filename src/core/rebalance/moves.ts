@@ -1,5 +1,5 @@
 /**
- * Completes partition moves. The live voter with the lowest ID polls the pending owners. When they
+ * Completes partition moves. The lowest healthy voter by ID polls the pending owners. When they
  * have synced (ring/move-rule.ts), it proposes an epoch that makes them owners and activates the next moves.
  * A duplicate proposal from another node has no effect. One epoch completes a batch of moves.
  *
@@ -10,6 +10,7 @@
 import { groupBy } from "../base/group-by.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
+import { repliesLate } from "../health/verdict.ts";
 import type { CompletenessView, NodeContext, Propose } from "../node-context.ts";
 import { supports } from "../ring/features.ts";
 import { finishLeaves, finishMoves } from "../ring/membership-changes.ts";
@@ -58,7 +59,7 @@ export class MoveCoordinator {
   tick(now: Millis): void {
     if (now < this.#nextCheckAt) return;
     this.#nextCheckAt = now + tuning.checkIntervalMs;
-    if (!this.#isLowestLiveVoter()) return;
+    if (!this.#isLowestHealthyVoter()) return;
     this.#pollCompleteness();
     this.#completeReadyMoves(now);
     this.#redirectBlockedMoves(now);
@@ -66,10 +67,11 @@ export class MoveCoordinator {
     this.#warnIfStuck(now);
   }
 
-  #isLowestLiveVoter(): boolean {
-    const { self, liveness } = this.#deps;
+  #isLowestHealthyVoter(): boolean {
+    const { self, health, liveness } = this.#deps;
     const live = votersOf(this.#deps.ring().state).filter((node) => liveness.isLive(node));
-    return live.includes(self) && live.every((node) => node >= self);
+    const healthy = live.filter((node) => !repliesLate(health, node, "disk"));
+    return self === Math.min(...(healthy.length > 0 ? healthy : live));
   }
 
   #pollCompleteness(): void {

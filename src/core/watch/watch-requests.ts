@@ -8,6 +8,7 @@ import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { pollReplyMs, pollWaitMs, watchesMax } from "../base/watch-poll.ts";
 import type { CommandOf, Result, ResultCallback } from "../commands.ts";
+import { repliesLate } from "../health/verdict.ts";
 import type { NodeContext } from "../node-context.ts";
 import { storesData } from "../ring/ring-state.ts";
 
@@ -64,14 +65,16 @@ export class WatchRequests {
 
   /** Forwards a read to the data centre that its watch follows. False if this node must run it. */
   forwardRead(now: Millis, read: CommandOf<"get" | "range">, answer: ResultCallback): boolean {
-    const { self, liveness, random } = this.#deps;
+    const { self, health, liveness, random } = this.#deps;
     const ring = this.#deps.ring();
     const dc = read.watchDc;
     if (dc === ring.dcOf(self)) return false;
     const members = ring.state.members.filter((one) => one.dc === dc && storesData(one.state));
     if (members.length === 0) return false;
     const live = members.filter(({ id }) => liveness.isLive(id));
-    if (live.length > 0) this.#forward(now, live[random.below(live.length)]!.id, read, answer);
+    const healthy = live.filter(({ id }) => !repliesLate(health, id, "disk"));
+    const best = healthy.length > 0 ? healthy : live;
+    if (best.length > 0) this.#forward(now, best[random.below(best.length)]!.id, read, answer);
     else answer(failed("QUORUM_UNAVAILABLE", `no node in data centre ${JSON.stringify(dc)} is up`));
     return true;
   }
