@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { isConverged, isHealthy, nextPollArgs } from "../../bin/cluster/cluster-health.ts";
 import { statusText } from "../../bin/commands/status.ts";
 import { statusJson } from "../../src/calls/status-json.ts";
+import { issuesOf } from "../../src/core/admin/health-issues.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 
 const node = (id: number, diskFull = false): NodeStatus => ({
@@ -103,3 +104,18 @@ test("the JSON status has each node's hints and partitions", () => {
   const nodes = [{ ...node(1), hints: 5 }];
   expect(statusJson({ ...healthy, nodes })).toMatchObject({ nodes: [{ hints: 5, partitions: 8 }] });
 });
+
+test.each([
+  ["stalled-disk", "STALLED-DISK", "! node 1 has a stalled disk; check the disk", false],
+  ["flapping", "FLAPPING", "! node 1 has had repeated outages; check", true],
+  ["recovering", "up", "  node 1 is recovering", true],
+] as const)(
+  "status names the cause %s, and --wait ignores a hold-down",
+  (cause, label, line, ends) => {
+    const nodes = [{ ...node(1), health: cause }, node(2), node(3)];
+    const status = { ...healthy, nodes, healthIssues: issuesOf(1, { cause }) };
+    expect(statusText(status)).toMatch(new RegExp(`^ 1 +h:1 +${label} `, "m"));
+    expect(statusText(status)).toContain(line);
+    expect(isConverged(status)).toBe(ends);
+  },
+);

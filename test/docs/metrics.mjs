@@ -61,11 +61,16 @@ export async function metricsPage(everwrite) {
       "- Members, epoch, transfers and under-replicated partitions describe the whole cluster. Aggregate them\n" +
         "  with `max`, and the bucket metrics with `avg`. They are 0 or absent until the node has a ring.",
       "- A [key count](monitoring.md#key-counts) that is unknown has no sample, and a prefix-limited token gets none.\n" +
-        "  All other metrics exist from startup.",
+        "  Metrics with a `node` or `peer` label need a ring. All others exist from startup.",
     ].join("\n"),
     table(
       ["Label", "Values"],
       [
+        [
+          "`node`, `peer`",
+          "A node ID. The `everwrite_peer_` and back-pressure metrics have one series for each `peer`.",
+        ],
+        ["`cause`", "A [health condition](monitoring.md#node-health)"],
         ["`protocol`", "`native` (the Node client and kvctl), `http`, or `redis` with `--redis`"],
         ["`op`", "`get`, `put`, `delete`, `increment`, `expire`, `scan` (one page) or `admin`"],
         [

@@ -140,3 +140,57 @@ tests:
         eval_time: 35m
         exp_samples:
           - { labels: '{alertname="EverwriteClockSkew", job="everwrite-bad"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="stalled-disk"}', values: "1" }
+      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="stalled-disk"}', values: "0" }
+      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}', values: "1" }
+    promql_expr_test:
+      - expr: count by (alertname, job, node, cause) (ALERTS{alertstate="firing"})
+        eval_time: 0m
+        exp_samples:
+          - { labels: '{alertname="EverwriteDiskStalled", job="everwrite-bad", node="2", cause="stalled-disk"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="slow-disk"}', values: "1" }
+      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="slow-disk"}', values: "0" }
+      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}', values: "1" }
+    promql_expr_test:
+      - expr: count by (alertname, job, node, cause) (ALERTS{alertstate="firing"})
+        eval_time: 0m
+        exp_samples:
+          - { labels: '{alertname="EverwriteDiskSlow", job="everwrite-bad", node="2", cause="slow-disk"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="slow-node"}', values: "1" }
+      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="slow-node"}', values: "0" }
+      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}', values: "1" }
+    promql_expr_test:
+      - expr: count by (alertname, job, node, cause) (ALERTS{alertstate="firing"})
+        eval_time: 0m
+        exp_samples:
+          - { labels: '{alertname="EverwriteNodeUnhealthy", job="everwrite-bad", node="2", cause="slow-node"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="slow-link"}', values: "1" }
+      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="slow-link"}', values: "0" }
+      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}', values: "1" }
+    promql_expr_test:
+      - expr: count by (alertname, job, node, cause) (ALERTS{alertstate="firing"})
+        eval_time: 0m
+        exp_samples:
+          - { labels: '{alertname="EverwriteLinkUnhealthy", job="everwrite-bad", node="2", cause="slow-link"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'everwrite_back_pressure_waits_total{job="everwrite-bad"}', values: "0+600x40" }
+      - { series: 'everwrite_back_pressure_waits_total{job="everwrite-good"}', values: "0+1x40" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="EverwriteBackPressure", job="everwrite-bad"}', value: 1 }

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { spawnSync } from "../../support/blocking-spawn.mjs";
 import { root } from "../../support/root.ts";
+import { waitFor } from "../../support/wait-for.mjs";
 import { NodeFixture } from "../node-fixture.ts";
 import { scrapeText } from "./scrape.ts";
 
@@ -22,7 +23,12 @@ let metrics = "";
 beforeAll(async () => {
   const node = await fixture.start("a", { n: 1 });
   await (await fixture.connect(node)).set("key", "value");
-  metrics = await scrapeText(node);
+  // The metrics of links have no series without a peer.
+  await fixture.start("b", { join: [node.address] });
+  await waitFor("a round trip", async () => {
+    metrics = await scrapeText(node);
+    return metrics.includes("everwrite_peer_round_trip_seconds{");
+  });
 });
 afterAll(() => fixture.close());
 

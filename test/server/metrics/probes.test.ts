@@ -117,3 +117,29 @@ test("both probes fail after a failed fsync", async () => {
   const failure = expect.stringMatching(/^503 LOG_FAILED/);
   expect(await health).toEqual({ livez: failure, readyz: failure, ready: 0 });
 });
+
+test("a lone node whose fast disk stalls stays live, and is not ready until the fsync returns", async () => {
+  const node = await fixture.start("a", { n: 1, durability: "sync" });
+  const client = await fixture.connect(node);
+  const blocking = vi.spyOn(fs, "fdatasyncSync");
+  const sync = vi.spyOn(fs, "fdatasync").mockImplementation((_fd, done) => done(null));
+  for (let i = 0; i < 30; i++) await client.set("key", "value");
+  expect(blocking).not.toHaveBeenCalled();
+
+  const stalled: fs.NoParamCallback[] = [];
+  sync.mockImplementation((_fd, done) => void stalled.push(done));
+  void client.set("key", "value").catch(() => undefined);
+  try {
+    await expect.poll(() => probe(node, "/readyz")).toMatch(/^503 .*node 1 has a stalled disk/);
+    expect(await probe(node, "/livez")).toBe(ok);
+    expect(await client.admin("status")).toMatchObject({ nodes: [{ health: "stalled-disk" }] });
+    const metrics = await scrape(node);
+    expect(metrics['node_unhealthy{node="1",cause="stalled-disk"}']).toBe(1);
+    expect(metrics["fsync_running_seconds"]).toBeGreaterThan(0);
+    expect(metrics["fsync_duration_seconds_count"]).toBeGreaterThanOrEqual(30);
+  } finally {
+    sync.mockRestore();
+    for (const done of stalled) done(null);
+  }
+  await expect.poll(() => probe(node, "/readyz")).toMatch(/^200 ok/);
+});
