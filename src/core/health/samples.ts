@@ -26,10 +26,11 @@ export class Samples {
     return this.#median > limitMs && this.latest > limitMs;
   }
 
-  /** True if the delay has been high for four samples and is not falling, as it does after a burst. */
+  /** True if four samples are high, unless the delay is falling quickly, as it does after a burst. */
   staysAbove(limitMs: Millis): boolean {
-    if (this.#median <= limitMs || this.latest < 0.9 * this.#values[1]!) return false;
-    return this.#values.slice(0, 4).every((ms) => ms > limitMs / 2);
+    const isFalling = this.latest < Math.max(limitMs / 2, this.#values[1]! - limitMs);
+    if (isFalling || this.#median <= limitMs) return false;
+    return this.#values.filter((ms) => ms > limitMs / 2).length >= 4;
   }
 }
 
