@@ -5,13 +5,13 @@
 
 import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
 import type { Failure } from "./base/failure.ts";
+import type { HealthCause } from "./base/health.ts";
 import type { Actor, Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyCounts } from "./base/key-counts.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
-import type { HealthCause } from "./health/verdict.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { PubSubCall } from "./pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";

@@ -1,10 +1,10 @@
 /** All peer and client messages. docs/formats/protocol.md specifies their encoding. */
 
+import type { HealthReport } from "./base/health.ts";
 import type { Actor, Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { Command, RangeQuery, Result } from "./commands.ts";
-import type { HealthReport } from "./health/verdict.ts";
 import type { PubSubMessage } from "./pubsub-messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";

@@ -1,10 +1,10 @@
 /** The dependencies that a node's state machines share, and the interfaces between them. */
 
 import type { Failed } from "./base/failure.ts";
+import type { HealthView } from "./base/health.ts";
 import type { Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Random } from "./base/random.ts";
 import type { EffectSink } from "./events.ts";
-import type { HealthView } from "./health/verdict.ts";
 import type { ReplicaStatus } from "./messages.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";

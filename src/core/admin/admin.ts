@@ -4,10 +4,10 @@
  */
 
 import { type Failed, failed } from "../base/failure.ts";
+import { isDiskCause, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { ResultCallback } from "../commands.ts";
 import { votersOf } from "../consensus/proposer.ts";
-import { isDiskCause, repliesLate } from "../health/verdict.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
 import { fromWireFailure } from "../protocol/failure.ts";

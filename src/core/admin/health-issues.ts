@@ -1,6 +1,7 @@
 /** Describes a node's health. The status, the log, the probes and the metrics share these issues. */
+
+import { type HealthCause, type HealthView, isDiskCause } from "../base/health.ts";
 import type { NodeId } from "../base/ids.ts";
-import { type HealthCause, type HealthView, isDiskCause } from "../health/verdict.ts";
 import type { NodeContext } from "../node-context.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 

@@ -3,9 +3,9 @@
  * live nodes, so `rootsAgree` compares current Merkle roots.
  */
 import type { DamagedTable } from "../base/damage.ts";
+import type { HealthCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
-import type { HealthCause } from "../health/verdict.ts";
 import type { NodeContext } from "../node-context.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
 import {

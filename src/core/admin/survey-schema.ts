@@ -6,12 +6,12 @@
 
 import type { RepairTotals } from "../anti-entropy/exchange.ts";
 import type { ScrubAction, ScrubReport } from "../base/damage.ts";
+import { healthCauses } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { expiresAtMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import type { ResultCallback, ResultOf } from "../commands.ts";
 import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
-import { healthCauses } from "../health/verdict.ts";
 import type { WireFailure } from "../protocol/failure.ts";
 import { findBucket, validateBucketName } from "../ring/buckets.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";

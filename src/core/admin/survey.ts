@@ -4,8 +4,8 @@
  * answers suffice.
  */
 
+import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import { repliesLate } from "../health/verdict.ts";
 import type { MessageOf, SurveyMessage } from "../messages.ts";
 import type { RingView } from "../ring/ring.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";

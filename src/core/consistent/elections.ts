@@ -10,8 +10,8 @@
  *    owner that loses its disk can learn from the others every ballot that it has served.
  */
 
+import type { HealthView } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { HealthView } from "../health/verdict.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";

@@ -15,10 +15,10 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
+import { isDiskCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import type { StoreOutcome } from "../events.ts";
-import { isDiskCause } from "../health/verdict.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
   handOverTasks,

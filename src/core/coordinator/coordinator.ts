@@ -6,6 +6,7 @@
  */
 
 import { failed, overloaded } from "../base/failure.ts";
+import { isDiskCause } from "../base/health.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
@@ -18,7 +19,6 @@ import {
   type ResultCallback,
   shiftSendTime,
 } from "../commands.ts";
-import { isDiskCause } from "../health/verdict.ts";
 import type { ForwardPath, ReplicaMessage } from "../messages.ts";
 import { OrdinaryUpdates } from "../owner/ordinary-updates.ts";
 import { PendingOwnerRequest } from "../owner/owner-request.ts";

@@ -5,6 +5,14 @@
  *
  * Verdicts choose where requests go. Safety never depends on them.
  */
+
+import {
+  type HealthCause,
+  type HealthReport,
+  type HealthView,
+  rankOfCause,
+  ranks,
+} from "../base/health.ts";
 import type { Millis, NodeId, Ticket } from "../base/ids.ts";
 import { unresponsiveMs } from "../base/timeouts.ts";
 import type { Message } from "../messages.ts";
@@ -15,13 +23,6 @@ import { HoldDown } from "./hold-down.ts";
 import { LocalDelays } from "./local-delays.ts";
 import { PeerHealth } from "./peer-health.ts";
 import { SendDelay } from "./send-delay.ts";
-import {
-  type HealthCause,
-  type HealthReport,
-  type HealthView,
-  rankOfCause,
-  ranks,
-} from "./verdict.ts";
 
 export interface HealthDeps
   extends Pick<NodeContext, "self" | "started" | "effects" | "liveness" | "ring"> {

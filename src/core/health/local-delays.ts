@@ -2,9 +2,10 @@
  * Measures this node's disk and event loop, and compares them with its peers'. Delays that the node's
  * own work explains do not count, because that work would follow the leadership to another node.
  */
+
+import type { HealthReport } from "../base/health.ts";
 import type { Millis, Ticket } from "../base/ids.ts";
 import { Samples, upperMedianOf } from "./samples.ts";
-import type { HealthReport } from "./verdict.ts";
 
 const tuning = {
   /** A delay is slow above this multiple of the peers' median, plus a margin. */

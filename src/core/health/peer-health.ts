@@ -1,10 +1,11 @@
 /** What this node knows about one peer: its silence, its outages and its latest report. */
+
+import { type HealthCause, type HealthReport, rankOfCause } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { SilenceTimer } from "../base/silence.ts";
 import { pingIntervalMs, unresponsiveMs } from "../base/timeouts.ts";
 import { HoldDown } from "./hold-down.ts";
 import { SendDelay } from "./send-delay.ts";
-import { type HealthCause, type HealthReport, rankOfCause } from "./verdict.ts";
 
 export class PeerHealth {
   readonly id: NodeId;

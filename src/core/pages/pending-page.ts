@@ -9,10 +9,10 @@
 
 import type { ClusterCode } from "../base/error-codes.ts";
 import { type Failed, failed } from "../base/failure.ts";
+import { isDiskCause, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type { CommandOf, Result } from "../commands.ts";
-import { isDiskCause, repliesLate } from "../health/verdict.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { PendingCommand, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
 import { isSameSet } from "../ring/check-ring.ts";

@@ -1,5 +1,5 @@
 /** The layout of the health report in pings and pongs. */
-import { type HealthReport, healthCauses } from "../health/verdict.ts";
+import { type HealthReport, healthCauses } from "../base/health.ts";
 import { varints } from "./background-messages.ts";
 import { type Codec, flag, list, oneOf, struct, varint } from "./layout.ts";
 

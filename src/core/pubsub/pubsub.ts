@@ -3,8 +3,9 @@
  * to every member, so a subscription is in effect everywhere as soon as it is added. Batches are
  * numbered and never resent: a node that misses one disconnects its subscribers.
  */
+
+import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import { repliesLate } from "../health/verdict.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type {

@@ -12,10 +12,10 @@
 
 import type { ClusterCode } from "../base/error-codes.ts";
 import { failed } from "../base/failure.ts";
+import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { CommandOf, Result } from "../commands.ts";
-import { repliesLate } from "../health/verdict.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {

@@ -8,9 +8,9 @@
  */
 
 import { groupBy } from "../base/group-by.ts";
+import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
-import { repliesLate } from "../health/verdict.ts";
 import type { CompletenessView, NodeContext, Propose } from "../node-context.ts";
 import { supports } from "../ring/features.ts";
 import { finishLeaves, finishMoves } from "../ring/membership-changes.ts";

@@ -3,9 +3,9 @@
  * request, because an update that reaches a frozen or stopping node cannot be sent again.
  */
 
+import { ranks } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { pingIntervalMs, silentOwnerMs } from "../base/timeouts.ts";
-import { ranks } from "../health/verdict.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { supports } from "../ring/features.ts";

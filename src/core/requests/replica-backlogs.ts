@@ -3,8 +3,9 @@
  * outrun the other replicas. Their writes would pile up in memory, and then become hints. Results
  * therefore wait while such a replica is far behind, unless it stays slower than its peers.
  */
+
+import type { HealthView } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { HealthView } from "../health/verdict.ts";
 
 export interface BacklogTuning {
   /** Answered writes that a replica may leave unacknowledged before results wait for it. */

@@ -5,10 +5,10 @@
  */
 
 import { failed } from "../base/failure.ts";
+import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { pollReplyMs, pollWaitMs, watchesMax } from "../base/watch-poll.ts";
 import type { CommandOf, Result, ResultCallback } from "../commands.ts";
-import { repliesLate } from "../health/verdict.ts";
 import type { NodeContext } from "../node-context.ts";
 import { storesData } from "../ring/ring-state.ts";
 

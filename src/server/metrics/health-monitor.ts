@@ -1,7 +1,7 @@
 /** Reads the core's health verdicts for the log, the readiness probe and the metrics. */
 import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
+import { repliesLate } from "../../core/base/health.ts";
 import type { NodeId } from "../../core/base/ids.ts";
-import { repliesLate } from "../../core/health/verdict.ts";
 import type { Node } from "../../core/node.ts";
 import { currentMemberIds } from "../../core/ring/ring-state.ts";
 import { HealthLog } from "../logging/health-log.ts";

@@ -1,5 +1,5 @@
 /** The causes for which a node is unhealthy, and what the other state machines may ask about them. */
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { Millis, NodeId } from "./ids.ts";
 
 /** In wire order. */
 export const healthCauses = [
