@@ -92,6 +92,8 @@ describe.each(["lww", "consistent"] as const)("in a bucket of kind %s", (kind) =
         cluster.crash(node, 1);
         await cluster.restart(node);
       }
+      // Node 3 exchanges no copies, so it must not lead: wait for the others' hold-downs.
+      await cluster.run(12_000);
       const { events } = await follow(scenario, db, { prefix: "", cursor: watch.cursor });
       expect(events).toEqual(["reset", `put ${keyLedBy(scenario, 1)} 1`, "ready"]);
     }));
