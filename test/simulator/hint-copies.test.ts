@@ -1,7 +1,6 @@
 /** Hinted handoff keeps the acknowledged copies of a write on separate disks. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { votersOf } from "../../src/core/consensus/proposer.ts";
 import { SimCluster } from "./cluster.ts";
 import { ownersOf, put } from "./scenario-steps.ts";
 import { keyFrom } from "./workload.ts";
@@ -11,11 +10,9 @@ function holdersOf({ monitor }: SimCluster, key: string): NodeId[] {
 }
 
 test("a leaving node passes its hint to a node without another hint of the key", async () => {
-  const cluster = new SimCluster({ seed: 1, nodes: 7, n: 2, r: 2, w: 2, partitions: 2 });
+  const cluster = new SimCluster({ seed: 1, nodes: 9, n: 2, r: 2, w: 2, partitions: 4 });
   await cluster.start();
-  const keepsMajority = (name: string): boolean =>
-    ownersOf(cluster, name).some((id) => !votersOf(cluster.ring).includes(id));
-  const key = [..."abcdefgh"].find(keepsMajority)!;
+  const key = "k";
   for (const owner of ownersOf(cluster, key)) cluster.crash(owner);
   await cluster.run(5_000);
   // A node without partitions can leave while both owners are down.
