@@ -228,7 +228,19 @@ class KeyRules {
       this.#isExempt("stale-read", !isVisible) ||
       this.#isExempt("unread-value", !wasSeen) ||
       this.#isExempt("concurrent-update", this.#writes.some(mayRestore)) ||
+      this.#isExempt("expired-reset", this.#mayOutliveReset(write, later, read)) ||
       this.#isExempt(clockError, this.#mayBeMisordered(later, write))
+    );
+  }
+
+  /** A set of a plain integer does not wait in the owner's queue, so an increment can be its sibling. */
+  #mayOutliveReset(write: KeyCall, reset: KeyCall, read: KeyCall): boolean {
+    const isConcurrentIncrement = ({ kind, start, end }: KeyCall): boolean =>
+      kind === "increment" && start <= reset.end && end >= reset.start;
+    return (
+      this.#mayExpire(reset, read) &&
+      this.#mayBeInStartValue(write) &&
+      this.#writes.some(isConcurrentIncrement)
     );
   }
 

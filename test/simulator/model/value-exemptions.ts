@@ -28,6 +28,10 @@ export const valueExemptions = {
     guarantees,
     "If two `set`, `put` or `modify` calls of a counter are concurrent and it is also incremented, only one of their numbers may remain.",
   ),
+  "expired-reset": permittedBy(
+    guarantees,
+    "If a `set` with a TTL expires before the next write, a concurrent increment's sibling can remain, with the earlier total.",
+  ),
   "set-with-clock-error": permittedBy(
     guarantees,
     "A retried or hedged `set` overwrites nothing if it finds a write that began after it and an earlier attempt may be stored.",
