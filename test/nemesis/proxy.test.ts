@@ -4,8 +4,12 @@
  */
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, expect, test } from "vitest";
+import {
+  canResolveSources,
+  procSourceResolver,
+} from "../../bench/cluster/injection/connection-source.ts";
 import { LinkTable, perfectQuality } from "../../bench/cluster/injection/links.ts";
-import { NodeProxy } from "../../bench/cluster/injection/proxy.ts";
+import { NodeProxy, type SourceResolver } from "../../bench/cluster/injection/proxy.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import { buildFaultSchedule } from "./schedule.ts";
 
@@ -18,7 +22,7 @@ afterEach(() => {
 /**
  * Starts an echo server behind a proxy, as host 1. The server converts its replies to upper case.
  */
-async function open() {
+async function open(resolveSource: SourceResolver = () => 2) {
   const received: string[] = [];
   const server = createServer((socket) => {
     socket.on("error", () => undefined);
@@ -37,7 +41,7 @@ async function open() {
     target: { host: "127.0.0.1", port },
     links,
     random: seededRandom(1),
-    resolveSource: () => 2,
+    resolveSource,
   });
   closers.push(() => proxy.close());
   return { links, heard: received, dial: () => dial(proxy.address) };
@@ -167,6 +171,19 @@ test("senders share a link's bandwidth, and idle time earns no credit", () => {
   expect(links.reserve(toClient, 100, 0, 0)).toBe(100);
   expect(links.reserve(toServer, 100, 900, 900)).toBe(1_000);
 });
+
+test.runIf(canResolveSources())(
+  "simultaneous connections are attributed to their process",
+  async () => {
+    const { links, dial: dialNow } = await open(
+      procSourceResolver(() => new Map([[2, process.pid]])),
+    );
+    const connections = Array.from({ length: 20 }, dialNow);
+    for (const { socket } of connections) socket.write("a");
+    await expect.poll(() => connections.every(({ seen }) => seen.text === "A")).toBe(true);
+    expect(links.blackhole(toServer)).toBe(20);
+  },
+);
 
 test("disabling one fault does not change the schedule of the others", () => {
   const faults = ["a", "b", "c"].map((name, i) => ({ name, meanIntervalMs: 500 * (i + 1) }));

@@ -2,11 +2,16 @@
  * Uses /proc to find which node opened a loopback connection. If no node opened the connection, it
  * is attributed to the clients.
  */
-import { existsSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { existsSync, readdirSync, readlinkSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { clientHostId, type HostId } from "./links.ts";
 import type { Endpoint, SourceResolver } from "./proxy.ts";
 
 const tcpTablePath = "/proc/net/tcp";
+/** A read can miss a socket if the table changes meanwhile. */
+const readsMax = 3;
+let lastRead: Promise<unknown> = Promise.resolve();
+let nextRead: Promise<string> | undefined;
 
 export function canResolveSources(): boolean {
   return existsSync(tcpTablePath) && existsSync("/proc/self/fd");
@@ -17,8 +22,8 @@ export function canResolveSources(): boolean {
  * owns the connecting socket. `processes` returns the PID of each running node.
  */
 export function procSourceResolver(processes: () => ReadonlyMap<HostId, number>): SourceResolver {
-  return (remote, local) => {
-    const inode = inodeOf(remote, local);
+  return async (remote, local) => {
+    const inode = await inodeOf(remote, local);
     if (inode === undefined) return clientHostId;
     for (const [hostId, pid] of processes()) if (holdsSocket(pid, inode)) return hostId;
     return clientHostId;
@@ -26,14 +31,26 @@ export function procSourceResolver(processes: () => ReadonlyMap<HostId, number>)
 }
 
 /** Returns the inode of the connecting socket, which has `remote` as its local address. */
-function inodeOf(remote: Endpoint, local: Endpoint): string | undefined {
-  const ends = [hexPort(remote), hexPort(local)];
-  for (const line of readFileSync(tcpTablePath, "latin1").split("\n")) {
-    const fields = line.trim().split(/\s+/);
-    const ports = [fields[1], fields[2]].map((address) => address?.split(":")[1]);
-    if (ports[0] === ends[0] && ports[1] === ends[1]) return fields[9];
+async function inodeOf(remote: Endpoint, local: Endpoint): Promise<string | undefined> {
+  const entry = new RegExp(`:${hexPort(remote)} \\w+:${hexPort(local)}(?: +\\S+){6} +(\\d+)`);
+  for (let read = 0; read < readsMax; read++) {
+    const inode = entry.exec(await readTcpTable())?.[1];
+    if (inode !== undefined) return inode;
   }
   return undefined;
+}
+
+/**
+ * Callers share the next read, which takes 10 ms or more. A blocking read for each connection would
+ * delay the proxied traffic, and so cause further reconnections.
+ */
+function readTcpTable(): Promise<string> {
+  nextRead ??= lastRead.then(() => {
+    nextRead = undefined;
+    return readFile(tcpTablePath, "latin1");
+  });
+  lastRead = nextRead.catch(() => undefined);
+  return nextRead;
 }
 
 function hexPort({ port }: Endpoint): string {

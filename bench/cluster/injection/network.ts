@@ -14,7 +14,7 @@ export class LoopbackNetwork {
 
   /**
    * Opens a proxy for a port of the host, and returns the proxy's address. `clientsOnly` saves the
-   * search for each connection's source, which blocks for milliseconds.
+   * search for each connection's source, which takes milliseconds.
    */
   async addProxy(hostId: HostId, port: number, { clientsOnly = false } = {}): Promise<string> {
     const proxy = await NodeProxy.open({

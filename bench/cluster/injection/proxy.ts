@@ -17,7 +17,7 @@ export interface Endpoint {
 }
 
 /** Identifies the host that opened an accepted connection. */
-export type SourceResolver = (remote: Endpoint, local: Endpoint) => HostId;
+export type SourceResolver = (remote: Endpoint, local: Endpoint) => HostId | Promise<HostId>;
 
 export interface NodeProxyOptions {
   readonly hostId: HostId;
@@ -51,7 +51,10 @@ export class NodeProxy {
 
   private constructor(options: NodeProxyOptions) {
     this.#options = options;
-    this.#server = createServer({ noDelay: true }, (socket) => this.#accept(socket));
+    this.#server = createServer({ noDelay: true }, (socket) => {
+      socket.on("error", () => undefined);
+      this.#accept(socket).catch(() => socket.destroy());
+    });
   }
 
   get address(): string {
@@ -65,13 +68,17 @@ export class NodeProxy {
     for (const relay of [...this.#relays]) relay.reset();
   }
 
-  #accept(downstream: Socket): void {
+  async #accept(downstream: Socket): Promise<void> {
     const { hostId, target, links, random, resolveSource } = this.#options;
     const { remoteAddress = "", remotePort = 0, localAddress = "", localPort = 0 } = downstream;
-    const from = resolveSource(
+    const from = await resolveSource(
       { host: remoteAddress, port: remotePort },
       { host: localAddress, port: localPort },
     );
+    if (downstream.destroyed || !this.#server.listening) {
+      downstream.destroy();
+      return;
+    }
     const relay = new Relay({
       link: { from, to: hostId },
       downstream,
@@ -110,7 +117,6 @@ class Relay implements ProxiedConnection {
     this.link = options.link;
     this.#options = options;
     options.downstream.pause();
-    options.downstream.on("error", () => undefined);
     options.downstream.once("close", () => this.#onSocketClose());
   }
 
