@@ -3,7 +3,7 @@ import { ValuePool } from "../../../lib/keys.ts";
 import type { LastingFault } from "../../injection/lasting-faults.ts";
 import type { LinkTable } from "../../injection/links.ts";
 import { type RequestSample, sleep } from "../recording.ts";
-import type { CallKind, FaultCluster } from "./cluster.ts";
+import { type CallKind, type FaultCluster, keysPerCall } from "./cluster.ts";
 
 /** Load after the fault's end. It includes the return of the leadership after a first outage. */
 export const recoverySeconds = 15;
@@ -32,6 +32,13 @@ interface RunOptions {
   readonly seconds: number;
   readonly warmUpSeconds: number;
   readonly valueBytes: number;
+}
+
+/** Elects the leader of every key in a closed loop, so that the fixed-rate load starts without a backlog. */
+export async function useEveryKey({ calls }: FaultCluster, valueBytes: number): Promise<void> {
+  const values = new ValuePool(valueBytes);
+  for (let i = 0; i < keysPerCall; i++)
+    await Promise.all(calls.map(({ send }) => send(i, values.valueAt(i))));
 }
 
 export async function recordFault(

@@ -15,7 +15,7 @@ import { type FaultStore, keysPerCall } from "./cluster.ts";
 import { etcdUnderFaults } from "./etcd.ts";
 import { everwriteUnderFaults } from "./everwrite.ts";
 import { computeFigures, describeOutliers, findViolations } from "./figures.ts";
-import { type FaultRecording, recordFault, recoverySeconds } from "./run.ts";
+import { type FaultRecording, recordFault, recoverySeconds, useEveryKey } from "./run.ts";
 import { type FaultRow, faultLine, faultMetrics, faultTable } from "./table.ts";
 
 interface FaultRun {
@@ -41,7 +41,7 @@ interface SuiteContext {
 type Outcome = PromiseSettledResult<FaultRecording>;
 
 const control: LastingFault = { name: "control", mustBeReported: false, begin: () => () => {} };
-const estimatedStartupSeconds = 4;
+const estimatedStartupSeconds = 6;
 /** The clients and proxies share this process, so a longer delay of it distorts the figures. */
 const sendDelayMsMax = 200;
 
@@ -126,6 +126,7 @@ async function runBatch(
     try {
       const directory = mkdtempSync(join(parent, `${store.name}-`));
       const cluster = await store.start({ directory, nodes, network, defer });
+      await useEveryKey(cluster, valueBytes);
       const { links } = network;
       recorders.push(() =>
         recordFault(cluster, { ...lasting, fault, links, warmUpSeconds, valueBytes }),
