@@ -37,6 +37,7 @@ import { Incarnations } from "./failure-detector/incarnations.ts";
 import { Liveness } from "./failure-detector/liveness.ts";
 import { StartupContact } from "./failure-detector/startup-contact.ts";
 import { Health } from "./health/health.ts";
+import { withStalledPeersDown } from "./health/stalled-peers.ts";
 import { HeldMessages } from "./held-messages.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
 import { Markers } from "./markers.ts";
@@ -180,6 +181,7 @@ export class Node implements EffectSink {
       startedOf: (node) => this.#gossip.heartbeatOf(node)?.started,
       share: () => this.#backgroundBudget.share(),
     } satisfies NodeContext;
+    const repairContext = withStalledPeersDown(context);
     const propose: Propose = (...args) => this.#epochs.propose(...args);
     // `...context` comes last for speed: a leading spread gives each object its own V8 hidden
     // class.
@@ -191,7 +193,7 @@ export class Node implements EffectSink {
         queryCompleteness: (node, partitions) =>
           this.#rebalancer.completeness.query(node, partitions),
       },
-      ...context,
+      ...repairContext,
     });
     this.#replicaState = replicaState;
     this.#gossip = new Gossip({
@@ -228,7 +230,7 @@ export class Node implements EffectSink {
       hasNoRequests: () => this.isDrained("coordinator") && this.#pubsub.isDrained,
       hasNoHints: () => this.#handoff.hasNoHints,
       replicaState,
-      ...context,
+      ...repairContext,
     });
     this.#handoff = new HintedHandoff({
       onNoHints: (now, from, since) => replicaState.onHintsDelivered(now, from, since),
@@ -238,7 +240,7 @@ export class Node implements EffectSink {
       replicaState: this.#rebalancer.rebuildView,
       isRebuilding: (node) => (this.#gossip.heartbeatOf(node)?.rebuilding ?? 0) > 0,
       onRoundMismatch: (now, peer, theirs) => watermarks.reconcile(now, peer, theirs),
-      ...context,
+      ...repairContext,
     });
     this.#tombstoneGc = new TombstoneGc({
       formerOwnerCleanup: this.#rebalancer.formerOwnerCleanup,
@@ -539,7 +541,10 @@ export class Node implements EffectSink {
       this.#epochs.onPeerEpoch(now, from, 0);
       return;
     }
-    if (from !== this.#self && this.#health.onMessage(now, from, message))
+    // A peer that has not saved this node's join answers every message with its ring, and serves none.
+    const isRefusal =
+      message.kind === "ring" && !message.state.members.some(({ id }) => id === this.#self);
+    if (from !== this.#self && !isRefusal && this.#health.onMessage(now, from, message))
       this.#liveness.onMessage(from, now);
     switch (message.kind) {
       case "read":

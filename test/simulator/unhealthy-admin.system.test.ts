@@ -207,3 +207,13 @@ test("a healthy voter completes the moves if the lowest voter is slow", async ()
   expect(await cluster.pollUntil(hasLeft, 60_000)).toBe(true);
   expect([...proposers]).toEqual([2]);
 });
+
+test("a repair and a join finish beside a stalled disk", async () => {
+  const cluster = await startWith(faults["stalled-disk"]);
+  await cluster.admin(2, "bucket-create", { name: "locks", consistent: true });
+  const nodes = [2, 3].map((node) => ({ node, failed: 0 }));
+  expect(await cluster.admin(2, "repair", {})).toMatchObject({ nodes });
+  await cluster.join(2);
+  expect(cluster.ring.moves).not.toEqual([]);
+  expect(await cluster.pollUntil(() => cluster.ring.moves.length === 0, 40_000)).toBe(true);
+});
