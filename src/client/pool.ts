@@ -127,7 +127,15 @@ export class ConnectionPool implements ConnectionSource {
     const { position, preferred } = request;
     const ring = this.#ring;
     if (!this.#options.isAware || ring === undefined || position === undefined) {
-      return pickCandidate(this.#roundRobinConnections(), tried, now);
+      const all = this.#roundRobinConnections();
+      if (this.#downNodes.size === 0) return pickCandidate(all, tried, now);
+      const down = all.filter((one) => one.isUnresponsive || this.#isDown(one));
+      return pickPreferringLive(
+        all.filter((one) => !down.includes(one)),
+        down,
+        tried,
+        now,
+      );
     }
     const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
     const best = isServedByFirstOwner(request)
@@ -252,6 +260,10 @@ export class ConnectionPool implements ConnectionSource {
     this.#roundRobinIndex = (this.#roundRobinIndex + 1) % all.length;
     const rotated = [...all.slice(this.#roundRobinIndex), ...all.slice(0, this.#roundRobinIndex)];
     return rotated.sort((a, b) => this.#rankOf(a) - this.#rankOf(b));
+  }
+
+  #isDown({ address }: Connection): boolean {
+    return this.#downNodes.has(this.#nodeByAddress.get(address) ?? 0);
   }
 
   #rankOf({ address }: Connection): number {

@@ -81,6 +81,19 @@ async function startWithThirdDown(options?: ConnectOptions) {
   return { client, a, b, c };
 }
 
+test("with any routing, nodes that were recently slow come before one that is down", async () => {
+  const { client, a, b, c } = await startWithThirdDown({ routing: "any" });
+  // Each read is hedged, which marks its first node as slow.
+  for (const node of [a, b, c])
+    node.answer = (command) => (isSlow(command) ? "silence" : found("value"));
+  const hasSlow = ({ commands }: FakeNode): boolean => commands.filter(isSlow).length >= 2;
+  for (let i = 0; i < 2; i++) client.get("slow").catch(() => {});
+  await until(() => hasSlow(a) && hasSlow(b));
+  const before = a.requests.length + b.requests.length;
+  await client.get("key");
+  expect(a.requests.length + b.requests.length).toBeGreaterThan(before);
+});
+
 describe("members", () => {
   test("are discovered from the ring and receive requests for their partitions", async () => {
     const [a, b, c] = (await startNodes(3)) as [FakeNode, FakeNode, FakeNode];
