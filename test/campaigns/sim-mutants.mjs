@@ -21,6 +21,15 @@ const defaultMutants = [
   "send-time-on-wall-clock",
   "restamp-needs-free-space",
   "move-ends-before-gc-round-check",
+  "stalled-leader-keeps-keys",
+  "flapping-node-leads-again",
+  "slow-node-stays-first",
+  "slow-replica-delays-writes",
+  "queued-write-resent",
+  "returning-leader-keeps-terms",
+  "cut-link-has-no-relay",
+  "skipped-epochs-rebuild-all",
+  "replaced-counts-added",
 ];
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const args = process.argv.slice(2);

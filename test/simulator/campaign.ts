@@ -31,6 +31,9 @@ export interface CampaignOptions {
   onReport(report: SeedReport): void;
 }
 
+/** Less garbage collection and less compilation, because few functions of a run are hot. */
+const v8Flags = ["--max-semi-space-size=64", "--max-inlined-bytecode-size-cumulative=150"];
+
 export async function runCampaign(runs: RunOptions[], campaign: CampaignOptions): Promise<void> {
   const waiting = [...runs];
   const work = async (): Promise<void> => {
@@ -41,7 +44,7 @@ export async function runCampaign(runs: RunOptions[], campaign: CampaignOptions)
 
 /** Resolves when the process has ended. */
 function runWorker(waiting: RunOptions[], campaign: CampaignOptions): Promise<void> {
-  const child = fork(campaign.program);
+  const child = fork(campaign.program, { execArgv: [...v8Flags, ...process.execArgv] });
   let current: RunOptions | undefined;
   let timer: NodeJS.Timeout | undefined;
   const next = (): void => {

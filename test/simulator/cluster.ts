@@ -49,6 +49,7 @@ export class SimCluster {
   readonly connections: DroppedConnections = new DroppedConnections(this);
   readonly exemptions: Exemptions = new Exemptions();
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
+  readonly scriptRuns: { readonly at: number; readonly ms: number }[] = [];
   readonly monitor: InvariantMonitor;
   readonly checkpoints: CheckpointFiles[] = [];
   /**
@@ -113,6 +114,7 @@ export class SimCluster {
         this.onEffect(node, effect);
         this.beforeEffect(node, effect);
       },
+      onScript: (ms) => this.scriptRuns.push({ at: this.timeline.now, ms }),
       onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
       post: (from, to, message) => {
         const send = (): void => this.#post(from, to, message);

@@ -28,6 +28,7 @@ import { describeRing } from "./inspect.ts";
 import { Conditions } from "./model/conditions.ts";
 import type { ModelBucket, ModelKey } from "./model/history.ts";
 import { Model } from "./model/model.ts";
+import { graceMs } from "./model/progress-exemptions.ts";
 import { Operator } from "./operator.ts";
 import { restoreCluster } from "./restored-cluster.ts";
 import {
@@ -214,8 +215,9 @@ class Run {
 
   async #injectEvents(names: readonly string[], seconds: number): Promise<void> {
     const [cluster, conditions] = [this.#cluster, this.#conditions];
-    const { changes, pace, changesFollowFaults } = this.#situation;
-    const catalog = createCatalog(this.#faultDeps);
+    const { changes, pace, changesFollowFaults, hasLastingFault } = this.#situation;
+    // Three members keep a majority beside a lasting fault.
+    const catalog = createCatalog(this.#faultDeps, hasLastingFault ? 3 : 1);
     const isIn = (group: keyof typeof catalog, name: string): boolean =>
       catalog[group].some((kind) => kind.name === name);
     const kinds = [...Object.values(catalog).flat(), ...this.#lasting.kinds]
@@ -253,9 +255,12 @@ class Run {
       this.#log(await kind.inject(this.#cluster, random));
       this.#onInjected(kind.name, now);
     }
-    const minority = await healMajority(this.#faultDeps, this.#lasting, random);
-    this.#log(`the steady phase begins; nodes [${minority}] keep their faults`);
-    if (load?.hasBurst) this.#load?.burst();
+    if (!hasLastingFault) {
+      const minority = await healMajority(this.#faultDeps, this.#lasting, random);
+      this.#log(`the steady phase begins; nodes [${minority}] keep their faults`);
+    }
+    if (load?.hasBurst) this.#load?.burst(steadySeconds * 1_000);
+    this.#clients.callAtFixedRate(graceMs.success, steadySeconds * 1_000 + recoveryMs);
     await this.#injectEvents(hasLastingFault ? changes : [], steadySeconds);
   }
 
@@ -343,7 +348,7 @@ class Run {
             end: cluster.timeline.now,
             isOk: true,
           });
-          await cluster.pause(5 + random.below(400));
+          await cluster.pause(5 + random.below(400 * this.#situation.pauseFactor));
         }
       };
       this.#contextLoops.push(loop().catch((error) => this.#violations.push(formatError(error))));

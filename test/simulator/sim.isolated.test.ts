@@ -29,10 +29,11 @@ test("random runs send batches of several keys, and split both kinds", async () 
   const splits = [PendingGet, PendingPut].map(({ prototype }) =>
     vi.spyOn(prototype as never, "splitOff"),
   );
+  const run = { nodes: 4, consistent: false, seconds: 4, with: ["contexts", "loss", "crash"] };
   const sent = { reads: 0, writes: 0 };
   const hasSplitBoth = () => splits.every(({ mock }) => mock.calls.length > 0);
   for (let seed = 1; seed <= 12 && !hasSplitBoth(); seed++) {
-    const { reads, writes } = (await runSeed({ seed })).cluster.monitor.multiKeyBatches;
+    const { reads, writes } = (await runSeed({ seed, ...run })).cluster.monitor.multiKeyBatches;
     sent.reads += reads;
     sent.writes += writes;
   }

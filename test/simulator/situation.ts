@@ -45,6 +45,8 @@ export interface Situation extends CallMix {
   readonly steadySeconds: number;
   /** Whether the only fault is `focus`, or the load's burst, and begins with the steady phase. */
   readonly hasLastingFault: boolean;
+  /** Multiplies the pauses between calls, so that a long run costs no more CPU time. */
+  readonly pauseFactor: number;
   readonly load: LoadPlan | undefined;
   readonly faults: readonly string[];
   readonly idleDays: number;
@@ -133,7 +135,7 @@ export function chooseSituation(options: RunOptions): Situation {
   const isRare = options.lasting === undefined && stream("rare").below(8) === 0;
   const lasting =
     options.lasting ??
-    (!isRare && stream("lasting").below(3) === 0 ? pick("lasting fault", lastingNames) : undefined);
+    (!isRare && stream("lasting").below(2) === 0 ? pick("lasting fault", lastingNames) : undefined);
   const hasBurst = lasting === "burst";
   const hasLoad =
     hasBurst ||
@@ -170,7 +172,7 @@ export function chooseSituation(options: RunOptions): Situation {
       ? [focus, ...rareFaults[focus]!]
       : lasting
         ? [lasting]
-        : pick("faults", [[], mild, mild, mild, some, some, subset(faultNames, 50)]),
+        : pick("faults", [[], [], mild, mild, mild, some, some, subset(faultNames, 50)]),
   );
   const mayFill = chosen.includes("disk-full") || chosen.includes("disk-reserve");
   const faults = chosen.filter((name) => !mayFill || !repeatingFaults.includes(name));
@@ -190,8 +192,7 @@ export function chooseSituation(options: RunOptions): Situation {
   const dcs = isUsual ? (shape.dcs ?? 1) : pick("dcs", [1, 2, 2, 3]);
   const firstDc = stream("first dc").below(dataCentres.length);
   const gc = pick<Situation["gc"]>("gc", ["default", isConsistent ? "eager" : "frequent"]);
-  const hasSteadyPhase =
-    faults.length > 0 && n >= 3 && nodes >= 3 * dcs && stream("steady").below(2) === 0;
+  const hasSteadyPhase = faults.length > 0 && n >= 3 && nodes >= 3 * dcs;
   const quorum = (n >> 1) + 1;
   return {
     cluster: {
@@ -216,20 +217,21 @@ export function chooseSituation(options: RunOptions): Situation {
       options.seconds ?? (lasting ? 1 : pick("seconds", hasSteadyPhase ? [4, 6] : [6, 8, 12])),
     steadySeconds: lasting
       ? lasting === "node-pause"
-        ? pick("pause", [5, 16])
+        ? pick("pause", [7, 16])
         : 16
       : hasSteadyPhase
         ? 12
         : 0,
+    pauseFactor: lasting ? 3 : hasSteadyPhase ? 2 : 1,
     hasLastingFault: lasting !== undefined,
     load: hasLoad
       ? {
           kind: isConsistent ? "consistent" : pick("load bucket", ["consistent", "lww"] as const),
-          valueBytes: pick("value size", [16, 16, 32, 100]) << 10,
+          valueBytes: pick("value size", [16, 16, 16, 16, 32, 100]) << 10,
           hasBurst,
         }
       : undefined,
-    impatientPercent: faults.length === 0 || lasting ? 0 : 25,
+    impatientPercent: faults.length === 0 || lasting ? 0 : pick("impatience", [5, 25]),
     idleDays: options.idleDays ?? (gc === "default" && stream("idle").below(100) === 0 ? 1 : 0),
     clients: options.clients ?? pick("clients", [2, 2, 3]),
     clientClockMs: faults.includes("clock-skew")

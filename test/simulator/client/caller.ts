@@ -48,7 +48,7 @@ export class Caller {
   /** The client's endpoints, if it does not follow the ring. */
   readonly via: readonly NodeId[] | undefined;
   /** A client queues its calls of one key, so they would not be concurrent. */
-  readonly #busyKeys = new Set<ModelKey>();
+  #busyKeys = new Set<ModelKey>();
 
   constructor(deps: CallerDeps, client: Client, via?: readonly NodeId[]) {
     this.model = deps.model;
@@ -57,6 +57,13 @@ export class Caller {
     this.random = deps.random;
     this.client = client;
     this.via = via;
+  }
+
+  /** Returns a caller with other choices on the same client. */
+  with(deps: CallerDeps): Caller {
+    const caller = new Caller(deps, this.client, this.via);
+    caller.#busyKeys = this.#busyKeys;
+    return caller;
   }
 
   pick<T>(choices: readonly T[]): T | undefined {

@@ -47,11 +47,13 @@ export class FixedRateLoad {
       this.#calls.push(this.#network.cluster.pause(at).then(() => this.#set()));
   }
 
-  burst(): void {
+  /** The links stay narrow until `finish`, which is at least `ms` later. */
+  burst(ms: number): void {
     const { now } = this.#network.cluster.timeline;
     const drainMs = (burstCalls * intervalMs * utilization) / (1 - utilization);
     this.#limitLinks(this.#plan.valueBytes / intervalMs / utilization);
     this.#model.conditions.add("disturbed", now, { fault: "burst", to: now + drainMs });
+    this.#model.conditions.add("impaired", now, { to: now + ms });
     for (let i = 0; i < burstCalls; i++) this.#calls.push(this.#set());
   }
 

@@ -189,13 +189,13 @@ export const listenerOperations: Record<string, Operation> = {
     const hasCopy = () =>
       cluster.serving.includes(via[0]!) &&
       cluster.hostOf(via[0]!)?.incarnation?.scriptCache.get(sha1) !== undefined;
-    await caller.model.attempt({ ...loader.attempt, access: "admin" }, async () => {
+    await caller.model.attempt(loader.attempt, async () => {
       sha1 = await loader.send((requests, cache) =>
         new SharedScripts(cache, requests).load(source),
       );
     });
     if (sha1 === "") return;
-    await caller.model.attempt({ ...user.attempt, access: "admin" }, async () => {
+    await caller.model.attempt({ ...user.attempt, loader: via[0] }, async () => {
       const reply = await user.send((requests, cache) => {
         // Make the second node fetch the script, unless that could remove the last copy.
         const isLoaderStaying = cluster.newestRing.members.some(

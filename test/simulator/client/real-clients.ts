@@ -22,6 +22,8 @@ const lockstepJitterMs = 4;
 const burstCalls = 10;
 const burstIntervalMs = 15;
 const burstsMax = 6;
+const fixedRateIntervalMs = 50;
+const fixedRateOperations = ["get", "get", "set", "increment", "increment", "delete"];
 const roundsMax = 3;
 /** How long a move may outlast the faults and still be followed by reads. */
 const movesMsMax = 5_000;
@@ -94,13 +96,24 @@ export class RealClients {
         const start = cluster.timeline.now;
         await workload.step();
         this.#model.attempts.push({ operation, start, end: cluster.timeline.now, isOk: true });
-        await cluster.pause(pauseMsMax);
+        await cluster.pause(this.#situation.pauseFactor * pauseMsMax);
       }
     };
     for (const caller of this.#callers) void this.#track(callerLoop(caller));
     void this.#track(this.#readAfterMoves(until));
     this.#burstWhenOwnersChange(names);
     for (const [name, workload] of this.#workloads) void this.#track(workloadLoop(name, workload));
+  }
+
+  /** Adds single-key calls with the default timeout, which do not wait for earlier ones. */
+  callAtFixedRate(fromMs: number, toMs: number): void {
+    const situation = { ...this.#situation, impatientPercent: 0, newKeyPercent: 20 };
+    const deps = { ...this.#depsOf("fixed rate"), situation };
+    const callers = this.#callers.map((caller) => caller.with(deps));
+    for (let ms = fromMs; ms < toMs; ms += fixedRateIntervalMs) {
+      const caller = callers[deps.random.below(callers.length)]!;
+      this.#runAfter(ms, caller, caller.pick(fixedRateOperations)!);
+    }
   }
 
   /** After some changes and faults, runs each enabled operation once, so that rare ones meet them. */
@@ -172,9 +185,8 @@ export class RealClients {
   }
 
   #pauseMsOf({ random }: Caller): number {
-    const { isLockstep, steadySeconds } = this.#situation;
-    // A run with a steady phase is twice as long, so it makes its calls at half the rate.
-    const periodMs = steadySeconds > 0 ? pauseMsMax : pauseMsMax / 2;
+    const { isLockstep, pauseFactor } = this.#situation;
+    const periodMs = (pauseFactor * pauseMsMax) / 2;
     if (!isLockstep) return 1 + random.below(2 * periodMs);
     const { now } = this.#network.cluster.timeline;
     return periodMs - (now % periodMs) + random.below(lockstepJitterMs);

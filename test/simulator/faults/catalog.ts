@@ -65,8 +65,11 @@ const frameFaults = {
 
 export const frameFaultNames = Object.keys(frameFaults);
 
-export function createCatalog({ operator, network, conditions }: CatalogDeps): Catalog {
-  const membership = new MembershipFaults(operator, 1);
+export function createCatalog(
+  { operator, network, conditions }: CatalogDeps,
+  membersMin = 1,
+): Catalog {
+  const membership = new MembershipFaults(operator, membersMin);
   const isLoss = ({ name }: SimFaultKind): boolean => name === "lose" || name === "remove";
   const inSameDc = ({ live, newestRing }: SimCluster, node: number): number[] => {
     const dcOf = (one: number) => newestRing.members.find(({ id }) => id === one)?.dc;

@@ -15,7 +15,7 @@ interface Target extends CatalogDeps {
 
 interface Begun {
   readonly description: string;
-  /** Absent if the fault ends by itself, or with the restart of the stopped nodes. */
+  /** Absent if the fault ends with the restart of the stopped nodes. */
   end?(): void;
 }
 
@@ -114,6 +114,7 @@ const faults: Record<string, (target: Target) => Begun | undefined | Promise<Beg
         cluster.connections.drop(other, one);
       }
     }
+    const span = conditions.add("impaired", timeline.now, { to: Infinity });
     const to = timeline.now + redialMs;
     conditions.add("disturbed", timeline.now, {
       node: isAll ? 0 : node,
@@ -122,6 +123,9 @@ const faults: Record<string, (target: Target) => Begun | undefined | Promise<Beg
     });
     return {
       description: `the connections of ${isAll ? "all nodes" : `node ${node}`} are dropped`,
+      end: () => {
+        span.to = timeline.now;
+      },
     };
   },
 

@@ -14,8 +14,12 @@ export async function healMajority(
   random: Random,
 ): Promise<NodeId[]> {
   const { network, timeline } = cluster;
+  conditions.sample();
   const spans = conditions.during(faultConditions, timeline.now, timeline.now);
-  const faulty = spans.map(({ node }) => node).filter((node) => node !== 0);
+  const faulty = spans
+    .filter(({ to }) => to === Infinity)
+    .map(({ node }) => node)
+    .filter((node) => node !== 0);
   const isLost = (id: NodeId): boolean =>
     !cluster.ids.includes(id) || operator.lossBudget.damaged.has(id);
   const minority = new Set(faulty.filter(isLost));

@@ -1,6 +1,7 @@
 /** The faults around one call, and whether they left the nodes that the call needs. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
 import { currentMemberIds, type RingState } from "../../../src/core/ring/ring-state.ts";
 import {
@@ -34,9 +35,19 @@ export class Circumstances {
     );
   }
 
+  /** Spans that begin together, such as the cut links of a partition, are one fault. */
+  get faultCount(): number {
+    const active = this.conditions.during(
+      [...faultConditions, "impaired"],
+      this.call.start,
+      this.call.end,
+    );
+    return new Set(active.map((span) => span.from)).size;
+  }
+
   /** Includes the spans whose end the nodes may not have noticed yet. */
   spansOf(...wanted: Condition[]): Span[] {
-    return this.conditions.during(wanted, this.call.start - settleMs, this.call.end);
+    return this.conditions.during(wanted, this.#from, this.call.end);
   }
 
   /** A call that succeeded has no code, and is judged as if it had any. */
@@ -51,7 +62,7 @@ export class Circumstances {
     return (
       this.promise === "success" &&
       bucket?.isConsistent === false &&
-      (kind === "get" || kind === "put")
+      (kind === "get" || kind === "put" || kind === "set")
     );
   }
 
@@ -62,7 +73,7 @@ export class Circumstances {
   hasMajority(spans: readonly Span[], via?: readonly NodeId[]): boolean {
     if (spans.length === 0) return true;
     const quorums = this.conditions
-      .ringsDuring(this.call.start - settleMs, this.call.end)
+      .ringsDuring(this.#from, this.call.end)
       .flatMap((ring) => this.#quorumsIn(ring));
     if (via !== undefined) quorums.push({ nodes: via, size: 1 });
     const cuts = spans.filter(({ peer }) => peer !== undefined);
@@ -73,6 +84,11 @@ export class Circumstances {
       return !cut || [cut.node, cut.peer!].some((end) => holdsWithout([...excluded, end]));
     };
     return holdsWithout(spans.filter(({ peer }) => peer === undefined).map(({ node }) => node));
+  }
+
+  /** A call can queue behind one that a fault has left to time out. */
+  get #from(): number {
+    return this.call.start - (this.promise === "latency" ? deadlineMsDefault : settleMs);
   }
 
   #quorumsIn(ring: RingState): Quorum[] {

@@ -3,7 +3,7 @@
  * such conditions, so the model asks what held during a call.
  */
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import type { RingState } from "../../../src/core/ring/ring-state.ts";
+import { currentMemberIds, type RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../cluster.ts";
 import type { Host } from "../host.ts";
 import { lossyNetwork } from "../network.ts";
@@ -12,6 +12,8 @@ import type { Exemptions } from "./exemptions.ts";
 export type Condition =
   /** A fault of a link, a disk or a running process. `Span.fault` names it. */
   | "disturbed"
+  /** A network fault that excuses nothing, such as latency. It only counts as a fault. */
+  | "impaired"
   | "down"
   | "paused"
   /** The network delays what clients send to the node. */
@@ -119,6 +121,12 @@ export class Conditions {
     return span;
   }
 
+  /** The total run time of the scripts that overlap the interval. */
+  scriptMsDuring(from: number, to: number): number {
+    const runs = this.#cluster.scriptRuns.filter(({ at, ms }) => at <= to && at + ms >= from);
+    return runs.reduce((sum, { ms }) => sum + ms, 0);
+  }
+
   ringsDuring(from: number, to: number): RingState[] {
     return this.#rings.filter((one) => one.from <= to && one.to >= from).map(({ ring }) => ring);
   }
@@ -180,6 +188,7 @@ export class Conditions {
     const { loss, repeat, echo, delayMsMax } = network.conditions;
     if (loss > 0 || delayMsMax > lossyNetwork.delayMsMax) report("disturbed", 0, "lost-frames");
     else if (repeat + echo > 0) report("disturbed", 0, "repeated-frames");
+    if (loss === 0 && delayMsMax === lossyNetwork.delayMsMax) report("impaired");
     for (const [from, to] of network.cutLinks)
       if (from !== to && ids.includes(from) && ids.includes(to))
         report("disturbed", from, "cut-link", to);
@@ -202,7 +211,12 @@ export class Conditions {
     if (last?.started === started && last.catchUp <= 0) return;
     const { now } = this.#cluster.timeline;
     const faults = this.during([...faultConditions, "no-majority"], now, now);
-    const isBlocked = faults.some(({ node, peer }) => node === 0 || node === id || peer === id);
+    const isHealthyPeer = (other: NodeId): boolean =>
+      other !== id && !faults.some(({ node }) => node === other);
+    const isAlone =
+      faults.length > 0 && !currentMemberIds(this.#cluster.newestRing).some(isHealthyPeer);
+    const isBlocked =
+      isAlone || faults.some(({ node, peer }) => node === 0 || node === id || peer === id);
     const needsMs = isBlocked ? Infinity : faults.length > 0 ? catchUpBesideFaultMs : catchUpMs;
     const hasRestarted = last !== undefined && last.started !== started;
     const left = hasRestarted ? 1 : (last?.catchUp ?? Number(faults.length > 0));

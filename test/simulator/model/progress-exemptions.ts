@@ -8,7 +8,7 @@ import { isWrite, type KeyCall, mayBeApplied } from "./history.ts";
 type Entries = Record<string, Exemption<[Circumstances]>>;
 
 /** Calls succeed, and meet the latency bound, from this long after a fault began. */
-const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } as const;
+export const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } as const;
 const page = "guarantees.md";
 const majoritySentence = "While a healthy majority of a key's owners is connected";
 
@@ -34,6 +34,10 @@ function rivalsOf({
         endOf(other) >= start,
     ),
   );
+}
+
+function isBusy(at: Circumstances): boolean {
+  return rivalsOf(at).some((call) => isWrite(call) || call.transaction);
 }
 
 /** These apply to every promise. */
@@ -64,15 +68,23 @@ export const faultExemptions = {
     page,
     sentence:
       "succeed from 5 s after a fault began. From 10 s, they take at most 300 ms longer than without the fault.",
-    applies: ({ faults, call, promise, isSloppy }) =>
-      faults.some(({ condition, node, from }) => {
-        if (isSloppy && node !== 0) return false;
-        // A node that stops closes its connections, so its peers know at once.
+    applies: (at) => {
+      const { faults, call, promise } = at;
+      // The client repeats these calls on another node, and one failover fits into their timeout.
+      const isRepeatable =
+        call.access === "read" || (call.bucket?.isConsistent === false && call.kind === "delete");
+      const outlastsFailover =
+        at.isSloppy ||
+        (promise === "success" && isRepeatable && faults.length === 1 && !isBusy(at));
+      return faults.some(({ condition, node, from }) => {
+        if (outlastsFailover && node !== 0) return false;
+        // The peers of a node that stops, or refuses writes, know it at once.
         const isEvident = condition === "down" || condition === "full";
         return (
           call.start < from + (isEvident && promise !== "latency" ? settleMs : graceMs[promise])
         );
-      }),
+      });
+    },
   },
   burst: {
     page,
@@ -114,12 +126,10 @@ export const failureExemptions = {
   },
   "script-holder": {
     page: "redis.md",
-    sentence: "A node that lacks it asks",
+    sentence: "lacks a script asks the live nodes, for up to 500 ms.",
     applies: (at) =>
-      at.call.operation === "redis-script" &&
-      [...unhealthyIn(at), ...at.spansOf("unavailable")].some(({ node }) =>
-        at.call.via!.includes(node),
-      ),
+      at.call.loader !== undefined &&
+      unhealthyIn(at).some(({ node, peer }) => node === at.call.loader || peer === at.call.loader),
   },
   "lock-queue": {
     page: "transactions.md",
@@ -165,7 +175,7 @@ export const latencyExemptions = {
   "busy-key": {
     page,
     sentence: latencySentence,
-    applies: (at) => rivalsOf(at).some((call) => isWrite(call) || call.transaction),
+    applies: isBusy,
   },
   "owner-change": {
     page,

@@ -22,6 +22,8 @@ export interface Attempt {
   readonly via: readonly NodeId[] | undefined;
   /** For a transaction, the calls of its bucket that were pending when it began. */
   readonly earlierCalls?: number;
+  /** For a call that runs a script, the node that loaded it. */
+  readonly loader?: NodeId | undefined;
   readonly bucket?: ModelBucket;
   /** Default: the whole bucket. */
   readonly keys?: readonly ModelKey[];
@@ -95,9 +97,7 @@ export function countDemand(
       progressExemptions["short-timeout"].applies(success) &&
       (call.timeoutMs / 2 <= latencyLimitOf(call, conditions, roundMs) ||
         isExempt(new Circumstances(call, "latency", conditions)));
-    // The links that one partition cuts are one fault.
-    const active = success.faults.filter(({ to }) => to >= call.start);
-    const { size } = new Set(active.map((span) => (span.peer === undefined ? span : span.from)));
+    const size = success.faultCount;
     const count = demand[size === 0 ? "none" : size === 1 ? "single" : "several"];
     count.calls += 1;
     if (!mayTimeOut && !isExempt(success)) count.required += 1;
@@ -110,13 +110,16 @@ export function countDemand(
  * transaction takes that for each key, and a listing for each partition.
  */
 function latencyLimitOf(
-  { keys, kind, start, end }: FinishedCall,
+  { bucket, keys, kind, start, end }: FinishedCall,
   conditions: Conditions,
   roundMs: number,
 ): number {
   const parts =
     kind === undefined ? (keys ?? conditions.ringsDuring(start, end)[0]!.owners).length : 1;
-  return 4 * parts * roundMs + extraLatencyMsMax;
+  const scriptMs = bucket?.kind === "redis" ? conditions.scriptMsDuring(start, end) : 0;
+  // Each large value is one more read from the disk.
+  const reads = (keys ?? bucket?.keys ?? []).length;
+  return (4 * parts + reads / 4) * roundMs + scriptMs + extraLatencyMsMax;
 }
 
 function describe({ via, operation, subject, start, end }: FinishedCall): string {
