@@ -119,12 +119,22 @@ describe.each(["siblings", "counter"] as const)("in a %s bucket", (kind) => {
           for (; !isReset; count++) await counting.increment(key);
         };
         const counted = loop();
+        let siblingsMax = 0;
+        s.cluster.intercept = (_from, _to, message) => {
+          const writes = message.kind === "write-batch" ? message.writes : [message];
+          for (const one of writes)
+            if (one.kind === "write")
+              siblingsMax = Math.max(siblingsMax, one.versions.siblings.length);
+          return false;
+        };
         await s.settle(resetting.set(key, start));
         isReset = true;
         await s.settle(counted);
         const total = await s.settle(other.getNumber(key));
         expect(total, key).toBeGreaterThanOrEqual(start);
         expect(total, key).toBeLessThanOrEqual(start + count);
+        // In the owner's queue, the set leaves no sibling.
+        if (!isDecimal) expect(siblingsMax, key).toBe(1);
       }
     }),
   );
