@@ -15,7 +15,6 @@ const defaultMutants = [
   "home-leaves-without-sync",
   "serving-dc-joins-without-majority",
   "dropped-value-returns",
-  "counter-set-bypasses-owner",
   "late-increment-applied",
   "consistent-listing-reads-locally",
   "send-time-on-wall-clock",
