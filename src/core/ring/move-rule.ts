@@ -92,7 +92,10 @@ export function moveSyncOf(
   if (dcs.length === 0) return undefined;
   const sources = dcs.map((other) => inDc(ring, owners, other).toSorted());
   const awaitsUpgrade = changes.length > 0 && !supports(ring.state, "servingDcMoves");
-  const id = JSON.stringify([sources, inDc(ring, next, dc).toSorted(), changes, awaitsUpgrade]);
+  // The writes of a bucket that is leaving this data centre bypass its pending owners.
+  const departures = servingDcChangesOf(ring, partition).filter(({ from }) => from === dc);
+  const pending = inDc(ring, next, dc).toSorted();
+  const id = JSON.stringify([sources, pending, changes, departures, awaitsUpgrade]);
   return { id, sources, awaitsUpgrade };
 }
 

@@ -83,6 +83,22 @@ test("an election does not wait for a former owner that has left but still runs"
   expect(await scenario.call(1, set(1), 500)).toMatchObject({ outcome: "ok" });
 });
 
+test("a pending owner syncs again if its bucket was about to move to another data centre", async () => {
+  const scenario = await start("cb", 1);
+  const { cluster } = scenario;
+  await leave(cluster, 1);
+  scenario.drop((_from, _to, { kind }) => kind === "filled");
+  const successor = await cluster.join(2, { dc: "b" });
+  await cluster.admin(2, "leave", { node: 2 });
+  await cluster.run(4_000);
+  const joiner = await cluster.join(2, { dc: "a" });
+  await cluster.run(4_000);
+  expect(await scenario.call(2, set(10))).toMatchObject({ outcome: "ok" });
+  await cluster.admin(2, "leave", { node: joiner });
+  scenario.drop(() => false);
+  await expectValueAfterMoves(scenario, successor);
+});
+
 test("a leave after a removal keeps a write that one of two owners has", async () => {
   const scenario = await start("aaa");
   const { cluster } = scenario;
