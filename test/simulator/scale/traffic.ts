@@ -14,14 +14,14 @@ export const requestKinds: readonly Kind[] = [
   ...(["read", "read-reply", "write", "write-reply", "forward", "forward-reply"] as const),
   ...(["list", "list-reply", "hints", "hints-reply", "write-batch", "write-batch-reply"] as const),
   ...(["read-batch", "read-batch-reply"] as const),
-  ...(["probe", "probe-reply", "ballot-requests", "ballot-replies"] as const),
+  ...(["ballot-requests", "ballot-replies"] as const),
   ...(["handover-ask", "handover"] as const),
 ];
 
 /** Messages of failure detection and rollback detection. */
 export const gossipKinds: readonly Kind[] = [
   ...(["gossip", "gossip-reply", "ping", "pong", "ping-for", "pong-for"] as const),
-  ...(["lives-ask", "lives"] as const),
+  ...(["probe", "probe-reply", "lives-ask", "lives"] as const),
 ];
 
 /**
