@@ -23,6 +23,8 @@ export type CounterSibling = Pick<Sibling, "value" | "time" | "counterBase">;
 
 /** Above this number, a reset forgets the writers that have not counted since the previous reset. */
 const replacedWritersMax = 256;
+/** The size limits of a key count only values. Above this size, a base keeps fewer writers. */
+const replacedBytesMax = 32 << 10;
 const noBytes = new Uint8Array(0);
 
 /** Returns the base of a value that overwrites `siblings`, or undefined if they are no counter. */
@@ -45,7 +47,9 @@ export function baseOfReset(
   if (parseDecimal(value) === undefined) return undefined;
   const setAt = Math.max(Math.floor(now), ...siblings.map((one) => setAtOf(one) + 1));
   const totals = mergeAll(siblings.map((one) => addCounts(countsOf(one), replacedBy(one))));
-  if (writersOf(totals).size <= replacedWritersMax) return toBase(setAt, totals);
+  const replaced = encodeCounts(totals);
+  if (writersOf(totals).size <= replacedWritersMax && replaced.length <= replacedBytesMax)
+    return { setAt, replaced };
   const active = writersOf(mergeAll(siblings.map(countsOf)));
   return toBase(
     setAt,
@@ -118,8 +122,14 @@ function countsOf({ value }: CounterSibling): PnCounter {
 }
 
 function toBase(setAt: Millis, counts: PnCounter): CounterBase {
-  const isEmpty = counts.up.size + counts.down.size === 0;
-  return { setAt, replaced: isEmpty ? noBytes : pnCounter.encode(counts) };
+  let replaced = encodeCounts(counts);
+  if (replaced.length > replacedBytesMax)
+    replaced = encodeCounts(filterWriters(counts, isNodeWriter));
+  return { setAt, replaced: replaced.length > replacedBytesMax ? noBytes : replaced };
+}
+
+function encodeCounts(counts: PnCounter): Uint8Array {
+  return counts.up.size + counts.down.size === 0 ? noBytes : pnCounter.encode(counts);
 }
 
 function mergeAll(counters: readonly PnCounter[]): PnCounter {
