@@ -1,9 +1,12 @@
 /** The latest samples of a delay, one a second. */
 import type { Millis } from "../base/ids.ts";
 
+const samplesToClear = 30;
+
 export class Samples {
   readonly #values: Millis[] = [0, 0, 0, 0, 0];
   #median: Millis = 0;
+  #samplesWithinLimit = 0;
 
   add(ms: Millis): void {
     this.#values.pop();
@@ -20,10 +23,16 @@ export class Samples {
     return Math.round(Math.max(this.latest, this.#median));
   }
 
-  /** A delay that has exceeded the limit must fall to half of it, so that the result is stable. */
+  /**
+   * Call once for each sample. For a stable result, a delay that has exceeded the limit must fall to
+   * half of it, or stay within it for `samplesToClear` samples.
+   */
   exceeds(limitMs: Millis, hasExceeded: boolean): boolean {
-    if (hasExceeded) return this.#median > limitMs / 2;
-    return this.#median > limitMs && this.latest > limitMs;
+    if (!hasExceeded) return this.#median > limitMs && this.latest > limitMs;
+    this.#samplesWithinLimit = this.#median > limitMs ? 0 : this.#samplesWithinLimit + 1;
+    if (this.#median > limitMs / 2 && this.#samplesWithinLimit < samplesToClear) return true;
+    this.#samplesWithinLimit = 0;
+    return false;
   }
 
   /** True if four samples are high, unless the delay is falling quickly, as it does after a burst. */
