@@ -315,18 +315,19 @@ export class Health implements HealthView {
   }
 
   #judgePeer(peer: PeerHealth, all: readonly PeerHealth[]): boolean {
-    const { id, holdDown, report } = peer;
+    const { id, holdDown } = peer;
     const witnesses = peer.hasContact ? [] : all.filter(({ isMissing }) => !isMissing);
     const entryOf = (one?: PeerHealth) => one?.report?.reached.find(({ node }) => node === id);
     const [relay] = witnesses
       .filter(entryOf)
       .sort((a, b) => this.#distanceOf(a) - this.#distanceOf(b));
+    if (peer.relay === undefined) peer.relayedSince = this.#now;
     peer.relay = relay?.id;
     let cause: HealthCause | undefined = "unresponsive";
     if (peer.hasContact || relay !== undefined) {
       holdDown.onRecovery(this.#now);
       cause = peer.hasContact ? peer.reportedCause(this.#now) : entryOf(relay)?.cause;
-    } else if (this.#isLocal(id) && report !== undefined && report.started !== peer.stopping) {
+    } else if (this.#isLocal(id) && peer.shouldRespond) {
       // Without a second observer, the outage may be this node's own.
       if (witnesses.some(({ missingSince }) => missingSince.has(id))) holdDown.onFailure(this.#now);
     }
@@ -361,7 +362,7 @@ export class Health implements HealthView {
     if (now < this.#flappingUntil) return "flapping";
     if (now < this.#heldUntil || this.#holdDown.remainingMs(now) > 0) return "recovering";
     const isCutOff = (node: NodeId): boolean =>
-      now - this.#peers.get(node)!.contactChangedAt >= tuning.connectMs;
+      now - this.#peers.get(node)!.relayedSince >= tuning.connectMs;
     return this.unreachablePeers().some(isCutOff) ? "partly-connected" : undefined;
   }
 

@@ -33,11 +33,14 @@ export class PeerHealth {
   contactChangedAt: Millis = Number.NEGATIVE_INFINITY;
   contactLosses = 0;
   relay: NodeId | undefined;
+  relayedSince: Millis = 0;
   cause: HealthCause | undefined;
   passedOverAt: Millis = 0;
 
   #silenceReportedAt: Millis | undefined;
   #mayHaveRestarted = false;
+  /** The start time of the last process with which this node had contact. */
+  #contacted: Millis | undefined;
 
   constructor(id: NodeId, ping: () => void) {
     this.id = id;
@@ -47,6 +50,11 @@ export class PeerHealth {
   /** Reported before the peer counts as unresponsive, so that a relay is known by then. */
   get isMissing(): boolean {
     return !this.hasContact || this.silence.silentMs >= unresponsiveMs / 2;
+  }
+
+  /** False after a shutdown, until contact with the next process. Its first reports arrive earlier. */
+  get shouldRespond(): boolean {
+    return this.#contacted !== undefined && this.#contacted !== this.stopping;
   }
 
   onMessage(now: Millis): void {
@@ -69,6 +77,7 @@ export class PeerHealth {
     if (report.started === started && report.sequence <= sequence) return false;
     this.#mayHaveRestarted = false;
     this.report = report;
+    if (this.hasContact) this.#contacted = report.started;
     if (report.missing.length + this.missingSince.size > 0)
       this.missingSince = new Map(
         report.missing.map((id) => [id, this.missingSince.get(id) ?? now]),

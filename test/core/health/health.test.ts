@@ -1,0 +1,67 @@
+/** Tests node 1's verdicts while node 2 restarts. Node 3 is the second observer. */
+import { expect, test } from "vitest";
+import type { HealthReport } from "../../../src/core/base/health.ts";
+import { Health } from "../../../src/core/health/health.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import { ringOf } from "../../server/network-fixture.ts";
+import { stubContext, stubLiveness } from "../harness/node-context.ts";
+
+function stopPeer(how: "shutdown" | "crash") {
+  const ring = new Ring(ringOf(["a:1", "b:1", "c:1"], { protocol: 5 }), 1);
+  let isLinkUp = true;
+  let sequence = 0;
+  const health = new Health({
+    ...stubContext(),
+    liveness: stubLiveness((node) => node !== 2 || isLinkUp),
+    ring: () => ring,
+    isServing: () => false,
+    onChange: () => {},
+  });
+  health.onRingChanged();
+  const healthy = health.reportFor(2)!;
+  const ping = (now: number, from: number, fields: Partial<HealthReport> = {}): void => {
+    health.setTime(now);
+    const report = { ...healthy, ...fields, sequence: ++sequence };
+    health.onMessage(now, from, { kind: "ping", sequence: 0, health: report });
+    health.update(false);
+  };
+  const setLink = (isUp: boolean): void => {
+    isLinkUp = isUp;
+    health.onLinkChanged(2, isUp);
+    health.update(true);
+  };
+  ping(0, 2);
+  if (how === "shutdown") health.onMessage(0, 2, { kind: "probe", started: 1, isDraining: true });
+  setLink(false);
+  ping(0, 3, { missing: [2] });
+  return { health, ping, setLink };
+}
+
+test.each([
+  ["shutdown", undefined],
+  ["crash", "recovering"],
+] as const)("the verdict after a %s, if the peer connects first", (how, cause) => {
+  const { health, ping, setLink } = stopPeer(how);
+  ping(5_000, 2, { started: 2 });
+  ping(5_000, 3, { missing: [2] });
+  setLink(true);
+  expect(health.causeOf(2)).toBe(cause);
+});
+
+test("an outage after a graceful restart starts a hold-down", () => {
+  const { health, ping, setLink } = stopPeer("shutdown");
+  setLink(true);
+  ping(5_000, 2, { started: 2 });
+  setLink(false);
+  setLink(true);
+  expect(health.causeOf(2)).toBe("recovering");
+});
+
+test("a node is partly connected only 2 s after another has reached a restarted peer", () => {
+  const { health, ping } = stopPeer("shutdown");
+  const reached = [{ node: 2, cause: undefined }];
+  ping(5_000, 3, { reached });
+  expect(health.causeOf(1)).toBeUndefined();
+  ping(7_000, 3, { reached });
+  expect(health.causeOf(1)).toBe("partly-connected");
+});
