@@ -56,6 +56,8 @@ export interface SimResult {
 const eventsMax = 3_000_000;
 /** The calls continue for this long after the steady phase, to meet the end of its faults. */
 const recoveryMs = 3_000;
+/** Longer than the hold-down after one outage. */
+const idleAfterFaultMs = 13_000;
 const contextKeys = ["a", "b", "c", "d"];
 /** Violations that are expected in a run that may lose writes. */
 const dataLossPattern = /was acknowledged but lost$|was superseded but reappeared$/;
@@ -207,7 +209,7 @@ class Run {
     for (const name of faults.filter((one) => frameFaultNames.includes(one))) {
       this.#injections.push({ name, from: now, to: now + seconds * 1_000 });
     }
-    const ms = (seconds + steadySeconds) * 1_000 + (steadySeconds > 0 ? recoveryMs : 0);
+    const ms = (seconds + steadySeconds) * 1_000 + this.#recoveryMs;
     this.#clients.start(ms);
     this.#load?.start(ms);
     if (operations.includes("contexts")) this.#startContextClients(now + ms);
@@ -248,6 +250,7 @@ class Run {
 
   async #runSteadyPhase(): Promise<void> {
     const { steadySeconds, hasLastingFault, focus, faults, changes, load } = this.#situation;
+    if (this.#situation.idlesAfterFault) await this.#clients.rewriteKeys();
     const random = randomStream(this.#options.seed, "steady phase");
     const { now } = this.#cluster.timeline;
     const kind = this.#lasting.kinds.find(({ name }) => name === focus && faults.includes(name));
@@ -260,8 +263,27 @@ class Run {
       this.#log(`the steady phase begins; nodes [${minority}] keep their faults`);
     }
     if (load?.hasBurst) this.#load?.burst(steadySeconds * 1_000);
-    this.#clients.callAtFixedRate(graceMs.success, steadySeconds * 1_000 + recoveryMs);
+    this.#clients.callAtFixedRate(graceMs.success, steadySeconds * 1_000 + this.#recoveryMs);
     await this.#injectEvents(hasLastingFault ? changes : [], steadySeconds);
+    if (this.#situation.idlesAfterFault) await this.#writeAfterIdling();
+  }
+
+  /** Writes keys that the unhealthy node has missed, once it may lead again. */
+  async #writeAfterIdling(): Promise<void> {
+    const cluster = this.#cluster;
+    const { intercept } = cluster;
+    await this.#clients.rewriteKeys();
+    // With the 256 partitions of a real cluster, anti-entropy takes far longer to reach a key.
+    if (cluster.isStable) cluster.intercept = (_from, _to, { kind }) => kind === "tree-open";
+    this.#log("the lasting fault ends");
+    this.#lasting.endExceptAt(new Set());
+    await cluster.run(idleAfterFaultMs);
+    await this.#clients.rewriteKeys();
+    cluster.intercept = intercept;
+  }
+
+  get #recoveryMs(): number {
+    return this.#situation.steadySeconds === 0 || this.#situation.idlesAfterFault ? 0 : recoveryMs;
   }
 
   #log(event: string): void {

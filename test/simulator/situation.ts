@@ -47,6 +47,8 @@ export interface Situation extends CallMix {
   readonly hasLastingFault: boolean;
   /** Multiplies the pauses between calls, so that a long run costs no more CPU time. */
   readonly pauseFactor: number;
+  /** Whether the calls end with the lasting fault, so that none updates the node that returns. */
+  readonly idlesAfterFault: boolean;
   readonly load: LoadPlan | undefined;
   readonly faults: readonly string[];
   readonly idleDays: number;
@@ -215,13 +217,9 @@ export function chooseSituation(options: RunOptions): Situation {
     },
     seconds:
       options.seconds ?? (lasting ? 1 : pick("seconds", hasSteadyPhase ? [4, 6] : [6, 8, 12])),
-    steadySeconds: lasting
-      ? lasting === "node-pause"
-        ? pick("pause", [7, 16])
-        : 16
-      : hasSteadyPhase
-        ? 12
-        : 0,
+    steadySeconds: lasting ? 16 : hasSteadyPhase ? 12 : 0,
+    idlesAfterFault:
+      lasting !== undefined && hasConsistent && stream("idle after fault").below(3) === 0,
     pauseFactor: lasting ? 3 : hasSteadyPhase ? 2 : 1,
     hasLastingFault: lasting !== undefined,
     load: hasLoad

@@ -66,9 +66,14 @@ function set(caller: Caller, name: string, bucket: ModelBucket, isConditional = 
   );
 }
 
-function writeMany(caller: Caller, name: string, bucket: ModelBucket, kind: "set" | "put") {
+export function writeMany(
+  caller: Caller,
+  name: string,
+  bucket: ModelBucket,
+  kind: "set" | "put",
+  keys = caller.pickKeys(bucket, batchSize),
+) {
   const attempt = caller.newAttempt(name, "write");
-  const keys = caller.pickKeys(bucket, batchSize);
   const amounts = keys.map((key) => key.nextAmount());
   const entries = keys.map((key, i) => [key.name, key.add(undefined, amounts[i]!)] as const);
   const results = caller.handleOf(bucket)[`${kind}Many`](entries, { timeoutMs: attempt.timeoutMs });

@@ -3,12 +3,13 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { currentMemberIds } from "../../../src/core/ring/ring-state.ts";
 import { randomStream } from "../faults/schedule.ts";
 import { awaitUnlocked } from "../lock-checker.ts";
+import { ModelKey } from "../model/history.ts";
 import type { Model, ModelWatcher } from "../model/model.ts";
 import type { Situation } from "../situation.ts";
 import { adminOperations, createBucket } from "./admin-operations.ts";
 import { Caller, type CallerDeps } from "./caller.ts";
 import type { ClientNetwork } from "./client-network.ts";
-import { keyOperations, readKeys } from "./key-operations.ts";
+import { keyOperations, readKeys, writeMany } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
 import { operations, weightOf } from "./operations.ts";
 import { clear, scan } from "./range-operations.ts";
@@ -24,6 +25,7 @@ const burstIntervalMs = 15;
 const burstsMax = 6;
 const fixedRateIntervalMs = 50;
 const fixedRateOperations = ["get", "get", "set", "increment", "increment", "delete"];
+const rewrittenKeys = ["k0", "k2", "k4", "k6", "k8"];
 const roundsMax = 3;
 /** How long a move may outlast the faults and still be followed by reads. */
 const movesMsMax = 5_000;
@@ -130,6 +132,20 @@ export class RealClients {
     this.#isFinished = true;
     while (this.#pending.length > 0)
       await this.#network.settle(Promise.all(this.#pending.splice(0)));
+  }
+
+  /** Sets the same few keys of each consistent bucket. */
+  async rewriteKeys(): Promise<void> {
+    for (const bucket of this.#model.buckets) {
+      if (!bucket.isOpen || !bucket.isConsistent) continue;
+      for (const name of rewrittenKeys)
+        if (!bucket.keys.some((key) => key.name === name))
+          bucket.keys.push(new ModelKey(name, "decimal"));
+      const keys = bucket.keys.filter(
+        (key) => rewrittenKeys.includes(key.name) && key.hasAmountsLeft,
+      );
+      await this.#network.settle(writeMany(this.#moveReader!, "setMany", bucket, "set", keys));
+    }
   }
 
   /** Reads every other consistent key. The rest is left to background repair. */

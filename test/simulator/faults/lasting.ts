@@ -83,6 +83,17 @@ const faults: Record<string, (target: Target) => Begun | undefined | Promise<Beg
     };
   },
 
+  "node-isolation": ({ cluster: { network, ids }, node }) => {
+    for (const other of ids) {
+      network.cut(node, other, "node-isolation");
+      network.cut(other, node, "node-isolation");
+    }
+    return {
+      description: `only clients reach node ${node}`,
+      end: () => network.heal("node-isolation"),
+    };
+  },
+
   "link-cut": ({ cluster: { network }, node, peer, random }) => {
     if (peer === undefined) return undefined;
     const [from, to] = random.below(2) === 0 ? [node, peer] : [peer, node];
