@@ -15,6 +15,7 @@ test.each([
     ...stubContext(),
     self: 1,
     ring: () => ring,
+    probes: { firstOwnerOf: () => 1 },
     rounds: { start: () => {}, nextId: () => 1 },
   } as unknown as ElectionsDeps);
   elections.campaign(0, 0);

@@ -21,6 +21,7 @@ const sets = [
   "ring",
   "transfer",
   "tombstone-gc",
+  "health",
   "consistent",
   "transactions",
   "access",

@@ -1,3 +1,4 @@
+/** Keeps background work from waiting for a peer whose disk has stalled. */
 import type { LivenessView, NodeContext } from "../node-context.ts";
 
 /**
