@@ -4,7 +4,16 @@
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { RedialPolicy, redialCheckMs } from "../../src/transport/redial-policy.ts";
-import type { SimCluster } from "./cluster.ts";
+import type { Host, UntimedEvent } from "./host.ts";
+import type { Network } from "./network.ts";
+import type { Timeline } from "./timeline.ts";
+
+interface Cluster {
+  readonly timeline: Timeline;
+  readonly network: Network;
+  hostOf(id: NodeId): Host | undefined;
+  inject(id: NodeId, event: UntimedEvent): void;
+}
 
 interface DroppedConnection {
   readonly from: NodeId;
@@ -15,10 +24,10 @@ interface DroppedConnection {
 }
 
 export class DroppedConnections {
-  readonly #cluster: SimCluster;
+  readonly #cluster: Cluster;
   #dropped: DroppedConnection[] = [];
 
-  constructor(cluster: SimCluster) {
+  constructor(cluster: Cluster) {
     this.#cluster = cluster;
   }
 

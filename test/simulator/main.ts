@@ -5,7 +5,7 @@ import { runCampaign, type SeedReport, serveSeeds } from "./campaign.ts";
 import { operationNames } from "./client/operations.ts";
 import { addMeetings, formatMeetings, type Meetings, pairsThatNeverMet } from "./coverage.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
-import { exemptionTable } from "./model/exemptions.ts";
+import { exemptionTable } from "./model/exemption-table.ts";
 import { reproCommand } from "./reproduce.ts";
 import { runSeed } from "./run.ts";
 import { shrink } from "./shrink.ts";

@@ -3,6 +3,7 @@ import type { Bucket, Client } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import type { Attempt } from "../model/attempt.ts";
 import {
   type BucketKind,
   type Encoding,
@@ -12,7 +13,6 @@ import {
   type Observation,
 } from "../model/history.ts";
 import type { Model } from "../model/model.ts";
-import type { Attempt } from "../model/progress.ts";
 import type { ClientNetwork } from "./client-network.ts";
 
 export type Target = readonly [ModelBucket, ModelKey];

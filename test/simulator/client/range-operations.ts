@@ -1,7 +1,7 @@
 /** The client's calls on ranges of keys: scans, `clear`, and the reads of an export and a backup. */
 import type { ExportedEntry } from "../../../src/client/api.ts";
+import type { Attempt } from "../model/attempt.ts";
 import { type ModelBucket, type ModelKey, numbersIn, type Observation } from "../model/history.ts";
-import type { Attempt } from "../model/progress.ts";
 import type { Caller } from "./caller.ts";
 import { type Operation, observeFound } from "./key-operations.ts";
 

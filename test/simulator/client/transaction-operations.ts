@@ -7,6 +7,7 @@ import {
   type DecodedOperation,
 } from "../../../src/server/requests/atomic-operations.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
+import type { Attempt } from "../model/attempt.ts";
 import {
   type KeyRequest,
   type ModelBucket,
@@ -14,7 +15,6 @@ import {
   numberIn,
   type Observation,
 } from "../model/history.ts";
-import type { Attempt } from "../model/progress.ts";
 import type { Caller } from "./caller.ts";
 import { grant } from "./client-network.ts";
 import { lastVersionOf, type Operation, readKeys } from "./key-operations.ts";

@@ -4,6 +4,7 @@ import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
 import { currentMemberIds, type RingState } from "../../../src/core/ring/ring-state.ts";
+import type { FinishedCall } from "./attempt.ts";
 import {
   type Condition,
   type Conditions,
@@ -11,7 +12,6 @@ import {
   type Span,
   settleMs,
 } from "./conditions.ts";
-import type { FinishedCall } from "./progress.ts";
 
 /** The call needs `size` of `nodes`. */
 interface Quorum {

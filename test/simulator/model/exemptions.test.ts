@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { exemptionTable } from "./exemptions.ts";
+import { exemptionTable } from "./exemption-table.ts";
 
 test.each(Object.entries(exemptionTable))(
   "the manual permits exemption %s",

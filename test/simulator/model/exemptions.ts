@@ -1,8 +1,4 @@
-/**
- * The table of every case in which a check does not apply. Each entry quotes the sentence of the
- * manual that permits it, and a campaign prints how often each applied.
- */
-import { progressExemptions } from "./progress-exemptions.ts";
+/** Applies and counts the entries of exemption-table.ts. */
 import { valueExemptions } from "./value-exemptions.ts";
 
 export interface Exemption<Args extends unknown[] = never> {
@@ -12,12 +8,7 @@ export interface Exemption<Args extends unknown[] = never> {
   readonly applies: (...args: Args) => boolean;
 }
 
-export const exemptionTable = {
-  ...progressExemptions,
-  ...valueExemptions,
-} satisfies Record<string, Exemption>;
-
-type Table = typeof exemptionTable;
+type Table = typeof valueExemptions;
 
 /** Counts the exemptions of one run. */
 export class Exemptions {
@@ -27,7 +18,11 @@ export class Exemptions {
     name: Name,
     ...args: Parameters<Table[Name]["applies"]>
   ): boolean {
-    const applies: boolean = Reflect.apply(exemptionTable[name].applies, undefined, args);
+    return this.count(name, Reflect.apply(valueExemptions[name].applies, undefined, args));
+  }
+
+  /** Returns `applies`. */
+  count(name: string, applies: boolean): boolean {
     if (applies) this.counts[name] = (this.counts[name] ?? 0) + 1;
     return applies;
   }

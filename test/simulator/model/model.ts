@@ -5,6 +5,7 @@
 import type { Client } from "../../../src/client/api.ts";
 import { isClusterError } from "../../../src/errors.ts";
 import type { Timeline } from "../timeline.ts";
+import type { Attempt, FinishedCall } from "./attempt.ts";
 import type { Conditions } from "./conditions.ts";
 import {
   type KeyCall,
@@ -21,13 +22,7 @@ import {
   type RuleContext,
   replicationMs,
 } from "./key-rules.ts";
-import {
-  type Attempt,
-  checkProgress,
-  countDemand,
-  type Demand,
-  type FinishedCall,
-} from "./progress.ts";
+import { checkProgress, countDemand, type Demand } from "./progress.ts";
 
 export type Settled<T> = { readonly start: number; readonly end: number } & (
   | { readonly outcome: "ok"; readonly result: T }

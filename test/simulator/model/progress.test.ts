@@ -1,8 +1,9 @@
 import { expect, test } from "vitest";
 import { SimCluster } from "../cluster.ts";
+import type { FinishedCall } from "./attempt.ts";
 import { Conditions, type Span } from "./conditions.ts";
 import { ModelBucket, ModelKey } from "./history.ts";
-import { checkProgress, countDemand, type FinishedCall } from "./progress.ts";
+import { checkProgress, countDemand } from "./progress.ts";
 
 type Fault = Partial<Span>;
 type Call = Partial<FinishedCall>;

@@ -1,8 +1,8 @@
 /** Checks that each call succeeded, completely and in time, unless an exemption applies. */
-import type { NodeId } from "../../../src/core/base/ids.ts";
+
+import type { FinishedCall } from "./attempt.ts";
 import { Circumstances } from "./circumstances.ts";
 import type { Conditions } from "./conditions.ts";
-import type { KeyRequest, ModelBucket, ModelKey } from "./history.ts";
 import {
   degradationExemptions,
   failureExemptions,
@@ -10,31 +10,6 @@ import {
   latencyExemptions,
   progressExemptions,
 } from "./progress-exemptions.ts";
-
-export interface Attempt {
-  readonly operation: string;
-  /** Describes the call in a violation. Default: `operation`. */
-  readonly subject?: string;
-  /** `admin` calls also need a majority of the voters. */
-  readonly access: "read" | "write" | "delete" | "admin";
-  readonly timeoutMs: number;
-  /** The nodes that the caller can use. Undefined if it follows the ring. */
-  readonly via: readonly NodeId[] | undefined;
-  /** For a transaction, the calls of its bucket that were pending when it began. */
-  readonly earlierCalls?: number;
-  /** For a call that runs a script, the node that loaded it. */
-  readonly loader?: NodeId | undefined;
-  readonly bucket?: ModelBucket;
-  /** Default: the whole bucket. */
-  readonly keys?: readonly ModelKey[];
-  readonly kind?: KeyRequest["kind"];
-}
-
-export interface FinishedCall extends Attempt {
-  readonly start: number;
-  readonly end: number;
-  readonly error?: { readonly code: string; readonly message: string } | undefined;
-}
 
 /** The number of calls, and of those that had to succeed, under no fault, one fault and several. */
 export type Demand = Record<"none" | "single" | "several", { calls: number; required: number }>;
@@ -60,7 +35,9 @@ export function checkProgress(
     names = exemptionsFrom[promise],
   ): boolean => {
     const at = new Circumstances(call, promise, conditions);
-    return names.some((name) => conditions.exemptions.applies(name, at));
+    return names.some((name) =>
+      conditions.exemptions.count(name, progressExemptions[name].applies(at)),
+    );
   };
   const { error, start, end } = call;
   if (error !== undefined) {

@@ -1,0 +1,28 @@
+/** What the progress rules know about a call. */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { KeyRequest, ModelBucket, ModelKey } from "./history.ts";
+
+export interface Attempt {
+  readonly operation: string;
+  /** Describes the call in a violation. Default: `operation`. */
+  readonly subject?: string;
+  /** `admin` calls also need a majority of the voters. */
+  readonly access: "read" | "write" | "delete" | "admin";
+  readonly timeoutMs: number;
+  /** The nodes that the caller can use. Undefined if it follows the ring. */
+  readonly via: readonly NodeId[] | undefined;
+  /** For a transaction, the calls of its bucket that were pending when it began. */
+  readonly earlierCalls?: number;
+  /** For a call that runs a script, the node that loaded it. */
+  readonly loader?: NodeId | undefined;
+  readonly bucket?: ModelBucket;
+  /** Default: the whole bucket. */
+  readonly keys?: readonly ModelKey[];
+  readonly kind?: KeyRequest["kind"];
+}
+
+export interface FinishedCall extends Attempt {
+  readonly start: number;
+  readonly end: number;
+  readonly error?: { readonly code: string; readonly message: string } | undefined;
+}
