@@ -12,12 +12,8 @@ import { converge } from "./convergence.ts";
 import type { Injection } from "./coverage.ts";
 import { withDeterminismGuard } from "./determinism-guard.ts";
 import { DiskLossBudget } from "./disk-loss-budget.ts";
-import {
-  type CatalogDeps,
-  createCatalog,
-  frameFaultNames,
-  networkConditionsWith,
-} from "./faults/catalog.ts";
+import { createCatalog, frameFaultNames, networkConditionsWith } from "./faults/catalog.ts";
+import type { CatalogDeps } from "./faults/deps.ts";
 import { LastingFaults } from "./faults/lasting.ts";
 import { healMajority } from "./faults/majority.ts";
 import { healAndSettle, randomStream, runWithFaults } from "./faults/schedule.ts";

@@ -1,9 +1,8 @@
 /** Every membership change and fault that a random run can inject, by name. */
-import type { ClientNetwork } from "../client/client-network.ts";
+
 import type { SimCluster } from "../cluster.ts";
-import type { Conditions } from "../model/conditions.ts";
 import { healthyNetwork, lossyNetwork, type NetworkConditions } from "../network.ts";
-import type { Operator } from "../operator.ts";
+import type { CatalogDeps } from "./deps.ts";
 import {
   diskCorruption,
   diskRollbacks,
@@ -39,12 +38,6 @@ import {
 } from "./process.ts";
 import { nodeRestores } from "./restore.ts";
 import type { SimFaultKind } from "./schedule.ts";
-
-export interface CatalogDeps {
-  readonly operator: Operator;
-  readonly network: ClientNetwork;
-  readonly conditions: Conditions;
-}
 
 interface Catalog {
   /** An operator's planned changes. They excuse no failed call. */

@@ -2,7 +2,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { SimCluster } from "../cluster.ts";
-import type { CatalogDeps } from "./catalog.ts";
+import type { CatalogDeps } from "./deps.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 interface Target extends CatalogDeps {

@@ -3,7 +3,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { faultConditions, hasQuorums } from "../model/conditions.ts";
 import { healthyNetwork } from "../network.ts";
-import type { CatalogDeps } from "./catalog.ts";
+import type { CatalogDeps } from "./deps.ts";
 import type { LastingFaults } from "./lasting.ts";
 import { healNode } from "./schedule.ts";
 

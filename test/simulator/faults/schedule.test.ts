@@ -2,7 +2,8 @@
 import { expect, test } from "vitest";
 import { SimCluster } from "../cluster.ts";
 import { DiskLossBudget } from "../disk-loss-budget.ts";
-import { type CatalogDeps, createCatalog } from "./catalog.ts";
+import { createCatalog } from "./catalog.ts";
+import type { CatalogDeps } from "./deps.ts";
 import { type randomStream, runWithFaults, scheduleFaults } from "./schedule.ts";
 
 test("removing one fault kind does not change the schedule of the others", () => {
