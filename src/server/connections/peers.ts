@@ -7,6 +7,7 @@
  * A peer is dialled at its address in the ring, until its handshake or peer discovery gives another.
  */
 
+import { setBounded } from "../../core/base/bounded-map.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { skewMsMax } from "../../core/base/limits.ts";
 import type { Lane, Message } from "../../core/messages.ts";
@@ -69,6 +70,7 @@ export interface PeersDeps {
 }
 
 const highWaterBytesByLane = { control: 4 << 20, data: 32 << 20, bulk: 8 << 20 };
+const refusalLogsMax = 256;
 
 interface Peer {
   readonly address: string;
@@ -86,6 +88,7 @@ export class Peers {
   readonly #credentialsBySocket = new Map<Socket, PeerCredential>();
   readonly #certificatesBySocket = new WeakMap<Socket, NodeCertificate | undefined>();
   readonly #logDropped: (fields: { readonly messages: number }) => void;
+  readonly #refusalLogs = new Map<string, (fields: object) => void>();
   readonly #overflow: OverflowBudget;
   #ring: RingState;
   #clusterTag: number;
@@ -202,7 +205,7 @@ export class Peers {
         (checkMemberCertificate(ring, hello.node, authResult?.certificate) ??
           this.#inboundPeers.checkDuplicate(hello)));
     if (refusal !== undefined) {
-      log.warn("peer.refused", { remote, node: hello?.node, why: refusal.message });
+      this.#logRefusal({ remote, node: hello?.node, why: refusal.message });
       if (hello && refusal.code === "CLUSTER_MISMATCH") {
         const { clusterId, node: by } = hello;
         this.#deps.onForeignClusterPeer({ clusterId, by, address: parseAddressHeader(headers) });
@@ -259,6 +262,16 @@ export class Peers {
     this.#isClosed = true;
     for (const [id, peer] of this.#peers) this.#disconnect(id, peer);
     this.#inboundPeers.close();
+  }
+
+  /** Throttles equal lines, because a refused peer keeps redialling each lane. */
+  #logRefusal(fields: object): void {
+    const key = JSON.stringify(fields);
+    const log =
+      this.#refusalLogs.get(key) ??
+      throttleLog((line: object) => this.#deps.log.warn("peer.refused", line));
+    setBounded(this.#refusalLogs, key, log, refusalLogsMax);
+    log(fields);
   }
 
   #addressesWhere(matches: (peer: Peer) => boolean): Map<NodeId, string> {

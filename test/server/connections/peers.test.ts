@@ -208,6 +208,13 @@ describe("the handshake refuses", () => {
     expect((await tryPeerUpgrade(address)).status).toBe(101);
   });
 
+  test("a node that keeps dialling, and logs each node once", async () => {
+    const network = await createPeerNetwork(2);
+    startPeer(network, 1);
+    for (const node of [8, 9, 8, 9]) await tryPeerUpgrade(network.ports[0].address, { node });
+    expect(network.logged.filter(({ event }) => event === "peer.refused")).toHaveLength(2);
+  });
+
   test("a node of another cluster, and reports its claim only if authenticated", async () => {
     const network = await createPeerNetwork(2);
     const address = network.ports[0]?.address ?? "";
