@@ -63,6 +63,7 @@ import type { RedisOutcome } from "./redis/run.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { OwnerProbes } from "./requests/owner-probes.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
+import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
 import { unionOf } from "./ring/check-ring.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
@@ -515,6 +516,8 @@ export class Node implements EffectSink {
     if (command.kind !== "admin" && command.kind !== "changes")
       this.#backgroundBudget.onClientRequest();
     const state = this.#ring.selfState;
+    const unsaved = this.#epochs.ringBeingSaved;
+    const refusal = unsaved && checkUnsavedRing(command, this.#ring, unsaved, this.#health);
     if (state === undefined || state === "left") {
       answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));
     } else if (state === "joining") {
@@ -527,7 +530,8 @@ export class Node implements EffectSink {
     else if (this.#rebalancer.isRetiring) {
       const problem = `node ${this.#self} has handed over its data and is leaving`;
       answer(failed("NOT_READY", `${problem}; retry on another node`));
-    } else if (command.kind === "atomic") this.#transactions.request(now, command, answer);
+    } else if (refusal !== undefined) answer(refusal);
+    else if (command.kind === "atomic") this.#transactions.request(now, command, answer);
     else this.#coordinator.request(now, command, answer);
   }
 

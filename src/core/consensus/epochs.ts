@@ -202,6 +202,10 @@ export class Epochs {
     return checkRing(state)[0];
   }
 
+  get ringBeingSaved(): RingState | undefined {
+    return this.#ringBeingSaved;
+  }
+
   /** True if the node knows a newer ring, but could not save and install it. */
   get isRingOutdated(): boolean {
     return this.#hasSaveFailed;
