@@ -321,7 +321,8 @@ export class Health implements HealthView {
     const [relay] = witnesses
       .filter(entryOf)
       .sort((a, b) => this.#distanceOf(a) - this.#distanceOf(b));
-    if (peer.relay === undefined) peer.relayedSince = this.#now;
+    // A peer with a stalled disk ignores a new member, because it cannot save the ring. The link works.
+    if (peer.relay === undefined || peer.cause === "stalled-disk") peer.relayedSince = this.#now;
     peer.relay = relay?.id;
     let cause: HealthCause | undefined = "unresponsive";
     if (peer.hasContact || relay !== undefined) {
