@@ -47,10 +47,13 @@ async function resumes({ invocation }: BackupJob, address: string): Promise<bool
   }
 }
 
-function findProblem(status: Status): string | undefined {
+export function findProblem(status: Status): string | undefined {
   const { hintsPending, rebuilding, transfers } = status;
   const silent = membersOf(status).find(({ live, version }) => !live || version === null);
   if (silent !== undefined) return `node ${silent.id} (${silent.address}) is not responding`;
+  // Such a node takes no hints, and its ring may lack the newest buckets.
+  const stalled = membersOf(status).find(({ health }) => health === "stalled-disk");
+  if (stalled !== undefined) return `node ${stalled.id} (${stalled.address}) has a stalled disk`;
   if (hintsPending > 0) return `${plural(hintsPending, "hint")} pending delivery`;
   if (transfers > 0) return `${plural(transfers, "partition")} moving to new owners`;
   if (rebuilding > 0) return `${plural(rebuilding, "replica")} rebuilding`;

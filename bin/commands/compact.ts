@@ -100,5 +100,9 @@ async function compactNode(
   }
   if (report?.compaction === "done")
     return { node, bytesBefore, bytesAfter: diskBytes(report.engine) };
-  return { node, message: report?.compactionError ?? "the node restarted or stopped answering" };
+  return {
+    node,
+    message:
+      report?.compactionError ?? "the node restarted, stopped answering or has a stalled disk",
+  };
 }

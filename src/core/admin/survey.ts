@@ -21,13 +21,18 @@ import {
 /** Limit on concurrent surveys. Each one sends a message to every node. */
 const surveysMax = 64;
 
-/** The answers to these questions wait for a write to the disk. */
+/** The answers to these questions, or the work that they start, wait for a write to the disk. */
 const diskQuestions: ReadonlySet<SurveyQuestion["ask"]> = new Set<SurveyQuestion["ask"]>([
   "bucket-value",
   "checkpoint",
   "epoch",
   "repair",
+  "scrub",
 ]);
+
+function needsDisk(question: SurveyQuestion): boolean {
+  return question.ask === "storage" ? question.compact : diskQuestions.has(question.ask);
+}
 
 /** Other surveys start work on each node, or their callers rely on every answer, as `ring force` does. */
 function acceptsPartialAnswers(question: SurveyQuestion, answerCount: number): boolean {
@@ -68,7 +73,7 @@ export class Surveys {
   ): boolean {
     if (this.#pendingSurveys.size >= surveysMax) return false;
     const { effects, health, liveness } = this.#deps;
-    const needs = diskQuestions.has(question.ask) ? "disk" : "memory";
+    const needs = needsDisk(question) ? "disk" : "memory";
     const live = recipients.filter((id) => liveness.isLive(id));
     // A stall that begins later may be caused by the requested work.
     const isStalled = (id: NodeId): boolean =>
