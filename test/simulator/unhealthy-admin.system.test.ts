@@ -1,5 +1,6 @@
 /** Admin calls, listings and publications while one node is stalled, slow or half connected. */
 import { describe, expect, test } from "vitest";
+import { findProblem } from "../../bin/backup/readiness.ts";
 import { isConverged, isHealthy } from "../../bin/cluster/cluster-health.ts";
 import { keyOrderCommand } from "../../src/calls/pages.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -216,4 +217,49 @@ test("a repair and a join finish beside a stalled disk", async () => {
   await cluster.join(2);
   expect(cluster.ring.moves).not.toEqual([]);
   expect(await cluster.pollUntil(() => cluster.ring.moves.length === 0, 40_000)).toBe(true);
+  await cluster.run(5_000);
+  expect((await statusAt(cluster, 4)).healthIssues).toMatchObject([{ node: 1 }]);
+});
+
+test("verify and compact skip a node with a stalled disk, and a backup names it", async () => {
+  const cluster = await startWith(faults["stalled-disk"]);
+  const askedPeers: Record<string, NodeId[]> = { scrub: [], compact: [], storage: [] };
+  for (const [name, asked] of Object.entries(askedPeers)) {
+    cluster.intercept = (from, to, { kind }) => {
+      if (kind === "survey" && to !== from) asked.push(to);
+      return false;
+    };
+    await cluster.admin(2, name, {});
+  }
+  expect(askedPeers).toEqual({ scrub: [3], compact: [3], storage: [1, 3] });
+  expect(findProblem(await statusAt(cluster, 2))).toMatch(/^node 1 .* has a stalled disk$/);
+});
+
+describe("a node that has yet to save a ring", () => {
+  const refusal = { code: "NOT_READY", applied: "no" };
+  const get = (bucket: string, quorum: { r: number; strict: boolean }): Command => {
+    const key = keyOf(bucket, Buffer.from("k"));
+    return { kind: "get", key, deadlineMs: 5_000, trace: false, ...quorum };
+  };
+
+  test.each(["stalled-disk", "slow-disk"] as const)(
+    "does not read a new consistent bucket as an ordinary one (%s)",
+    async (cause) => {
+      const cluster = await startWith(faults[cause]);
+      await cluster.admin(2, "bucket-create", { name: "locks", consistent: true });
+      const read = get("locks", { r: 1, strict: false });
+      expect(await cluster.runRequest(1, read)).toMatchObject(refusal);
+      cluster.setSyncDelay(1, 0);
+      await cluster.run(3_000);
+      expect(await cluster.runRequest(1, read)).toMatchObject({ kind: "found" });
+    },
+  );
+
+  test("refuses strict reads while its disk is stalled, and serves other reads", async () => {
+    const cluster = await startWith(faults["stalled-disk"]);
+    await cluster.admin(2, "bucket-create", { name: "carts" });
+    const read = (strict: boolean) => cluster.runRequest(1, get("", { r: 2, strict }));
+    expect(await read(true)).toMatchObject(refusal);
+    expect(await read(false)).toMatchObject({ kind: "found" });
+  });
 });
