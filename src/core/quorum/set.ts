@@ -85,7 +85,7 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       put.fastest = coordinator;
       put.readFirst = undefined;
       // After an earlier attempt, the counts that were read may follow this set.
-      if (!set.olderSiblings?.length && isNew())
+      if (!set.olderSiblings?.length && isNew() && seen === context)
         put.counterBase = baseOfOverwrite(set.value, found.stored!.visible, deps.wallTime());
       put.deadlineMs = remainingMs();
       deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten);
