@@ -230,7 +230,8 @@ export function applyWrite(
     }
   }
   const { actor, counter } = dot;
-  const vector = withEvent(joinVectors(current.vector, context.vector), { actor, counter, time });
+  const joined = joinVectors(current.vector, context.vector);
+  const vector = withEvent(joined, { actor, counter, time: eventTimeOf(change, joined, actor) });
   if (value !== undefined) {
     const sibling = { dot, operation, time: writeTimeOf(change, kept), expiresAt, value };
     kept.push(withOptionalFields(sibling, undefined, change.counterBase));
@@ -248,6 +249,12 @@ export function applyWrite(
   );
   const seen = contextAfterWrite(context, versions, { dot, operation });
   return { versions, isDuplicate: false, context: seen };
+}
+
+/** A tombstone's latest time counts as that of its delete (lww-merge.ts), so `expire` adds no later one. */
+function eventTimeOf({ value, time, writtenAt }: Change, vector: Vector, actor: Actor): Millis {
+  if (value !== undefined || writtenAt === undefined || writtenAt >= time) return time;
+  return Math.max(writtenAt, vector.find((entry) => entry.actor === actor)?.time ?? 0);
 }
 
 /**
