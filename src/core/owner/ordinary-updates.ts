@@ -31,8 +31,8 @@ import { isPnCounter } from "../updates/counter.ts";
 import {
   baseOfIncrement,
   baseOfReset,
-  type CounterSibling,
   replacedByAll,
+  withExpiredResets,
 } from "../updates/counter-base.ts";
 import { CounterWriters } from "../updates/counter-writers.ts";
 import { readDigestOf } from "../updates/read-digest.ts";
@@ -176,7 +176,7 @@ export class OrdinaryUpdates {
     const isLww = resolver === "lww";
     const read = stateOf(found, isLww);
     let state = read;
-    let siblings: readonly CounterSibling[] = found.stored!.visible;
+    let siblings = withExpiredResets(found.stored!.visible, found.stored!.versions.siblings);
     let digest: string | undefined;
     let mustWrite = false;
     let keepsValues = true;
@@ -285,7 +285,9 @@ function keepingDots(put: PutCommand, stored: StoredKey, plan: Plan, now: Millis
   const siblings = versions.siblings.map((one) =>
     plan.hasChanged && visible.includes(one) ? withExpiry(one, put.expiresAt!, setAt) : one,
   );
-  const hidden = versions.siblings.filter((one) => !visible.includes(one));
+  // An expired reset still applies to the counts of its siblings.
+  const isCounter = visible.some(({ counterBase }) => counterBase !== undefined);
+  const hidden = isCounter ? [] : versions.siblings.filter((one) => !visible.includes(one));
   const operations = joinOperations(noVersions.operations, plan.operations);
   return {
     ...put,

@@ -20,6 +20,7 @@ export function toClientWrite(
   defaults: RequestDefaults,
   wallTime: Millis,
   placement: WritePlacement,
+  isReplicaCurrent: boolean,
 ): ClientWrite {
   const { key, context = emptyContext, operation, value, olderSiblings, kept } = put;
   const targets = placement.writes[0]!.hintFor;
@@ -49,6 +50,7 @@ export function toClientWrite(
     isOwnerDown,
     replacesAll,
     dropsLosers,
+    mayLackWrites: !isLww && (isOwnerDown || !isReplicaCurrent),
   };
   return {
     key,

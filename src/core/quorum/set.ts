@@ -25,7 +25,7 @@ import {
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { QuorumCommand } from "../requests/validate.ts";
 import { isPnCounter } from "../updates/counter.ts";
-import { baseOfOverwrite } from "../updates/counter-base.ts";
+import { baseOfOverwrite, withExpiredResets } from "../updates/counter-base.ts";
 import { operationAheadMsMax } from "../versions/future-operations.ts";
 import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
@@ -86,7 +86,11 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       put.readFirst = undefined;
       // After an earlier attempt, the counts that were read may follow this set.
       if (!set.olderSiblings?.length && isNew() && seen === context)
-        put.counterBase = baseOfOverwrite(set.value, found.stored!.visible, deps.wallTime());
+        put.counterBase = baseOfOverwrite(
+          set.value,
+          withExpiredResets(found.stored!.visible, found.stored!.versions.siblings),
+          deps.wallTime(),
+        );
       put.deadlineMs = remainingMs();
       deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten);
     };

@@ -36,7 +36,7 @@ export function toFoundResult(
   const visible = visibleSiblings(withoutLock(versions).siblings, options);
   return {
     kind: "found",
-    values: rebasedValues(visible),
+    values: rebasedValues(visible, versions.siblings),
     // The context covers expired siblings too, so that the next write supersedes them.
     context: contextOf(versions),
     fastest,
@@ -64,12 +64,12 @@ export function withoutHidden(versions: Versions, options: VisibilityOptions): V
     vector,
     dots: [...dots, ...hiddenDots].sort(compareDots),
     operations,
-    siblings: toClientSiblings(siblings),
+    siblings: toClientSiblings(siblings, versions.siblings),
   };
 }
 
-function toClientSiblings(siblings: readonly Sibling[]): Sibling[] {
-  return rebasedValues(siblings).map((value, i) => {
+function toClientSiblings(siblings: readonly Sibling[], stored: readonly Sibling[]): Sibling[] {
+  return rebasedValues(siblings, stored).map((value, i) => {
     const { dot, operation, time, expiresAt } = siblings[i]!;
     return { dot, operation, time, expiresAt, value };
   });

@@ -70,13 +70,33 @@ export function baseOfRewrite(siblings: readonly CounterSibling[]): CounterBase 
   return siblings.some(hasBase) ? baseOfIncrement(siblings) : undefined;
 }
 
-/** Returns the siblings' values. Each counter gets the latest start value, and loses replaced counts. */
-export function rebasedValues(siblings: readonly CounterSibling[]): Uint8Array[] {
-  if (siblings.length < 2 || !siblings.some(hasBase)) return siblings.map(({ value }) => value);
+/** Adds each expired reset without its value, so that the counts that it replaced stay replaced. */
+export function withExpiredResets(
+  visible: readonly CounterSibling[],
+  stored: readonly CounterSibling[],
+): readonly CounterSibling[] {
+  if (visible.length === stored.length) return visible;
+  const resets = stored
+    .filter((one) => !visible.includes(one) && (hasBase(one) || isDecimal(one)))
+    .map(({ time, counterBase = { setAt: time, replaced: noBytes } }) => ({
+      value: noBytes,
+      time,
+      counterBase,
+    }));
+  return [...visible, ...resets];
+}
+
+/** Returns the visible values. Each counter gets the latest start value, and loses replaced counts. */
+export function rebasedValues(
+  visible: readonly CounterSibling[],
+  stored: readonly CounterSibling[],
+): Uint8Array[] {
+  if (stored.length < 2 || !stored.some(hasBase)) return visible.map(({ value }) => value);
+  const siblings = withExpiredResets(visible, stored);
   const replaced = replacedByAll(siblings);
-  const counters = siblings.filter(({ value }) => isPnCounter(value));
-  const start = latestStartOf(counters);
-  return siblings.map((one) => {
+  const counters = visible.filter(({ value }) => isPnCounter(value));
+  const start = latestStartOf(counters, siblings.slice(visible.length));
+  return visible.map((one) => {
     if (!counters.includes(one)) return one.value;
     // An application's own writer counts from 0 after a reset, under the same name.
     const known = hasBase(one) ? replaced : filterWriters(replaced, isNodeWriter);
@@ -89,8 +109,13 @@ export function replacedByAll(siblings: readonly CounterSibling[]): PnCounter {
   return mergeAll(siblings.map(replacedBy));
 }
 
-function latestStartOf(counters: readonly CounterSibling[]): number {
-  const latest = Math.max(...counters.map(setAtOf));
+function latestStartOf(
+  counters: readonly CounterSibling[],
+  expired: readonly CounterSibling[],
+): number {
+  // A counter without a base has no time to compare.
+  const rivals = counters.some(hasBase) ? expired : [];
+  const latest = Math.max(...[...counters, ...rivals].map(setAtOf));
   const starts = counters
     .filter((one) => setAtOf(one) === latest)
     .map(({ value }) => startOf(pnCounter.decode(value)!))

@@ -30,13 +30,14 @@ export function oldestFirst(siblings: readonly Sibling[]): Sibling[] {
 /**
  * Returns the time at which GC may remove the sibling, or 0 for never. The sibling and all older
  * siblings must have expired, because under last-write-wins an expired sibling hides older ones.
- * The rule applies to all buckets, since a bucket's resolver can change.
+ * The rule applies to all buckets, since a bucket's resolver can change. An expired reset also waits
+ * for a counter whose counts it may have replaced (updates/counter-base.ts).
  */
 export function collectableAt(sibling: Sibling, siblings: readonly Sibling[]): Millis {
   let end = sibling.expiresAt;
   for (const other of siblings) {
     if (end === 0) break;
-    if (other === sibling || !isLaterSibling(sibling, other)) continue;
+    if (other === sibling || !(other.counterBase || isLaterSibling(sibling, other))) continue;
     end = other.expiresAt === 0 ? 0 : Math.max(end, other.expiresAt);
   }
   return end;

@@ -100,6 +100,8 @@ export interface Change {
   readonly counterBase?: CounterBase | undefined;
   /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
   readonly isOwnerDown?: boolean;
+  /** The local replica may lack acknowledged writes, because it is cut off or catching up. */
+  readonly mayLackWrites?: boolean;
   /** Overwrite every sibling stored locally. Set for last-write-wins writes without a context. */
   readonly replacesAll?: boolean;
   /**
@@ -212,7 +214,7 @@ export function applyWrite(
     (sibling) =>
       replacesAll ||
       sibling.time < keepFrom ||
-      isExpired(sibling, time) ||
+      (isExpired(sibling, time) && !keepsExpired(sibling, current.siblings, change)) ||
       losesToDelete(sibling, change),
   );
   const context = addSiblingsToContext(clientContext, implicitlySuperseded);
@@ -249,6 +251,20 @@ export function applyWrite(
   );
   const seen = contextAfterWrite(context, versions, { dot, operation });
   return { versions, isDuplicate: false, context: seen };
+}
+
+/** Whether a write that has not read the expired sibling must leave it. */
+function keepsExpired(expired: Sibling, siblings: readonly Sibling[], change: Change): boolean {
+  const { value, time, counterBase, mayLackWrites } = change;
+  if (oldestTimeToKeep(siblings, value) > 0) return false;
+  // An `expire` on other replicas may have extended it.
+  if (mayLackWrites && value !== undefined) return true;
+  // A counter's last reset still applies to the counts of its siblings.
+  const setAtOf = (one: Sibling): Millis => one.counterBase?.setAt ?? one.time;
+  const hasCounter =
+    counterBase || siblings.some((one) => one.counterBase && !isExpired(one, time));
+  if (!hasCounter) return false;
+  return !siblings.some((one) => isExpired(one, time) && setAtOf(one) > setAtOf(expired));
 }
 
 /** A tombstone's latest time counts as that of its delete (lww-merge.ts), so `expire` adds no later one. */
