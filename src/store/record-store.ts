@@ -27,6 +27,7 @@ import {
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { ActorTable } from "./actor-table.ts";
+import { CounterHistory } from "./counter-history.ts";
 import { headerRecordBytesMin } from "./key-index.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { PendingCommit } from "./pending-writes.ts";
@@ -63,6 +64,10 @@ const stalledWriteOverheadBytes = 2 << 10;
 
 export class RecordStore {
   readonly cache: RecordCache;
+  readonly counterHistory = new CounterHistory({
+    encode: (versions) => this.#encode(versions),
+    decode: (record) => this.decode(record),
+  });
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
 
@@ -99,6 +104,7 @@ export class RecordStore {
   write(cached: CachedRecord, next: Versions, cause: WriteCause = "update"): void {
     const { key, state: before, lastWrite: previous } = cached;
     const versions = this.#strip(key, cached.target, next);
+    this.counterHistory.recordChange(key, before.versions, versions);
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
     const usesReserve = this.#mayUseReserve(cause, before, versions, record.length);

@@ -12,7 +12,8 @@ import type {
   StoreOutcome,
   StoreWorkOf,
 } from "../core/events.ts";
-import { baseOfOverwrite, baseOfRewrite } from "../core/updates/counter-base.ts";
+import { isPnCounter } from "../core/updates/counter.ts";
+import { baseOfOverwrite, baseOfRewrite, isBesideReset } from "../core/updates/counter-base.ts";
 import { type Ballot, highestBallotIn, isRestamped } from "../core/versions/ballots.ts";
 import { isSameHash } from "../core/versions/digest.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
@@ -28,7 +29,6 @@ import {
   applyWrite,
   type Change,
   type CounterBase,
-  coversDot,
   isEmpty,
   isNoOpMerge,
   isTombstone,
@@ -223,7 +223,7 @@ export class StoreWriter {
     // result with the current GC round number and assume that the round was applied to it.
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
     const round = targets.length === 0 ? watermark.round : hintGcRound;
-    const counterBase = derivedCounterBase(work, current);
+    const counterBase = this.#deriveCounterBase(work, current);
     const apply = (to: Versions, one: Change): AppliedWrite =>
       applyWrite(
         to,
@@ -256,6 +256,18 @@ export class StoreWriter {
         this.#deps.records.write(record, versions, cause);
     const { isDuplicate, context: seen } = written;
     return { kind: "written", versions, context: seen, isDuplicate, round };
+  }
+
+  /** A client's put has only a context, so the local replica supplies the counts that it replaces. */
+  #deriveCounterBase(work: ClientWrite, { siblings }: Versions): CounterBase | undefined {
+    const { key, change, context, olderChanges, derivesCounterBase } = work;
+    if (!derivesCounterBase || change.counterBase || !change.value || siblings.length === 0)
+      return undefined;
+    const read = this.#deps.records.counterHistory.siblingsReadBy(context, key, siblings);
+    if (olderChanges?.length) return baseOfRewrite(read);
+    // A counter that was put beside a reset, and not derived from it, counts from 0.
+    if (isPnCounter(change.value) && isBesideReset(read, siblings)) return undefined;
+    return baseOfOverwrite(change.value, read, change.time);
   }
 
   #highestCollectedBallot(key: Key): Ballot {
@@ -312,15 +324,6 @@ export class StoreWriter {
     const message = `hint storage for node ${full} is full; restart or remove that node`;
     throw new ClusterError("HINTS_FULL", message);
   }
-}
-
-/** A client's put has only a context, so the local replica supplies the counts that it replaces. */
-function derivedCounterBase(work: ClientWrite, { siblings }: Versions): CounterBase | undefined {
-  const { change, context, olderChanges, derivesCounterBase } = work;
-  if (!derivesCounterBase || change.counterBase || siblings.length === 0) return undefined;
-  const superseded = siblings.filter(({ dot }) => coversDot(context, dot));
-  if (olderChanges?.length) return baseOfRewrite(superseded);
-  return baseOfOverwrite(change.value, superseded, change.time);
 }
 
 function toMerged(rejected: readonly RejectedWrite[], changed: number): StoreOutcome {

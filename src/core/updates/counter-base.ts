@@ -35,7 +35,7 @@ export function baseOfOverwrite(
 ): CounterBase | undefined {
   if (value === undefined || !siblings.some((one) => hasBase(one) || isPnCounter(one.value)))
     return undefined;
-  return isPnCounter(value) ? baseOfRewrite(siblings) : baseOfReset(value, siblings, now);
+  return isPnCounter(value) ? baseOfIncrement(siblings) : baseOfReset(value, siblings, now);
 }
 
 /** Returns the base of a decimal integer that replaces `siblings`. Other values have none. */
@@ -68,6 +68,14 @@ export function baseOfIncrement(siblings: readonly CounterSibling[]): CounterBas
 /** Returns the base of values that a client has read from `siblings` and writes back. */
 export function baseOfRewrite(siblings: readonly CounterSibling[]): CounterBase | undefined {
   return siblings.some(hasBase) ? baseOfIncrement(siblings) : undefined;
+}
+
+/** Whether siblings without a base were read, and are still stored beside one that has a base. */
+export function isBesideReset(
+  read: readonly CounterSibling[],
+  stored: readonly CounterSibling[],
+): boolean {
+  return stored.some(hasBase) && !read.some(hasBase) && read.some((one) => stored.includes(one));
 }
 
 /** Adds each expired reset without its value, so that the counts that it replaced stay replaced. */
