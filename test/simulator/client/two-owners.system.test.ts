@@ -1,6 +1,8 @@
 /** Updates of one ordinary key at two first owners, one in each data centre. */
 import { describe, expect, test } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
+import { keyOf } from "../../../src/core/base/key.ts";
+import { pnCounter } from "../../../src/core/crdt/pn-counter.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 type Step = (bucket: Bucket<number>) => Promise<unknown>;
@@ -11,9 +13,9 @@ const add =
   (bucket) =>
     bucket.increment("k", by);
 const set =
-  (value: number): Step =>
+  (value: number, ttlMs?: number): Step =>
   (bucket) =>
-    bucket.set("k", value);
+    bucket.set("k", value, { ttlMs });
 const expire =
   (ttlMs: number): Step =>
   (bucket) =>
@@ -101,3 +103,119 @@ describe.each(["siblings", "lww"] as const)("in a %s bucket, an expire", (kind) 
       expect(await s.settle(modify(sides[0]))).toBe(2);
     }));
 });
+
+test("an expire does not make an lww delete win over a later set", () =>
+  runInBucket("lww", { ...twoSites, nodes: 3, dcOf: (id) => `dc${id}` }, async (s) => {
+    const [east, west, north] = [await s.via([1]), await s.via([2]), await s.via([3])];
+    await s.settle(east.set("k", 1));
+    await s.cluster.run(1_000);
+    // East receives the expire, and then the set.
+    const held: (() => void)[] = [];
+    s.cluster.intercept = (from, to, _message, send) => {
+      if (from === 3 && to === 1) held.push(send);
+      return from !== 2 || to !== 1;
+    };
+    await s.settle(east.delete("k"));
+    await s.cluster.run(20);
+    await s.settle(north.set("k", 2));
+    await s.cluster.run(20);
+    expect(await s.settle(west.expire("k", 600_000))).toBe(true);
+    await s.cluster.run(500);
+    for (const send of held) send();
+    await s.cluster.run(500);
+    s.cluster.intercept = () => false;
+    await s.cluster.run(15_000);
+    expect((await s.settle(east.get("k"))).values).toEqual([2]);
+  }));
+
+test("a put at an owner that missed an expire keeps the extended value", () =>
+  runInBucket("siblings", twoSites, async (s) => {
+    const wait: Step = () => s.cluster.pause(10_000);
+    const put: Step = (bucket) => bucket.put("k", 2);
+    const [east] = await diverge(s, set(1, 5_000), [expire(600_000)], [wait, put]);
+    expect((await s.settle(east.get("k"))).values.toSorted()).toEqual([1, 2]);
+  }));
+
+describe.each([
+  ["increments", add(100)],
+  ["a start value", set(100)],
+])("a counter at 100 from %s", (_, first) => {
+  const gcTuning = { intervalMs: 1_000, restMs: 200, skewMs: 500 };
+
+  test.each<[string, Step[]]>([
+    ["a set", [set(7, 2_000)]],
+    ["a set and its increment", [set(7, 2_000), add(10)]],
+  ])("keeps only a concurrent increment after the expiry of %s", (_, steps) =>
+    runInBucket("siblings", { ...twoSites, gcTuning }, async (s) => {
+      const [east, west] = await diverge(s, first, steps, [add(1)]);
+      expect(await s.settle(east.getNumber("k"))).toBe(1);
+      await s.settle(east.expire("k", 600_000));
+      await s.cluster.run(15_000);
+      const scanned = await s.settle(west.scan({ as: "number" })[Symbol.asyncIterator]().next());
+      expect(scanned.value?.[1].value).toBe(1);
+      expect(await s.settle(west.increment("k"))).toBe(2);
+    }),
+  );
+
+  test("counts each increment once between a get and a put with its context", () =>
+    runInBucket("siblings", {}, async (s) => {
+      const bucket = await s.via([1, 2, 3]);
+      await s.settle(first(bucket));
+      const { context } = await s.settle(bucket.get("k"));
+      for (const by of [1, 10]) await s.settle(bucket.increment("k", by));
+      await s.cluster.run(100);
+      await s.settle(bucket.put("k", 101, { context }));
+      expect(await s.settle(bucket.getNumber("k"))).toBe(112);
+    }));
+});
+
+describe("an increment that the client computes counts once beside a modify", () => {
+  const view = { valueEncoding: "view" } as const;
+  const counterAt = (by: number): Uint8Array =>
+    pnCounter.encode(pnCounter.add(pnCounter.empty, { by, writer: "web-1" }));
+  const countTo =
+    (total: number): Step =>
+    (bucket) =>
+      bucket.update("k", () => counterAt(total), view);
+
+  test("at another owner", () =>
+    runInBucket("siblings", twoSites, async (s) => {
+      const [east] = await diverge(s, countTo(100), [modify], [countTo(101)]);
+      expect(await s.settle(east.getNumber("k"))).toBe(102);
+    }));
+
+  test("that is stored first", () =>
+    runInBucket("siblings", {}, async (s) => {
+      const bucket = await s.via([1]);
+      await s.settle(countTo(100)(bucket));
+      const { context } = await s.settle(bucket.get("k"));
+      await s.settle(modify(bucket));
+      await s.cluster.run(100);
+      await s.settle(bucket.put("k", counterAt(101), { ...view, context }));
+      expect(await s.settle(bucket.getNumber("k"))).toBe(102);
+    }));
+});
+
+test("a retried set that supersedes nothing keeps later increments", () =>
+  runInBucket("siblings", {}, async (s) => {
+    const bucket = await s.via([1]);
+    const operation = { at: Math.floor(s.cluster.timeline.now), nonce: 1, retried: true };
+    await s.cluster.run(100);
+    await s.settle(bucket.increment("k", 5));
+    await s.settle(bucket.put("k", 100));
+    const result = await s.cluster.runRequest(1, {
+      kind: "put",
+      key: keyOf("siblings", Buffer.from("k")),
+      value: Buffer.from("100"),
+      context: undefined,
+      readFirst: { r: undefined },
+      operation,
+      ttlMs: undefined,
+      w: undefined,
+      strict: false,
+      deadlineMs: 1_000,
+      trace: false,
+    });
+    expect(result).toMatchObject({ kind: "stored" });
+    expect(await s.settle(bucket.getNumber("k"))).toBe(105);
+  }));

@@ -228,7 +228,7 @@ class KeyRules {
       this.#isExempt("stale-read", !isVisible) ||
       this.#isExempt("unread-value", !wasSeen) ||
       this.#isExempt("concurrent-update", this.#writes.some(mayRestore)) ||
-      this.#isExempt("expired-reset", this.#mayOutliveReset(write, later, read)) ||
+      this.#isExempt("reset-clock-error", this.#mayOutliveReset(write, later, read)) ||
       this.#isExempt(clockError, this.#mayBeMisordered(later, write))
     );
   }
@@ -238,6 +238,7 @@ class KeyRules {
     const isConcurrentIncrement = ({ kind, start, end }: KeyCall): boolean =>
       kind === "increment" && start <= reset.end && end >= reset.start;
     return (
+      reset.start - write.end <= this.#skewMs &&
       this.#mayExpire(reset, read) &&
       this.#mayBeInStartValue(write) &&
       this.#writes.some(isConcurrentIncrement)
@@ -289,17 +290,14 @@ class KeyRules {
       from,
       to,
     );
-    // An import is a put with a context, which does not wait in the owner's queue.
-    const isQueued =
-      update.kind === "increment" && update.outcome === "ok" && overwrite.operation !== "import";
+    const isQueued = update.kind === "increment" && update.outcome === "ok";
     return !isQueued || hasOneOwner.some((span) => span.to !== never || span.node === 0);
   }
 
-  /** A set records the counts that it replaces. A delete or an expiry removes that record. */
+  /** A set records the counts that it replaces. A delete removes that record. */
   #recordsReplacedCounts(overwrite: KeyCall): boolean {
     const mayDropRecord = (one: KeyCall): boolean =>
-      (isDelete(one) || one.operation === "import" || (one.ttlMs ?? 0) > 0) &&
-      this.#latestEffectOf(one) >= overwrite.start;
+      isDelete(one) && this.#latestEffectOf(one) >= overwrite.start;
     // Clocks order the start values of a key that was not a counter yet.
     return this.#skewMs === 0 && !this.#writes.some(mayDropRecord);
   }

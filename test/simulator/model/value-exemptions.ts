@@ -28,9 +28,9 @@ export const valueExemptions = {
     guarantees,
     "If two `set`, `put` or `modify` calls of a counter are concurrent and it is also incremented, only one of their numbers may remain.",
   ),
-  "expired-reset": permittedBy(
+  "reset-clock-error": permittedBy(
     guarantees,
-    "If a `set` with a TTL expires before the next write, a concurrent increment's sibling can remain, with the earlier total.",
+    "Clocks order the numbers that were set before the key's first increment.",
   ),
   "set-with-clock-error": permittedBy(
     guarantees,
