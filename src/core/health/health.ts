@@ -62,7 +62,7 @@ export class Health implements HealthView {
   /** The hold-down that peers have asked for. */
   #heldUntil: Millis = 0;
   #flappingUntil: Millis = 0;
-  #hasSlowLink = false;
+  #sendsSlowly = false;
   #hasFreeLink = false;
 
   constructor(deps: HealthDeps) {
@@ -253,7 +253,7 @@ export class Health implements HealthView {
       contactLosses: peer.contactLosses,
       holdDownMs: Math.ceil(peer.holdDown.remainingMs(this.#now)),
       isFlapping: peer.holdDown.isRepeated,
-      isCongested: peer.sendDelay.isCongested && this.#hasFreeLink,
+      isCongested: this.#isCongested(peer),
       probeClock: peer.probeClock,
     };
   }
@@ -263,8 +263,10 @@ export class Health implements HealthView {
     const missing = this.#neighbours.includes(peer) ? this.#missing : [];
     const reached = this.#reachedFor(peer);
     const losses = peer.contactLosses;
-    if (this.#cause === undefined && missing.length + reached.length + losses === 0) return "";
-    return JSON.stringify([this.#cause, missing, reached, losses]);
+    const congested = Number(this.#isCongested(peer));
+    if (this.#cause === undefined && missing.length + reached.length + losses + congested === 0)
+      return "";
+    return JSON.stringify([this.#cause, missing, reached, losses, congested]);
   }
 
   /** A message from before the peer's report does not show that the missing node still runs. */
@@ -384,12 +386,10 @@ export class Health implements HealthView {
   #sampleLinks(now: Millis, near: readonly PeerHealth[]): void {
     const { effects, started, isServing } = this.#deps;
     const clock = Math.floor(now);
-    let isReported = false;
     for (const peer of this.#peers.values()) {
       const { id, sendDelay, awaitedAt } = peer;
       if (!peer.hasContact || !this.#isLocal(id)) continue;
-      isReported ||= isWorking(peer) && peer.report?.isCongested === true;
-      sendDelay.sample(now, peer.roundTripMs ?? 0);
+      sendDelay.sample(now, peer.roundTripMs ?? 0, this.#hasFreeLink);
       const isUsed = near.includes(peer) ? isServing(now) : now - awaitedAt < tuning.sampleMs;
       if (!isUsed && sendDelay.isShort) continue;
       sendDelay.onProbeSent(clock);
@@ -397,7 +397,17 @@ export class Health implements HealthView {
     }
     const congested = near.filter((peer) => peer.sendDelay.isCongested && isWorking(peer)).length;
     this.#hasFreeLink = congested < 2 && near.some(({ sendDelay }) => sendDelay.isShort);
-    this.#hasSlowLink = !this.delays.isBusy && (isReported || congested >= 2);
+    this.#sendsSlowly = congested >= 2;
+  }
+
+  get #hasSlowLink(): boolean {
+    const reports = (peer: PeerHealth): boolean =>
+      peer.report?.isCongested === true && peer.hasContact && isWorking(peer);
+    return !this.delays.isBusy && (this.#sendsSlowly || [...this.#peers.values()].some(reports));
+  }
+
+  #isCongested({ sendDelay }: PeerHealth): boolean {
+    return sendDelay.isCongested && this.#hasFreeLink;
   }
 
   #isPassedOver(node: NodeId): boolean {
@@ -421,6 +431,8 @@ function isWorking({ cause }: PeerHealth): boolean {
 }
 
 /** True if the report has nothing that changes a verdict before the next sample. */
-function isQuiet({ cause, missing, reached, isSilent, holdDownMs }: HealthReport): boolean {
-  return cause === undefined && !isSilent && missing.length + reached.length + holdDownMs === 0;
+function isQuiet(report: HealthReport): boolean {
+  const { cause, missing, reached, isSilent, isCongested, holdDownMs } = report;
+  if (cause !== undefined || isSilent || isCongested) return false;
+  return missing.length + reached.length + holdDownMs === 0;
 }

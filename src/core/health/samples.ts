@@ -35,11 +35,11 @@ export class Samples {
     return false;
   }
 
-  /** True if four samples are high, unless the delay is falling quickly, as it does after a burst. */
-  staysAbove(limitMs: Millis): boolean {
+  /** True if `count` samples are high, unless the delay is falling quickly, as it does after a burst. */
+  staysAbove(limitMs: Millis, count: number): boolean {
     const isFalling = this.latest < Math.max(limitMs / 2, this.#values[1]! - limitMs);
     if (isFalling || this.#median <= limitMs) return false;
-    return this.#values.filter((ms) => ms > limitMs / 2).length >= 4;
+    return this.#values.filter((ms) => ms > limitMs / 2).length >= count;
   }
 }
 

@@ -33,13 +33,13 @@ export class SendDelay {
     this.#confirmedMs = now - clock;
   }
 
-  /** `roundTripMs` is that of the control lane. */
-  sample(now: Millis, roundTripMs: Millis): void {
+  /** `roundTripMs` is that of the control lane. Without a free link, the cause may be a burst. */
+  sample(now: Millis, roundTripMs: Millis, hasFreeLink: boolean): void {
     const ms = Math.max(this.#confirmedMs, now - (this.#unconfirmed[0] ?? now));
     this.#confirmedMs = 0;
     this.#samples.add(Math.max(0, ms - roundTripMs));
     this.isCongested = this.isCongested
       ? this.#samples.exceeds(congestedMs, true)
-      : this.#samples.staysAbove(congestedMs);
+      : this.#samples.staysAbove(congestedMs, hasFreeLink ? 3 : 4);
   }
 }

@@ -7,6 +7,7 @@
  */
 
 import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "../base/failure.ts";
+import { ranks } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { silentMsMax } from "../base/timeouts.ts";
@@ -157,10 +158,19 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const { probes } = this.#route;
     const isLive = this.deps.liveness.isLive(this.#target);
     const silentMs = isLive ? probes.watch(now, this.#target) : silentMsMax;
-    if (this.deps.health.isResponsive(this.#target)) return;
+    if (this.deps.health.isResponsive(this.#target) && !this.#hasHealthierOwner) return;
     if (this.#state === "probing") this.#retry(now, false);
     else if (this.#isRepeatable) this.#retry(now, true);
     else if (silentMs >= silentMsMax) this.#failWithTimeout(`from node ${this.#target}`);
+  }
+
+  /** A node that is passed over returns its queued requests, but not those that have yet to reach it. */
+  get #hasHealthierOwner(): boolean {
+    const { health } = this.deps;
+    const rank = health.rankOf(this.#triedNodes.at(-1)!);
+    if (rank <= ranks.recovering) return false;
+    const next = this.#chooseOwner(this.#triedNodes);
+    return next !== undefined && health.rankOf(next) < rank;
   }
 
   #retry(now: Millis, mayHaveRun: boolean): void {

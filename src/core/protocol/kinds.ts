@@ -134,5 +134,7 @@ export function laneOf(kind: MessageKind): Lane {
   if (kind === "list" || kind === "list-reply") return "bulk";
   if (kind === "range" || kind === "range-reply") return "bulk";
   if (kind === "bulk-marker" || kind === "bulk-marker-reply") return "bulk";
+  // The receiver may be passed over because its data lane is congested.
+  if (kind === "handover-ask") return "control";
   return groups[kinds[kind] >> 4]?.lane ?? "data";
 }

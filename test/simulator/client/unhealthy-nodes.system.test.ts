@@ -143,6 +143,23 @@ test("a leader behind a narrow link is passed over", () =>
     ).toEqual([]);
   }));
 
+test("forwarded reads leave a leader that receives too slowly before they time out", () =>
+  runInBucket("consistent", options, async (s) => {
+    const [first, second] = s.ownersOf("k");
+    const bucket = await s.via<string>([second]);
+    await s.settle(bucket.get("k"));
+    s.cluster.network.throttle(first, 20);
+    const failures = [];
+    const reads = [];
+    for (let i = 0; i < 30; i++) {
+      bucket.set(`large${i}`, "x".repeat(40_000)).catch(() => {});
+      reads.push(bucket.get(`k${i}`).catch(({ message }) => failures.push(message)));
+      await s.cluster.run(200);
+    }
+    await s.settle(Promise.all(reads));
+    expect(failures).toEqual([]);
+  }));
+
 test("a leader answers before its own disk has the write", () =>
   runInBucket("consistent", options, async (s) => {
     const [first] = s.ownersOf("k");
