@@ -31,6 +31,13 @@ export class NarrowLink {
     this.#scheduleNext();
   }
 
+  /** The time that the queued frames need. */
+  get backlogMs(): number {
+    this.#transmit();
+    const frames = [...this.#queues.values()].flat();
+    return frames.reduce((sum, { bytesLeft }) => sum + bytesLeft, 0) / this.#bytesPerMs;
+  }
+
   /** Delivers every queued frame at once. */
   flush(): void {
     const frames = [...this.#queues.values()].flat();

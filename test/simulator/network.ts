@@ -166,6 +166,10 @@ export class Network {
     return this.#throttles.has(node);
   }
 
+  inboundBacklogMs(node: NodeId): number {
+    return this.#throttles.get(node)?.backlogMs ?? 0;
+  }
+
   /** Limits one direction of a link. Omit `bytesPerMs` to remove the limit. */
   limitBandwidth(from: NodeId, to: NodeId, bytesPerMs?: number): void {
     this.#setLimit(this.#narrowLinks, linkOf(from, to), bytesPerMs);

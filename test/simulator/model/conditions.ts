@@ -31,6 +31,8 @@ export type Condition =
   | "rebuilding"
   /** The node has restarted, and may not have its hints yet. */
   | "catching-up"
+  /** More is sent to the node than its narrow link carries. */
+  | "backlogged"
   | "several-dcs"
   | "wrong-clock";
 
@@ -74,6 +76,7 @@ export const catchUpMs = 4_000;
 /** Beside a fault, a node must also detect it, and then waits 5 s for the faulty node's hints. */
 const catchUpBesideFaultMs = 10_000;
 const sampleMs = 50;
+const backlogMsMin = 100;
 
 type Report = (condition: Condition, node?: NodeId, fault?: Disturbance, peer?: NodeId) => void;
 
@@ -204,6 +207,7 @@ export class Conditions {
       report("disturbed", id, "failing-disk");
     if (cpuQuota !== undefined || network.nodeDelays.has(id)) report("disturbed", id, "slow-node");
     if (network.isThrottled(id)) report("disturbed", id, "narrow-link");
+    if (network.inboundBacklogMs(id) > backlogMsMin) report("backlogged", id);
   }
 
   #observeCatchUp({ id, image: { started } }: Host, report: Report): void {

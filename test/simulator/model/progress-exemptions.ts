@@ -92,6 +92,14 @@ export const faultExemptions = {
       "Load above the capacity of the nodes or links delays or fails calls until the backlog has drained.",
     applies: ({ faults }) => faults.some(({ fault }) => fault === "burst"),
   },
+  "new-backlog": {
+    page,
+    sentence: "A narrow link is a fault from the moment that requests queue on it.",
+    // No node can measure a limit that its traffic does not reach.
+    applies: (at) =>
+      !at.isSloppy &&
+      at.spansOf("backlogged").some(({ from }) => at.call.start < from + graceMs[at.promise]),
+  },
 } satisfies Entries;
 
 export const failureExemptions = {
@@ -120,8 +128,15 @@ export const failureExemptions = {
     sentence: "The creation fails while w nodes, or all owners in a data centre, are unreachable.",
     applies: (at) => {
       if (!["create-bucket", "drop-bucket"].includes(at.call.operation)) return false;
-      const [{ n } = { n: 1 }] = at.conditions.ringsDuring(at.call.start, at.call.end);
-      return new Set(unhealthyIn(at).map(({ node }) => node)).size > n >> 1;
+      const silent = new Set(
+        [...unhealthyIn(at), ...at.spansOf("restarting")].map(({ node }) => node),
+      );
+      return at.conditions
+        .ringsDuring(at.call.start, at.call.end)
+        .some(
+          ({ n, owners }) =>
+            silent.size > n >> 1 || owners.some((row) => silent.size >= row.length),
+        );
     },
   },
   "script-holder": {
@@ -152,6 +167,12 @@ export const degradationExemptions = {
     applies: (at) => {
       const incomplete = at.conditions.during(["catching-up"], at.call.start, at.call.end);
       if (incomplete.length === 0) return false;
+      // As a coordinator, such a node can count neither itself nor the other end of its cut link.
+      const cutOff = at.faults.flatMap(({ node, peer }) =>
+        peer === undefined ? [] : [node, peer],
+      );
+      const coordinators = cutOff.filter((id) => at.call.via?.includes(id) ?? true);
+      if (incomplete.some(({ node }) => coordinators.includes(node))) return true;
       return !at.hasMajority(
         [...unhealthyIn(at), ...incomplete, ...at.spansOf("rebuilding", "unavailable")],
         at.call.via,
