@@ -1,7 +1,7 @@
 /** Deletes of ordinary keys on disks that are below the engine's reserve. */
 import { expect, test } from "vitest";
-import { runInBucket } from "./scenario.ts";
 import { fill } from "../consistent/scenario.ts";
+import { runInBucket } from "./scenario.ts";
 
 test("a delete succeeds beside a value that the full replicas refused", () =>
   runInBucket("siblings", {}, async (s) => {
