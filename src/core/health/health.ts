@@ -159,7 +159,8 @@ export class Health implements HealthView {
     if (message.kind === "ping" || message.kind === "pong") {
       if (message.health !== undefined) this.#onReport(now, peer, message.health);
     } else if (message.kind === "probe") {
-      if (message.isDraining) peer.stopping = message.started;
+      // The fault of an unhealthy node may outlast its restart, which therefore counts as an outage.
+      if (message.isDraining && isWorking(peer)) peer.stopping = message.started;
       peer.probeClock = message.clock ?? 0;
       this.#deps.effects.send(from, { kind: "pong", sequence: 0, health: this.reportFor(from) });
     }

@@ -6,7 +6,7 @@ import { Ring } from "../../../src/core/ring/ring.ts";
 import { ringOf } from "../../server/network-fixture.ts";
 import { stubContext, stubLiveness } from "../harness/node-context.ts";
 
-function stopPeer(how: "shutdown" | "crash") {
+function stopPeer(how: "shutdown" | "crash" | "shutdown of a slow node") {
   const ring = new Ring(ringOf(["a:1", "b:1", "c:1"], { protocol: 5 }), 1);
   let isLinkUp = true;
   let sequence = 0;
@@ -30,8 +30,8 @@ function stopPeer(how: "shutdown" | "crash") {
     health.onLinkChanged(2, isUp);
     health.update(true);
   };
-  ping(0, 2);
-  if (how === "shutdown") health.onMessage(0, 2, { kind: "probe", started: 1, isDraining: true });
+  ping(0, 2, how === "shutdown of a slow node" ? { cause: "slow-disk" } : {});
+  if (how !== "crash") health.onMessage(0, 2, { kind: "probe", started: 1, isDraining: true });
   setLink(false);
   ping(0, 3, { missing: [2] });
   return { health, ping, setLink };
@@ -40,6 +40,7 @@ function stopPeer(how: "shutdown" | "crash") {
 test.each([
   ["shutdown", undefined],
   ["crash", "recovering"],
+  ["shutdown of a slow node", "recovering"],
 ] as const)("the verdict after a %s, if the peer connects first", (how, cause) => {
   const { health, ping, setLink } = stopPeer(how);
   ping(5_000, 2, { started: 2 });
