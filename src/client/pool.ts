@@ -129,13 +129,7 @@ export class ConnectionPool implements ConnectionSource {
     if (!this.#options.isAware || ring === undefined || position === undefined) {
       const all = this.#roundRobinConnections();
       if (this.#downNodes.size === 0) return pickCandidate(all, tried, now);
-      const down = all.filter((one) => one.isUnresponsive || this.#isDown(one));
-      return pickPreferringLive(
-        all.filter((one) => !down.includes(one)),
-        down,
-        tried,
-        now,
-      );
+      return this.#pickLiveFirst(all, tried, now);
     }
     const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
     const best = isServedByFirstOwner(request)
@@ -159,7 +153,17 @@ export class ConnectionPool implements ConnectionSource {
     const nonOwners = this.#roundRobinConnections().filter(
       (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
     );
-    return pickPreferringLive([...liveOwners, ...nonOwners], downOwners, tried, now);
+    return this.#pickLiveFirst([...liveOwners, ...downOwners, ...nonOwners], tried, now);
+  }
+
+  #pickLiveFirst(
+    all: readonly Connection[],
+    tried: readonly NodeConnection[],
+    now: number,
+  ): Connection | undefined {
+    const down = all.filter((one) => one.isUnresponsive || this.#isDown(one));
+    const live = all.filter((one) => !down.includes(one));
+    return pickPreferringLive(live, down, tried, now);
   }
 
   /**

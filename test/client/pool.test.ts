@@ -72,8 +72,8 @@ async function roundTripTo(client: Client, targets: readonly FakeNode[]): Promis
 }
 
 /** Starts three nodes and a client. Two of the nodes report the third as down. */
-async function startWithThirdDown(options?: ConnectOptions) {
-  const [a, b, c] = (await startNodes(3)) as [FakeNode, FakeNode, FakeNode];
+async function startWithThirdDown(options?: ConnectOptions, ring?: Partial<RingState>) {
+  const [a, b, c] = (await startNodes(3, ring)) as [FakeNode, FakeNode, FakeNode];
   const client = await open([a, b, c], options);
   await until(() => a.connections + b.connections + c.connections === 3);
   for (const node of [a, b]) node.broadcastRing({}, [3]);
@@ -81,8 +81,21 @@ async function startWithThirdDown(options?: ConnectOptions) {
   return { client, a, b, c };
 }
 
-test("with any routing, nodes that were recently slow come before one that is down", async () => {
-  const { client, a, b, c } = await startWithThirdDown({ routing: "any" });
+test.each([
+  ["with any routing", { routing: "any" }, {}],
+  [
+    "that is no owner",
+    {},
+    {
+      n: 2,
+      owners: [
+        [1, 2],
+        [2, 1],
+      ],
+    },
+  ],
+] as const)("recently slow nodes come before a down node, %s", async (_, options, ring) => {
+  const { client, a, b, c } = await startWithThirdDown(options, ring);
   // Each read is hedged, which marks its first node as slow.
   for (const node of [a, b, c])
     node.answer = (command) => (isSlow(command) ? "silence" : found("value"));
