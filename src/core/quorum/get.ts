@@ -292,8 +292,10 @@ export class PendingGet extends PendingBatch {
 
   /** A write that only a skipped owner has is reported again when the other owners store it. */
   #expectsHealthyOwner(): boolean {
+    const { health } = this.deps;
     const isCounted = ({ node, state }: ReplicaRead): boolean =>
-      state !== "waiting" || !repliesLate(this.deps.health, node, "disk");
+      state !== "waiting" ||
+      !(repliesLate(health, node, "disk") || health.causeOf(node) === "flapping");
     return countVotes(this.reads.filter(isCounted)).expected > 0;
   }
 
