@@ -221,6 +221,30 @@ test("a repair and a join finish beside a stalled disk", async () => {
   expect((await statusAt(cluster, 4)).healthIssues).toMatchObject([{ node: 1 }]);
 });
 
+test("a leaving node passes its hints for a stalled disk to a fallback node", async () => {
+  const cluster = await startWith(faults["stalled-disk"], { nodes: 5 });
+  await cluster.run(5_000);
+  const node = cluster.ids.find((id) => id > 1 && cluster.coreOf(id).pendingHintCount > 0)!;
+  await cluster.admin(2, "leave", { node });
+  const hasLeft = (): boolean => cluster.ring.members[node - 1]!.state === "left";
+  expect(await cluster.pollUntil(hasLeft, 150_000)).toBe(true);
+});
+
+test.each(["watch read", "listing"])("a %s does not wait for a flapping node", async (name) => {
+  const cluster = await startWith(() => {});
+  const { network, timeline } = cluster;
+  for (let outage = 0; outage < 2; outage++) {
+    network.unreachable.add(1);
+    await cluster.run(3_000);
+    network.unreachable.delete(1);
+    await cluster.run(3_000);
+  }
+  network.unreachable.add(1);
+  const startedAt = timeline.now;
+  expect(await cluster.runRequest(2, callsOf(cluster)[name]!)).not.toHaveProperty("code");
+  expect(timeline.now - startedAt).toBeLessThan(300);
+});
+
 test("verify and compact skip a node with a stalled disk, and a backup names it", async () => {
   const cluster = await startWith(faults["stalled-disk"]);
   const askedPeers: Record<string, NodeId[]> = { scrub: [], compact: [], storage: [] };

@@ -155,7 +155,7 @@ export class HintedHandoff {
     // A stalled recipient still holds the batch. Only a fallback node can be replaced by another.
     const hasFailed = status === "cleared" || (status === "stalled" && isForFallback);
     if (hasFailed) liveness.recordTimeout(to, now);
-    if (hasFailed || !liveness.isLive(to)) this.#backOff(now, target);
+    if (hasFailed || !this.#mayReceive(to)) this.#backOff(now, target);
   }
 
   #deliverIfReady(now: Millis, node: NodeId, target: HintTargetState): void {
@@ -163,7 +163,8 @@ export class HintedHandoff {
     if (!isReady || !this.#mayAttemptDelivery(node)) return;
     // A slow replica gets hints for writes that are still queued for it. Let those arrive first.
     const dueAt = Math.max(target.nextSendAt, target.lastEmptyAt) - tuning.writeQueueMsMax;
-    if (target.isLive && this.#deps.markers.poll(now, node, "data", dueAt) !== "cleared") return;
+    const isDirect = target.isLive && this.#mayReceive(node);
+    if (isDirect && this.#deps.markers.poll(now, node, "data", dueAt) !== "cleared") return;
     this.#readBatch(now, node, target);
   }
 
@@ -183,6 +184,16 @@ export class HintedHandoff {
     }
     target.isLive = isLive;
     target.processStartedAt = started;
+  }
+
+  /** A leaving node does not wait for a stalled disk, and passes its hints to a fallback node. */
+  #mayReceive(node: NodeId): boolean {
+    const { liveness, ring } = this.#deps;
+    return liveness.isLive(node) && (canStoreHints(ring()) || !this.#isStalled(node));
+  }
+
+  #isStalled(node: NodeId): boolean {
+    return this.#deps.health.causeOf(node) === "stalled-disk";
   }
 
   #mayAttemptDelivery(node: NodeId): boolean {
@@ -259,10 +270,9 @@ export class HintedHandoff {
     batch: readonly Entry[],
     canGrow: boolean,
   ): void {
-    const { liveness } = this.#deps;
     const ring = this.#deps.ring();
     const liveCandidates = (find: typeof hintRecipientsOf): readonly NodeId[] =>
-      batch.flatMap(({ key }) => find(ring, node, key)).filter((id) => liveness.isLive(id));
+      batch.flatMap(({ key }) => find(ring, node, key)).filter((id) => this.#mayReceive(id));
     const [recipient] = liveCandidates(hintRecipientsOf);
     const fallbacks = recipient === undefined ? [...new Set(liveCandidates(hintFallbacksOf))] : [];
     // Try a different fallback node after each failure, because a node may be out of hint space.
@@ -392,7 +402,9 @@ export class HintedHandoff {
     const isValidRecipient =
       keepFor === undefined
         ? entries.every(({ key }) => ring.holds(ring.partitionOf(key)))
-        : canStoreHints(ring) && ring.isMember(keepFor) && !liveness.isLive(keepFor);
+        : canStoreHints(ring) &&
+          ring.isMember(keepFor) &&
+          (!liveness.isLive(keepFor) || this.#isStalled(keepFor));
     const isBusy =
       this.#inboundBatchCount >= tuning.inboundBatchesMax ||
       (keepFor !== undefined && this.#isTakingOver);
