@@ -259,6 +259,31 @@ test("verify and compact skip a node with a stalled disk, and a backup names it"
   expect(findProblem(await statusAt(cluster, 2))).toMatch(/^node 1 .* has a stalled disk$/);
 });
 
+test("a stalled owner holds a limited number of a leader's requests, and gets a needed one again", async () => {
+  const cluster = await startWith(() => {});
+  await cluster.admin(2, "bucket-create", { name: "locks", consistent: true });
+  const put = (name: string): Command => ({
+    ...putCommand(cluster, name, "x"),
+    key: keyOf("locks", Buffer.from(name)),
+    context: undefined,
+  });
+  cluster.setSyncDelay(1, Number.POSITIVE_INFINITY);
+  void cluster.request(2, putCommand(cluster, "k", "x"));
+  await cluster.run(6_000);
+  for (let i = 0; i < 300; i++)
+    expect(await cluster.runRequest(2, put(`${i}`))).toMatchObject({ kind: "stored" });
+  cluster.crash(3);
+  await cluster.run(2_000);
+  let replyCount = 0;
+  cluster.intercept = (from, _to, message) => {
+    if (from === 1 && message.kind === "ballot-replies") replyCount += message.replies.length;
+    return false;
+  };
+  cluster.timeline.after(500, () => cluster.setSyncDelay(1, 0));
+  expect(await cluster.runRequest(2, put("last"))).toMatchObject({ kind: "stored" });
+  expect(replyCount).toBeLessThan(150);
+});
+
 describe("a node that has yet to save a ring", () => {
   const refusal = { code: "NOT_READY", applied: "no" };
   const get = (bucket: string, quorum: { r: number; strict: boolean }): Command => {

@@ -38,10 +38,14 @@ const leaseMs = unresponsiveMs / 2;
 
 const noTargets: readonly NodeId[] = [];
 const refusedWritesMax = 4_096;
+/** With a stalled disk, this many batches may wait. Otherwise they would fill the memory. */
+const stalledBatchesMax = 64;
 
 export class BallotAcceptor {
   readonly #deps: AcceptorDeps;
   #pendingStoreOps = 0;
+  /** The batches that wait for a read, or for a promise to be saved. */
+  #waitingBatches = 0;
   #isDraining = false;
   readonly #lastRequestAt = new Map<NodeId, Millis>();
   /** The leader may report these as not applied, so a duplicate must not be stored once there is space. */
@@ -67,7 +71,10 @@ export class BallotAcceptor {
     const reads: RequestOf<"read">[] = [];
     const writes: RequestOf<"write">[] = [];
     if (requests.some(({ kind }) => kind !== "claim")) this.#lastRequestAt.set(from, now);
+    const isFull = from !== this.#deps.self && this.#isOverrun;
     for (const request of requests) {
+      // A leader that still needs the reply resends the request when the disk responds (markers.ts).
+      if (isFull && request.kind !== "claim") continue;
       const { partition } = request;
       const isReady = promises.isLoaded && !this.#isDraining && ring().holds(partition);
       if (request.kind === "claim" && isReady && this.#refusesClaim(now, from, request))
@@ -87,7 +94,9 @@ export class BallotAcceptor {
       else writes.push(request);
     }
     if (unsaved.length > 0) {
+      this.#waitingBatches += 1;
       promises.save((later, isSaved) => {
+        this.#waitingBatches -= 1;
         if (isSaved) this.serve(later, from, unsaved, send);
         else
           send(
@@ -99,6 +108,12 @@ export class BallotAcceptor {
     if (reads.length > 0) this.#read(reads, send);
     if (writes.length > 0) this.#write(writes, send);
     if (replies.length > 0) send(now, replies);
+  }
+
+  get #isOverrun(): boolean {
+    const { health, self } = this.#deps;
+    const batchCount = this.#waitingBatches + this.#pendingStoreOps;
+    return batchCount >= stalledBatchesMax && health.causeOf(self) === "stalled-disk";
   }
 
   /** Keeps an owner that has lost contact with the leader from deposing it. */
@@ -115,7 +130,9 @@ export class BallotAcceptor {
   #read(requests: readonly RequestOf<"read">[], send: ReplySink): void {
     const reads = requests.map(({ key }) => ({ key, targets: noTargets }));
     const wasComplete = requests.map(({ partition }) => this.#deps.isComplete(partition));
+    this.#waitingBatches += 1;
     this.#deps.effects.store({ kind: "read-batch", reads }, (outcome, now) => {
+      this.#waitingBatches -= 1;
       const resultAt = (i: number) =>
         outcome.kind === "read-results" ? outcome.results[i]! : outcome;
       send(
