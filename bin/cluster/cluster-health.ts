@@ -1,5 +1,6 @@
 /** Health checks on a cluster status, shared by `status`, `dev` and the demo. */
 
+import { needsRelay } from "../../src/core/base/health.ts";
 import type { Status } from "../../src/index.ts";
 
 /** True if every owner is live, no node has a fault, no disk is full and no table is damaged. */
@@ -16,7 +17,7 @@ export function isHealthy(status: Status): boolean {
  */
 export function isConverged(status: Status): boolean {
   const { nodes, rootsAgree, missingLinks = [] } = status;
-  if (nodes.some(({ health }) => health === "partly-connected")) return false;
+  if (nodes.some(({ health }) => needsRelay(health))) return false;
   const isChanging = status.addressChangePending || nodes.some(({ state }) => state === "leaving");
   return areReplicasComplete(status) && rootsAgree && missingLinks.length === 0 && !isChanging;
 }

@@ -1,6 +1,7 @@
 /** status: node states and replication health. */
 
 import { setTimeout } from "node:timers/promises";
+import { needsRelay } from "../../src/core/base/health.ts";
 import { certificateWarningMs, skewMsMax } from "../../src/core/base/limits.ts";
 import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
@@ -112,7 +113,7 @@ function usageLine({ usage }: Status): string {
 }
 
 function stateLabel({ live, health, state, diskFull, hasForgottenVotes }: NodeStatus): string {
-  if (!live && health !== "partly-connected") return "DOWN";
+  if (!live && !needsRelay(health)) return "DOWN";
   if (diskFull) return "FULL";
   if (health && health !== "recovering") return health.toUpperCase();
   if (hasForgottenVotes) return "up, no vote";

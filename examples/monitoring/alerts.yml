@@ -58,7 +58,7 @@ groups:
           description: Check the node's process, CPU limit, swapping and network.
 
       - alert: EverwriteLinkUnhealthy
-        expr: max by (job, node, cause) (everwrite_node_unhealthy{cause=~"slow-link|send-queue|partly-connected"}) == 1
+        expr: max by (job, node, cause) (everwrite_node_unhealthy{cause=~"slow-link|send-queue|partly-connected|poorly-connected"}) == 1
         for: 0s
         labels:
           severity: warning

@@ -16,6 +16,8 @@ export const healthCauses = [
   "flapping",
   "stalled-disk",
   "unresponsive",
+  /** It reaches several peers of its data centre only through a third node, and so may lack a quorum. */
+  "poorly-connected",
 ] as const;
 
 export type HealthCause = (typeof healthCauses)[number];
@@ -28,6 +30,7 @@ export const ranks: Readonly<Record<HealthCause | "rebuilding" | "stopping", num
   "slow-node": 2,
   "slow-link": 2,
   flapping: 3,
+  "poorly-connected": 3,
   rebuilding: 4,
   stopping: 5,
   "stalled-disk": 6,
@@ -40,6 +43,10 @@ export function rankOfCause(cause: HealthCause | undefined): number {
 
 export function isDiskCause(cause: HealthCause | undefined): boolean {
   return cause === "slow-disk" || cause === "stalled-disk";
+}
+
+export function needsRelay(cause: HealthCause | null | undefined): boolean {
+  return cause === "partly-connected" || cause === "poorly-connected";
 }
 
 /** What a node tells one peer in each ping and pong. */

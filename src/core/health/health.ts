@@ -363,11 +363,13 @@ export class Health implements HealthView {
   }
 
   #causeWithoutFault(now: Millis): HealthCause | undefined {
+    const cutOff = this.unreachablePeers().filter(
+      (node) => now - this.#peers.get(node)!.relayedSince >= tuning.connectMs,
+    );
+    if (cutOff.filter((node) => this.#isLocal(node)).length > 1) return "poorly-connected";
     if (now < this.#flappingUntil) return "flapping";
     if (now < this.#heldUntil || this.#holdDown.remainingMs(now) > 0) return "recovering";
-    const isCutOff = (node: NodeId): boolean =>
-      now - this.#peers.get(node)!.relayedSince >= tuning.connectMs;
-    return this.unreachablePeers().some(isCutOff) ? "partly-connected" : undefined;
+    return cutOff.length > 0 ? "partly-connected" : undefined;
   }
 
   #sample(now: Millis, elapsedMs: Millis): void {

@@ -109,6 +109,17 @@ describe.each(["siblings", "consistent"] as const)("increments in a %s bucket", 
   );
 });
 
+test("a first owner that reaches the other owners only through a relay is passed over", () =>
+  runInBucket("siblings", { ...options, nodes: 4 }, async (s) => {
+    const owners = s.ownersOf("k");
+    const bucket = await s.via([owners[1]]);
+    cutLinks([0, 1], [1, 0], [0, 2], [2, 0])(s, owners);
+    await s.cluster.run(5_000);
+    expect(causesOf(s, owners[0])).toEqual(Array(4).fill("poorly-connected"));
+    await s.settle(bucket.set("k", 100));
+    expect(await s.settle(increment(bucket))).toBe(101);
+  }));
+
 test("no node is passed over when all are slow", () =>
   runInBucket("consistent", options, async (s) => {
     const stop = startLoad(s, [await s.via([1, 2, 3])], increment);
