@@ -71,7 +71,7 @@ export class SimCluster {
   intercept: (from: NodeId, to: NodeId, message: Message, send: () => void) => boolean = () =>
     false;
   readonly #options: Required<SimClusterOptions>;
-  readonly #wire: Wire;
+  readonly wire: Wire;
   readonly #driver: SimDriver;
   readonly #newDisk: DiskFactory;
   readonly #hosts = new Map<NodeId, Host>();
@@ -100,7 +100,7 @@ export class SimCluster {
       partitions: resolved.partitions,
       isCrossDc: this.network.isCrossDc,
     });
-    this.#wire = new Wire(this);
+    this.wire = new Wire(this);
     this.#driver = new SimDriver({
       timeline: this.timeline,
       trace: this.trace,
@@ -621,7 +621,7 @@ export class SimCluster {
   #post(from: NodeId, to: NodeId, message: Message): void {
     const target = this.#hosts.get(to);
     if (target === undefined) return;
-    this.#wire.send({ from, to, epoch: this.ringOf(from).epoch }, message, (arrived, epoch) => {
+    this.wire.send({ from, to, epoch: this.ringOf(from).epoch }, message, (arrived, epoch) => {
       if (target.incarnation === undefined) return;
       this.#driver.step(target, target.incarnation, {
         kind: "message",

@@ -16,6 +16,9 @@ export interface WireDeps {
 }
 
 export class Wire {
+  /** When a pub/sub batch last reached each node before an earlier one. Unlike TCP, links reorder frames. */
+  readonly publishGapAt = new Map<NodeId, number>();
+  readonly #publishCounts = new Map<string, { sent: number; arrived: number }>();
   readonly #deps: WireDeps;
   /** The sender's ring epoch, written into the frame header. */
   #epoch = 0;
@@ -42,14 +45,26 @@ export class Wire {
     trace.log(timeline.now, from, () => `sends ${to} ${JSON.stringify(message).slice(0, 200)}`);
     this.#epoch = route.epoch;
     this.#writer.add(message);
+    const onPublishArrival = message.kind === "publish" ? this.#trackPublish(from, to) : undefined;
     for (const bytes of this.#writer.take()) {
       trace.recordFrame(timeline.now, route, bytes);
       const onArrival = (arrived: Uint8Array): void => {
         const frame = decodeFrame(arrived, protocolVersionMax);
         if (frame.kind === "invalid") throw new Error(`a node sent an invalid frame: ${frame.why}`);
+        onPublishArrival?.();
         for (const each of frame.messages) deliver(each, frame.epoch);
       };
       network.send(from, to, bytes, onArrival, laneOf(message.kind));
     }
+  }
+
+  #trackPublish(from: NodeId, to: NodeId): () => void {
+    const counts = this.#publishCounts.get(`${from} ${to}`) ?? { sent: 0, arrived: 0 };
+    this.#publishCounts.set(`${from} ${to}`, counts);
+    const number = ++counts.sent;
+    return () => {
+      if (number > counts.arrived + 1) this.publishGapAt.set(to, this.#deps.timeline.now);
+      counts.arrived = Math.max(counts.arrived, number);
+    };
   }
 }

@@ -19,6 +19,7 @@ export type Target = readonly [ModelBucket, ModelKey];
 
 /** The part of a run's situation that shapes its calls. */
 export interface CallMix {
+  readonly cluster?: { readonly changeLogBytes?: number | undefined };
   /** The percentage of calls that go to a new key, which few later calls touch. */
   readonly newKeyPercent: number;
   /** The percentage of writes that have a TTL. */

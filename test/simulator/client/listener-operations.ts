@@ -195,7 +195,16 @@ export const listenerOperations: Record<string, Operation> = {
       );
     });
     if (sha1 === "") return;
-    await caller.model.attempt({ ...user.attempt, loader: via[0] }, async () => {
+    const scriptHolders = [via[0]!];
+    for (const { id, state } of cluster.newestRing.members) {
+      const digests = cluster.hostOf(id)?.incarnation?.scriptCache.digests();
+      const mayLose =
+        state !== "member" ||
+        caller.model.conditions.restarting.has(id) ||
+        (isEvicted && id === via[1]);
+      if (digests?.includes(sha1) && !mayLose) scriptHolders.push(id);
+    }
+    await caller.model.attempt({ ...user.attempt, scriptHolders }, async () => {
       const reply = await user.send((requests, cache) => {
         // Make the second node fetch the script, unless that could remove the last copy.
         const isLoaderStaying = cluster.newestRing.members.some(

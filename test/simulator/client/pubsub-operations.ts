@@ -64,6 +64,12 @@ export const pubsubOperations: Record<string, Operation> = {
     const outages = model.conditions.during(["unavailable"], start, end);
     const isHealthy =
       model.conditions.isHealthy(start, end) && !outages.some(({ node }) => via.includes(node));
+    const mayHaveMissed = !isHealthy || (cluster.wire.publishGapAt.get(via[0]!) ?? 0) >= start;
+    if (
+      isDisconnected &&
+      !model.conditions.exemptions.applies("pubsub-lost-message", mayHaveMissed)
+    )
+      fail("was disconnected without a fault");
     received.forEach((numbers, publisher) => {
       if (numbers.some((number, i) => number !== i)) fail("got a gap, a repeat or a wrong order");
       else if (counted[publisher]!.some((number) => number >= numbers.length))

@@ -96,7 +96,6 @@ export async function transact(
   const { model } = caller;
   const transaction = model.newId();
   const subject = `${attempt.operation} of ${bucket.name}/{${parts.map(({ key }) => key.name)}}`;
-  const earlierCalls = bucket.pendingCalls;
   const keys = [...new Set(parts.map(({ key }) => key))];
   let refusedAt: number | undefined;
   const run = () =>
@@ -105,7 +104,7 @@ export async function transact(
       throw error;
     });
   const { result, ...settled } = await model.holding([bucket], () =>
-    model.attempt({ ...attempt, subject, earlierCalls, bucket, keys }, run),
+    model.attempt({ ...attempt, subject, bucket, keys }, run),
   );
   // A Redis reply does not say which condition was false.
   if (

@@ -4,6 +4,7 @@ import { isPnCounter } from "../../../src/core/updates/counter.ts";
 import { faultConditions, settleMs } from "../model/conditions.ts";
 import type { ModelBucket, ModelKey } from "../model/history.ts";
 import type { ModelWatcher } from "../model/model.ts";
+import { mayReset } from "../model/watch-resets.ts";
 import type { Caller } from "./caller.ts";
 import { type Operation, observeFound } from "./key-operations.ts";
 
@@ -50,6 +51,7 @@ class SimWatcher implements ModelWatcher {
   readonly #states = new Map<string, KeyState>();
   /** Judged at the end, because the history lacks the calls that are still pending. */
   readonly #regressions: Regression[] = [];
+  readonly #laterResets: { readonly at: number; readonly description: string }[] = [];
   readonly #log: string[] = [];
   readonly #startedAt: number;
   #client: Client;
@@ -88,6 +90,9 @@ class SimWatcher implements ModelWatcher {
     if (problem !== undefined) model.violations.push(this.#describe(problem));
     for (const regression of this.#regressions)
       if (!this.#mayGoBack(regression)) model.violations.push(regression.description);
+    const logBytes = this.#caller.situation.cluster?.changeLogBytes ?? Infinity;
+    for (const { at, description } of this.#laterResets)
+      if (!mayReset(model, logBytes, this.#startedAt, at)) model.violations.push(description);
     await this.#watch.return();
   }
 
@@ -125,6 +130,8 @@ class SimWatcher implements ModelWatcher {
     for await (const event of watch) {
       if (this.#watch !== watch) return;
       if (isFirst && needsReset && event.type !== "reset") this.#fail("it began without a reset");
+      if (event.type === "reset" && !(isFirst && needsReset))
+        this.#laterResets.push({ at: this.#now, description: this.#describe("a needless reset") });
       isFirst = false;
       this.#apply(event);
       if (this.#isFinal) continue;

@@ -11,10 +11,8 @@ export interface Attempt {
   readonly timeoutMs: number;
   /** The nodes that the caller can use. Undefined if it follows the ring. */
   readonly via: readonly NodeId[] | undefined;
-  /** For a transaction, the calls of its bucket that were pending when it began. */
-  readonly earlierCalls?: number;
-  /** For a call that runs a script, the node that loaded it. */
-  readonly loader?: NodeId | undefined;
+  /** For a call that runs a script, the node that loaded it and the members that have it. */
+  readonly scriptHolders?: readonly NodeId[];
   readonly bucket?: ModelBucket;
   /** Default: the whole bucket. */
   readonly keys?: readonly ModelKey[];

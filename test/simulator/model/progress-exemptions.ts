@@ -22,7 +22,7 @@ function unhealthyIn(at: Circumstances): Span[] {
 /** The calls of the same keys that may have been in progress beside this one. */
 function rivalsOf({
   call: { bucket, keys = bucket?.keys ?? [], start, end },
-}: Circumstances): KeyCall[] {
+}: Pick<Circumstances, "call">): KeyCall[] {
   const endOf = (other: KeyCall): number =>
     other.end + (other.outcome === "unknown" || other.outcome === "failed" ? deadlineMsDefault : 0);
   return keys.flatMap(({ calls }) =>
@@ -34,6 +34,20 @@ function rivalsOf({
         endOf(other) >= start,
     ),
   );
+}
+
+/** Counts the whole group of keys, because a rival can wait for a key that this call does not use. */
+function rivalTransactionCountOf({ call }: Circumstances): number {
+  const group = call.bucket?.groups.find((keys) => keys.some((key) => call.keys?.includes(key)));
+  if (group === undefined || call.kind !== undefined) return 0;
+  // A transaction holds its keys for two more steps after its reply.
+  const rivals = rivalsOf({ call: { ...call, keys: group, start: call.start - 1_000 } });
+  return new Set(rivals.flatMap(({ transaction }) => transaction ?? [])).size - 1;
+}
+
+/** Whether an ordinary write waits for the others at the key's first owner. */
+function isQueued({ kind, operation }: KeyCall): boolean {
+  return kind !== "set" && kind !== "put" && operation !== "update";
 }
 
 function isBusy(at: Circumstances): boolean {
@@ -142,9 +156,12 @@ export const failureExemptions = {
   "script-holder": {
     page: "redis.md",
     sentence: "lacks a script asks the live nodes, for up to 500 ms.",
-    applies: (at) =>
-      at.call.loader !== undefined &&
-      unhealthyIn(at).some(({ node, peer }) => node === at.call.loader || peer === at.call.loader),
+    // A node that is cut off still accepts a script, and then has its only copy.
+    applies: (at) => {
+      const isUnhealthy = (id: number): boolean =>
+        unhealthyIn(at).some(({ node, peer }) => node === id || peer === id);
+      return at.mayHaveCode(/^NOT_FOUND/) && at.call.scriptHolders?.every(isUnhealthy) === true;
+    },
   },
   "lock-queue": {
     page: "transactions.md",
@@ -152,10 +169,10 @@ export const failureExemptions = {
     // During a move between data centres, each step needs a majority in both. An earlier
     // transaction then holds its primary for up to eight round trips, which is 1.7 s.
     applies: (at) =>
-      (at.call.earlierCalls ?? 0) >= 3 &&
       at.mayHaveCode(/^CONFLICT/) &&
       at.spansOf("moving").length > 0 &&
-      at.spansOf("several-dcs").length > 0,
+      at.spansOf("several-dcs").length > 0 &&
+      rivalTransactionCountOf(at) >= 3,
   },
 } satisfies Entries;
 
@@ -230,10 +247,12 @@ export const progressExemptions = {
         write.kind === "put" ||
         write.outcome === "unknown" ||
         !conditions.isHealthy(write.start, write.end) ||
-        conditions.during(["several-dcs", "moving"], write.start, write.end).length > 0 ||
-        writes.some(
-          (other) => other !== write && other.start <= write.end && other.end >= write.start,
-        );
+        conditions.held("several-dcs", write.start, write.end) ||
+        (!isQueued(write) &&
+          (conditions.held("moving", write.start, write.end) ||
+            writes.some(
+              (other) => other !== write && other.start <= write.end && other.end >= write.start,
+            )));
       return writes.some(mayMissAnother);
     },
   },

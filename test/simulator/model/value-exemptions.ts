@@ -47,6 +47,18 @@ export const valueExemptions = {
     "watch.md",
     "An ordinary bucket goes back only if every owner with the newer value has become unreachable.",
   ),
+  "pubsub-lost-message": permittedBy(
+    "redis.md",
+    "A node that missed a message disconnects its subscribers",
+  ),
+  "watch-log-overflow": permittedBy(
+    "watch.md",
+    "The consumer is over 16 MiB of a node's change log behind.",
+  ),
+  "watch-lost-owners": permittedBy(
+    "watch.md",
+    "so many owners of a key have crashed, been added or been replaced that the rest are no majority",
+  ),
   "watch-expired-value": permittedBy(
     "watch.md",
     "An expired value can return if a clock was wrong, or if an `expire` that extends it arrives late.",
