@@ -122,6 +122,8 @@ export class BallotAcceptor {
     return (
       ballot === refusableClaim &&
       leader !== claimant &&
+      // During a move between data centres, each has a leader for its own buckets.
+      this.#deps.ring().dcOf(claimant) === this.#deps.ring().dcOf(leader) &&
       now - (this.#lastRequestAt.get(leader) ?? Number.NEGATIVE_INFINITY) < leaseMs &&
       leader === this.#deps.probes.firstOwnerOf(partition)
     );
