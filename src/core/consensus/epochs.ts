@@ -13,6 +13,7 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { failed } from "../base/failure.ts";
+import { needsRelay } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { EpochMessage } from "../messages.ts";
 import type { NodeContext, Propose, RingCallback } from "../node-context.ts";
@@ -251,9 +252,10 @@ export class Epochs {
     this.recovery.onGenerationInstalled(state.generation);
     this.#ringSentAt.clear();
     this.#ringRequestedAt.clear();
-    // Peers that miss the broadcast catch up through gossip.
-    if (origin === "decided")
-      for (const node of currentMemberIds(state)) this.#sendCurrentRing(now, node);
+    // The deciding node may not reach a peer with a cut link. Others that miss the ring get it by gossip.
+    for (const node of currentMemberIds(state))
+      if (origin === "decided" || needsRelay(this.#deps.health.causeOf(node)))
+        this.#sendCurrentRing(now, node);
     this.#proposer.onInstalled(now, before);
     const early = [...this.#earlyRequests];
     this.#earlyRequests.clear();

@@ -31,8 +31,9 @@ import {
 } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
 import { toFoundResult } from "../requests/visible.ts";
+import { bucketPending } from "../ring/bucket-changes.ts";
 import { unionOf } from "../ring/check-ring.ts";
-import { majorityOf } from "../ring/consistent-buckets.ts";
+import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
@@ -164,7 +165,9 @@ export class PendingGet extends PendingBatch {
       return this.answeredAt + repairWaitMs;
     }
     if (this.isStrict && this.#restartIfMoved(now)) return now;
-    this.#checkTimeouts(now);
+    const bucket = this.#newConsistentBucket();
+    if (bucket === undefined) this.#checkTimeouts(now);
+    else this.#fail(bucketPending(bucket));
     if (!this.isAnswered && now >= this.#deadlineAt) this.#onDeadline(now);
     if (!this.isAnswered && this.hedgeAt !== 0 && now >= this.hedgeAt) this.#hedge(now);
     const next = Math.min(this.#deadlineAt, now + timeoutCheckIntervalMs);
@@ -413,6 +416,13 @@ export class PendingGet extends PendingBatch {
         to,
         this.needsPeerWatermark ? { ...reads[0]!, wantsWatermark: true } : reads[0]!,
       );
+  }
+
+  /** Replicas refuse the read of a bucket that has become consistent since the read began. */
+  #newConsistentBucket(): string | undefined {
+    if (!this.reads.some(({ state }) => state === "starting")) return undefined;
+    const consistent = consistentBucketsOf(this.deps.ring().state);
+    return this.gets.map(({ command }) => command.key.bucket).find((name) => consistent.has(name));
   }
 
   /** Queries another node for each replica that is down or slow. Retries after NOT_READY. */

@@ -120,6 +120,31 @@ test("a first owner that reaches the other owners only through a relay is passed
     expect(await s.settle(increment(bucket))).toBe(101);
   }));
 
+test("a new ring reaches a node behind a cut link without waiting for gossip", () =>
+  runInBucket("siblings", options, async (s) => {
+    cutLinks([0, 1], [1, 0])(s, [1, 2]);
+    await s.cluster.run(6_000);
+    for (const name of ["a", "b", "c"]) {
+      await s.cluster.admin(1, "bucket-create", { name, resolver: "lww" });
+      await s.cluster.run(20);
+      expect(s.cluster.haveNewestRing).toBe(true);
+    }
+  }));
+
+test("a read that began before its node knew of the consistent bucket is repeated", () =>
+  runInBucket("siblings", options, async (s) => {
+    const client = await s.network.connect({ routing: "any" }, [2]);
+    s.cluster.intercept = (from, to) => from !== to && to === 2;
+    await s.cluster.run(5_000);
+    await s.cluster.admin(1, "bucket-create", { name: "new", consistent: true });
+    s.cluster.intercept = (_from, to, { kind }) => to === 2 && kind === "ring";
+    await s.cluster.run(3_000);
+    const read = client.bucket("new").get("k");
+    await s.cluster.run(200);
+    s.cluster.intercept = () => false;
+    expect((await s.settle(read)).values).toEqual([]);
+  }));
+
 test("no node is passed over when all are slow", () =>
   runInBucket("consistent", options, async (s) => {
     const stop = startLoad(s, [await s.via([1, 2, 3])], increment);
