@@ -62,7 +62,7 @@ export class Liveness implements LivenessView {
   readonly #peers = new Map<NodeId, Peer>();
   /** Nodes that are queried last because they are rebuilding. See `updateRebuilding`. */
   readonly #rebuildingNodes = new Set<NodeId>();
-  /** Nodes that are queried last because of their health. */
+  /** Nodes that are queried last because of their health, in this order. */
   passedOver: readonly NodeId[] = [];
   #hasStateChanged = false;
   #version = 0;
@@ -120,8 +120,9 @@ export class Liveness implements LivenessView {
     if (peer === undefined) return node === this.#self ? 0 : 1;
     const isRebuilding = node !== this.#self && this.#rebuildingNodes.has(node);
     const estimate = isRebuilding ? peer.latencyMs + rebuildingPenaltyMs : peer.latencyMs;
-    const isLast = peer.isStalled || (node !== this.#self && this.passedOver.includes(node));
-    return isLast ? Math.max(stalledLatencyMs, estimate) : estimate;
+    const position = node === this.#self ? 0 : this.passedOver.indexOf(node) + 1;
+    if (position === 0 && !peer.isStalled) return estimate;
+    return Math.max(stalledLatencyMs + position, estimate);
   }
 
   /**

@@ -86,7 +86,7 @@ export class Health implements HealthView {
     const rank = this.rankOf(node);
     if (rank === 0) return true;
     const peer = this.#peers.get(node);
-    const since = Math.max(peer?.passedOverAt ?? 0, this.#rankChangedAt);
+    const since = peer?.passedOverAt ?? this.#rankChangedAt;
     if (this.#now - since < tuning.handoverMs) return true;
     return peer === undefined ? !this.#isPassedOver(node) : rank <= this.rankOf(this.#deps.self);
   }
@@ -113,9 +113,11 @@ export class Health implements HealthView {
     return this.#missing.filter((node) => this.relayFor(node) !== undefined);
   }
 
-  /** The nodes that clients should avoid, because their data centre has a healthier one. */
+  /** The nodes that clients should avoid, because their data centre has a healthier one. Best first. */
   passedOverNodes(): readonly NodeId[] {
-    return [this.#deps.self, ...this.#peers.keys()].filter((node) => this.#isPassedOver(node));
+    return [this.#deps.self, ...this.#peers.keys()]
+      .filter((node) => this.#isPassedOver(node))
+      .sort((a, b) => this.rankOf(a) - this.rankOf(b));
   }
 
   /** The peers to ping each second: the neighbours, and those whose reports this node depends on. */
@@ -355,6 +357,8 @@ export class Health implements HealthView {
     if (cause === this.#cause) return false;
     if (rankOfCause(cause) !== rankOfCause(this.#cause)) {
       this.#rankChangedAt = this.#now;
+      for (const peer of this.#peers.values())
+        if (rankOfCause(peer.cause) <= rankOfCause(this.#cause)) peer.passedOverAt = this.#now;
       this.contactVersion += 1;
     }
     this.#cause = cause;

@@ -145,6 +145,23 @@ test("a read that began before its node knew of the consistent bucket is repeate
     expect((await s.settle(read)).values).toEqual([]);
   }));
 
+test.each([0, 1])("a slow node delays no call while owner %i ends its hold-down", (index) =>
+  runInBucket("siblings", options, async (s) => {
+    const owners = s.ownersOf("k");
+    const [slow, recovering] = [owners[1 - index], owners[index]];
+    const bucket = await s.via([owners[2]]);
+    const stop = startLoad(s, [bucket], increment);
+    distant(s, [slow]);
+    await s.cluster.run(8_000);
+    const end = slowSyncs(Number.POSITIVE_INFINITY)(s, [recovering]);
+    await s.cluster.run(3_000);
+    end();
+    await s.cluster.run(20_000);
+    expect(causesOf(s, recovering).filter(Boolean)).toEqual([]);
+    expect((await stop()).filter(({ atMs, ms }) => atMs >= 19_000 && ms > 300)).toEqual([]);
+  }),
+);
+
 test("no node is passed over when all are slow", () =>
   runInBucket("consistent", options, async (s) => {
     const stop = startLoad(s, [await s.via([1, 2, 3])], increment);
