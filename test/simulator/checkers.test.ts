@@ -309,6 +309,13 @@ describe("the reply checker", () => {
     expect(monitor.violations.join()).toMatch(/does not cover its value milk/);
   });
 
+  test("accepts a consistent value that equals one of a dropped ordinary bucket", () => {
+    const monitor = createMonitor();
+    reportWrite(monitor, 1, "milk");
+    reportReply(monitor, get, Object.assign(foundWith(noVersions, ["milk"]), { version: "1" }));
+    expect(monitor.violations).toEqual([]);
+  });
+
   test("detects a write context that omits the request context or the new dot", () => {
     const monitor = createMonitor();
     reportWrite(monitor, 1, "milk");

@@ -117,7 +117,8 @@ export class ReplyChecker {
     for (const operation of context.operations) this.#visible.add(formatOperationId(operation));
     // The dot of a value is no longer tracked after GC, although those of its other attempts may be.
     const isCollected = context.dots.some((dot) => this.#durability.isBelowWatermark(key, dot));
-    for (const value of isCollected
+    // A consistent value may equal a tracked one from a dropped bucket of the same name.
+    for (const value of isCollected || result.version !== undefined
       ? []
       : result.values.map((one) => Buffer.from(one).toString())) {
       const dots = this.#durability.dotsOf(key, value);
