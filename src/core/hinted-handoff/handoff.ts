@@ -16,6 +16,7 @@ import { pageBytesTarget, pageKeysMax } from "../base/limits.ts";
 import type { StoreWork } from "../events.ts";
 import type { HintMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
+import { supports } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
 import { digestOf } from "../versions/digest.ts";
 import { type Entry, isEmpty } from "../versions/versions.ts";
@@ -150,8 +151,10 @@ export class HintedHandoff {
     target: HintTargetState,
     { to, sentAt, isForFallback }: HintBatch,
   ): void {
-    const { liveness, markers } = this.#deps;
-    const status = markers.poll(now, to, "bulk", sentAt + tuning.timeoutMs);
+    const { liveness, markers, ring } = this.#deps;
+    // A marker proves a loss, so it need not wait for the timeout.
+    const waitMs = supports(ring().state, "markers") ? quickReplyMs : tuning.timeoutMs;
+    const status = markers.poll(now, to, "bulk", sentAt + waitMs);
     // A stalled recipient still holds the batch. Only a fallback node can be replaced by another.
     const hasFailed = status === "cleared" || (status === "stalled" && isForFallback);
     if (hasFailed) liveness.recordTimeout(to, now);

@@ -59,6 +59,18 @@ describe("hints", () => {
     expect(cluster.services(4).handoff.pendingHintCount()).toBe(0);
   });
 
+  test("are sent again within 2 s if a marker shows that their batch was lost", () => {
+    const cluster = new ReplicaCluster({ nodes: 4, n: 2, partitions: 4, protocol: 5 });
+    const entries = storeHints(cluster, 20);
+    cluster.start();
+    const { handoff } = cluster.services(2);
+    const receive = handoff.receive.bind(handoff);
+    handoff.receive = (...args) => batches(cluster, 4, 2).length > 1 && receive(...args);
+    cluster.run(3_000, () => batches(cluster, 4, 2).length > 0);
+    cluster.run(2_000);
+    expect(cluster.hasEntries(2, entries)).toBe(true);
+  });
+
   test("kept before a restart are delivered by the next process", () => {
     const cluster = createCluster();
     const entries = storeHints(cluster, 20);
