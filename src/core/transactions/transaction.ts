@@ -167,12 +167,15 @@ export class Transaction {
         return;
       }
       this.#locksInOrder ||= result.kind === "step";
-      // A lock that times out after other transactions have used up most of the time is no outage.
-      const isOutOfTime =
-        timeoutMs < this.#command.deadlineMs / 2 && !this.#hasTime(this.lockDeadlineAt);
-      const isContended = result.kind === "step" || (isOutOfTime && this.#hasWaited);
+      const isContended = result.kind === "step" || this.#hasWaitedTooLong(timeoutMs);
       this.#abort(attempt, isContended ? undefined : result);
     });
+  }
+
+  /** A step that times out after other transactions have used up most of the time is no outage. */
+  #hasWaitedTooLong(stepTimeoutMs: Millis): boolean {
+    const isShort = stepTimeoutMs < this.#command.deadlineMs / 2;
+    return this.#hasWaited && isShort && !this.#hasTime(this.lockDeadlineAt);
   }
 
   #onLocked(attempt: Attempt, index: number, locked: LockedKey): void {
@@ -247,6 +250,7 @@ export class Transaction {
     assert(attempt.phase !== "aborted", "an aborted attempt never commits");
     assert(attempt.lockedCount === this.keys.length, "a commit holds every lock");
     attempt.phase = "committing";
+    const timeoutMs = this.#deadlineAt - deps.now();
     this.#decide(attempt, "commit", writes, (decided) => {
       const failure = decided.kind === "failed" ? decided : undefined;
       attempt.mayBeCommitted ||= hasWrites && failure !== undefined && failure.applied !== "no";
@@ -254,7 +258,8 @@ export class Transaction {
         attempt.mayBeCommitted = true;
         this.#answer(result);
         finishCommit(deps, this.#command.key.bucket, attempt.id, writes, () => deps.onEnd(this));
-      } else if (!attempt.mayBeCommitted) this.#abort(attempt, failure);
+      } else if (!attempt.mayBeCommitted)
+        this.#abort(attempt, this.#hasWaitedTooLong(timeoutMs) ? undefined : failure);
       else if (failure !== undefined && mayRepeatCommit(failure) && this.#hasTime(this.#deadlineAt))
         this.#retryLater(() => this.#commit(attempt, writes, result));
       // Without its lock, the primary may have been aborted, or committed and finished by another node.

@@ -6,6 +6,7 @@ import { atomicCommand } from "../../../src/core/commands.ts";
 import { randomFrom } from "../../support/random.ts";
 import { keyNamed } from "./recorder.ts";
 import { get, Scenario } from "./scenario.ts";
+import { coordinator, runTransactions, steps } from "./transaction-scenario.ts";
 
 let nonce = 0;
 
@@ -72,3 +73,16 @@ test("transactions that wait for a key for several seconds each apply once", asy
   scenario.name = "locks/shared";
   expect(await scenario.call(1, get)).toMatchObject({ result: 60 });
 });
+
+test("a read-only commit that times out after a long wait for a lock fails with CONFLICT", () =>
+  runTransactions(async (scenario) => {
+    const { cluster, recorder, names } = scenario;
+    await scenario.getEach();
+    const release = scenario.hold(steps("unlock"));
+    await cluster.settle(scenario.incrementAll());
+    const read = recorder.transact(coordinator, names, get, 1_000);
+    await cluster.run(600);
+    release();
+    cluster.intercept = steps("commit");
+    expect(await cluster.settle(read)).toMatchObject({ code: "CONFLICT", applied: "no" });
+  }));
