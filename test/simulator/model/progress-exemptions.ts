@@ -231,9 +231,14 @@ export const progressExemptions = {
   "short-timeout": {
     page,
     sentence: "A call with a shorter timeout can time out.",
-    applies: ({ call: { timeoutMs, start, end, error } }) =>
-      // A node answers shortly before the deadline, so that its reply arrives in time.
-      timeoutMs < deadlineMsDefault && (error === undefined || end - start >= timeoutMs / 2),
+    applies: (at) => {
+      const { timeoutMs, start, end, error } = at.call;
+      if (timeoutMs >= deadlineMsDefault) return false;
+      // A node answers shortly before the deadline, so that its reply arrives in time. A transaction
+      // that has met a lock gives up once another step would not fit.
+      const share = error?.code === "CONFLICT" && isBusy(at) ? 1 / 4 : 1 / 2;
+      return error === undefined || end - start >= share * timeoutMs;
+    },
   },
   siblings: {
     page: "siblings.md",
