@@ -86,6 +86,11 @@ export class Circumstances {
     return holdsWithout(spans.filter(({ peer }) => peer === undefined).map(({ node }) => node));
   }
 
+  hasVoterMajority(spans: readonly Span[]): boolean {
+    const call = { ...this.call, access: "admin", keys: [] } as const;
+    return new Circumstances(call, this.promise, this.conditions).hasMajority(spans);
+  }
+
   /** A call can queue behind one that a fault has left to time out. */
   get #from(): number {
     return this.call.start - (this.promise === "latency" ? deadlineMsDefault : settleMs);

@@ -66,6 +66,18 @@ export const faultExemptions = {
     sentence: majoritySentence,
     applies: (at) => !at.hasMajority(unhealthyIn(at)),
   },
+  "rollback-check": {
+    page,
+    sentence:
+      "A restarted node counts for consistent buckets once it has reached a majority of the voters",
+    applies: (at) => {
+      const { call, conditions, faults } = at;
+      if (call.bucket?.isConsistent === false || at.hasVoterMajority(faults)) return false;
+      const lostAt = Math.max(...faults.map(({ from }) => from)) - settleMs;
+      const restarts = conditions.during(["down", "restarting"], lostAt, call.end);
+      return !at.hasMajority([...unhealthyIn(at), ...restarts]);
+    },
+  },
   "unhealthy-endpoint": {
     page,
     sentence: "calls that can reach it succeed",
