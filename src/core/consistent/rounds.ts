@@ -1,5 +1,6 @@
 /** Runs rounds: sends their requests in one batch per owner, resends them, and counts the replies. */
 
+import { isDiskCause } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { ballotRequestsMax, frameBytesTarget } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
@@ -91,7 +92,8 @@ export class Rounds {
     const isMet = spec.isDone === undefined ? round.hasMajority(ring) : spec.isDone(now, round);
     const mayAccept = (node: NodeId, isCurrentOwner: boolean): boolean => {
       const status = round.voteOf(node)?.reply?.status;
-      if (status === "ok") return true;
+      if (status === "ok")
+        return round.replyOf(ring, node) !== undefined || this.#awaitsRing(round);
       if (status === "fenced" || status === "failed") return false;
       // A joining node can seem down while it starts. Giving up would leave the outcome unknown.
       return (!isCurrentOwner && spec.request.kind === "write") || this.#deps.liveness.isLive(node);
@@ -100,6 +102,12 @@ export class Rounds {
     if (!isMet && isOpen && now < spec.deadlineAt) return;
     this.#running.take(spec.request.id);
     spec.onEnd(now, round, isMet === true);
+  }
+
+  /** A reply from a newer ring counts once this node has saved that ring. Only a write waits for a slow disk. */
+  #awaitsRing({ spec }: Round): boolean {
+    const { health, self } = this.#deps;
+    return spec.request.kind === "write" || !isDiskCause(health.causeOf(self));
   }
 
   #sendToNewOwners(now: Millis, round: Round): void {

@@ -162,6 +162,20 @@ test.each([0, 1])("a slow node delays no call while owner %i ends its hold-down"
   }),
 );
 
+test("a stalled leader that cannot save a new ring hands over the reads that it has begun", () =>
+  runInBucket("consistent", options, async (s) => {
+    const [first, second] = s.ownersOf("k");
+    const bucket = await s.via([first]);
+    await s.settle(bucket.set("k", 1));
+    s.cluster.setSyncDelay(first, Number.POSITIVE_INFINITY);
+    const client = await s.network.connect({ routing: "any" }, [second]);
+    const created = client.createBucket("other", { resolver: "lww" });
+    await s.cluster.run(300);
+    expect(s.cluster.ringOf(second).epoch).toBeGreaterThan(s.cluster.ringOf(first).epoch);
+    expect((await s.settle(bucket.get("k"))).value).toBe(1);
+    await s.settle(created);
+  }));
+
 test("no node is passed over when all are slow", () =>
   runInBucket("consistent", options, async (s) => {
     const stop = startLoad(s, [await s.via([1, 2, 3])], increment);
