@@ -37,6 +37,9 @@ export const ranks: Readonly<Record<HealthCause | "rebuilding" | "stopping", num
   unresponsive: 7,
 };
 
+/** Minimum latency reported for a stalled or unhealthy peer, so that it is queried last. */
+export const stalledLatencyMs = 1_000;
+
 export function rankOfCause(cause: HealthCause | undefined): number {
   return cause === undefined ? 0 : ranks[cause];
 }

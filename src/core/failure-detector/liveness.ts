@@ -4,6 +4,7 @@
  * outstanding, because most pairs of nodes in a large cluster rarely exchange messages. A suspect
  * is marked down once a second node cannot reach it either.
  */
+import { stalledLatencyMs } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { LivenessView } from "../node-context.ts";
 import { PhiAccrualDetector } from "./phi-accrual.ts";
@@ -35,8 +36,6 @@ export type PeerState = "live" | "suspect" | "down";
 const minuteMs = 60_000;
 /** Weight of the newest sample in the moving average of latency. */
 const latencySmoothing = 0.1;
-/** Minimum latency reported for a stalled or unhealthy peer, so that it is queried last. */
-const stalledLatencyMs = 1_000;
 /** Added to the latency of a rebuilding node, so that complete replicas are queried first. */
 const rebuildingPenaltyMs = 500;
 

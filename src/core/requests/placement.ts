@@ -7,6 +7,7 @@
  * coordinator stores the hint, which does not count as an extra replica. An owner that acknowledges
  * late and its fallback node count once.
  */
+import { stalledLatencyMs } from "../base/health.ts";
 import type { NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { LivenessView } from "../node-context.ts";
@@ -352,6 +353,8 @@ function rotateEquallyFastPeers(
   const first = nodes[from];
   if (first === undefined || rotation === 0) return;
   const fastestMs = liveness.latencyMs(first);
+  // Unhealthy peers keep the order of their verdicts.
+  if (fastestMs > stalledLatencyMs) return;
   const limitMs = Math.max(fastestMs * similarLatencyFactor, fastestMs + similarLatencyMs);
   let to = from + 1;
   while (to < nodes.length && liveness.latencyMs(nodes[to]!) <= limitMs) to += 1;

@@ -150,7 +150,11 @@ test.each([0, 1])("a slow node delays no call while owner %i ends its hold-down"
     const owners = s.ownersOf("k");
     const [slow, recovering] = [owners[1 - index], owners[index]];
     const bucket = await s.via([owners[2]]);
-    const stop = startLoad(s, [bucket], increment);
+    const stop = startLoad(s, [bucket], async () => [
+      await increment(bucket),
+      await bucket.get("k"),
+      await bucket.get("k"),
+    ]);
     distant(s, [slow]);
     await s.cluster.run(8_000);
     const end = slowSyncs(Number.POSITIVE_INFINITY)(s, [recovering]);
