@@ -31,6 +31,7 @@ export class FixedRateLoad {
     this.#model = model;
     this.#plan = plan;
     this.#bucket = new ModelBucket("large", plan.kind);
+    this.#bucket.hasLargeValues = true;
   }
 
   async prepare(): Promise<void> {

@@ -108,6 +108,7 @@ export class ModelBucket {
   /** False while the bucket is being dropped, and afterwards. */
   isOpen = true;
   pendingCalls = 0;
+  hasLargeValues = false;
 
   constructor(name: string, kind: BucketKind, keys: ModelKey[] = []) {
     this.name = name;

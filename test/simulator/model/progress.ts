@@ -94,9 +94,9 @@ function latencyLimitOf(
   const parts =
     kind === undefined ? (keys ?? conditions.ringsDuring(start, end)[0]!.owners).length : 1;
   const scriptMs = bucket?.kind === "redis" ? conditions.scriptMsDuring(start, end) : 0;
-  // Each large value is one more read from the disk.
-  const reads = (keys ?? bucket?.keys ?? []).length;
-  return (4 * parts + reads / 4) * roundMs + scriptMs + extraLatencyMsMax;
+  // Each key can be one more read from the disk. A new leader rewrites it, and large values need flushes.
+  const diskRounds = (keys ?? bucket?.keys ?? []).length * (bucket?.hasLargeValues ? 1 : 1 / 4);
+  return (4 * parts + diskRounds) * roundMs + scriptMs + extraLatencyMsMax;
 }
 
 function describe({ via, operation, subject, start, end }: FinishedCall): string {
