@@ -2,6 +2,7 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed, overloaded } from "../base/failure.ts";
+import { repliesLate } from "../base/health.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { deadlineMsDefault, deadlineMsMin, requestsMax } from "../base/limits.ts";
@@ -119,11 +120,22 @@ export class Transactions {
   #startWaiting(): void {
     for (const transaction of this.#waiting) {
       if (this.#runningKeyCount + transaction.keys.length > runningKeysMax) return;
+      if (this.#mustWaitHere(transaction)) return;
       this.#waiting.delete(transaction);
       this.#running.add(transaction);
       this.#runningKeyCount += transaction.keys.length;
       transaction.start();
     }
+  }
+
+  /**
+   * A slow node holds its locks for long. With several of its transactions in a key's queue, those of
+   * healthy nodes would time out, so it runs one at a time for each key.
+   */
+  #mustWaitHere({ keys }: Transaction): boolean {
+    if (!repliesLate(this.#deps.health, this.#deps.self, "memory")) return false;
+    const names = new Set(keys.map(toMapKey));
+    return [...this.#running].some((other) => other.keys.some((key) => names.has(toMapKey(key))));
   }
 
   #send(key: Key, update: TransactionStep, timeoutMs: Millis, done: StepCallback): void {

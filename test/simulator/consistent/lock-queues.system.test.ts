@@ -86,3 +86,15 @@ test("a read-only commit that times out after a long wait for a lock fails with 
     cluster.intercept = steps("commit");
     expect(await cluster.settle(read)).toMatchObject({ code: "CONFLICT", applied: "no" });
   }));
+
+test("the transactions of a slow coordinator do not keep those of a healthy one from a key", async () => {
+  const scenario = await Scenario.start();
+  const { cluster, name } = scenario;
+  const [leader, slow] = scenario.owners;
+  cluster.network.nodeDelays.set(slow, 200);
+  await cluster.run(6_000);
+  const all = Array.from({ length: 10 }, () => increment(scenario, slow, [name], 60_000));
+  await cluster.run(1_000);
+  expect(await scenario.settle(increment(scenario, leader, [name], 2_000))).toBe("ok");
+  expect(new Set(await scenario.settle(Promise.all(all)))).toEqual(new Set(["ok"]));
+});
