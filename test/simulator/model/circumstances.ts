@@ -3,6 +3,9 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
+import { homeOwnersOf, majorityOf } from "../../../src/core/ring/consistent-buckets.ts";
+import { quorumsOf } from "../../../src/core/ring/move-rule.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
 import { currentMemberIds, type RingState } from "../../../src/core/ring/ring-state.ts";
 import type { FinishedCall } from "./attempt.ts";
 import {
@@ -119,6 +122,13 @@ export class Circumstances {
         return { nodes, size: Math.min(owners.length, majority) };
       });
     });
+    // A partition has one election for all buckets, and another bucket may be changing its data centre.
+    for (const { partition } of home === undefined ? [] : ring.moves) {
+      if (!partitions.includes(partition)) continue;
+      const [leader] = homeOwnersOf(new Ring(ring, 0), partition, home!);
+      for (const nodes of quorumsOf(new Ring(ring, leader!), partition).pending)
+        quorums.push({ nodes, size: majorityOf(nodes) });
+    }
     if (access !== "admin") return quorums;
     const voters = votersOf(ring);
     return [...quorums, { nodes: voters, size: (voters.length >> 1) + 1 }];
