@@ -152,11 +152,24 @@ export function chooseSituation(options: RunOptions): Situation {
   const buckets = [
     ...new Set([pick("bucket", kinds), ...subset(kinds, focus ? 70 : 25)]),
   ] as BucketKind[];
+  const mild = [pick("mild fault", ["outage", "outage", ...mildFaults]), ...subset(mildFaults, 15)];
+  const some = [...mild, ...subset(faultNames, 12)];
+  const planned = focus
+    ? [focus, ...rareFaults[focus]!]
+    : lasting
+      ? [lasting]
+      : pick("faults", [[], [], mild, mild, mild, some, some, subset(faultNames, 50)]);
+  const chosen = override(faultNames, planned);
+  const mayFill = chosen.includes("disk-full") || chosen.includes("disk-reserve");
+  const faults = chosen.filter((name) => !mayFill || !repeatingFaults.includes(name));
+
+  // Most faults are in few seeds, and would otherwise never meet the rare operations.
+  const usesAllOperations = focus !== undefined || planned.length > faultNames.length / 3;
   // Transfers create a consistent bucket, and some runs must have none.
   const hasConsistent = buckets.includes("consistent") || buckets.includes("redis");
   const operations = override(operationNames, [
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
-    ...subset(operationNames, focus ? 100 : pick("operations", [10, 25, 50])),
+    ...subset(operationNames, usesAllOperations ? 100 : pick("operations", [10, 25, 50])),
     ...subset(["increment", "drop-bucket", "atomic"], 50),
   ])
     .filter((name) =>
@@ -166,18 +179,6 @@ export function chooseSituation(options: RunOptions): Situation {
     .filter((name) => !hasLoad || name !== "backup");
   const changePercent = hasBurst ? 0 : pick("changes", lasting ? [0, 0, 15] : [0, 15, 30, 30, 60]);
   const changes = override(changeNames, subset(changeNames, changePercent));
-  const mild = [pick("mild fault", ["outage", "outage", ...mildFaults]), ...subset(mildFaults, 15)];
-  const some = [...mild, ...subset(faultNames, 12)];
-  const chosen = override(
-    faultNames,
-    focus
-      ? [focus, ...rareFaults[focus]!]
-      : lasting
-        ? [lasting]
-        : pick("faults", [[], [], mild, mild, mild, some, some, subset(faultNames, 50)]),
-  );
-  const mayFill = chosen.includes("disk-full") || chosen.includes("disk-reserve");
-  const faults = chosen.filter((name) => !mayFill || !repeatingFaults.includes(name));
 
   // The model requires most of a cluster that keeps its quorums without one node.
   const isUsual =
@@ -216,7 +217,8 @@ export function chooseSituation(options: RunOptions): Situation {
       quorumTuning: pick("backlog", [{}, {}, {}, { replicaBacklogMax: 2 }]),
     },
     seconds:
-      options.seconds ?? (lasting ? 1 : pick("seconds", hasSteadyPhase ? [4, 6] : [6, 8, 12])),
+      options.seconds ??
+      (lasting ? 1 : pick("seconds", hasSteadyPhase && focus !== "remove" ? [4, 6] : [6, 8, 12])),
     steadySeconds: lasting ? 16 : hasSteadyPhase ? 12 : 0,
     idlesAfterFault:
       lasting !== undefined && hasConsistent && stream("idle after fault").below(3) === 0,

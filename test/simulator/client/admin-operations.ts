@@ -88,7 +88,7 @@ async function refillThrough(
 
 export const adminOperations: Record<string, Operation> = {
   "create-bucket": (caller, name) =>
-    caller.model.openBuckets.length < bucketsMax
+    caller.model.openBuckets.length < Math.max(bucketsMax, caller.situation.buckets.length + 1)
       ? createBucket(caller, name, pickKind(caller))
       : undefined,
 
