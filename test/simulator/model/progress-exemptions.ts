@@ -165,6 +165,20 @@ export const failureExemptions = {
         );
     },
   },
+  "vote-recovery": {
+    page: "backup.md",
+    sentence: "A restored node cannot vote on membership until it has recovered its votes",
+    applies: (at) => {
+      const { error, end } = at.call;
+      const [, nodes] = /nodes in vote recovery: ([\d, ]+)/.exec(error?.message ?? "") ?? [];
+      const loss = at.conditions
+        .during(["disturbed"], 0, end)
+        .find(({ fault }) => fault === "lost-disk");
+      if (nodes === undefined || loss === undefined) return false;
+      const abstaining = nodes.split(",").map((node) => ({ ...loss, node: Number(node) }));
+      return !at.hasVoterMajority([...unhealthyIn(at), ...abstaining]);
+    },
+  },
   "script-holder": {
     page: "redis.md",
     sentence: "lacks a script asks the live nodes, for up to 500 ms.",
