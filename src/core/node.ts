@@ -11,7 +11,7 @@ import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./background-budget.ts";
 import type { RefillState } from "./base/damage.ts";
-import { failed } from "./base/failure.ts";
+import { type Failed, failed } from "./base/failure.ts";
 import type { HealthView } from "./base/health.ts";
 import type { Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import { NumberTable } from "./base/number-table.ts";
@@ -278,6 +278,7 @@ export class Node implements EffectSink {
     });
     this.#coordinator = new Coordinator({
       handovers: this.#handovers,
+      checkForward: (command) => this.#checkUnsavedRing(command),
       probes,
       peerClocks: this.#gossip.peerClocks,
       leader: this.#consistentKeys,
@@ -516,8 +517,7 @@ export class Node implements EffectSink {
     if (command.kind !== "admin" && command.kind !== "changes")
       this.#backgroundBudget.onClientRequest();
     const state = this.#ring.selfState;
-    const unsaved = this.#epochs.ringBeingSaved;
-    const refusal = unsaved && checkUnsavedRing(command, this.#ring, unsaved, this.#health);
+    const refusal = this.#checkUnsavedRing(command);
     if (state === undefined || state === "left") {
       answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));
     } else if (state === "joining") {
@@ -677,6 +677,11 @@ export class Node implements EffectSink {
     this.#antiEntropy.markActive();
     this.#gossip.gossipNow();
     this.#publishDownNodes();
+  }
+
+  #checkUnsavedRing(command: Command): Failed | undefined {
+    const unsaved = this.#epochs.unsavedRing;
+    return unsaved && checkUnsavedRing(command, this.#ring, unsaved, this.#health);
   }
 
   #onHealthChange(): void {

@@ -49,7 +49,7 @@ export class Epochs {
   readonly #proposer: Proposer;
   /** The newest ring that is being written to disk. */
   #ringBeingSaved: RingState | undefined;
-  #hasSaveFailed = false;
+  #ringOfFailedSave: RingState | undefined;
   readonly #ringSentAt = new Map<NodeId, Millis>();
   readonly #ringRequestedAt = new Map<NodeId, Millis>();
   /**
@@ -203,13 +203,14 @@ export class Epochs {
     return checkRing(state)[0];
   }
 
-  get ringBeingSaved(): RingState | undefined {
-    return this.#ringBeingSaved;
+  /** A newer ring that is being saved, or whose save has failed. */
+  get unsavedRing(): RingState | undefined {
+    return this.#ringBeingSaved ?? this.#ringOfFailedSave;
   }
 
   /** True if the node knows a newer ring, but could not save and install it. */
   get isRingOutdated(): boolean {
-    return this.#hasSaveFailed;
+    return this.#ringOfFailedSave !== undefined;
   }
 
   /** Saves the ring before installing it, so that a crash cannot revert to an older epoch. */
@@ -227,7 +228,7 @@ export class Epochs {
     const bytes = encodeRing(state);
     this.#deps.effects.store({ kind: "save-meta", name: "ring", bytes }, (outcome, later) => {
       if (this.#ringBeingSaved === state) this.#ringBeingSaved = undefined;
-      this.#hasSaveFailed = outcome.kind === "failed";
+      this.#ringOfFailedSave = outcome.kind === "failed" ? state : undefined;
       if (outcome.kind === "failed") {
         this.#deps.effects.notice({ kind: "refused", what: "ring", why: outcome.message });
         this.#proposer.onSaveFailed(later);

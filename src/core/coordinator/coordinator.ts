@@ -144,8 +144,10 @@ export class Coordinator {
       ...deps,
     });
     this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer, path) => {
-      if (this.#isDraining)
-        answer(failed("NOT_READY", `node ${deps.self} is shutting down; retry`));
+      const refusal = this.#isDraining
+        ? failed("NOT_READY", `node ${deps.self} is shutting down; retry`)
+        : deps.checkForward?.(command);
+      if (refusal !== undefined) answer(refusal);
       else this.#admitRequest(now, command, answer, false, path);
     });
   }

@@ -1,9 +1,10 @@
 /** Base classes, dependencies and timeouts shared by all pending requests. */
 
+import type { Failed } from "../base/failure.ts";
 import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
-import type { CommandOf, Result, ResultCallback } from "../commands.ts";
+import type { Command, CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { PeerClocks } from "../failure-detector/peer-clocks.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
@@ -52,6 +53,8 @@ export interface CoordinatorDeps extends NodeContext {
   readonly tuning?: QuorumTuning;
   /** Whether a member is known to run a release before 0.3.0. */
   readonly hasOlderPeers?: () => boolean;
+  /** Returns the error for a forwarded command that another owner should run. */
+  readonly checkForward?: (command: Command) => Failed | undefined;
   readonly probes: OwnerProbes;
   /** Keeps two owners from applying ordinary updates at once. */
   readonly handovers: {

@@ -180,6 +180,17 @@ test("a stalled leader that cannot save a new ring hands over the reads that it 
     await s.settle(created);
   }));
 
+test("a node that cannot save a ring does not refuse increments for a former resolver", () =>
+  runInBucket("lww", options, async (s) => {
+    const [stalled, healthy] = s.ownersOf("k");
+    const client = await s.network.connect({ routing: "any" }, [healthy]);
+    s.cluster.setSyncDelay(stalled, Number.POSITIVE_INFINITY);
+    const changed = client.setBucket("lww", { resolver: "counter" });
+    await s.cluster.run(300);
+    expect(await s.settle(client.bucket("lww").increment("k"))).toBe(1);
+    await s.settle(changed);
+  }));
+
 test("no node is passed over when all are slow", () =>
   runInBucket("consistent", options, async (s) => {
     const stop = startLoad(s, [await s.via([1, 2, 3])], increment);
