@@ -29,7 +29,7 @@ interface WalSyncerDeps {
  * Event-loop turns to wait before a delayed sync. During the wait, the process sends its queued
  * messages and reads more requests, whose writes then share the sync.
  */
-const syncDelayTurns = 2;
+const syncDelayTurns = 6;
 
 export class WalSyncer {
   readonly #deps: WalSyncerDeps;
