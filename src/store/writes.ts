@@ -13,7 +13,12 @@ import type {
   StoreWorkOf,
 } from "../core/events.ts";
 import { isPnCounter } from "../core/updates/counter.ts";
-import { baseOfOverwrite, baseOfRewrite, isBesideReset } from "../core/updates/counter-base.ts";
+import {
+  baseOfOverwrite,
+  baseOfRewrite,
+  isBesideReset,
+  isCounter,
+} from "../core/updates/counter-base.ts";
 import { type Ballot, highestBallotIn, isRestamped } from "../core/versions/ballots.ts";
 import { isSameHash } from "../core/versions/digest.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
@@ -261,8 +266,8 @@ export class StoreWriter {
   /** A client's put has only a context, so the local replica supplies the counts that it replaces. */
   #deriveCounterBase(work: ClientWrite, { siblings }: Versions): CounterBase | undefined {
     const { key, change, context, olderChanges, derivesCounterBase } = work;
-    if (!derivesCounterBase || change.counterBase || !change.value || siblings.length === 0)
-      return undefined;
+    if (!derivesCounterBase || change.counterBase || !change.value) return undefined;
+    if (!siblings.some(isCounter)) return undefined;
     const read = this.#deps.records.counterHistory.siblingsReadBy(context, key, siblings);
     if (olderChanges?.length) return baseOfRewrite(read);
     // A counter that was put beside a reset, and not derived from it, counts from 0.

@@ -33,8 +33,7 @@ export function baseOfOverwrite(
   siblings: readonly CounterSibling[],
   now: Millis,
 ): CounterBase | undefined {
-  if (value === undefined || !siblings.some((one) => hasBase(one) || isPnCounter(one.value)))
-    return undefined;
+  if (value === undefined || !siblings.some(isCounter)) return undefined;
   return isPnCounter(value) ? baseOfIncrement(siblings) : baseOfReset(value, siblings, now);
 }
 
@@ -129,6 +128,10 @@ function latestStartOf(
     .map(({ value }) => startOf(pnCounter.decode(value)!))
     .filter((start) => start !== 0);
   return starts.length === 0 ? 0 : Math.max(...starts);
+}
+
+export function isCounter(sibling: CounterSibling): boolean {
+  return hasBase(sibling) || isPnCounter(sibling.value);
 }
 
 function hasBase({ counterBase }: CounterSibling): boolean {

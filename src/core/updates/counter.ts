@@ -34,8 +34,10 @@ export function encodeDecimal(count: number): Uint8Array {
 
 /** Rejects most other values by their first bytes, without parsing them. */
 export function isPnCounter(value: Uint8Array): boolean {
-  const hasPrefix = pnCounterPrefix.every((byte, i) => value[i] === byte);
-  return hasPrefix && pnCounter.decode(value) !== undefined;
+  // Every set calls this, and V8 does not inline a typed array's `every`.
+  for (let i = 0; i < pnCounterPrefix.length; i++)
+    if (value[i] !== pnCounterPrefix[i]) return false;
+  return pnCounter.decode(value) !== undefined;
 }
 
 /**
