@@ -1,7 +1,6 @@
 /** Health checks on a cluster status, shared by `status`, `dev` and the demo. */
 
-import { needsRelay } from "../../src/core/base/health.ts";
-import type { Status } from "../../src/index.ts";
+import type { NodeStatus, Status } from "../../src/index.ts";
 
 /** True if every owner is live, no node has a fault, no disk is full and no table is damaged. */
 export function isHealthy(status: Status): boolean {
@@ -20,6 +19,10 @@ export function isConverged(status: Status): boolean {
   if (nodes.some(({ health }) => needsRelay(health))) return false;
   const isChanging = status.addressChangePending || nodes.some(({ state }) => state === "leaving");
   return areReplicasComplete(status) && rootsAgree && missingLinks.length === 0 && !isChanging;
+}
+
+export function needsRelay(health: NodeStatus["health"]): boolean {
+  return health === "partly-connected" || health === "poorly-connected";
 }
 
 function areReplicasComplete(status: Status): boolean {

@@ -1,7 +1,6 @@
 /** status: node states and replication health. */
 
 import { setTimeout } from "node:timers/promises";
-import { needsRelay } from "../../src/core/base/health.ts";
 import { certificateWarningMs, skewMsMax } from "../../src/core/base/limits.ts";
 import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
@@ -9,7 +8,7 @@ import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, duration, parseTimeout, plural, size } from "../cli/units.ts";
-import { isConverged, isHealthy, nextPollArgs } from "../cluster/cluster-health.ts";
+import { isConverged, isHealthy, needsRelay, nextPollArgs } from "../cluster/cluster-health.ts";
 import { sendAdminRequest, withClient } from "../cluster/connection.ts";
 import { damageLines } from "../cluster/damage-text.ts";
 import { formatKnown } from "../cluster/usage-text.ts";
