@@ -127,6 +127,8 @@ test("a pending owner behind 2 Mbit/s receives a write once", async () => {
 test("hints of 1 MiB drain over 1 Mbit/s, and each is sent once", async () => {
   const cluster = await startWithHints();
   cluster.network.throttle(3, megabit);
+  // Only a limited link keeps its order, as TCP does. A marker's reply must not overtake the batch's.
+  cluster.network.limitBandwidth(3, 1, megabit);
   const sent = countRecords(cluster, (_from, to) => to === 3);
   await cluster.restart(3);
   expect(await cluster.pollUntil(() => cluster.coreOf(1).pendingHintCount === 0, 200_000)).toBe(
