@@ -81,7 +81,9 @@ async function expectPromptCalls(cluster: SimCluster, via: NodeId): Promise<void
   for (const [name, command] of Object.entries(callsOf(cluster))) {
     const startedAt = cluster.timeline.now;
     expect.soft(await cluster.runRequest(via, command), name).not.toHaveProperty("code");
-    expect.soft(cluster.timeline.now - startedAt, name).toBeLessThan(300);
+    // A slow node must confirm that it has neither hints nor data for the bucket: two round trips.
+    const checkMs = name === "consistent bucket" ? 4 * (cluster.network.nodeDelays.get(1) ?? 0) : 0;
+    expect.soft(cluster.timeline.now - startedAt, name).toBeLessThan(300 + checkMs);
   }
   const counts: number[] = [];
   cluster.callPubSub(via, {
@@ -141,6 +143,24 @@ test("a bucket with w=1 becomes consistent only if the unhealthy node has answer
     message: expect.stringContaining("no reply from node 1"),
   });
 });
+
+test.each(["before", "after"])(
+  "a slow node loses no write with w=1 just %s the creation of a consistent bucket",
+  async (order) => {
+    const cluster = await startWith(faults["slow-node"]);
+    const key = keyOf("locks", Buffer.from("k"));
+    const put = () => cluster.runRequest(1, { ...putCommand(cluster, "k", "x"), key, w: 1 });
+    const create = () =>
+      cluster.runRequest(2, admin("bucket-create", { name: "locks", consistent: true }));
+    if (order === "before") {
+      expect(await put()).toMatchObject({ kind: "stored" });
+      expect(await create()).toMatchObject({ code: "BUCKET_EXISTS" });
+    } else {
+      expect(await create()).toMatchObject({ kind: "answer" });
+      expect(await put()).toMatchObject({ code: "NOT_READY", applied: "no" });
+    }
+  },
+);
 
 test("a ring change that lacks a quorum names the stalled voter", async () => {
   const cluster = await startWith(faults["stalled-disk"]);

@@ -14,6 +14,7 @@
  * an earlier bucket of this name would otherwise replace new writes.
  */
 import { type Failed, failed } from "../base/failure.ts";
+import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { NodeContext, Propose, RingCallback } from "../node-context.ts";
@@ -47,7 +48,7 @@ type CheckCallback = (refusal: Failed | undefined) => void;
 type Answers = ReadonlyMap<NodeId, { readonly hasValue: boolean; readonly promised?: Ballot }>;
 
 const tuning = {
-  /** Bounds the wait for a lost message, and for a sick member without a verdict. */
+  /** Bounds the wait for a lost message, a slow member, and a sick member without a verdict. */
   surveyMs: 1_500,
   proposalMs: 5_000,
   /** The first voter takes over a bucket that has been pending for this long. */
@@ -146,7 +147,7 @@ export class BucketCreations {
 
   /** Checks hints before data, so that it finds a hint that is delivered during the check. */
   #check(bucket: string, epoch: number, done: CheckCallback): void {
-    const { ring, surveys } = this.#deps;
+    const { health, ring, surveys } = this.#deps;
     const { state } = ring();
     const w = findBucket(state, bucket)?.w || this.#deps.w;
     const members = dataBearingMembers(state);
@@ -156,7 +157,9 @@ export class BucketCreations {
       const dc = findSilentDataCentre(ring(), silent, w);
       return dc === undefined ? undefined : silentDataCentreError(bucket, dc);
     };
-    const suffices = (answers: Answers): boolean => checkQuorum(answers) === undefined;
+    // A slow node receives the ring late, and until then acknowledges writes with w=1 on its own.
+    const isSlow = (node: NodeId): boolean =>
+      health.isResponsive(node) && repliesLate(health, node, "memory");
     const ask = (
       place: "hints" | "data",
       nodes: readonly NodeId[],
@@ -171,6 +174,8 @@ export class BucketCreations {
         if (refusal !== undefined) done(refusal);
         else next(answers);
       };
+      const suffices = (answers: Answers): boolean =>
+        checkQuorum(answers) === undefined && nodes.filter(isSlow).every((id) => answers.has(id));
       if (!surveys.ask(this.#now, question, tuning.surveyMs, onAnswers, nodes, suffices))
         done(failed("OVERLOADED", "too many admin commands are running; try again later"));
     };
