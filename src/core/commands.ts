@@ -57,7 +57,7 @@ export type Command =
       readonly writtenAt?: Millis | undefined;
       /** Set by the node that read the counter. Sent only in a forwarded write. */
       readonly counterBase?: CounterBase | undefined;
-      /** Versions that a put without a value stores again, under their own dots. Not sent. */
+      /** Versions that a put stores again, under their own dots. Not sent. */
       readonly kept?: Versions | undefined;
       /** Makes this put a set: the node reads the context with quorum `r`. Needs protocol 2. */
       readonly readFirst?: ReadFirst | undefined;

@@ -35,7 +35,7 @@ export class CounterHistory {
   }
 
   recordChange(key: Key, { siblings }: Versions, after: Versions): void {
-    if (!after.siblings.some(hasBase)) return;
+    if (!(after.siblings.length === 0 ? siblings : after.siblings).some(hasBase)) return;
     if (this.#newerBytes >= generationBytesMax)
       [this.#older, this.#newer, this.#newerBytes] = [this.#newer, new Map(), 0];
     const { vector, dots, operations } = noVersions;
@@ -46,6 +46,16 @@ export class CounterHistory {
     if (records === undefined) this.#newer.set(name, [record]);
     else records.push(record);
     this.#newerBytes += name.length + record.length + recordOverheadBytes;
+  }
+
+  /** Returns the last siblings of a deleted counter that the context covers. */
+  deletedSiblings(context: CausalContext, key: Key): Sibling[] {
+    const name = toMapKey(key);
+    const record = (this.#newer.get(name) ?? this.#older.get(name))?.at(-1);
+    if (record === undefined) return [];
+    return this.#codec
+      .decode(toBytes(record))
+      .siblings.filter(({ dot }) => coversDot(context, dot));
   }
 
   /** Returns the current and replaced siblings that the read with this context returned. */

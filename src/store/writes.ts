@@ -14,6 +14,7 @@ import type {
 } from "../core/events.ts";
 import { isPnCounter } from "../core/updates/counter.ts";
 import {
+  baseAfterDelete,
   baseOfOverwrite,
   baseOfRewrite,
   isBesideReset,
@@ -264,10 +265,16 @@ export class StoreWriter {
   }
 
   /** A client's put has only a context, so the local replica supplies the counts that it replaces. */
-  #deriveCounterBase(work: ClientWrite, { siblings }: Versions): CounterBase | undefined {
+  #deriveCounterBase(work: ClientWrite, current: Versions): CounterBase | undefined {
     const { key, change, context, olderChanges, derivesCounterBase } = work;
-    if (!derivesCounterBase || change.counterBase || !change.value) return undefined;
-    if (!siblings.some(isCounter)) return undefined;
+    if (!derivesCounterBase || !change.value) return undefined;
+    if (isTombstone(current) && !olderChanges?.length) {
+      const { value, time, counterBase } = change;
+      const deleted = this.#deps.records.counterHistory.deletedSiblings(context, key);
+      return baseAfterDelete({ value, time, counterBase }, deleted);
+    }
+    const { siblings } = current;
+    if (change.counterBase || !siblings.some(isCounter)) return undefined;
     const read = this.#deps.records.counterHistory.siblingsReadBy(context, key, siblings);
     if (olderChanges?.length) return baseOfRewrite(read);
     // A counter that was put beside a reset, and not derived from it, counts from 0.

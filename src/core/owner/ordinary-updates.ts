@@ -44,6 +44,7 @@ import {
   type KeyState,
   type UpdateContext,
 } from "../updates/update.ts";
+import { stampOf } from "../versions/ballots.ts";
 import { isLaterWrite } from "../versions/last-write-wins.ts";
 import {
   containsOperation,
@@ -70,6 +71,8 @@ interface Plan {
   readonly operations: readonly Operation[];
   /** True if the values are those that were read. */
   readonly keepsValues: boolean;
+  /** False after a set or a delete, and under last-write-wins. */
+  readonly keepsExpired: boolean;
   /** False if every update was a duplicate or had no effect. */
   readonly hasChanged: boolean;
   readonly counterBase: CounterBase | undefined;
@@ -151,6 +154,8 @@ export class OrdinaryUpdates {
       run(keepingDots(put, found.stored!, plan, wallTime(now())), (result) =>
         finish(result.kind === "stored" ? { ...result, context: found.context } : result),
       );
+    else if (plan.keepsExpired && put.value && supports(ring().state, "expiryChanges"))
+      run(keepingExpired(put, found.stored!), finish);
     else run(put, finish);
   }
 
@@ -180,6 +185,7 @@ export class OrdinaryUpdates {
     let digest: string | undefined;
     let mustWrite = false;
     let keepsValues = true;
+    let keepsExpired = !isLww;
     const operations: Operation[] = [];
     const outcomes = tasks.map(updateOf).map((command): Applied | Failed => {
       const { update, operation, sent } = command;
@@ -204,6 +210,7 @@ export class OrdinaryUpdates {
       // A delete always leaves a tombstone, because the read may have missed a value.
       mustWrite ||= outcome.state !== read || update.kind === "delete";
       keepsValues &&= update.kind === "expire";
+      keepsExpired &&= !isOverwrite(update);
       state = outcome.state;
       if (update.kind !== "expire")
         siblings = state.values.map((value) => ({
@@ -221,6 +228,7 @@ export class OrdinaryUpdates {
       state: mustWrite ? state : undefined,
       operations,
       keepsValues,
+      keepsExpired,
       hasChanged: state !== read,
       counterBase: keepsValues ? undefined : siblings[0]?.counterBase,
     };
@@ -285,9 +293,7 @@ function keepingDots(put: PutCommand, stored: StoredKey, plan: Plan, now: Millis
   const siblings = versions.siblings.map((one) =>
     plan.hasChanged && visible.includes(one) ? withExpiry(one, put.expiresAt!, setAt) : one,
   );
-  // An expired reset still applies to the counts of its siblings.
-  const isCounter = visible.some(({ counterBase }) => counterBase !== undefined);
-  const hidden = isCounter ? [] : versions.siblings.filter((one) => !visible.includes(one));
+  const hidden = plan.keepsExpired ? [] : versions.siblings.filter((one) => !visible.includes(one));
   const operations = joinOperations(noVersions.operations, plan.operations);
   return {
     ...put,
@@ -296,6 +302,21 @@ function keepingDots(put: PutCommand, stored: StoredKey, plan: Plan, now: Millis
     olderSiblings: undefined,
     kept: { ...versions, siblings },
   };
+}
+
+/** Removes the expired siblings from the put's context. Another owner may have extended them. */
+function keepingExpired(put: PutCommand, { versions, visible }: StoredKey): PutCommand {
+  const expired = versions.siblings.filter((one) => !visible.includes(one));
+  if (expired.length === 0 || stampOf(versions) !== undefined) return put;
+  const expiredIds = contextOf({ ...noVersions, siblings: expired }).operations;
+  const operations = put.context!.operations.filter((id) => !containsOperation(expiredIds, id));
+  const context = contextOf({ ...noVersions, operations, siblings: visible });
+  return { ...put, context, kept: versions };
+}
+
+/** A `modify` is a set with a condition. */
+function isOverwrite(update: UpdateCommand["update"]): boolean {
+  return update.kind === "delete" || (update.kind === "set" && update.condition === undefined);
 }
 
 function updateOf({ command }: KeyTask): UpdateCommand {

@@ -15,6 +15,9 @@ import {
   type Versions,
 } from "../versions/versions.ts";
 
+/** Tombstone GC skips a key that is written often, so writes must limit its expired siblings. */
+const healthyExpiredKeptMax = 2;
+
 export function toClientWrite(
   put: PutCommand,
   defaults: RequestDefaults,
@@ -40,6 +43,8 @@ export function toClientWrite(
   const replacesAll = isFirstBlindWrite && dropsLosers;
   const time = Math.floor(wallTime);
   const writtenAt = Math.min(put.writtenAt ?? time, time);
+  const isDelete = value === undefined && kept === undefined;
+  const expiredKeptMax = isOwnerDown || !isReplicaCurrent ? siblingsMax : healthyExpiredKeptMax;
   const change = {
     operation,
     time,
@@ -50,7 +55,7 @@ export function toClientWrite(
     isOwnerDown,
     replacesAll,
     dropsLosers,
-    mayLackWrites: !isLww && (isOwnerDown || !isReplicaCurrent),
+    expiredKeptMax: isLww || isDelete ? 0 : expiredKeptMax,
   };
   return {
     key,

@@ -23,6 +23,8 @@ export type CounterSibling = Pick<Sibling, "value" | "time" | "counterBase">;
 
 /** Above this number, a reset forgets the writers that have not counted since the previous reset. */
 const replacedWritersMax = 256;
+/** The same limit for a delete. */
+const deletedWritersMax = 8;
 /** The size limits of a key count only values. Above this size, a base keeps fewer writers. */
 const replacedBytesMax = 32 << 10;
 const noBytes = new Uint8Array(0);
@@ -45,7 +47,7 @@ export function baseOfReset(
 ): CounterBase | undefined {
   if (parseDecimal(value) === undefined) return undefined;
   const setAt = Math.max(Math.floor(now), ...siblings.map((one) => setAtOf(one) + 1));
-  const totals = mergeAll(siblings.map((one) => addCounts(countsOf(one), replacedBy(one))));
+  const totals = totalsOfAll(siblings);
   const replaced = encodeCounts(totals);
   if (writersOf(totals).size <= replacedWritersMax && replaced.length <= replacedBytesMax)
     return { setAt, replaced };
@@ -67,6 +69,25 @@ export function baseOfIncrement(siblings: readonly CounterSibling[]): CounterBas
 /** Returns the base of values that a client has read from `siblings` and writes back. */
 export function baseOfRewrite(siblings: readonly CounterSibling[]): CounterBase | undefined {
   return siblings.some(hasBase) ? baseOfIncrement(siblings) : undefined;
+}
+
+/** Adds the counts of a deleted counter to the base of the key's next value. A tombstone has no base. */
+export function baseAfterDelete(
+  next: CounterSibling,
+  deleted: readonly CounterSibling[],
+): CounterBase | undefined {
+  if (deleted.length === 0 || !(hasBase(next) || isDecimal(next))) return next.counterBase;
+  // An increment that is concurrent with the delete still holds the counts that it read.
+  const held = writersOf(countsOf(next));
+  const counts = filterWriters(totalsOfAll(deleted), (one) => isNodeWriter(one) && !held.has(one));
+  // Each delete adds a writer, so a key that is deleted often must forget the earlier ones.
+  const active = writersOf(mergeAll(deleted.map(countsOf)));
+  const recent =
+    writersOf(counts).size > deletedWritersMax
+      ? filterWriters(counts, (one) => active.has(one))
+      : counts;
+  const resetTimes = isDecimal(next) ? deleted.map((one) => setAtOf(one) + 1) : [];
+  return toBase(Math.max(setAtOf(next), ...resetTimes), pnCounter.merge(replacedBy(next), recent));
 }
 
 /** Whether siblings without a base were read, and are still stored beside one that has a base. */
@@ -114,6 +135,10 @@ export function rebasedValues(
 
 export function replacedByAll(siblings: readonly CounterSibling[]): PnCounter {
   return mergeAll(siblings.map(replacedBy));
+}
+
+function totalsOfAll(siblings: readonly CounterSibling[]): PnCounter {
+  return mergeAll(siblings.map((one) => addCounts(countsOf(one), replacedBy(one))));
 }
 
 function latestStartOf(

@@ -100,8 +100,8 @@ export interface Change {
   readonly counterBase?: CounterBase | undefined;
   /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
   readonly isOwnerDown?: boolean;
-  /** The local replica may lack acknowledged writes, because it is cut off or catching up. */
-  readonly mayLackWrites?: boolean;
+  /** How many expired siblings stay, because an `expire` elsewhere may have extended them. */
+  readonly expiredKeptMax?: number;
   /** Overwrite every sibling stored locally. Set for last-write-wins writes without a context. */
   readonly replacesAll?: boolean;
   /**
@@ -188,8 +188,8 @@ export interface AppliedWrite {
 }
 
 /**
- * Adds a write to `current`. The write supersedes expired siblings and the siblings that the
- * context covers. `current` must include all of the actor's earlier writes to the key, because the
+ * Adds a write to `current`. The write supersedes the siblings that the context covers, and expired
+ * ones (`keepsExpired`). `current` must include all of the actor's earlier writes to the key, because the
  * resulting version vector covers them.
  */
 export function applyWrite(
@@ -255,15 +255,15 @@ export function applyWrite(
 
 /** Whether a write that has not read the expired sibling must leave it. */
 function keepsExpired(expired: Sibling, siblings: readonly Sibling[], change: Change): boolean {
-  const { value, time, counterBase, mayLackWrites } = change;
+  const { value, time, counterBase, expiredKeptMax = 0 } = change;
   if (oldestTimeToKeep(siblings, value) > 0) return false;
-  // An `expire` on other replicas may have extended it.
-  if (mayLackWrites && value !== undefined) return true;
+  const later = siblings.filter((one) => isExpired(one, time) && one.expiresAt > expired.expiresAt);
+  if (later.length < expiredKeptMax) return true;
   // A counter's last reset still applies to the counts of its siblings.
   const setAtOf = (one: Sibling): Millis => one.counterBase?.setAt ?? one.time;
   const hasCounter =
     counterBase || siblings.some((one) => one.counterBase && !isExpired(one, time));
-  if (!hasCounter) return false;
+  if (!hasCounter || later.some((one) => setAtOf(one) === setAtOf(expired))) return false;
   return !siblings.some((one) => isExpired(one, time) && setAtOf(one) > setAtOf(expired));
 }
 

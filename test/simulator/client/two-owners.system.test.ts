@@ -45,6 +45,9 @@ describe.each(["siblings", "counter"] as const)("in a %s bucket", (kind) => {
     ["two sets", add(10_000), [set(7), set(500)], 501],
     ["a set to 0 and an increment", add(10_000), [set(0), add(2)], 3],
     ["a lower start value", set(10_000), [set(500), add(2)], 503],
+    ["a delete and a set", add(100), [remove, set(101)], 102],
+    ["a delete and a modify", add(100), [remove, modify], 2],
+    ["a delete, an increment and a set", add(100), [remove, add(5), set(101)], 102],
     ["an update", add(100), [update], 8],
     ["a modify and an expire in a session", add(100), [modify, expireInSession], 102],
   ])("an increment counts once beside %s", (_, first, steps, total) =>
@@ -134,6 +137,57 @@ test("a put at an owner that missed an expire keeps the extended value", () =>
     const put: Step = (bucket) => bucket.put("k", 2);
     const [east] = await diverge(s, set(1, 5_000), [expire(600_000)], [wait, put]);
     expect((await s.settle(east.get("k"))).values.toSorted()).toEqual([1, 2]);
+  }));
+
+describe("just after the old expiry time, an owner that missed an expire", () => {
+  const count: Step = (bucket) => bucket.increment("k", 100, { initialTtlMs: 1_200 });
+  const put: Step = (bucket) => bucket.put("k", 2);
+  const setAndPut: Step = (bucket) => set(100, 1_200)(bucket).then(() => put(bucket));
+  const missExpire = async (s: BucketScenario, first: Step, steps: Step[]) =>
+    (await diverge(s, first, [expire(600_000)], [() => s.cluster.pause(300), ...steps]))[0];
+
+  test.each<[string, Step, Step, number[]]>([
+    ["a put", set(100, 1_200), put, [2, 100]],
+    ["a modify", set(100, 1_200), modify, [1, 100]],
+    ["an expire of its sibling", setAndPut, expire(600_000), [2, 100]],
+    ["no set", set(100, 1_200), set(2), [2]],
+    ["no delete", set(100, 1_200), remove, []],
+  ])("keeps the value in %s", (_, first, step, expected) =>
+    runInBucket("siblings", twoSites, async (s) => {
+      const east = await missExpire(s, first, [step]);
+      expect((await s.settle(east.get("k"))).values.toSorted((a, b) => a - b)).toEqual(expected);
+    }),
+  );
+
+  test.each([
+    ["counts", count],
+    ["start value", set(100, 1_200)],
+  ])("keeps the %s in increments", (_, first) =>
+    runInBucket("siblings", twoSites, async (s) => {
+      const east = await missExpire(s, first, [add(1), add(10)]);
+      expect(await s.settle(east.getNumber("k"))).toBe(111);
+    }),
+  );
+});
+
+test("a counter restarts after each expiry, and stores two expired values", () =>
+  runInBucket("siblings", {}, async (s) => {
+    const bucket = await s.via([1]);
+    for (let i = 0; i < 6; i++) {
+      await s.cluster.run(600);
+      for (const total of [1, 2])
+        expect(await s.settle(bucket.increment("k", 1, { initialTtlMs: 500 }))).toBe(total);
+    }
+    const found = await s.cluster.runRequest(1, {
+      kind: "get",
+      key: keyOf("siblings", Buffer.from("k")),
+      r: undefined,
+      strict: false,
+      deadlineMs: 1_000,
+      trace: false,
+      wantsStored: true,
+    });
+    expect(found).toHaveProperty("stored.versions.siblings.length", 3);
   }));
 
 describe.each([

@@ -26,7 +26,7 @@ export const valueExemptions = {
   ),
   "concurrent-start-values": permittedBy(
     guarantees,
-    "If two `set`, `put` or `modify` calls of a counter are concurrent and it is also incremented, only one of their numbers may remain.",
+    "If a counter is also incremented, one of two concurrent `set`, `put` or `modify` calls can overwrite the other's number.",
   ),
   "reset-clock-error": permittedBy(
     guarantees,
