@@ -122,6 +122,10 @@ export class Caller {
     return [...new Set(Array.from({ length: count }, () => this.pickKey(bucket)))];
   }
 
+  isBusy(key: ModelKey): boolean {
+    return this.#busyKeys.has(key);
+  }
+
   pickTtlMs(): number {
     return this.chance(this.situation.ttlPercent) ? 50 + this.random.below(3_000) : 0;
   }

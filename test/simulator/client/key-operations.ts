@@ -66,6 +66,43 @@ function set(caller: Caller, name: string, bucket: ModelBucket, isConditional = 
   );
 }
 
+function increment(caller: Caller, name: string, bucket: ModelBucket, key: ModelKey) {
+  const attempt = caller.newAttempt(name, "write");
+  const [amount, ttlMs] = [key.nextAmount(), caller.pickTtlMs()];
+  const options = { timeoutMs: attempt.timeoutMs, initialTtlMs: ttlMs || undefined };
+  return caller.call(attempt, [bucket, key], { kind: "increment", amount, ttlMs }, async () => ({
+    values: [await caller.handleOf(bucket).increment(key.name, amount, options)],
+  }));
+}
+
+/** An import bypasses the owner's queue, so it leaves a number beside a counter without any fault. */
+async function resetBesideIncrement(
+  caller: Caller,
+  name: string,
+  bucket: ModelBucket,
+  key: ModelKey,
+) {
+  // The put's coordinator must have received the version that the import reads.
+  await caller.network.cluster.pause(100);
+  if (!bucket.isOpen || !key.hasAmountsLeft || caller.isBusy(key)) return;
+  const reset = importKey(caller, "import", bucket, key);
+  await Promise.all([reset, key.hasAmountsLeft && increment(caller, name, bucket, key)]);
+}
+
+/** The requests with which `kvctl import` and `backup restore` write a key. */
+function importKey(caller: Caller, name: string, bucket: ModelBucket, chosen?: ModelKey) {
+  const [attempt, key] = [caller.newAttempt(name, "write"), chosen ?? caller.pickKey(bucket)];
+  const [amount, { timeoutMs }] = [key.nextAmount(), attempt];
+  const handle = caller.handleOf(bucket);
+  return caller.call(attempt, [bucket, key], { kind: "set", amount }, async () => {
+    const found = bucket.isConsistent ? undefined : await handle.get(key.name, { timeoutMs });
+    const siblings = [{ value: key.add(undefined, amount) }];
+    return observeStored(
+      await handle.putSiblings(key.name, siblings, { context: found?.context, timeoutMs }),
+    );
+  });
+}
+
 export function writeMany(
   caller: Caller,
   name: string,
@@ -121,13 +158,11 @@ export const keyOperations: Record<string, Operation> = {
     );
   }),
 
-  increment: onKey((caller, name, bucket) => {
-    const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket, "decimal")];
-    const [amount, ttlMs] = [key.nextAmount(), caller.pickTtlMs()];
-    const options = { timeoutMs: attempt.timeoutMs, initialTtlMs: ttlMs || undefined };
-    return caller.call(attempt, [bucket, key], { kind: "increment", amount, ttlMs }, async () => ({
-      values: [await caller.handleOf(bucket).increment(key.name, amount, options)],
-    }));
+  increment: onKey(async (caller, name, bucket) => {
+    const key = caller.pickKey(bucket, "decimal");
+    await increment(caller, name, bucket, key);
+    if (!bucket.isConsistent && caller.chance(10))
+      await resetBesideIncrement(caller, name, bucket, key);
   }, isCountable),
 
   modify: onKey((caller, name, bucket) => {
@@ -197,19 +232,7 @@ export const keyOperations: Record<string, Operation> = {
     );
   }),
 
-  /** The requests with which `kvctl import` and `backup restore` write a key. */
-  import: onKey((caller, name, bucket) => {
-    const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket)];
-    const [amount, { timeoutMs }] = [key.nextAmount(), attempt];
-    const handle = caller.handleOf(bucket);
-    return caller.call(attempt, [bucket, key], { kind: "set", amount }, async () => {
-      const found = bucket.isConsistent ? undefined : await handle.get(key.name, { timeoutMs });
-      const siblings = [{ value: key.add(undefined, amount) }];
-      return observeStored(
-        await handle.putSiblings(key.name, siblings, { context: found?.context, timeoutMs }),
-      );
-    });
-  }),
+  import: onKey(importKey),
 };
 
 export function readKeys(caller: Caller, name: string, bucket: ModelBucket, keys: ModelKey[]) {

@@ -168,11 +168,32 @@ class KeyRules {
     return ttlMs > 0 && start + ttlMs - this.#expiryErrorMs <= read.end;
   }
 
+  /** Whether an `expire` read `write` in time, and no update can have undone it. */
+  #isTtlReplaced(write: KeyCall): boolean {
+    if (this.#bucket.isConsistent || this.#bucket.kind === "lww") return false;
+    const expiredAt = write.end + write.ttlMs! + this.#expiryErrorMs;
+    // An `update` is a put whose context covers the expired values.
+    const mayUndo = (one: KeyCall, expire: KeyCall): boolean =>
+      (one.kind === "increment" || one.kind === "modify") &&
+      this.#latestEffectOf(one) >= expire.start &&
+      (one.start <= expiredAt || one.operation === "update");
+    return this.#writes.some(
+      (expire) =>
+        expire.kind === "expire" &&
+        expire.existed &&
+        this.#isBefore(write, expire) &&
+        !this.#mayExpire(write, expire) &&
+        this.#conditions.isHealthy(write.start, expire.end) &&
+        !this.#writes.some((one) => mayUndo(one, expire)),
+    );
+  }
+
   /** Whether `other` may have replaced `write`, or made it expire before the end of `read`. */
   #mayEnd(other: KeyCall, write: KeyCall, read: KeyCall): boolean {
     const isLww = this.#bucket.kind === "lww";
     const mayFollow = this.#latestEffectOf(other) + (isLww ? this.#skewMs : 0) >= write.start;
-    const mayExpire = this.#mayExpire(other, read);
+    const hasOldTtl = other === write && read.isFinal && write.ttlMs && this.#isTtlReplaced(write);
+    const mayExpire = this.#mayExpire(other, read) && !hasOldTtl;
     if (mayExpire && (mayFollow || write.kind === "increment" || write.kind === "modify"))
       return true;
     // Under last-write-wins, any write hides a concurrent one.

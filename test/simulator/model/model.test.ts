@@ -83,6 +83,12 @@ test("an expire ends an ordinary value, unless another one may have extended it"
   expect(check("siblings", [set(1), expire(15_000), expire(0), list(1)])).toBe("");
 });
 
+test("an ordinary value must outlive a TTL that an expire has replaced", () => {
+  const persist: Step = { kind: "expire", ttlMs: 0, existed: true };
+  expect(check("siblings", [set(1, { ttlMs: 15_000 }), persist, final()])).toContain("is missing");
+  expect(check("siblings", [set(1, { ttlMs: 15_000 }), list(1), final()])).toBe("");
+});
+
 test.each([true, false])(
   "under faults, a value must be gone if a write superseded it: %s",
   (isSuperseded) => {
