@@ -119,6 +119,10 @@ const lastingShapes: { nodes?: number; n?: number; dcs?: number }[] = [
   { nodes: 5, n: 5 },
   { nodes: 6, dcs: 2 },
 ];
+/** A few callers cannot reach the default limit. */
+const smallBacklog = { replicaBacklogMax: 2 };
+/** The default wait of 250 ms is within the latency bound, so the model would accept a needless one. */
+const longBackPressure = { ...smallBacklog, backPressureMsMax: 1_000 };
 const hourMs = 3_600_000;
 
 export function chooseSituation(options: RunOptions): Situation {
@@ -213,8 +217,10 @@ export function chooseSituation(options: RunOptions): Situation {
       selfHealing: pick("healing", [true, false, false]),
       gcTuning: gcTunings[gc],
       changeLogBytes: pick("change log", [4 * 64, 16 * 64, 64 << 10]),
-      // A few callers cannot reach the default limit.
-      quorumTuning: pick("backlog", [{}, {}, {}, { replicaBacklogMax: 2 }]),
+      quorumTuning: pick(
+        "backlog",
+        lasting === "sync-delay" ? [{}, longBackPressure] : [{}, {}, {}, smallBacklog],
+      ),
     },
     seconds:
       options.seconds ??
