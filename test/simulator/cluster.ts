@@ -36,6 +36,7 @@ import {
   type UntimedEvent,
 } from "./host.ts";
 import { InvariantMonitor } from "./invariant-monitor.ts";
+import { KeyTraffic } from "./key-traffic.ts";
 import { Exemptions } from "./model/exemptions.ts";
 import { Network } from "./network.ts";
 import { Timeline } from "./timeline.ts";
@@ -45,6 +46,7 @@ import { Wire } from "./wire.ts";
 export class SimCluster {
   readonly timeline: Timeline;
   readonly trace = new Trace();
+  readonly keyTraffic = new KeyTraffic();
   readonly network: Network;
   readonly connections: DroppedConnections = new DroppedConnections(this);
   readonly exemptions: Exemptions = new Exemptions();
@@ -423,6 +425,7 @@ export class SimCluster {
     const host = this.#hosts.get(id);
     if (host?.incarnation === undefined) return;
     const request = ++this.#requests;
+    this.keyTraffic.record(this.timeline.now, id, command);
     host.incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
     this.#driver.step(host, host.incarnation, { kind: "request", id: request, command });
   }
@@ -450,6 +453,7 @@ export class SimCluster {
     if (host === undefined || incarnation === undefined) return;
     const requests = batch.map(([command, onReply]) => {
       const request = ++this.#requests;
+      this.keyTraffic.record(this.timeline.now, id, command);
       incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
       return { id: request, command };
     });
@@ -623,6 +627,7 @@ export class SimCluster {
     if (target === undefined) return;
     this.wire.send({ from, to, epoch: this.ringOf(from).epoch }, message, (arrived, epoch) => {
       if (target.incarnation === undefined) return;
+      this.keyTraffic.record(this.timeline.now, to, arrived);
       this.#driver.step(target, target.incarnation, {
         kind: "message",
         from,

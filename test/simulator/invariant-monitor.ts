@@ -35,6 +35,8 @@ export class InvariantMonitor {
   readonly strictQuorums: StrictQuorums;
   readonly overwrites = new OverwriteObserver();
   readonly sets = new SetObserver();
+  /** The node of each lost disk, in order. */
+  readonly lostDisks: NodeId[] = [];
   readonly #violations: string[] = [];
   readonly messageCounts = new Map<Message["kind"], number>();
   readonly crossDcMessageCounts = new Map<Message["kind"], number>();
@@ -111,6 +113,7 @@ export class InvariantMonitor {
    * disables the check for stale strict reads of its partitions.
    */
   onDiskLost(node: NodeId): void {
+    this.lostDisks.push(node);
     this.durability.onDiskLost(node);
     this.strictQuorums.onDiskLost(node);
   }

@@ -25,6 +25,7 @@ import { Conditions } from "./model/conditions.ts";
 import type { ModelBucket, ModelKey } from "./model/history.ts";
 import { Model } from "./model/model.ts";
 import { graceMs } from "./model/progress-exemptions.ts";
+import { hasLostCopy } from "./model/watch-regressions.ts";
 import { Operator } from "./operator.ts";
 import { restoreCluster } from "./restored-cluster.ts";
 import {
@@ -169,17 +170,23 @@ class Run {
   #keepsWrites(isConsistent: boolean): boolean {
     const { allowsDataLoss, cluster } = this.#situation;
     if (allowsDataLoss && this.#operator.lossBudget.hasLostDisk) return false;
-    const hasLostPower = this.#injections.some(({ name }) => powerFaults.includes(name));
-    return isConsistent || cluster.durability === "sync" || !hasLostPower;
+    return isConsistent || cluster.durability === "sync" || !this.#hasLostPower;
   }
 
   /** An ordinary read can see a write that is on one disk, or not synced yet. */
-  #mayHaveLostWrite({ isConsistent }: ModelBucket, { calls }: ModelKey): boolean {
-    if (!this.#keepsWrites(isConsistent)) return true;
-    const mayLoseCopy =
-      this.#operator.lossBudget.hasLostDisk ||
-      this.#injections.some(({ name }) => powerFaults.includes(name));
-    return !isConsistent && mayLoseCopy && calls.some(({ outcome }) => outcome === "unknown");
+  #mayHaveLostWrite(bucket: ModelBucket, { name, calls }: ModelKey): boolean {
+    const { allowsDataLoss, cluster } = this.#situation;
+    const hasLostDisk = hasLostCopy(this.#conditions, bucket, name, Infinity);
+    if (allowsDataLoss && hasLostDisk) return true;
+    if (bucket.isConsistent) return false;
+    if (this.#hasLostPower && cluster.durability !== "sync") return true;
+    return (
+      (hasLostDisk || this.#hasLostPower) && calls.some(({ outcome }) => outcome === "unknown")
+    );
+  }
+
+  get #hasLostPower(): boolean {
+    return this.#injections.some(({ name }) => powerFaults.includes(name));
   }
 
   async #start(): Promise<void> {

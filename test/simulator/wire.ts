@@ -18,6 +18,7 @@ export interface WireDeps {
 export class Wire {
   /** When a pub/sub batch last reached each node before an earlier one. Unlike TCP, links reorder frames. */
   readonly publishGapAt = new Map<NodeId, number>();
+  readonly #publishArrivedAt = new Map<string, number>();
   readonly #publishCounts = new Map<string, { sent: number; arrived: number }>();
   readonly #deps: WireDeps;
   /** The sender's ring epoch, written into the frame header. */
@@ -58,12 +59,17 @@ export class Wire {
     }
   }
 
+  hasDeliveredPublish(from: NodeId, to: NodeId, since: number): boolean {
+    return (this.#publishArrivedAt.get(`${from} ${to}`) ?? -Infinity) >= since;
+  }
+
   #trackPublish(from: NodeId, to: NodeId): () => void {
     const counts = this.#publishCounts.get(`${from} ${to}`) ?? { sent: 0, arrived: 0 };
     this.#publishCounts.set(`${from} ${to}`, counts);
     const number = ++counts.sent;
     return () => {
       if (number > counts.arrived + 1) this.publishGapAt.set(to, this.#deps.timeline.now);
+      this.#publishArrivedAt.set(`${from} ${to}`, this.#deps.timeline.now);
       counts.arrived = Math.max(counts.arrived, number);
     };
   }

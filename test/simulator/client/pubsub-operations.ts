@@ -1,4 +1,5 @@
 /** Redis pub/sub in a random run. A subscriber must get a gap-free run of each publisher's messages. */
+import { faultConditions, settleMs } from "../model/conditions.ts";
 import type { Operation } from "./key-operations.ts";
 import { connect, openRedis } from "./listener-operations.ts";
 
@@ -18,6 +19,7 @@ export const pubsubOperations: Record<string, Operation> = {
     const channel = `channel${model.newId()}`;
     const received: number[][] = publishers.map(() => []);
     const counted: number[][] = publishers.map(() => []);
+    const acknowledged = publishers.map(() => 0);
     let isDisconnected = false;
     const fail = (problem: string): void => {
       const runs = JSON.stringify(received);
@@ -31,6 +33,7 @@ export const pubsubOperations: Record<string, Operation> = {
         const { run } = await send(async (...node) => openRedis(...node));
         for (let number = 0; number < messagesPerPublisher; number++) {
           const reply = await send(() => run(["publish", channel, `${publisher} ${number}`]));
+          acknowledged[publisher] = number + 1;
           if (reply === ":1\r\n") counted[publisher]!.push(number);
           else if (reply !== ":0\r\n") fail(`was counted as ${reply}`);
           await cluster.pause(caller.random.below(pauseMsMax));
@@ -61,20 +64,30 @@ export const pubsubOperations: Record<string, Operation> = {
     subscriber.close();
 
     const end = cluster.timeline.now;
-    const outages = model.conditions.during(["unavailable"], start, end);
-    const isHealthy =
-      model.conditions.isHealthy(start, end) && !outages.some(({ node }) => via.includes(node));
-    const mayHaveMissed = !isHealthy || (cluster.wire.publishGapAt.get(via[0]!) ?? 0) >= start;
-    if (
-      isDisconnected &&
-      !model.conditions.exemptions.applies("pubsub-lost-message", mayHaveMissed)
-    )
+    const { conditions } = model;
+    const node = via[0]!;
+    const hadFault = (nodes: readonly number[]): boolean =>
+      conditions.heldAt(nodes, faultConditions, start - settleMs, end) ||
+      conditions.heldAt(
+        nodes.filter((id) => via.includes(id)),
+        ["unavailable"],
+        start,
+        end,
+      );
+    // A gap in the batches of any node disconnects the subscribers of every channel.
+    const senders = cluster.newestRing.members
+      .map(({ id }) => id)
+      .filter((id) => cluster.wire.hasDeliveredPublish(id, node, start));
+    const mayHaveMissed =
+      hadFault([node, ...senders]) || (cluster.wire.publishGapAt.get(node) ?? 0) >= start;
+    if (isDisconnected && !conditions.exemptions.applies("pubsub-lost-message", mayHaveMissed))
       fail("was disconnected without a fault");
     received.forEach((numbers, publisher) => {
+      const isHealthy = !hadFault([node, ...publishers[publisher]!.attempt.via!]);
       if (numbers.some((number, i) => number !== i)) fail("got a gap, a repeat or a wrong order");
       else if (counted[publisher]!.some((number) => number >= numbers.length))
         fail("was counted for a message that it did not get");
-      else if (isHealthy && !isDisconnected && numbers.length < messagesPerPublisher)
+      else if (isHealthy && !isDisconnected && numbers.length < acknowledged[publisher]!)
         fail("missed the last messages, and stayed connected");
     });
   },

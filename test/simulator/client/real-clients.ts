@@ -71,7 +71,8 @@ export class RealClients {
       const options = { timeoutMs, dc: network.cluster.ring.members[0]?.dc };
       const [client, rival] = [await network.connect(options), await network.connect(options)];
       const { violations, consistentViolations } = this;
-      const deps = { network, client, rival, violations, consistentViolations };
+      const { conditions } = this.#model;
+      const deps = { network, conditions, client, rival, violations, consistentViolations };
       const workload = create({ ...deps, random: randomStream(cluster.seed, name) });
       await network.settle(Promise.resolve(workload.prepare?.()));
       this.#workloads.set(name, workload);

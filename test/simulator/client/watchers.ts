@@ -1,9 +1,10 @@
 /** The watches of a random run. Each keeps a view of its keys, which must end equal to the cluster's. */
 import type { Client, Found, Watch, WatchEvent } from "../../../src/client/api.ts";
 import { isPnCounter } from "../../../src/core/updates/counter.ts";
-import { faultConditions, settleMs } from "../model/conditions.ts";
+import { settleMs } from "../model/conditions.ts";
 import type { ModelBucket, ModelKey } from "../model/history.ts";
 import type { ModelWatcher } from "../model/model.ts";
+import { mayGoBack, type Regression } from "../model/watch-regressions.ts";
 import { mayReset } from "../model/watch-resets.ts";
 import type { Caller } from "./caller.ts";
 import { type Operation, observeFound } from "./key-operations.ts";
@@ -32,15 +33,6 @@ interface KeyState {
   readonly replacedAt: Map<string, number>;
 }
 
-/** An event that showed a replaced write again. */
-interface Regression {
-  readonly key: string;
-  readonly from: number;
-  readonly to: number;
-  readonly isConsistent: boolean;
-  readonly description: string;
-}
-
 class SimWatcher implements ModelWatcher {
   readonly #caller: Caller;
   readonly #bucket: ModelBucket;
@@ -50,7 +42,7 @@ class SimWatcher implements ModelWatcher {
   /** Each key's last state, and the writes that it has shown, since the last reset or resume. */
   readonly #states = new Map<string, KeyState>();
   /** Judged at the end, because the history lacks the calls that are still pending. */
-  readonly #regressions: Regression[] = [];
+  readonly #regressions: (Regression & { readonly description: string })[] = [];
   readonly #laterResets: { readonly at: number; readonly description: string }[] = [];
   readonly #log: string[] = [];
   readonly #startedAt: number;
@@ -89,7 +81,7 @@ class SimWatcher implements ModelWatcher {
     }
     if (problem !== undefined) model.violations.push(this.#describe(problem));
     for (const regression of this.#regressions)
-      if (!this.#mayGoBack(regression)) model.violations.push(regression.description);
+      if (!mayGoBack(model, regression)) model.violations.push(regression.description);
     const logBytes = this.#caller.situation.cluster?.changeLogBytes ?? Infinity;
     for (const { at, description } of this.#laterResets)
       if (!mayReset(model, logBytes, this.#startedAt, at)) model.violations.push(description);
@@ -179,27 +171,9 @@ class SimWatcher implements ModelWatcher {
       if (from === undefined) continue;
       replacedAt.delete(one);
       const description = this.#describe(`${key} went back`);
-      this.#regressions.push({ key, from, to: this.#now, isConsistent, description });
+      const bucket = this.#bucket.name;
+      this.#regressions.push({ bucket, key, from, to: this.#now, isConsistent, description });
     }
-  }
-
-  #mayGoBack({ key, from, to, isConsistent }: Regression): boolean {
-    const { conditions, buckets, mayLoseDisks } = this.#caller.model;
-    const { exemptions, clockErrorMs } = conditions;
-    if (isConsistent)
-      return exemptions.applies("lost-copies", mayLoseDisks && !conditions.isHealthy(0, to));
-    // Delayed client requests and full disks leave the owners readable.
-    const outages = faultConditions.filter((one) => one !== "delayed" && one !== "full");
-    const hadOutage = conditions.during(outages, from - settleMs, to).length > 0;
-    const calls = buckets.flatMap(({ keys }) => keys.find(({ name }) => name === key)?.calls ?? []);
-    const mayHaveExpired = calls.some(
-      ({ start, ttlMs = 0 }) => ttlMs > 0 && start + ttlMs - 2 * clockErrorMs <= to,
-    );
-    const mayBeExtended = clockErrorMs > 0 || calls.some(({ kind }) => kind === "expire");
-    return (
-      exemptions.applies("watch-unreachable-owner", hadOutage) ||
-      exemptions.applies("watch-expired-value", mayHaveExpired && mayBeExtended)
-    );
   }
 
   /** The read of an event is somewhere between the start of the watch and the event. */

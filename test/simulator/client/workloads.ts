@@ -3,11 +3,13 @@
  * single keys cannot express. Each uses its own keys.
  */
 import type { Bucket, Client, Session } from "../../../src/client/api.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { isClusterError, messageOf } from "../../../src/errors.ts";
 import type { SimCluster } from "../cluster.ts";
+import type { Conditions } from "../model/conditions.ts";
 import type { ClientNetwork } from "./client-network.ts";
 import { Register, unlessFailed } from "./register.ts";
 
@@ -20,6 +22,7 @@ const utf8 = { valueEncoding: "utf8" } as const;
 
 export interface WorkloadDeps {
   readonly network: ClientNetwork;
+  readonly conditions: Conditions;
   readonly random: Random;
   readonly client: Client;
   /** A second client, for concurrent calls. */
@@ -66,14 +69,17 @@ class LastWriteWins implements Workload {
   /** Each key gets only a few writes, because a later write would hide a late attempt. */
   async step(): Promise<void> {
     const register = this.#newRegister();
-    let isCheckable = true;
-    for (let left = 2 + this.#deps.random.below(3); left > 0; left--) {
-      isCheckable &&= doClocksAgree(this.#deps.network.cluster);
-      await this.#write(register);
-    }
     const { cluster } = this.#deps.network;
-    if (cluster.exemptions.applies("lww-clock-error", !isCheckable || !doClocksAgree(cluster)))
-      return;
+    const start = cluster.timeline.now;
+    const skewed = nodesWithWrongClocks(cluster);
+    for (let left = 2 + this.#deps.random.below(3); left > 0; left--) {
+      await this.#write(register);
+      skewed.push(...nodesWithWrongClocks(cluster));
+    }
+    const key = keyOf(lwwBucket, Buffer.from(register.key));
+    const nodes = this.#deps.conditions.nodesOf(key, start, cluster.timeline.now);
+    const hadWrongClock = skewed.some((id) => nodes.includes(id));
+    if (cluster.exemptions.applies("lww-clock-error", hadWrongClock)) return;
     if (haveQuorumsOverlapped(cluster, lwwBucket, register.key)) this.#finished.push(register);
   }
 
@@ -136,7 +142,7 @@ class CallOrder implements Workload {
     // If a clock is far off, a hedged set adds a sibling instead of overwriting.
     const isClockWrong = Math.abs(Date.now() - cluster.timeline.now) > 10_000;
     const later = await unlessFailed(
-      random.below(2) === 0 || isClockWrong || !doClocksAgree(cluster, 10_000)
+      random.below(2) === 0 || isClockWrong || nodesWithWrongClocks(cluster, 10_000).length > 0
         ? this.#bucket.delete(key, strict)
         : this.#bucket.set(key, "later", strict),
     );
@@ -326,9 +332,9 @@ export async function evictOperationIds(
   }
 }
 
-function doClocksAgree(cluster: SimCluster, errorMsMax = 0.5): boolean {
-  return cluster.ids.every(
-    (id) => Math.abs(cluster.clockOf(id).wall() - cluster.timeline.now) < errorMsMax,
+function nodesWithWrongClocks(cluster: SimCluster, errorMsMax = 0.5): NodeId[] {
+  return cluster.ids.filter(
+    (id) => Math.abs(cluster.clockOf(id).wall() - cluster.timeline.now) >= errorMsMax,
   );
 }
 

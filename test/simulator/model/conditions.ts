@@ -3,6 +3,8 @@
  * such conditions, so the model asks what held during a call.
  */
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import { type Key, partitionOf } from "../../../src/core/base/key.ts";
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { currentMemberIds, type RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../cluster.ts";
 import type { Host } from "../host.ts";
@@ -34,6 +36,9 @@ export type Condition =
   /** More is sent to the node than its narrow link carries. */
   | "backlogged"
   | "several-dcs"
+  /** The moment at which the node's disk is destroyed, rolled back or damaged. */
+  | "data-loss"
+  /** Node 0 stands for the clients. */
   | "wrong-clock";
 
 export type Disturbance =
@@ -83,6 +88,8 @@ type Report = (condition: Condition, node?: NodeId, fault?: Disturbance, peer?: 
 export class Conditions {
   /** The largest error of any node's or client's clock so far. */
   clockErrorMs = 0;
+  /** A run stops sampling once the replicas have converged. */
+  stoppedAt = Infinity;
   /** Nodes that an operator is restarting one at a time. That is not a fault. */
   readonly restarting = new Set<NodeId>();
   readonly #cluster: SimCluster;
@@ -94,7 +101,7 @@ export class Conditions {
   readonly #processes = new Map<NodeId, { started: number; catchUp: number }>();
   #haveOwnersChanged = false;
   #sampledAt: number;
-  #isStopped = false;
+  #lostDiskCount = 0;
 
   constructor(cluster: SimCluster, isDelayed: (node: NodeId) => boolean) {
     this.#cluster = cluster;
@@ -108,13 +115,13 @@ export class Conditions {
   }
 
   start(): void {
-    if (this.#isStopped) return;
+    if (this.stoppedAt !== Infinity) return;
     this.sample();
     this.#cluster.timeline.afterSync(sampleMs, () => this.start());
   }
 
   stop(): void {
-    this.#isStopped = true;
+    this.stoppedAt = this.#cluster.timeline.now;
   }
 
   /** Records a condition that sampling cannot see. By default it ends now. */
@@ -145,6 +152,41 @@ export class Conditions {
     return this.during([condition], from, to).length > 0;
   }
 
+  /** Whether one of `conditions` held at one of `nodes`, on a link of theirs, or in the whole cluster. */
+  heldAt(
+    nodes: readonly NodeId[],
+    conditions: readonly Condition[],
+    from: number,
+    to: number,
+  ): boolean {
+    // A "lost-disk" span names no node. The "data-loss" span of the same fault does.
+    return this.during(conditions, from, to).some(({ node, peer = node, fault }) =>
+      node === 0 ? fault !== "lost-disk" : nodes.includes(node) || nodes.includes(peer),
+    );
+  }
+
+  /** Includes pending owners. */
+  ownersOf(key: Key, from: number, to: number): NodeId[] {
+    return this.ringsDuring(from, to).flatMap(({ owners, moves }) => {
+      const partition = partitionOf(key, owners.length);
+      const pending = moves.find((move) => move.partition === partition)?.to ?? [];
+      return [...owners[partition]!, ...pending];
+    });
+  }
+
+  /** The key's owners, and the nodes that may have been serving `requests` for it. */
+  nodesOf(key: Key, from: number, to: number, requests: "all" | "watch-reads" = "all"): NodeId[] {
+    const arrivals = this.#cluster.keyTraffic
+      .arrivalsOf(key, from - deadlineMsDefault, to)
+      .filter(({ isWatchRead }) => isWatchRead || requests === "all");
+    return [...this.ownersOf(key, from, to), ...arrivals.map(({ node }) => node)];
+  }
+
+  /** Whether the clock of a client, or of one of the key's nodes, was wrong. */
+  hadWrongClock(key: Key, from: number, to: number): boolean {
+    return this.heldAt(this.nodesOf(key, from, to), ["wrong-clock"], from, to);
+  }
+
   /** Whether no fault, other than a wrong clock, affected the interval. */
   isHealthy(from: number, to: number): boolean {
     return this.during(faultConditions, from - settleMs, to).length === 0;
@@ -165,6 +207,9 @@ export class Conditions {
     this.#observeRing();
     this.#observeNodes(report);
     this.#observeNetwork(report);
+    const { lostDisks } = this.#cluster.monitor;
+    for (const node of lostDisks.slice(this.#lostDiskCount)) report("data-loss", node);
+    this.#lostDiskCount = lostDisks.length;
     for (const [name, span] of this.#open) {
       if (current.has(name)) continue;
       span.to = now;
@@ -234,7 +279,11 @@ export class Conditions {
     const ring = cluster.newestRing;
     const failed = new Set<NodeId>();
     const dcs = new Set<string>();
-    const errorsMs = [Date.now() - Math.floor(cluster.timeline.now)];
+    const observeClock = (node: NodeId, errorMs: number): void => {
+      this.clockErrorMs = Math.max(this.clockErrorMs, Math.abs(errorMs));
+      if (errorMs !== 0) report("wrong-clock", node);
+    };
+    observeClock(0, Date.now() - Math.floor(cluster.timeline.now));
     for (const { id, state, dc } of ring.members) {
       const host = cluster.hostOf(id);
       if (state !== "member" || this.restarting.has(id)) report("unavailable", id);
@@ -251,11 +300,8 @@ export class Conditions {
         report("rebuilding", id);
       if (isDown || host?.isFrozen || this.#isDelayed(id)) report("unavailable", id);
       if (isDown || host?.isFrozen || this.restarting.has(id)) failed.add(id);
-      if (host !== undefined) errorsMs.push(host.clock.wall() - cluster.timeline.now);
+      if (host !== undefined) observeClock(id, host.clock.wall() - cluster.timeline.now);
     }
-    const errorMs = Math.max(...errorsMs.map(Math.abs));
-    this.clockErrorMs = Math.max(this.clockErrorMs, errorMs);
-    if (errorMs > 0) report("wrong-clock");
     if (dcs.size > 1) report("several-dcs");
     if (ring.moves.length > 0 || !cluster.haveNewestRing) report("moving");
     if (failed.size > 0 && !hasQuorums(ring, failed)) report("no-majority");

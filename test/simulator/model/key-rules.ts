@@ -2,6 +2,7 @@
  * The rules of docs/guarantees.md for the calls of one key. They say which writes a read must
  * contain, and which it must not. A consistent key must also be linearizable.
  */
+import { keyOf } from "../../../src/core/base/key.ts";
 import { checkGroupLinearizable, checkLinearizable } from "../consistent/linearizability.ts";
 import type { Call } from "../consistent/model.ts";
 import type { StoredValue } from "../overwrite-observer.ts";
@@ -271,6 +272,12 @@ class KeyRules {
     const mayBeHedged = later.kind === "set" && later.end - later.start >= hedgeDelayMsMin;
     if (later.kind !== "put" && !mayBeHedged) return false;
     if (!this.#conditions.held("wrong-clock", write.start, later.end)) return false;
+    if (later.kind === "put") {
+      // A write can inherit a future timestamp from any earlier write of the key.
+      const from = Math.min(...this.#writes.map(({ start }) => start)) - settleMs;
+      const key = keyOf(this.#bucket.name, Buffer.from(this.#key.name));
+      if (!this.#conditions.hadWrongClock(key, from, later.end)) return false;
+    }
     const maySeemNewer = (one: KeyCall): boolean =>
       one !== later &&
       one.start <= later.end &&

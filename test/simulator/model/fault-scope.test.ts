@@ -1,0 +1,102 @@
+/** A fault excuses only the keys of the nodes that it affects, and only for its duration. */
+import { expect, test } from "vitest";
+import { keyOf } from "../../../src/core/base/key.ts";
+import type { Command } from "../../../src/core/commands.ts";
+import { SimCluster } from "../cluster.ts";
+import { Conditions } from "./conditions.ts";
+import { type BucketKind, type KeyCall, ModelBucket, ModelKey } from "./history.ts";
+import { checkKey } from "./key-rules.ts";
+import { Model } from "./model.ts";
+import { mayGoBack } from "./watch-regressions.ts";
+
+/** Five nodes, of which three own the key. */
+async function setUp(kind: BucketKind) {
+  const cluster = new SimCluster({ seed: 1, nodes: 5 });
+  await cluster.prepare();
+  const conditions = new Conditions(cluster, () => false);
+  const model = new Model(cluster.timeline, conditions);
+  const [key, history] = [keyOf("b", Buffer.from("k")), new ModelKey("k", "decimal")];
+  const bucket = new ModelBucket("b", kind, [history]);
+  model.buckets.push(bucket);
+  model.mayLoseDisks = true;
+  const owners = conditions.ownersOf(key, 0, 0);
+  const { isConsistent } = bucket;
+  return {
+    cluster,
+    conditions,
+    owner: owners[0]!,
+    other: cluster.ids.find((id) => !owners.includes(id))!,
+    read: (at: number, node: number, watchDc?: string) =>
+      cluster.keyTraffic.record(at, node, { kind: "get", key, watchDc } as Command),
+    call: (operation: KeyCall["kind"], start: number, rest: Partial<KeyCall>) => {
+      const times = { start, end: start + 10, timeoutMs: 5_000 };
+      history.calls.push({ kind: operation, operation, outcome: "ok", ...times, ...rest });
+    },
+    mayGoBackAt: (to: number) =>
+      mayGoBack(model, { bucket: "b", key: "k", from: to - 100, to, isConsistent }),
+    check: () =>
+      checkKey(bucket, history, { conditions, keepsWrites: true, keepsTombstones: true }),
+  };
+}
+
+test("a watch may go back during a fault of an owner", async () => {
+  const { conditions, owner, mayGoBackAt } = await setUp("siblings");
+  conditions.add("down", 10_000, { node: owner, to: 12_000 });
+  expect([9_000, 11_000, 15_000].map(mayGoBackAt)).toEqual([false, true, false]);
+});
+
+test("a fault of another node counts only if that node coordinated a read of a watch", async () => {
+  const { conditions, other, read, mayGoBackAt } = await setUp("siblings");
+  conditions.add("paused", 0, { node: other });
+  read(10_000, other);
+  read(20_000, other, "dc1");
+  expect([10_000, 20_000, 30_000].map(mayGoBackAt)).toEqual([false, true, false]);
+});
+
+test("a consistent watch may go back only after an owner has lost its disk", async () => {
+  const { cluster, conditions, owner, other, mayGoBackAt } = await setUp("consistent");
+  const { now } = cluster.timeline;
+  cluster.destroy(other);
+  conditions.sample();
+  expect(mayGoBackAt(now + 1)).toBe(false);
+  cluster.destroy(owner);
+  conditions.sample();
+  expect([now - 1, now + 1].map(mayGoBackAt)).toEqual([false, true]);
+});
+
+test("an expired value may return only until an expire has replicated", async () => {
+  const { call, mayGoBackAt } = await setUp("siblings");
+  call("set", 0, { ttlMs: 100 });
+  call("expire", 10_000, { ttlMs: 0 });
+  expect([9_000, 10_500, 12_000].map(mayGoBackAt)).toEqual([false, true, false]);
+});
+
+test("an expired value may return only while one of its nodes has a wrong clock", async () => {
+  const { conditions, owner, other, call, mayGoBackAt } = await setUp("siblings");
+  call("set", 0, { ttlMs: 100 });
+  conditions.add("wrong-clock", 0, { node: other });
+  conditions.add("wrong-clock", 10_000, { node: owner, to: 12_000 });
+  expect([9_000, 11_000, 15_000].map(mayGoBackAt)).toEqual([false, true, false]);
+});
+
+test("an earlier lww put may win only if one of the key's nodes had a wrong clock", async () => {
+  const { conditions, other, call, read, check } = await setUp("lww");
+  call("put", 0, { amount: 1 });
+  call("put", 1_000, { amount: 4 });
+  call("get", 2_000, { values: [1] });
+  conditions.clockErrorMs = 5_000;
+  conditions.add("wrong-clock", 0, { node: other });
+  expect(check().join()).toContain("overwritten write is visible");
+  read(0, other);
+  expect(check()).toEqual([]);
+});
+
+test("a cut link affects both of its ends, and frame loss affects every node", async () => {
+  const { conditions } = await setUp("siblings");
+  const affected = () => [1, 2, 3].filter((id) => conditions.heldAt([id], ["disturbed"], 0, 1));
+  conditions.add("disturbed", 0, { fault: "cut-link", node: 1, peer: 2 });
+  conditions.add("disturbed", 0, { fault: "lost-disk" });
+  expect(affected()).toEqual([1, 2]);
+  conditions.add("disturbed", 0, { fault: "lost-frames" });
+  expect(affected()).toEqual([1, 2, 3]);
+});
