@@ -150,6 +150,11 @@ export class ConnectionPool implements ConnectionSource {
     }
     const liveOwners = live.flatMap((node) => this.#connectionTo(node) ?? []);
     const downOwners = down.flatMap((node) => this.#connectionTo(node) ?? []);
+    // A consistent key needs a majority of its owners, which a partition can hide from most nodes.
+    if (request.bucket?.home !== undefined && tried.length > 1 && down.length > live.length) {
+      const owner = downOwners.find((one) => !one.isUnresponsive && !tried.includes(one));
+      if (owner !== undefined) return owner;
+    }
     const nonOwners = this.#roundRobinConnections().filter(
       (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
     );

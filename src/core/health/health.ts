@@ -371,9 +371,20 @@ export class Health implements HealthView {
       (node) => now - this.#peers.get(node)!.relayedSince >= tuning.connectMs,
     );
     if (cutOff.filter((node) => this.#isLocal(node)).length > 1) return "poorly-connected";
+    if (this.#hasLostMostLinks(now)) return "poorly-connected";
     if (now < this.#flappingUntil) return "flapping";
     if (now < this.#heldUntil || this.#holdDown.remainingMs(now) > 0) return "recovering";
     return cutOff.length > 0 ? "partly-connected" : undefined;
+  }
+
+  /** An isolated node that finds a relay has stale data, and cannot read the other owners. */
+  #hasLostMostLinks(now: Millis): boolean {
+    const lost = this.unreachablePeers().filter((node) => {
+      const { contactLosses, hasContact, contactChangedAt } = this.#peers.get(node)!;
+      return contactLosses > 0 && !hasContact && now - contactChangedAt >= tuning.connectMs;
+    });
+    if (lost.length < 2) return false;
+    return 2 * lost.length > [...this.#peers.keys()].filter((node) => this.#isLocal(node)).length;
   }
 
   #sample(now: Millis, elapsedMs: Millis): void {

@@ -120,6 +120,35 @@ test("a first owner that reaches the other owners only through a relay is passed
     expect(await s.settle(increment(bucket))).toBe(101);
   }));
 
+test("an isolated node that regains one link is passed over at once", () =>
+  runInBucket("siblings", { ...options, nodes: 5 }, async (s) => {
+    const { network } = s.cluster;
+    for (const peer of [2, 3, 4, 5]) {
+      network.cut(1, peer, peer === 5 ? "link-cut" : "node-isolation");
+      network.cut(peer, 1, peer === 5 ? "link-cut" : "node-isolation");
+    }
+    await s.cluster.run(10_000);
+    network.heal("link-cut");
+    while (causesOf(s, 1).includes("unresponsive")) await s.cluster.run(50);
+    await s.cluster.run(100);
+    expect(causesOf(s, 1)).toEqual(Array(5).fill("poorly-connected"));
+  }));
+
+test("a client reaches a majority of owners that most other nodes report as down", () =>
+  runInBucket("consistent", { ...options, nodes: 7 }, async (s) => {
+    const { ids, network } = s.cluster;
+    const bucket = await s.via(ids, { routing: undefined });
+    await s.settle(bucket.set("k", 1));
+    const cutOff = s.ownersOf("k");
+    for (const owner of cutOff)
+      for (const other of ids.filter((id) => !cutOff.includes(id))) {
+        network.cut(owner, other);
+        network.cut(other, owner);
+      }
+    await s.cluster.run(10_000);
+    expect(await s.settle(increment(bucket))).toBe(2);
+  }));
+
 test("a new ring reaches a node behind a cut link without waiting for gossip", () =>
   runInBucket("siblings", options, async (s) => {
     cutLinks([0, 1], [1, 0])(s, [1, 2]);
