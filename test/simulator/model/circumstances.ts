@@ -89,6 +89,14 @@ export class Circumstances {
     return holdsWithout(spans.filter(({ peer }) => peer === undefined).map(({ node }) => node));
   }
 
+  /** Whether `spans` name every owner of one of the call's keys. */
+  coversAllOwners(spans: readonly Span[]): boolean {
+    const isNamed = (id: NodeId): boolean => spans.some(({ node }) => node === id);
+    return this.conditions
+      .ringsDuring(this.#from, this.call.end)
+      .some((ring) => this.#partitionsIn(ring).some((one) => ring.owners[one]!.every(isNamed)));
+  }
+
   hasVoterMajority(spans: readonly Span[]): boolean {
     const call = { ...this.call, access: "admin", keys: [] } as const;
     return new Circumstances(call, this.promise, this.conditions).hasMajority(spans);
@@ -99,12 +107,18 @@ export class Circumstances {
     return this.call.start - (this.promise === "latency" ? deadlineMsDefault : settleMs);
   }
 
+  #partitionsIn({ owners }: RingState): number[] {
+    const { bucket, keys } = this.call;
+    if (keys === undefined) return [...owners.keys()];
+    return keys.map(({ name }) =>
+      partitionOf(keyOf(bucket!.name, Buffer.from(name)), owners.length),
+    );
+  }
+
   #quorumsIn(ring: RingState): Quorum[] {
-    const { bucket, keys, access } = this.call;
+    const { bucket, access } = this.call;
     const dcOf = (node: NodeId) => ring.members.find(({ id }) => id === node)?.dc;
-    const partitions = keys?.map(({ name }) =>
-      partitionOf(keyOf(bucket!.name, Buffer.from(name)), ring.owners.length),
-    ) ?? [...ring.owners.keys()];
+    const partitions = this.#partitionsIn(ring);
     const rows = [
       ...partitions.map((partition) => ring.owners[partition]!),
       ...ring.moves.filter(({ partition }) => partitions.includes(partition)).map(({ to }) => to),

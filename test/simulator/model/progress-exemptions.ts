@@ -135,6 +135,8 @@ export const failureExemptions = {
     applies: (at) => {
       const [{ access, via }, full] = [at.call, at.spansOf("full")];
       if (full.length === 0 || access === "read" || access === "delete") return false;
+      // Fallback nodes keep hints for a full owner, but do not coordinate a write that all owners refuse.
+      if (at.call.error?.code === "DISK_FULL" && at.coversAllOwners(full)) return true;
       return (
         (access === "admin" || at.mayHaveCode(/DISK_FULL/)) &&
         !at.hasMajority([...unhealthyIn(at), ...full], via)
