@@ -153,7 +153,8 @@ export const failureExemptions = {
   },
   "bucket-creation": {
     page,
-    sentence: "The creation fails while w nodes, or all owners in a data centre, are unreachable.",
+    sentence:
+      "The creation fails while w nodes, or as many in a data centre as a key has owners there, are unreachable.",
     applies: (at) => {
       if (!["create-bucket", "drop-bucket"].includes(at.call.operation)) return false;
       const silent = new Set(
@@ -161,10 +162,15 @@ export const failureExemptions = {
       );
       return at.conditions
         .ringsDuring(at.call.start, at.call.end)
-        .some(
-          ({ n, owners }) =>
-            silent.size > n >> 1 || owners.some((row) => silent.size >= row.length),
-        );
+        .some(({ n, owners, members }) => {
+          const countIn = (dc: string, ids: readonly number[]): number =>
+            members.filter((one) => one.dc === dc && ids.includes(one.id)).length;
+          const hasQuorum = (dc: string): boolean =>
+            owners.some(
+              (row) => countIn(dc, row) > 0 && countIn(dc, [...silent]) >= countIn(dc, row),
+            );
+          return silent.size > n >> 1 || members.some(({ dc }) => hasQuorum(dc));
+        });
     },
   },
   "vote-recovery": {
