@@ -9,6 +9,8 @@ type Entries = Record<string, Exemption<[Circumstances]>>;
 
 /** Calls succeed, and meet the latency bound, from this long after a fault began. */
 export const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } as const;
+/** A transaction holds its keys for two more steps after its reply. */
+const unlockMs = 1_000;
 const page = "guarantees.md";
 const majoritySentence = "While a healthy majority of a key's owners is connected";
 
@@ -40,8 +42,7 @@ function rivalsOf({
 function rivalTransactionCountOf({ call }: Circumstances): number {
   const group = call.bucket?.groups.find((keys) => keys.some((key) => call.keys?.includes(key)));
   if (group === undefined || call.kind !== undefined) return 0;
-  // A transaction holds its keys for two more steps after its reply.
-  const rivals = rivalsOf({ call: { ...call, keys: group, start: call.start - 1_000 } });
+  const rivals = rivalsOf({ call: { ...call, keys: group, start: call.start - unlockMs } });
   return new Set(rivals.flatMap(({ transaction }) => transaction ?? [])).size - 1;
 }
 
@@ -247,7 +248,12 @@ export const latencyExemptions = {
   "busy-key": {
     page,
     sentence: latencySentence,
-    applies: isBusy,
+    applies: (at) =>
+      isBusy(at) ||
+      (at.faults.some(({ fault }) => fault === "slow-node") &&
+        rivalsOf({ call: { ...at.call, start: at.call.start - unlockMs } }).some(
+          ({ transaction, end }) => transaction && end <= at.call.start,
+        )),
   },
   "owner-change": {
     page,
