@@ -57,6 +57,9 @@ export const cpuWorkloads: readonly CpuWorkload[] = [
       client.bucket(consistentBucket).set(randomKey(), randomValue()),
     ),
   ),
+  single("increment", 64, ({ client }) =>
+    client.increment(`count:${random.below(loadedKeyCount)}`),
+  ),
   // Of three nodes, the first leads every key, and the last forwards every command.
   ...["", "-forwarded"].flatMap((suffix, node) => [
     single(`redis-set${suffix}`, redisCallers, ({ redis }, caller) =>

@@ -130,7 +130,7 @@ export async function spawnBenchCluster(request: BenchNodesOptions): Promise<Sta
     }
     await waitUntilStable(
       started.map(({ address }) => address),
-      { nodes: request.nodes },
+      { nodes: request.nodes, build: request.build },
     );
   } catch (error) {
     await stopAll(started.map(({ server }) => server));
@@ -175,6 +175,8 @@ interface StableCondition {
   readonly nodes: number;
   /** Also wait until all replicas are identical, which rarely happens under write load. */
   readonly converged?: boolean;
+  /** The build whose client asks. Two builds that are compared must see the same calls. */
+  readonly build?: EverwriteBuild | undefined;
 }
 
 /**
@@ -183,10 +185,10 @@ interface StableCondition {
  */
 export async function waitUntilStable(
   endpoints: readonly string[],
-  { nodes, converged = false }: StableCondition,
+  { nodes, converged = false, build = currentBuild }: StableCondition,
   timeoutMs = stableTimeoutMs,
 ): Promise<ClusterStatus> {
-  const client = await connect(endpoints);
+  const client = await build.connect(endpoints);
   const deadline = performance.now() + timeoutMs;
   try {
     for (;;) {
