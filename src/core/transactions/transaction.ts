@@ -52,7 +52,7 @@ class Attempt {
   oldValueBytes = 0;
   /** By this time on the coordinator's clock, a locked value has expired at its leader. */
   expiresAt: Millis = Infinity;
-  /** The duration of the latest lock that did not wait. A commit takes about as long. */
+  /** The duration of the latest lock without a wait or a ring change. A commit takes about as long. */
   stepMs: Millis = 0;
   phase: "locking" | "committing" | "aborted" = "locking";
   /** Undefined until the primary is locked, and while a renewal is running. */
@@ -151,10 +151,12 @@ export class Transaction {
       ageMs,
     } as const;
     const timeoutMs = this.lockDeadlineAt - now;
+    const ring = this.#deps.ring();
     this.#deps.send(keys[index]!, step, timeoutMs, (result) => {
       const locked = result.kind === "step" ? result.locked : undefined;
       if (locked !== undefined && attempt.phase === "locking") {
-        if (!locked.hasWaited) attempt.stepMs = this.#deps.now() - now;
+        if (!locked.hasWaited && ring === this.#deps.ring())
+          attempt.stepMs = this.#deps.now() - now;
         this.#onLocked(attempt, index, locked);
         return;
       }
