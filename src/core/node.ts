@@ -641,6 +641,7 @@ export class Node implements EffectSink {
     const isLast = outcome.kind !== "write-results" || outcome.isLast;
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
     if (isLast) this.#health.delays.onStoreOutcome(now, ticket);
+    if (outcome.kind === "replicated") this.#health.onWritesRejected(outcome.rejected);
     callback?.(outcome, now);
   }
 

@@ -43,7 +43,7 @@ const descriptions: Readonly<Record<HealthIssue["cause"], Description>> = {
   unresponsive: ["fault", "does not respond", "check its process, disk and network"],
   flapping: ["warning", "has had repeated outages", "check its network, and its log for restarts"],
   "partly-connected": ["warning", "cannot reach", "check the firewall and the routes between them"],
-  "poorly-connected": ["warning", "cannot reach several peers", "check its firewall and routes"],
+  "poorly-connected": ["warning", "reaches too few peers", "check its firewall and routes"],
   "send-queue": ["warning", "has long send queues to", "lower the write rate, or add bandwidth"],
   "slow-sync": ["warning", "took over 1 s for an fsync", checkDisk],
   recovering: ["info", "is recovering from a fault", "it leads again after its hold-down"],

@@ -15,6 +15,7 @@ import {
 } from "../base/health.ts";
 import type { Millis, NodeId, Ticket } from "../base/ids.ts";
 import { unresponsiveMs } from "../base/timeouts.ts";
+import type { RejectedWrite } from "../events.ts";
 import type { Message } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { supports } from "../ring/features.ts";
@@ -40,6 +41,8 @@ const tuning = {
   handoverMs: 3_000,
   /** A node that starts can reach one peer this much earlier than another. */
   connectMs: 2_000,
+  /** A disk counts as full for this long after it has refused a write. */
+  fullMs: 60_000,
 } as const;
 
 export class Health implements HealthView {
@@ -62,6 +65,7 @@ export class Health implements HealthView {
   /** The hold-down that peers have asked for. */
   #heldUntil: Millis = 0;
   #flappingUntil: Millis = 0;
+  #fullUntil: Millis = 0;
   #sendsSlowly = false;
   #hasFreeLink = false;
 
@@ -171,6 +175,14 @@ export class Health implements HealthView {
 
   onWriteStarted(ticket: Ticket): void {
     this.delays.onWriteStarted(this.#now, ticket);
+  }
+
+  onWritesRejected(writes: readonly RejectedWrite[]): void {
+    for (const { reason } of writes) {
+      if (reason.kind !== "failed" || reason.code !== "DISK_FULL") continue;
+      this.#isOutdated ||= this.#now >= this.#fullUntil;
+      this.#fullUntil = this.#now + tuning.fullMs;
+    }
   }
 
   onLinkChanged(node: NodeId, isUp: boolean): void {
@@ -370,7 +382,9 @@ export class Health implements HealthView {
     const cutOff = this.unreachablePeers().filter(
       (node) => now - this.#peers.get(node)!.relayedSince >= tuning.connectMs,
     );
-    if (cutOff.filter((node) => this.#isLocal(node)).length > 1) return "poorly-connected";
+    // A leader with a full disk needs both other owners for a majority.
+    const cutOffMax = now < this.#fullUntil ? 0 : 1;
+    if (cutOff.filter((node) => this.#isLocal(node)).length > cutOffMax) return "poorly-connected";
     if (this.#hasLostMostLinks(now)) return "poorly-connected";
     if (now < this.#flappingUntil) return "flapping";
     if (now < this.#heldUntil || this.#holdDown.remainingMs(now) > 0) return "recovering";

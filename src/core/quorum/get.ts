@@ -314,8 +314,18 @@ export class PendingGet extends PendingBatch {
       count = this.#countVotes();
     }
     // The reply of a node that has just stopped being an owner counts only as a weak vote.
-    if (count.waiting === 0 && !this.#restartIfMoved(now))
+    if ((count.waiting === 0 || this.#maySkipSlowNodes(count)) && !this.#restartIfMoved(now))
       this.#finishWithWeakVotes(now, count, "QUORUM_UNAVAILABLE", "answered");
+  }
+
+  /** Waiting until the deadline for a better reply would leave an update no time for its write. */
+  #maySkipSlowNodes({ strong, weak }: VoteCount): boolean {
+    if (this.isStrict || strong + weak < this.quorumSize) return false;
+    return this.reads.every(
+      ({ state, isOverdue, node }) =>
+        state !== "starting" &&
+        (state !== "waiting" || (isOverdue && repliesLate(this.deps.health, node, "memory"))),
+    );
   }
 
   /**

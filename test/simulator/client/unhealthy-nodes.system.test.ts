@@ -149,6 +149,32 @@ test("a client reaches a majority of owners that most other nodes report as down
     expect(await s.settle(increment(bucket))).toBe(2);
   }));
 
+test("a leader with a full disk and a cut link is passed over", () =>
+  runInBucket("consistent", options, async (s) => {
+    const owners = s.ownersOf("k");
+    const bucket = await s.via([owners[2]]);
+    await s.settle(bucket.set("k", 0));
+    s.cluster.hostOf(owners[0]).diskState.isBelowReserve = true;
+    cutLinks([0, 1], [1, 0])(s, owners);
+    const stop = startLoad(s, [bucket], increment);
+    await s.cluster.run(10_000);
+    expect((await stop()).filter(({ atMs, error }) => atMs >= 5_000 && error)).toEqual([]);
+    expect(causesOf(s, owners[0])).toEqual(Array(3).fill("poorly-connected"));
+  }));
+
+test("an update does not wait for a slow owner until its timeout while another catches up", () =>
+  runInBucket("siblings", options, async (s) => {
+    const [first, second, third] = s.ownersOf("k");
+    const bucket = await s.via([first]);
+    distant(s, [third]);
+    await s.cluster.run(6_000);
+    s.cluster.intercept = (from, to, message) => {
+      if (from === second && message.kind === "read-reply") message.replicaState = "catching-up";
+      return to === third && message.kind === "read";
+    };
+    expect(await s.settle(increment(bucket))).toBe(1);
+  }));
+
 test("a new ring reaches a node behind a cut link without waiting for gossip", () =>
   runInBucket("siblings", options, async (s) => {
     cutLinks([0, 1], [1, 0])(s, [1, 2]);
