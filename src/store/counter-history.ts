@@ -2,8 +2,7 @@
  * Keeps the recently replaced versions of counters in memory. A client's put has only a context, and
  * an increment may have replaced the counts that the client read (core/updates/counter-base.ts).
  */
-import { toBinary, toBytes } from "../core/base/binary.ts";
-import { type Key, toMapKey } from "../core/base/key.ts";
+import type { Key } from "../core/base/key.ts";
 import {
   type CausalContext,
   coversDot,
@@ -11,6 +10,7 @@ import {
   type Sibling,
   type Versions,
 } from "../core/versions/versions.ts";
+import { RecordLog } from "./record-log.ts";
 
 interface RecordCodec {
   encode(versions: Versions): Uint8Array;
@@ -18,17 +18,13 @@ interface RecordCodec {
 }
 
 const generationBytesMax = 4 << 20;
-/** An allowance for the string header, the list and the map entry of a record. */
-const recordOverheadBytes = 128;
 /** Limits the records and siblings that one put examines. */
 const searchedRecordsMax = 1_024;
 
 export class CounterHistory {
   readonly #codec: RecordCodec;
-  /** Each key's records, oldest first. Unlike a sibling's value, a string retains no frame or block. */
-  #newer = new Map<string, string[]>();
-  #older = new Map<string, string[]>();
-  #newerBytes = 0;
+  #newer: RecordLog | undefined;
+  #older: RecordLog | undefined;
 
   constructor(codec: RecordCodec) {
     this.#codec = codec;
@@ -36,26 +32,19 @@ export class CounterHistory {
 
   recordChange(key: Key, { siblings }: Versions, after: Versions): void {
     if (!(after.siblings.length === 0 ? siblings : after.siblings).some(hasBase)) return;
-    if (this.#newerBytes >= generationBytesMax)
-      [this.#older, this.#newer, this.#newerBytes] = [this.#newer, new Map(), 0];
+    if (this.#newer === undefined || this.#newer.bytes >= generationBytesMax) {
+      this.#older = this.#newer;
+      this.#newer = new RecordLog();
+    }
     const { vector, dots, operations } = noVersions;
-    const bytes = this.#codec.encode({ vector, dots, operations, siblings });
-    const record = toBinary(bytes);
-    const name = toMapKey(key);
-    const records = this.#newer.get(name);
-    if (records === undefined) this.#newer.set(name, [record]);
-    else records.push(record);
-    this.#newerBytes += name.length + record.length + recordOverheadBytes;
+    this.#newer.append(key, this.#codec.encode({ vector, dots, operations, siblings }));
   }
 
   /** Returns the last siblings of a deleted counter that the context covers. */
   deletedSiblings(context: CausalContext, key: Key): Sibling[] {
-    const name = toMapKey(key);
-    const record = (this.#newer.get(name) ?? this.#older.get(name))?.at(-1);
+    const [record] = this.#recordsOf(key);
     if (record === undefined) return [];
-    return this.#codec
-      .decode(toBytes(record))
-      .siblings.filter(({ dot }) => coversDot(context, dot));
+    return this.#codec.decode(record).siblings.filter(({ dot }) => coversDot(context, dot));
   }
 
   /** Returns the current and replaced siblings that the read with this context returned. */
@@ -64,16 +53,22 @@ export class CounterHistory {
     const read = current.filter(isRead);
     const isBlind = context.vector.length + context.dots.length === 0;
     if (isBlind || !current.some((one) => hasBase(one) && !isRead(one))) return read;
-    const name = toMapKey(key);
-    const records = (this.#older.get(name) ?? []).concat(this.#newer.get(name) ?? []);
-    for (const record of records.slice(-searchedRecordsMax).reverse()) {
-      const { siblings } = this.#codec.decode(toBytes(record));
+    let searchedCount = 0;
+    for (const record of this.#recordsOf(key)) {
+      if (++searchedCount > searchedRecordsMax) break;
+      const { siblings } = this.#codec.decode(record);
       const covered = siblings.filter(isRead);
       read.push(...covered);
       // Versions before one that was read in full add no counts.
       if (covered.length === siblings.length || read.length >= searchedRecordsMax) break;
     }
     return read;
+  }
+
+  /** Newest first. */
+  *#recordsOf(key: Key): Generator<Uint8Array> {
+    yield* this.#newer?.recordsOf(key) ?? [];
+    yield* this.#older?.recordsOf(key) ?? [];
   }
 }
 
