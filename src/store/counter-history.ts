@@ -47,8 +47,15 @@ export class CounterHistory {
     return this.#codec.decode(record).siblings.filter(({ dot }) => coversDot(context, dot));
   }
 
-  /** Returns the current and replaced siblings that the read with this context returned. */
-  siblingsReadBy(context: CausalContext, key: Key, current: readonly Sibling[]): Sibling[] {
+  /**
+   * Returns the current and replaced siblings that the read with this context returned, or undefined
+   * if they are no longer known.
+   */
+  siblingsReadBy(
+    context: CausalContext,
+    key: Key,
+    current: readonly Sibling[],
+  ): Sibling[] | undefined {
     const isRead = ({ dot }: Sibling): boolean => coversDot(context, dot);
     const read = current.filter(isRead);
     const isBlind = context.vector.length + context.dots.length === 0;
@@ -60,9 +67,9 @@ export class CounterHistory {
       const covered = siblings.filter(isRead);
       read.push(...covered);
       // Versions before one that was read in full add no counts.
-      if (covered.length === siblings.length || read.length >= searchedRecordsMax) break;
+      if (covered.length === siblings.length || read.length >= searchedRecordsMax) return read;
     }
-    return read;
+    return read.length > 0 ? read : undefined;
   }
 
   /** Newest first. */

@@ -16,6 +16,7 @@ import { isPnCounter } from "../core/updates/counter.ts";
 import {
   baseAfterDelete,
   baseOfOverwrite,
+  baseOfReset,
   baseOfRewrite,
   isBesideReset,
   isCounter,
@@ -275,10 +276,13 @@ export class StoreWriter {
     }
     const { siblings } = current;
     if (change.counterBase || !siblings.some(isCounter)) return undefined;
-    const read = this.#deps.records.counterHistory.siblingsReadBy(context, key, siblings);
+    const known = this.#deps.records.counterHistory.siblingsReadBy(context, key, siblings);
+    const read = known ?? [];
     if (olderChanges?.length) return baseOfRewrite(read);
     // A counter that was put beside a reset, and not derived from it, counts from 0.
     if (isPnCounter(change.value) && isBesideReset(read, siblings)) return undefined;
+    // The number follows the stored increments, as a set would. It must not be added to all of them.
+    if (known === undefined) return baseOfReset(change.value, siblings, change.time);
     return baseOfOverwrite(change.value, read, change.time);
   }
 

@@ -53,6 +53,7 @@ import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import type { Consistency } from "../ring/ring-state.ts";
+import { parseDecimal } from "../updates/counter.ts";
 import { isTransactionStep } from "../updates/transaction-step.ts";
 import { WatchRequests } from "../watch/watch-requests.ts";
 import { type GetOrPut, groupCommands } from "./command-groups.ts";
@@ -325,6 +326,8 @@ export class Coordinator {
       this.#routeToOwner(now, command, undefined, answer, mayForward, path);
     else if (command.kind === "put" && command.readFirst !== undefined)
       coordinateSet(this.#setDeps, command, answer);
+    else if (command.kind === "put" && mayForward && this.#needsReplicaOfRead(command))
+      this.#forward(now, command, answer);
     else this.#routeRequest(now, command, answer, mayForward);
   }
 
@@ -452,6 +455,18 @@ export class Coordinator {
       return false;
     const isOwner = ring.owners(partition).includes(ring.self);
     return isOwner && this.#deps.replicaState.of(partition) !== "rebuilding";
+  }
+
+  /**
+   * A number may replace a counter. The replica that served the read knows the replaced counts, and
+   * this one may not have received them yet (store/counter-history.ts).
+   */
+  #needsReplicaOfRead({ key, value, fastest, operation }: PutCommand): boolean {
+    const { self, health } = this.#deps;
+    if (!fastest || fastest === self || operation.retried) return false;
+    if (value === undefined || parseDecimal(value) === undefined) return false;
+    const ring = this.#deps.ring();
+    return ring.localOwners(ring.partitionOf(key)).includes(fastest) && health.isAwaited(fastest);
   }
 
   #isOverloaded(now: Millis, deadlineMs: Millis): boolean {

@@ -519,7 +519,7 @@ export class PendingGet extends PendingBatch {
     const stale = reads.filter((read) => needsReadRepair(read, digest));
     for (const { node } of stale) this.trace?.add(now, node, "is stale: read repair scheduled");
     this.trace?.add(now, deps.self, `answers: ${merged.siblings.length} values`);
-    const fastest = this.fastestOwner ?? deps.self;
+    const fastest = this.#preferredCoordinator(stale);
     const degraded = isDegradedRead(reads, merged, this.quorumSize);
     const trace = this.trace?.text();
     const { wantsStored } = command;
@@ -529,6 +529,17 @@ export class PendingGet extends PendingBatch {
     answer(watermark ? { ...found, context: withWatermark(found.context, watermark) } : found);
     for (const { node } of stale) this.#sendReadRepair(node, id, command.key, merged);
     return merged;
+  }
+
+  /** The next put should run where the versions that it replaces are stored. */
+  #preferredCoordinator(stale: readonly ReplicaRead[]): NodeId {
+    const { self } = this.deps;
+    const fastest = this.fastestOwner ?? self;
+    // The local read repair precedes that put.
+    if (fastest === self || !stale.some(({ node }) => node === fastest)) return fastest;
+    const isCurrent = (read: ReplicaRead): boolean =>
+      read.isOwner && !read.isRemote && read.state === "answered" && !stale.includes(read);
+    return this.reads.find(isCurrent)?.node ?? fastest;
   }
 
   #repairAfterLateReply(read: ReplicaRead): void {

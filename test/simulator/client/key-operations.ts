@@ -82,8 +82,6 @@ async function resetBesideIncrement(
   bucket: ModelBucket,
   key: ModelKey,
 ) {
-  // The put's coordinator must have received the version that the import reads.
-  await caller.network.cluster.pause(100);
   if (!bucket.isOpen || !key.hasAmountsLeft || caller.isBusy(key)) return;
   const reset = importKey(caller, "import", bucket, key);
   await Promise.all([reset, key.hasAmountsLeft && increment(caller, name, bucket, key)]);

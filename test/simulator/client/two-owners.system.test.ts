@@ -223,6 +223,39 @@ describe.each([
     }));
 });
 
+describe("a put with the context of a counter at 100", () => {
+  test.each([
+    ["served the read", 2],
+    ["took no part in the read", 0],
+  ])("counts once through an owner that lags and %s", (_, reader) =>
+    runInBucket("siblings", {}, async (s) => {
+      const owners = s.ownersOf("k");
+      const [first, lagging] = [await s.via([owners[0]]), await s.via([owners[2]])];
+      const reading = await s.via([owners[reader]!]);
+      s.cluster.intercept = (from, to, { kind }) =>
+        from === owners[0] && to === owners[2] && kind === "write";
+      await s.settle(first.increment("k", 100));
+      const { context } = await s.settle(reading.get("k"));
+      await s.settle(first.increment("k"));
+      await s.settle(lagging.put("k", 101, { context }));
+      expect(await s.settle(first.getNumber("k", { r: 3 }))).toBe(102);
+    }),
+  );
+
+  test("overwrites the stored counts once the version that it read is forgotten", () =>
+    runInBucket("siblings", { nodes: 1, n: 1, r: 1, w: 1 }, async (s) => {
+      const bucket = await s.via([1]);
+      await s.settle(bucket.increment("k", 100));
+      const { context } = await s.settle(bucket.get("k"));
+      await s.settle(bucket.increment("k"));
+      await s.cluster.stop(1);
+      await s.cluster.restart(1);
+      await s.cluster.run(3_000);
+      await s.settle(bucket.put("k", 101, { context }));
+      expect(await s.settle(bucket.increment("k", 10))).toBe(111);
+    }));
+});
+
 describe("an increment that the client computes counts once beside a modify", () => {
   const view = { valueEncoding: "view" } as const;
   const counterAt = (by: number): Uint8Array =>
