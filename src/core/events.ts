@@ -29,7 +29,7 @@ type EventBody =
       readonly kind: "tick";
       readonly everyMs: Millis;
       readonly wallOffsetMs?: Millis;
-      /** The CPU time that all threads of the process have used since the previous tick. */
+      /** The process's CPU time that no earlier tick has reported. A tick that is on time may report 0. */
       readonly cpuMs?: Millis;
     }
   | {

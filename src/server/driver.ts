@@ -21,6 +21,7 @@ import type { PubSubCall } from "../core/pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "../core/redis/run.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { NodeClock } from "./clock.ts";
+import { CpuSampler } from "./cpu-sampler.ts";
 import { ClusterLog } from "./logging/cluster-log.ts";
 import { type Log, throttleLog } from "./logging/log.ts";
 import type { NodeCounters } from "./metrics/counters.ts";
@@ -75,14 +76,13 @@ export class Driver {
   readonly #logRefusal: (refused: { readonly what: string; readonly why: string }) => void;
   readonly #ticker: Ticker;
   #isStopped = false;
-  #cpuMsAtLastTick: Millis = 0;
   #cachedTime: Millis = 0;
   #isTimeCached = false;
 
   constructor(deps: DriverDeps) {
     this.#deps = deps;
     this.#clusterLog = new ClusterLog(deps.log, deps.self);
-    this.#ticker = new Ticker(deps, (everyMs) => this.#tick(everyMs));
+    this.#ticker = new Ticker(deps, (everyMs, cpuMs) => this.#tick(everyMs, cpuMs));
     this.#logRefusal = throttleLog(
       (refused, suppressed) => deps.log.warn("core.refused", { ...refused, suppressed }),
       refusalLogIntervalMs,
@@ -92,7 +92,6 @@ export class Driver {
 
   start(): void {
     const { core, clock } = this.#deps;
-    this.#cpuMsAtLastTick = this.#deps.cpuMs();
     this.#ticker.start();
     this.#isHandlingEvent = true;
     try {
@@ -149,11 +148,8 @@ export class Driver {
     this.#dispatch({ kind: "addresses", now: this.#now(), addresses });
   }
 
-  #tick(everyMs: Millis): void {
+  #tick(everyMs: Millis, cpuMs: Millis): void {
     const wallOffsetMs = this.#deps.clock.measureWallOffset();
-    const totalCpuMs = this.#deps.cpuMs();
-    const cpuMs = totalCpuMs - this.#cpuMsAtLastTick;
-    this.#cpuMsAtLastTick = totalCpuMs;
     this.#isTimeCached = false;
     this.#dispatch({ kind: "tick", now: this.#now(), everyMs, wallOffsetMs, cpuMs });
   }
@@ -340,20 +336,22 @@ function isPoll(message: Message): boolean {
   return message.kind === "forward-reply" && message.result.kind === "changes";
 }
 
-type TickerDeps = Pick<DriverDeps, "clock" | "repeat" | "counters">;
+type TickerDeps = Pick<DriverDeps, "clock" | "cpuMs" | "repeat" | "counters">;
 
 class Ticker {
   readonly #deps: TickerDeps;
-  readonly #tick: (everyMs: Millis) => void;
+  readonly #tick: (everyMs: Millis, cpuMs: Millis) => void;
+  readonly #cpuSampler: CpuSampler;
   #cancelTimer: (() => void) | undefined;
   #intervalMs = 0;
   #dueAt = 0;
   #ticksSinceActivity = 0;
 
   /** Calls `tick` periodically. `everyMs` is the time until the next call. */
-  constructor(deps: TickerDeps, tick: (everyMs: Millis) => void) {
+  constructor(deps: TickerDeps, tick: (everyMs: Millis, cpuMs: Millis) => void) {
     this.#deps = deps;
     this.#tick = tick;
+    this.#cpuSampler = new CpuSampler(deps.cpuMs);
   }
 
   start(): void {
@@ -379,11 +377,12 @@ class Ticker {
 
   #onTimer(): void {
     const now = this.#deps.clock.now();
-    this.#deps.counters.recordTickDelay(now - this.#dueAt);
+    const lateMs = now - this.#dueAt;
+    this.#deps.counters.recordTickDelay(lateMs);
     this.#dueAt = now + this.#intervalMs;
     this.#ticksSinceActivity += 1;
     const nextMs = idleTickMsByCount.get(this.#ticksSinceActivity);
     if (nextMs !== undefined && this.#intervalMs > 0) this.#schedule(nextMs);
-    this.#tick(this.#intervalMs);
+    this.#tick(this.#intervalMs, this.#cpuSampler.sample(now, lateMs));
   }
 }

@@ -170,14 +170,14 @@ test("ticks arrive every 10 ms with monotonic time", () => {
   expect(times).toEqual([...times].sort((a, b) => a - b));
 });
 
-test("a tick reports the CPU time since the previous tick", () => {
+test("a tick reports the CPU time since the previous read", () => {
   useFakeTimers();
-  const totals = [500, 503, 510];
+  const totals = [500, 503];
   const { driver, events } = createDriver(() => [], { cpuMs: () => totals.shift()! });
   driver.start();
-  vi.advanceTimersByTime(20);
+  vi.advanceTimersByTime(10);
   driver.stop();
-  expect(events).toMatchObject([{ cpuMs: 3 }, { cpuMs: 7 }]);
+  expect(events).toMatchObject([{ cpuMs: 3 }]);
 });
 
 test("ticks slow to 50 ms and then 200 ms when idle and return to 10 ms on activity", () => {
