@@ -68,6 +68,8 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
     ["", "µs a key", "ratio", "busiest node", "ratio", "keys/s", "ratio", "p99.9 ms", "ratio"],
   ];
   const compare = async (current: CpuTarget, baseline: CpuTarget): Promise<void> => {
+    // Load both at once. Otherwise only the first would be idle before the warm-up.
+    await Promise.all([current, baseline].map(loadKeys));
     for (const workload of workloads) {
       output.note(workload.name);
       for (const cluster of [current, baseline]) await workload.prepare?.(cluster);
@@ -161,9 +163,7 @@ async function withCluster(
       pids: servers.map(({ pid }) => pid),
       nextNewIndex: () => newIndex++,
     };
-    await loadKeys(cluster)
-      .then(() => use(cluster))
-      .finally(() => client.close());
+    await use(cluster).finally(() => client.close());
   } finally {
     for (const connection of redis) connection.close();
     await stopAll(servers);
