@@ -57,7 +57,14 @@ export class NumberTable<T> {
   /** Returns the keys in ascending order. */
   keys(): readonly number[] {
     if (this.#size === 0) return [];
-    return [...this.#keys.filter((key) => key !== emptySlot).sort()];
+    // V8 inlines neither `filter` nor the spread of a typed array.
+    const slots = this.#keys;
+    const keys = new Float64Array(this.#size);
+    for (let at = 0, count = 0; count < keys.length; at++)
+      if (slots[at] !== emptySlot) keys[count++] = slots[at]!;
+    const sorted: number[] = [];
+    for (const key of keys.sort()) sorted.push(key);
+    return sorted;
   }
 
   clear(): void {

@@ -17,9 +17,9 @@ export function mayBeRefusedByAll(
   { votes, startedAt }: Round,
   isLive: (node: NodeId) => boolean,
 ): boolean {
+  if (now - startedAt >= refusalWaitMs || !votes.some(isDiskFull)) return false;
   const isAwaited = (vote: Vote): boolean => vote.reply === undefined && isLive(vote.node);
-  if (now - startedAt >= refusalWaitMs || !votes.some(isAwaited)) return false;
-  return votes.some(isDiskFull) && votes.every((vote) => isDiskFull(vote) || isAwaited(vote));
+  return votes.some(isAwaited) && votes.every((vote) => isDiskFull(vote) || isAwaited(vote));
 }
 
 /** True if no owner stored the write, or will. An owner could still accept a request that was resent. */

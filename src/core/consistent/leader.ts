@@ -159,7 +159,11 @@ export class Leader {
 
   /** Starts a batch for each waiting key. Their local reads share one store operation. */
   startBatches(now: Millis): void {
-    const batches = this.#ready.splice(0).flatMap((queue) => this.#takeBatch(now, queue) ?? []);
+    const batches: Batch[] = [];
+    for (const queue of this.#ready.splice(0)) {
+      const batch = this.#takeBatch(now, queue);
+      if (batch !== undefined) batches.push(batch);
+    }
     if (batches.length === 0) return;
     const reads = batches.map(({ queue }) => ({ key: queue.key, targets: noTargets }));
     this.#deps.effects.store({ kind: "read-batch", reads }, (outcome, later) => {

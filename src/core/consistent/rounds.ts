@@ -24,10 +24,16 @@ const replyTimeoutMs = 500;
 /** After this time, a round that has asked only a majority asks the other owners too. */
 const askAllAfterMs = 10;
 
+interface UnsentBatch {
+  readonly to: NodeId;
+  readonly requests: BallotRequest[];
+  bytes: number;
+}
+
 export class Rounds {
   readonly #deps: RoundsDeps;
   readonly #running = new NumberTable<Round>();
-  #unsent: { readonly to: NodeId; readonly requests: BallotRequest[]; bytes: number }[] = [];
+  #unsent: UnsentBatch[] = [];
   #lastId: number;
 
   constructor(deps: RoundsDeps) {
@@ -90,6 +96,15 @@ export class Rounds {
     const { spec } = round;
     const ring = this.#deps.ring();
     const isMet = spec.isDone === undefined ? round.hasMajority(ring) : spec.isDone(now, round);
+    if (!isMet && now < spec.deadlineAt && (isMet === undefined || this.#mayReachMajority(round)))
+      return;
+    this.#running.take(spec.request.id);
+    spec.onEnd(now, round, isMet === true);
+  }
+
+  #mayReachMajority(round: Round): boolean {
+    const { spec } = round;
+    const ring = this.#deps.ring();
     const mayAccept = (node: NodeId, isCurrentOwner: boolean): boolean => {
       const status = round.voteOf(node)?.reply?.status;
       if (status === "ok")
@@ -98,10 +113,7 @@ export class Rounds {
       // A joining node can seem down while it starts. Giving up would leave the outcome unknown.
       return (!isCurrentOwner && spec.request.kind === "write") || this.#deps.liveness.isLive(node);
     };
-    const isOpen = isMet === undefined || hasJointMajority(round.quorumsIn(ring), mayAccept);
-    if (!isMet && isOpen && now < spec.deadlineAt) return;
-    this.#running.take(spec.request.id);
-    spec.onEnd(now, round, isMet === true);
+    return hasJointMajority(round.quorumsIn(ring), mayAccept);
   }
 
   /** A reply from a newer ring counts once this node has saved that ring. Only a write waits for a slow disk. */
@@ -133,7 +145,7 @@ export class Rounds {
   #resendIfDue(now: Millis, round: Round, vote: Vote): void {
     const { self, liveness, health, markers } = this.#deps;
     const { node, reply, sentAt } = vote;
-    if (!liveness.isLive(node) || now - sentAt < notReadyRetryMs) return;
+    if (now - sentAt < notReadyRetryMs || !liveness.isLive(node)) return;
     if (reply === undefined && node !== self) health.expectReply(now, node);
     // Only a current owner needs a complete replica.
     const { owners } = round.quorumsIn(this.#deps.ring());
@@ -149,7 +161,8 @@ export class Rounds {
   }
 
   #send(to: NodeId, request: BallotRequest): void {
-    let batch = this.#unsent.findLast((one) => one.to === to);
+    let batch: UnsentBatch | undefined;
+    for (const one of this.#unsent) if (one.to === to) batch = one;
     if (
       batch === undefined ||
       batch.requests.length === ballotRequestsMax ||

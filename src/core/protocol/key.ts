@@ -37,10 +37,16 @@ export function readClientKey(reader: WireReader): Key {
   return keyOf(bucket, reader.block());
 }
 
+/** Consecutive keys usually have the same bucket. */
+let lastBucket = "";
+
 export function readBucket(reader: WireReader): string {
   const start = reader.offset;
-  const bucket = reader.text();
-  if (reader.offset - start <= bucketBytesMax + 1 && !bucket.includes("\0")) return bucket;
+  const bucket = reader.repeatedText(lastBucket);
+  if (reader.offset - start <= bucketBytesMax + 1 && !bucket.includes("\0")) {
+    lastBucket = bucket;
+    return bucket;
+  }
   return reader.fail(`bucket name is over ${bucketBytesMax} bytes or contains a zero byte`, start);
 }
 

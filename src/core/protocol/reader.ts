@@ -222,6 +222,18 @@ export class WireReader {
     }
   }
 
+  /** Like `text`, but skips the decoder and the new string if the text is ASCII and equals `likely`. */
+  repeatedText(likely: string): string {
+    const start = this.at;
+    const length = this.length();
+    const { bytes, at } = this;
+    let isEqual = length === likely.length;
+    for (let i = 0; isEqual && i < length; i++)
+      isEqual = bytes[at + i]! < 0x80 && bytes[at + i] === likely.charCodeAt(i);
+    this.at = isEqual ? at + length : start;
+    return isEqual ? likely : this.text();
+  }
+
   /** Reads a length prefix and checks that the message has that many bytes left. */
   length(): number {
     const start = this.offset;

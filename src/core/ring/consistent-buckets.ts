@@ -33,6 +33,7 @@ export function homeOwnersOf(
   home: string,
 ): readonly NodeId[] {
   const owners = ring.owners(partition);
+  if (owners.every((node) => ring.dcOf(node) === home)) return owners;
   const dc = servingDcOf(ring, owners, home);
   return owners.filter((node) => ring.dcOf(node) === dc);
 }

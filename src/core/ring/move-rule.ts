@@ -11,7 +11,7 @@
 
 import type { NodeId, Partition } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
-import { consistentBucketsOf, servingDcOf } from "./consistent-buckets.ts";
+import { consistentBucketsOf, homeOwnersOf, servingDcOf } from "./consistent-buckets.ts";
 import { supports } from "./features.ts";
 import type { RingView } from "./ring.ts";
 
@@ -54,9 +54,9 @@ export function quorumsOf(ring: RingView, partition: Partition): Quorums {
 
 /** Returns the quorums of one bucket. They are in another data centre if that one serves it. */
 export function bucketQuorumsOf(ring: RingView, partition: Partition, home: string): Quorums {
-  const serving = (row: OwnerGroup): OwnerGroup => inDc(ring, row, servingDcOf(ring, row, home));
   const next = ring.pendingOwners(partition);
-  return { owners: serving(ring.owners(partition)), pending: next ? [serving(next)] : none };
+  const pending = next ? [inDc(ring, next, servingDcOf(ring, next, home))] : none;
+  return { owners: homeOwnersOf(ring, partition, home), pending };
 }
 
 /** Returns the owners in other data centres whose buckets this node's data centre will serve. */
