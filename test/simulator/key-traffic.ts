@@ -10,22 +10,42 @@ interface Arrival {
   readonly isWatchRead: boolean;
 }
 
+const readKinds: readonly (Command | Message)["kind"][] = [
+  "get",
+  "read",
+  "list-reply",
+  "range-reply",
+];
+
 export class KeyTraffic {
   readonly #arrivals = new Map<string, Arrival[]>();
+  readonly #deliveries = new Map<string, number[]>();
 
   record(at: number, node: NodeId, received: Command | Message): void {
     const request = "command" in received ? received.command : received;
     const isWatchRead = "watchDc" in request && request.watchDc !== undefined;
-    for (const name of keysIn(request).map(toMapKey)) {
-      const arrivals = this.#arrivals.get(name) ?? [];
-      this.#arrivals.set(name, arrivals);
-      arrivals.push({ at, node, isWatchRead });
-    }
+    const keys = keysIn(request);
+    for (const key of keys) append(this.#arrivals, key, { at, node, isWatchRead });
+    if (readKinds.includes(request.kind)) return;
+    const delivered = "entries" in request ? request.entries.map(({ key }) => key) : keys;
+    for (const key of delivered) append(this.#deliveries, key, at);
+  }
+
+  /** When any node received a write of the key, or a copy in a hint, a repair or a transfer. */
+  deliveriesOf(key: Key): readonly number[] {
+    return this.#deliveries.get(toMapKey(key)) ?? [];
   }
 
   arrivalsOf(key: Key, from: number, to: number): Arrival[] {
     return (this.#arrivals.get(toMapKey(key)) ?? []).filter(({ at }) => at >= from && at <= to);
   }
+}
+
+function append<T>(lists: Map<string, T[]>, key: Key, item: T): void {
+  const name = toMapKey(key);
+  const list = lists.get(name) ?? [];
+  lists.set(name, list);
+  list.push(item);
 }
 
 function keysIn(request: Command | Message): Key[] {

@@ -23,9 +23,9 @@ import { idleForDays } from "./idle.ts";
 import { describeRing } from "./inspect.ts";
 import { Conditions } from "./model/conditions.ts";
 import type { ModelBucket, ModelKey } from "./model/history.ts";
+import { diskLosses, KeyLosses, type Loss, unsyncedLosses } from "./model/lost-copies.ts";
 import { Model } from "./model/model.ts";
 import { graceMs } from "./model/progress-exemptions.ts";
-import { hasLostCopy } from "./model/watch-regressions.ts";
 import { Operator } from "./operator.ts";
 import { restoreCluster } from "./restored-cluster.ts";
 import {
@@ -157,12 +157,15 @@ class Run {
   #check(model: Model): string[] {
     model.roundMs = this.#roundMs;
     const { overwrites } = this.#cluster.monitor;
+    const { durability } = this.#situation.cluster;
     return model.check(({ name, isConsistent }) => ({
       storedValuesOf:
         model === this.#model && !isConsistent
           ? (key) => overwrites.valuesOf(keyOf(name, Buffer.from(key.name)))
           : undefined,
-      keepsWrites: this.#keepsWrites(isConsistent),
+      losses: this.#keepsWrites(isConsistent)
+        ? []
+        : this.#losses(!isConsistent && durability !== "sync"),
       keepsTombstones: this.#situation.gc === "default",
     }));
   }
@@ -173,15 +176,18 @@ class Run {
     return isConsistent || cluster.durability === "sync" || !this.#hasLostPower;
   }
 
+  #losses(mayBeUnsynced: boolean): Loss[] {
+    const unsynced = mayBeUnsynced && this.#hasLostPower ? unsyncedLosses(this.#conditions) : [];
+    return [...diskLosses(this.#conditions), ...unsynced];
+  }
+
   /** An ordinary read can see a write that is on one disk, or not synced yet. */
-  #mayHaveLostWrite(bucket: ModelBucket, { name, calls }: ModelKey): boolean {
-    const { allowsDataLoss, cluster } = this.#situation;
-    const hasLostDisk = hasLostCopy(this.#conditions, bucket, name, Infinity);
-    if (allowsDataLoss && hasLostDisk) return true;
-    if (bucket.isConsistent) return false;
-    if (this.#hasLostPower && cluster.durability !== "sync") return true;
-    return (
-      (hasLostDisk || this.#hasLostPower) && calls.some(({ outcome }) => outcome === "unknown")
+  #mayHaveLostWrite(bucket: ModelBucket, { name, calls }: ModelKey, since: number): boolean {
+    const { isConsistent } = bucket;
+    const hasUnknown = !isConsistent && calls.some(({ outcome }) => outcome === "unknown");
+    if (this.#keepsWrites(isConsistent) && !hasUnknown) return false;
+    return new KeyLosses(this.#conditions, this.#losses(!isConsistent), bucket, name).overlap(
+      since,
     );
   }
 
@@ -345,7 +351,7 @@ class Run {
       cluster.coreOf(id).localStatus().unreachableMembers === 0;
     await cluster.pollUntil(() => cluster.serving.every(seesAllMembers), 10_000);
     this.#model.isFinal = true;
-    await this.#clients.verifyWatches((bucket, key) => this.#mayHaveLostWrite(bucket, key));
+    await this.#clients.verifyWatches((...args) => this.#mayHaveLostWrite(...args));
     await this.#clients.readAll();
     await this.#clients.verifyWorkloads();
     if (gc !== "eager" || this.#options.seed % 4 !== 0) return;

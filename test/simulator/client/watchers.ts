@@ -1,10 +1,11 @@
 /** The watches of a random run. Each keeps a view of its keys, which must end equal to the cluster's. */
 import type { Client, Found, Watch, WatchEvent } from "../../../src/client/api.ts";
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { isPnCounter } from "../../../src/core/updates/counter.ts";
 import { settleMs } from "../model/conditions.ts";
 import type { ModelBucket, ModelKey } from "../model/history.ts";
-import type { ModelWatcher } from "../model/model.ts";
-import { mayGoBack, type Regression } from "../model/watch-regressions.ts";
+import type { MayLose, ModelWatcher } from "../model/model.ts";
+import { mayGoBack, mayMissExpiry, type Regression } from "../model/watch-regressions.ts";
 import { mayReset } from "../model/watch-resets.ts";
 import type { Caller } from "./caller.ts";
 import { type Operation, observeFound } from "./key-operations.ts";
@@ -39,6 +40,8 @@ class SimWatcher implements ModelWatcher {
   readonly #selection: { readonly keys: string[] } | { readonly prefix: string };
   readonly #changesOnly: boolean;
   readonly #view = new Map<string, Found<string> | undefined>();
+  /** The earliest time of the read behind each key's last event. */
+  readonly #readAt = new Map<string, number>();
   /** Each key's last state, and the writes that it has shown, since the last reset or resume. */
   readonly #states = new Map<string, KeyState>();
   /** Judged at the end, because the history lacks the calls that are still pending. */
@@ -52,7 +55,6 @@ class SimWatcher implements ModelWatcher {
   /** An event may have waited this long for the consumer. */
   #pausedMs = 0;
   #isReady = false;
-  #hasResumed = false;
   #isFinal = false;
 
   constructor(caller: Caller, bucket: ModelBucket) {
@@ -68,7 +70,7 @@ class SimWatcher implements ModelWatcher {
   }
 
   /** Call on a converged cluster. */
-  async verify(reader: Client, mayLose: (bucket: ModelBucket, key: ModelKey) => boolean) {
+  async verify(reader: Client, mayLose: MayLose) {
     const { network, model } = this.#caller;
     this.#isFinal = true;
     // All the nodes that the client knows may have left.
@@ -110,7 +112,6 @@ class SimWatcher implements ModelWatcher {
     );
     void this.#watch.return();
     this.#client = client;
-    this.#hasResumed = true;
     this.#states.clear();
     this.#open(cursor);
   }
@@ -153,6 +154,7 @@ class SimWatcher implements ModelWatcher {
     if (!this.#selects(event.key)) this.#fail(`${event.key} is not selected`);
     const found = event.type === "put" ? event : undefined;
     this.#view.set(event.key, found);
+    this.#readAt.set(event.key, this.#now - this.#pausedMs - deadlineMsDefault);
     this.#checkOrder(event.key, state, writesIn(found));
     this.#recordRead(event.key, found);
   }
@@ -192,24 +194,24 @@ class SimWatcher implements ModelWatcher {
     return "keys" in selection ? selection.keys.includes(key) : key.startsWith(selection.prefix);
   }
 
-  async #findDifference(
-    reader: Client,
-    mayLose: (bucket: ModelBucket, key: ModelKey) => boolean,
-  ): Promise<string | undefined> {
+  async #findDifference(reader: Client, mayLose: MayLose): Promise<string | undefined> {
     if (!this.#isReady) return "it is not ready";
     // A bucket that was dropped and created again has the same name.
     const buckets = this.#caller.model.buckets.filter(({ name }) => name === this.#bucket.name);
     const keys = buckets.flatMap((bucket) => bucket.keys.map((key) => ({ bucket, key })));
-    const exempt = keys.filter(
-      ({ bucket, key }) => mayLose(bucket, key) || this.#mayMissExpiry(key),
-    );
     for (const { key } of keys) {
       const { name } = key;
-      if (!this.#selects(name) || !this.#covers(key) || exempt.some((one) => one.key.name === name))
-        continue;
+      if (!this.#selects(name) || !this.#covers(key)) continue;
       const stored = await reader.bucket(this.#bucket.name, utf8).get(name);
       const [seen, expected] = [describeState(this.#view.get(name)), describeState(stored)];
-      if (seen !== expected) return `${name} ended as ${seen} instead of ${expected}`;
+      if (seen === expected) continue;
+      const readAt = this.#readAt.get(name) ?? this.#startedAt;
+      const mayBeLost = keys.some(
+        (one) => one.key.name === name && mayLose(one.bucket, one.key, readAt),
+      );
+      if (this.#caller.model.conditions.exemptions.applies("lost-copies", mayBeLost)) continue;
+      if (!this.#mayMissExpiry(name, readAt))
+        return `${name} ended as ${seen} instead of ${expected}`;
     }
     return undefined;
   }
@@ -221,10 +223,11 @@ class SimWatcher implements ModelWatcher {
     );
   }
 
-  /** A resumed watch has no timers for earlier keys, and a corrected clock can bring a value back. */
-  #mayMissExpiry({ calls }: ModelKey): boolean {
-    const hasTtl = calls.some(({ ttlMs = 0 }) => ttlMs > 0);
-    return hasTtl && (this.#hasResumed || this.#caller.model.conditions.clockErrorMs > 0);
+  #mayMissExpiry(key: string, readAt: number): boolean {
+    const expiries = this.#view.get(key)?.expiries ?? [];
+    const isBeforeCursor = !this.#states.has(key);
+    const event = { bucket: this.#bucket.name, key, readAt, expiries, isBeforeCursor };
+    return mayMissExpiry(this.#caller.model, event, this.#now);
   }
 
   #fail(problem: string): void {

@@ -74,6 +74,13 @@ export const faultConditions: readonly Condition[] = [
   "delayed",
   "full",
 ];
+/** The conditions under which an owner can miss a write. */
+export const replicationDelays: readonly Condition[] = [
+  ...faultConditions,
+  "restarting",
+  "catching-up",
+  "moving",
+];
 /** After a fault begins or ends, the nodes and clients have this long to notice. */
 export const settleMs = 2_000;
 /** `kvctl status --wait` returns once a restarted node has caught up, which takes at most this long. */
@@ -180,6 +187,11 @@ export class Conditions {
       .arrivalsOf(key, from - deadlineMsDefault, to)
       .filter(({ isWatchRead }) => isWatchRead || requests === "all");
     return [...this.ownersOf(key, from, to), ...arrivals.map(({ node }) => node)];
+  }
+
+  /** Whether a node received a write of the key, or a copy from another node. */
+  hadDelivery(key: Key, from: number, to: number): boolean {
+    return this.#cluster.keyTraffic.deliveriesOf(key).some((at) => at >= from && at <= to);
   }
 
   /** Whether the clock of a client, or of one of the key's nodes, was wrong. */

@@ -2,12 +2,14 @@
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import type { Command } from "../../../src/core/commands.ts";
+import type { Message } from "../../../src/core/messages.ts";
 import { SimCluster } from "../cluster.ts";
 import { Conditions } from "./conditions.ts";
 import { type BucketKind, type KeyCall, ModelBucket, ModelKey } from "./history.ts";
 import { checkKey } from "./key-rules.ts";
+import { diskLosses, unsyncedLosses } from "./lost-copies.ts";
 import { Model } from "./model.ts";
-import { mayGoBack } from "./watch-regressions.ts";
+import { type LastEvent, mayGoBack, mayMissExpiry } from "./watch-regressions.ts";
 
 /** Five nodes, of which three own the key. */
 async function setUp(kind: BucketKind) {
@@ -24,6 +26,13 @@ async function setUp(kind: BucketKind) {
   return {
     cluster,
     conditions,
+    owners,
+    deliver: (at: number) =>
+      cluster.keyTraffic.record(at, owners[0]!, { kind: "write", key } as Message),
+    mayMissExpiryAt: (now: number, rest: Partial<LastEvent>) => {
+      const event = { bucket: "b", key: "k", readAt: 0, expiries: [], isBeforeCursor: false };
+      return mayMissExpiry(model, { ...event, ...rest }, now);
+    },
     owner: owners[0]!,
     other: cluster.ids.find((id) => !owners.includes(id))!,
     read: (at: number, node: number, watchDc?: string) =>
@@ -35,7 +44,11 @@ async function setUp(kind: BucketKind) {
     mayGoBackAt: (to: number) =>
       mayGoBack(model, { bucket: "b", key: "k", from: to - 100, to, isConsistent }),
     check: () =>
-      checkKey(bucket, history, { conditions, keepsWrites: true, keepsTombstones: true }),
+      checkKey(bucket, history, {
+        conditions,
+        losses: [...diskLosses(conditions), ...unsyncedLosses(conditions)],
+        keepsTombstones: true,
+      }),
   };
 }
 
@@ -78,6 +91,64 @@ test("an expired value may return only while one of its nodes has a wrong clock"
   conditions.add("wrong-clock", 10_000, { node: owner, to: 12_000 });
   expect([9_000, 11_000, 15_000].map(mayGoBackAt)).toEqual([false, true, false]);
 });
+
+test("an expire that an owner missed excuses a return only when a copy arrives", async () => {
+  const { conditions, owner, other, call, deliver, mayGoBackAt } = await setUp("siblings");
+  call("set", 0, { ttlMs: 100 });
+  call("expire", 10_000, { ttlMs: 0 });
+  deliver(30_000);
+  conditions.add("down", 9_000, { node: other, to: 11_000 });
+  expect(mayGoBackAt(30_000)).toBe(false);
+  conditions.add("down", 9_000, { node: owner, to: 11_000 });
+  expect([20_000, 30_000, 40_000].map(mayGoBackAt)).toEqual([false, true, false]);
+});
+
+test("a consistent watch may not lose a state that it read after the rebuild", async () => {
+  const { conditions, owner, mayGoBackAt } = await setUp("consistent");
+  conditions.add("data-loss", 10_000, { node: owner, to: 10_050 });
+  conditions.add("rebuilding", 11_000, { node: owner, to: 30_000 });
+  expect([9_000, 29_000, 40_000].map(mayGoBackAt)).toEqual([false, true, false]);
+});
+
+test("a resumed watch may miss only the expiry of a value from before its cursor", async () => {
+  const { mayMissExpiryAt } = await setUp("siblings");
+  const mayMiss = (at: number) => mayMissExpiryAt(200, { expiries: [at], isBeforeCursor: true });
+  expect([0, 100, 300].map(mayMiss)).toEqual([false, true, false]);
+  expect(mayMissExpiryAt(200, { expiries: [100] })).toBe(false);
+});
+
+test("a clock that was corrected before a key's last event does not excuse that event", async () => {
+  const { conditions, owner, other, call, mayMissExpiryAt } = await setUp("siblings");
+  call("set", 0, { ttlMs: 100 });
+  conditions.add("wrong-clock", 0, { node: other });
+  conditions.add("wrong-clock", 0, { node: owner, to: 2_000 });
+  expect([1_000, 3_000].map((readAt) => mayMissExpiryAt(9_000, { readAt }))).toEqual([true, false]);
+});
+
+test("a replicated write may be missing only if every owner has lost it", async () => {
+  const { conditions, owners, other, call, check } = await setUp("siblings");
+  call("set", 0, { amount: 1 });
+  call("get", 60_000, { values: [], isFinal: true });
+  for (const node of [other, ...owners]) {
+    expect(check().join()).toContain("is missing");
+    conditions.add("down", 10_000, { node, to: 11_000 });
+  }
+  expect(check()).toEqual([]);
+});
+
+test.each(["siblings", "consistent"] as const)(
+  "lost disks excuse no later write in a %s bucket",
+  async (kind) => {
+    const { conditions, owners, call, check } = await setUp(kind);
+    for (const node of owners) conditions.add("data-loss", 10_000, { node, to: 10_050 });
+    call("set", 0, { amount: 1 });
+    call("get", 20_000, { values: [] });
+    expect(check()).toEqual([]);
+    call("set", 30_000, { amount: 4 });
+    call("get", 40_000, { values: [] });
+    expect(check().join()).toContain("is missing");
+  },
+);
 
 test("an earlier lww put may win only if one of the key's nodes had a wrong clock", async () => {
   const { conditions, other, call, read, check } = await setUp("lww");

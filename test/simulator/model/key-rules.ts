@@ -16,12 +16,13 @@ import {
   mayBeApplied,
   numberIn,
 } from "./history.ts";
+import { KeyLosses, type Loss } from "./lost-copies.ts";
 import type { valueExemptions } from "./value-exemptions.ts";
 
 export interface RuleContext {
   readonly conditions: Conditions;
-  /** False if the run may have destroyed every copy of an acknowledged write in the bucket. */
-  readonly keepsWrites: boolean;
+  /** Empty unless the run may have destroyed every copy of an acknowledged write in the bucket. */
+  readonly losses: readonly Loss[];
   /** False if GC may remove a tombstone before a delayed write arrives. */
   readonly keepsTombstones: boolean;
   /** Every value that a node has stored for an ordinary key. Unknown after a restore. */
@@ -31,7 +32,7 @@ export interface RuleContext {
 /** On a healthy cluster, a write has reached every owner in every data centre after this time. */
 export const replicationMs = 1_000;
 /** Expiry times are rounded, and a node reads its wall clock once per tick. */
-const expiryToleranceMs = 5;
+export const expiryToleranceMs = 5;
 const hedgeDelayMsMin = 25;
 /** A node orders a set by its ID if that is at most a minute old. The rest is for its retries. */
 const orderedSkewMsMax = 50_000;
@@ -39,7 +40,7 @@ const never = Number.POSITIVE_INFINITY;
 
 export function checkKey(bucket: ModelBucket, key: ModelKey, context: RuleContext): string[] {
   const violations = new KeyRules(bucket, key, context).check();
-  if (violations.length === 0 && bucket.isConsistent && context.keepsWrites) {
+  if (violations.length === 0 && bucket.isConsistent && !hasLostOwner(bucket, key, context)) {
     const violation = checkLinearizable(toRegisterCalls(key), 2 * context.conditions.clockErrorMs);
     if (violation !== undefined) violations.push(violation);
   }
@@ -47,13 +48,26 @@ export function checkKey(bucket: ModelBucket, key: ModelKey, context: RuleContex
 }
 
 /** The keys of a group are linearizable as one object. */
-export function checkGroup(keys: readonly ModelKey[], context: RuleContext): string | undefined {
-  if (!context.keepsWrites) return undefined;
+export function checkGroup(
+  bucket: ModelBucket,
+  keys: readonly ModelKey[],
+  context: RuleContext,
+): string | undefined {
+  if (keys.some((key) => hasLostOwner(bucket, key, context))) return undefined;
   return checkGroupLinearizable(
     keys.map(toRegisterCalls),
     2 * context.conditions.clockErrorMs,
     true,
   );
+}
+
+function hasLostOwner(
+  bucket: ModelBucket,
+  key: ModelKey,
+  { conditions, losses }: RuleContext,
+): boolean {
+  const hasLoss = new KeyLosses(conditions, losses, bucket, key.name).overlap();
+  return conditions.exemptions.applies("lost-copies", hasLoss);
 }
 
 class KeyRules {
@@ -65,6 +79,7 @@ class KeyRules {
   /** The writes that have an amount. */
   readonly #valueWrites: readonly KeyCall[];
   readonly #skewMs: number;
+  readonly #losses: KeyLosses;
 
   constructor(bucket: ModelBucket, key: ModelKey, context: RuleContext) {
     this.#bucket = bucket;
@@ -73,6 +88,7 @@ class KeyRules {
     this.#conditions = context.conditions;
     this.#writes = key.calls.filter(mayBeApplied);
     this.#valueWrites = this.#writes.filter(({ amount }) => amount !== undefined);
+    this.#losses = new KeyLosses(context.conditions, context.losses, bucket, key.name);
     this.#skewMs = 2 * context.conditions.clockErrorMs;
   }
 
@@ -88,17 +104,17 @@ class KeyRules {
       const problem = this.#checkOrigin(read, value);
       if (problem !== undefined) return problem;
     }
-    if (this.#isExempt("lost-copies", !this.#context.keepsWrites)) return undefined;
     const stored = (read.isFinal && this.#context.storedValuesOf?.(this.#key)) || [];
     for (const write of this.#valueWrites) {
       const isSeen = values.some((value) => countIn(value, write.amount!) > 0);
       if (!isSeen && this.#mustSee(read, write, values.length === 0))
         return `an acknowledged write is missing, ${describeCall(write)}`;
-      const overwrite = isSeen ? this.#findOverwrite(read, write) : undefined;
+      if (!isSeen || this.#mayReturnAfterLoss(write, read)) continue;
+      const overwrite = this.#findOverwrite(read, write);
       if (overwrite !== undefined)
         return `an overwritten write is visible, ${describeCall(write)} before ${describeCall(overwrite)}`;
       const copies = stored.filter(({ value }) => countIn(numberIn(value), write.amount!) > 0);
-      if (isSeen && copies.length > 0 && copies.every(({ isSuperseded }) => isSuperseded))
+      if (copies.length > 0 && copies.every(({ isSuperseded }) => isSuperseded))
         return `a superseded write is back, ${describeCall(write)}`;
       if (values.includes(write.amount!) && this.#hasExpired(read, write))
         return `an expired value is visible, ${describeCall(write)}`;
@@ -107,13 +123,15 @@ class KeyRules {
   }
 
   #checkListed(listing: KeyCall): string | undefined {
-    if (listing.isListed === undefined || !this.#context.keepsWrites) return undefined;
+    if (listing.isListed === undefined) return undefined;
     if (!listing.isListed) {
       const missed = this.#valueWrites.find((write) => this.#mustSee(listing, write, true));
       return missed && `a listing lacks a key, ${describeCall(missed)}`;
     }
     const isGone = (write: KeyCall): boolean =>
-      write.start > listing.end || this.#findOverwrite(listing, write) !== undefined;
+      write.start > listing.end ||
+      (this.#findOverwrite(listing, write) !== undefined &&
+        !this.#mayReturnAfterLoss(write, listing));
     const mayBeDropped = this.#key.firstAmount > 1 && !this.#hidesDroppedValues(listing);
     return this.#valueWrites.every(isGone) && !mayBeDropped
       ? "a listing has an absent key"
@@ -125,7 +143,7 @@ class KeyRules {
     const { firstAmount } = this.#key;
     let rest = value - (value % firstAmount);
     if (!(value > 0)) return "a value was never written";
-    if (rest === 0 && this.#context.keepsWrites && this.#hidesDroppedValues(read))
+    if (rest === 0 && this.#hidesDroppedValues(read))
       return "a value of the dropped bucket is back";
     for (const write of this.#valueWrites) {
       const count = write.start <= read.end ? countIn(value, write.amount!) : 0;
@@ -137,6 +155,7 @@ class KeyRules {
 
   /** Before the replicas converge, a node that missed the drop can serve or rewrite an old value. */
   #hidesDroppedValues(read: KeyCall): boolean {
+    if (this.#isExempt("lost-copies", this.#losses.overlap(0, read.end))) return false;
     if (this.#bucket.isConsistent) return true;
     const others = ["several-dcs", "moving", "disturbed"] as const;
     const meetsTombstone =
@@ -160,9 +179,26 @@ class KeyRules {
     const mayBeReplaced = begun.some((other) => this.#mayEnd(other, write, read));
     const mustExist = isAbsent && !begun.some(mayRemove);
     if ((mayBeReplaced && !mustExist) || this.#isExempt("stale-read", !isFresh)) return false;
+    const extensions = write.ttlMs ? begun.filter(({ kind }) => kind === "expire") : [];
+    // A write that replaced this one can be lost after a replica has dropped this one.
+    const successors = begun.filter((other) => this.#mayEnd(other, write, read));
+    if (this.#mayLoseAny([write, ...extensions, ...successors], read)) return false;
     return (
       mustExist || !this.#isExempt("concurrent-start-values", this.#mayLoseStart(write, begun))
     );
+  }
+
+  /** Whether a write that replaced `write`, or changed its TTL, may be lost. */
+  #mayReturnAfterLoss(write: KeyCall, read: KeyCall): boolean {
+    if (!this.#losses.overlap(write.start, read.end)) return false;
+    const later = this.#writes.filter((one) => this.#latestEffectOf(one) >= write.start);
+    return this.#mayLoseAny(later, read);
+  }
+
+  #mayLoseAny(writes: readonly KeyCall[], read: KeyCall): boolean {
+    const isKept = ({ outcome, start, end }: KeyCall): boolean =>
+      this.#losses.keepsWrite(start, outcome === "ok" ? end + replicationMs : never, read.end);
+    return this.#isExempt("lost-copies", !writes.every(isKept));
   }
 
   #mayExpire({ start, ttlMs = 0 }: KeyCall, read: KeyCall): boolean {

@@ -30,7 +30,7 @@ function check(
   }
   const context = {
     conditions: conditionsWith(...held),
-    keepsWrites: true,
+    losses: [],
     keepsTombstones: true,
     storedValuesOf: () => stored,
   };

@@ -36,9 +36,11 @@ export interface Checkpoint {
   readonly buckets: readonly ModelBucket[];
 }
 
+/** Whether a write of the key that a watch has shown may have been lost after `since`. */
+export type MayLose = (bucket: ModelBucket, key: ModelKey, since: number) => boolean;
+
 export interface ModelWatcher {
-  /** `mayLose` tells whether a write that the watch has shown may have been lost since. */
-  verify(reader: Client, mayLose: (bucket: ModelBucket, key: ModelKey) => boolean): Promise<void>;
+  verify(reader: Client, mayLose: MayLose): Promise<void>;
 }
 
 export class Model {
@@ -186,7 +188,7 @@ export class Model {
             `${bucket.kind} key ${bucket.name}/${key.name}: ${problem}${historyOf(key)}`,
           );
       for (const keys of violations.length === 0 ? bucket.groups : []) {
-        const problem = checkGroup(keys, context);
+        const problem = checkGroup(bucket, keys, context);
         if (problem === undefined) continue;
         const histories = keys.map((key, i) => `\nkey ${i}, ${key.name}:${historyOf(key)}`);
         violations.push(`a group of keys in ${bucket.name}: ${problem}${histories.join("")}`);
