@@ -113,6 +113,19 @@ export const faultExemptions = {
       });
     },
   },
+  "flap-after-blackout": {
+    page,
+    sentence: "succeed from 5 s after a fault began",
+    // The peers keep a node's outages in memory, so `failover` is too short once all have restarted.
+    applies: (at) => {
+      const { faults, conditions, call } = at;
+      const flap = faults.find(({ fault }) => fault === "flapping-node");
+      if (flap === undefined || at.isSloppy) return false;
+      const since = Math.max(flap.from, call.start - graceMs[at.promise]);
+      const stops = conditions.during(["down"], since, call.end);
+      return at.coversAllOwners(stops.filter(({ from }) => from >= since));
+    },
+  },
   burst: {
     page,
     sentence:
