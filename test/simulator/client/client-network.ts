@@ -15,7 +15,7 @@ import { createProtocolStats } from "../../../src/server/metrics/request-metrics
 import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../../src/transport/outbox.ts";
-import type { DialOptions, Socket } from "../../../src/transport/sockets.ts";
+import { type DialOptions, handshakeMsMax, type Socket } from "../../../src/transport/sockets.ts";
 import type { SimCluster } from "../cluster.ts";
 import { randomStream } from "../faults/schedule.ts";
 import type { Host, SimIncarnation } from "../host.ts";
@@ -178,6 +178,10 @@ export class ClientNetwork {
     const nodeEnd: SimSocket = new SimSocket(toClient, () => clientEnd);
     clientEnd.events = options;
     listener?.resets.push(() => toClient(() => clientEnd.onClosed()));
+    let isOpen = false;
+    cluster.timeline.after(handshakeMsMax, () => {
+      if (!isOpen) clientEnd.terminate();
+    });
     // The first frame stands for the upgrade request.
     nodeEnd.events = {
       onMessage: () => {
@@ -188,7 +192,10 @@ export class ClientNetwork {
         } as IncomingConnection);
         if (admission?.kind !== "admitted") return;
         nodeEnd.events = admission.attach(nodeEnd);
-        toClient(() => options.onOpen({}));
+        toClient(() => {
+          isOpen = true;
+          options.onOpen({});
+        });
       },
       onClose: () => {},
     };
