@@ -150,7 +150,9 @@ export const failureExemptions = {
       const [{ access, via }, full] = [at.call, at.spansOf("full")];
       if (full.length === 0 || access === "read" || access === "delete") return false;
       // Fallback nodes keep hints for a full owner, but do not coordinate a write that all owners refuse.
-      if (at.call.error?.code === "DISK_FULL" && at.coversAllOwners(full)) return true;
+      // A hedged call reports its last attempt, which may have met a cut link instead.
+      const codes = at.faults.some(({ peer }) => peer) ? /DISK_FULL|TIMEOUT/ : /DISK_FULL/;
+      if (codes.test(at.call.error?.code ?? "") && at.coversAllOwners(full)) return true;
       return (
         (access === "admin" || at.mayHaveCode(/DISK_FULL/)) &&
         !at.hasMajority([...unhealthyIn(at), ...full], via)
