@@ -25,7 +25,10 @@ export interface KeyCountReport {
 type ReplicaSize = readonly [partition: Partition, keys: number, bytes: number, isCurrent: boolean];
 
 /** Releases before 0.3.0 omit `keyCounts`. */
-type KeyCountReports = ReadonlyMap<NodeId, { readonly keyCounts?: KeyCountReport | undefined }>;
+type KeyCountReports = ReadonlyMap<
+  NodeId,
+  { readonly keyCounts?: KeyCountReport | undefined; readonly diskFull?: boolean }
+>;
 
 export interface BucketSizesQuestion {
   readonly ask: "bucket-sizes";
@@ -115,7 +118,8 @@ function chooseReplicas(state: RingState, reports: KeyCountReports) {
       const replica = byNode.get(node)?.get(partition);
       if (replica === undefined) return [];
       const [, keys, bytes, isCurrent] = replica;
-      return [{ node, keys, bytes, isCurrent }];
+      // A full disk has refused the latest writes.
+      return [{ node, keys, bytes, isCurrent: isCurrent && !reports.get(node)?.diskFull }];
     });
     return replicas.find(({ isCurrent }) => isCurrent) ?? replicas.at(0);
   });

@@ -21,3 +21,14 @@ test.each([
   const sizeOf = combineBucketSizes(ring, [{ partitions: 1, buckets: [{ name: "a", ...size }] }]);
   expect([sizeOf("a"), sizeOf("unseen")]).toEqual([expected, unknown]);
 });
+
+test("a replica on a full disk is counted only if no other owner has a current one", () => {
+  const shared = { owners: [[1, 2]] } as unknown as RingState;
+  const reportOf = (keys: number, diskFull: boolean) => ({
+    diskFull,
+    keyCounts: { total: { keys, bytes: keys }, replicas: [[0, keys, keys, true] as const] },
+  });
+  const reports = new Map([[1, reportOf(10, true)]]);
+  expect(countClusterKeys(shared, reports).keys).toBe(10);
+  expect(countClusterKeys(shared, reports.set(2, reportOf(30, false))).keys).toBe(30);
+});
