@@ -6,7 +6,7 @@
  */
 
 import { failed, overloaded } from "../base/failure.ts";
-import { isDiskCause } from "../base/health.ts";
+import { isDiskCause, repliesLate } from "../base/health.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
@@ -466,7 +466,8 @@ export class Coordinator {
     if (!fastest || fastest === self || operation.retried) return false;
     if (value === undefined || parseDecimal(value) === undefined) return false;
     const ring = this.#deps.ring();
-    return ring.localOwners(ring.partitionOf(key)).includes(fastest) && health.isAwaited(fastest);
+    const isLocalOwner = ring.localOwners(ring.partitionOf(key)).includes(fastest);
+    return isLocalOwner && !repliesLate(health, fastest, "disk");
   }
 
   #isOverloaded(now: Millis, deadlineMs: Millis): boolean {

@@ -533,10 +533,9 @@ export class PendingGet extends PendingBatch {
 
   /** The next put should run where the versions that it replaces are stored. */
   #preferredCoordinator(stale: readonly ReplicaRead[]): NodeId {
-    const { self } = this.deps;
-    const fastest = this.fastestOwner ?? self;
-    // The local read repair precedes that put.
-    if (fastest === self || !stale.some(({ node }) => node === fastest)) return fastest;
+    const fastest = this.fastestOwner ?? this.deps.self;
+    // A stale replica never stores these versions if a later write arrives before the read repair.
+    if (!stale.some(({ node }) => node === fastest)) return fastest;
     const isCurrent = (read: ReplicaRead): boolean =>
       read.isOwner && !read.isRemote && read.state === "answered" && !stale.includes(read);
     return this.reads.find(isCurrent)?.node ?? fastest;

@@ -242,6 +242,51 @@ describe("a put with the context of a counter at 100", () => {
     }),
   );
 
+  test("counts once if an increment reaches the lagging reader before its read repair", () =>
+    runInBucket("siblings", {}, async (s) => {
+      const owners = s.ownersOf("k");
+      const [first, lagging] = [await s.via([owners[0]]), await s.via([owners[2]])];
+      await s.settle(first.increment("k", 1, { w: 3 }));
+      s.cluster.intercept = (_from, to, { kind }) => to === owners[2] && kind === "write";
+      await s.settle(first.increment("k", 99));
+      const replies: (() => void)[] = [];
+      s.cluster.intercept = (from, to, message, send) => {
+        const isHeld =
+          from !== to &&
+          to === owners[2] &&
+          message.kind === "read-reply" &&
+          message.versions !== undefined;
+        if (isHeld) replies.push(send);
+        return isHeld;
+      };
+      const read = lagging.get("k");
+      await s.cluster.run(10);
+      await s.settle(first.increment("k", 1, { w: 3 }));
+      s.cluster.intercept = () => false;
+      for (const send of replies) send();
+      const { context } = await s.settle(read);
+      expect(replies).not.toEqual([]);
+      await s.settle(lagging.put("k", 101, { context }));
+      expect(await s.settle(first.getNumber("k", { r: 3 }))).toBe(102);
+    }));
+
+  test("counts once if the replica that served the read is in a hold-down", () =>
+    runInBucket("siblings", {}, async (s) => {
+      const owners = s.ownersOf("k");
+      s.cluster.network.partition([owners[1]], [owners[0], owners[2]]);
+      await s.cluster.run(4_000);
+      s.cluster.network.heal();
+      await s.cluster.run(5_000);
+      const [first, lagging] = [await s.via([owners[0]]), await s.via([owners[2]])];
+      const recovering = await s.via([owners[1]]);
+      s.cluster.intercept = (_from, to, { kind }) => to === owners[2] && kind === "write";
+      await s.settle(first.increment("k", 100));
+      const { context } = await s.settle(recovering.get("k"));
+      await s.settle(first.increment("k"));
+      await s.settle(lagging.put("k", 101, { context }));
+      expect(await s.settle(first.getNumber("k", { r: 3 }))).toBe(102);
+    }));
+
   test("overwrites the stored counts once the version that it read is forgotten", () =>
     runInBucket("siblings", { nodes: 1, n: 1, r: 1, w: 1 }, async (s) => {
       const bucket = await s.via([1]);
