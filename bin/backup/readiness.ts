@@ -54,7 +54,11 @@ export function findProblem(status: Status): string | undefined {
   // Such a node takes no hints, and its ring may lack the newest buckets.
   const stalled = membersOf(status).find(({ health }) => health === "stalled-disk");
   if (stalled !== undefined) return `node ${stalled.id} (${stalled.address}) has a stalled disk`;
-  if (hintsPending > 0) return `${plural(hintsPending, "hint")} pending delivery`;
+  if (hintsPending > 0) {
+    const full = membersOf(status).find(({ diskFull }) => diskFull);
+    const cause = full ? `, and node ${full.id} (${full.address}) has a full disk` : "";
+    return `${plural(hintsPending, "hint")} pending delivery${cause}`;
+  }
   if (transfers > 0) return `${plural(transfers, "partition")} moving to new owners`;
   if (rebuilding > 0) return `${plural(rebuilding, "replica")} rebuilding`;
   return undefined;

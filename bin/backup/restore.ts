@@ -28,7 +28,8 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
   const restore = async (client: Client) => {
     const { status, problem } = await waitUntilReady(job, client);
     if (problem !== undefined) {
-      const hint = "start or remove the nodes that are down, or wait longer with --wait 10m";
+      const hint =
+        "start or remove the nodes that are down, fix full or stalled disks, or wait longer with --wait 10m";
       throw new CommandError("CLUSTER_DEGRADED", `cannot restore: ${problem}`, { hint });
     }
     const existing = await client.buckets();

@@ -75,7 +75,7 @@ export const advice: Readonly<Record<string, string>> = {
   PACKAGE_MISSING: 'run "npm install classic-level" in the working directory',
   BACKUP_INVALID: "copy the file again, or use another backup",
   CLUSTER_DEGRADED:
-    "start or remove the nodes that are down, or wait longer with --wait 10m; " +
+    "start or remove the nodes that are down, fix full or stalled disks, or wait longer with --wait 10m; " +
     "to back up the reachable data, use --allow-degraded",
   INTERRUPTED: "run the same command again",
   SOURCE_LOCKED: "stop the application that has the database open, then import again",

@@ -12,6 +12,7 @@ import { silentLog } from "../../src/server/logging/log.ts";
 import { readiness } from "../../src/server/metrics/health.ts";
 import { HealthMonitor } from "../../src/server/metrics/health-monitor.ts";
 import { SimCluster } from "./cluster.ts";
+import { fill } from "./consistent/scenario.ts";
 import { putCommand } from "./scenario-steps.ts";
 
 type Fault = (cluster: SimCluster) => unknown;
@@ -277,6 +278,15 @@ test("verify and compact skip a node with a stalled disk, and a backup names it"
   }
   expect(askedPeers).toEqual({ scrub: [3], compact: [3], storage: [1, 3] });
   expect(findProblem(await statusAt(cluster, 2))).toMatch(/^node 1 .* has a stalled disk$/);
+});
+
+test("a backup names the full disk for which hints wait", async () => {
+  const cluster = await startWith(() => {});
+  await fill({ cluster }, 1);
+  expect(findProblem(await statusAt(cluster, 2))).toBeUndefined();
+  void cluster.request(2, putCommand(cluster, "new key", "x"));
+  await cluster.run(3_000);
+  expect(findProblem(await statusAt(cluster, 2))).toMatch(/^1 hint .* node 1 .* has a full disk$/);
 });
 
 test("a stalled owner holds a limited number of a leader's requests, and gets a needed one again", async () => {
