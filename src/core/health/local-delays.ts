@@ -18,6 +18,8 @@ const tuning = {
   cpuFactor: 3,
   /** From this share of a core, long queues are the node's own load. */
   busyShare: 0.25,
+  /** The same if its ticks are overdue for this share of the time, as under a CPU limit. */
+  overdueShare: 0.5,
 } as const;
 
 export class LocalDelays {
@@ -25,6 +27,8 @@ export class LocalDelays {
   /** Includes the delays that load explains. */
   readonly totalLatency = new Samples();
   readonly #latency = new Samples();
+  /** The milliseconds of each second in which a tick was overdue. */
+  readonly #overdue = new Samples();
   isBusy = false;
   /** True if the last write was slow, so that an idle node must write to learn whether that lasts. */
   needsDiskProbe = false;
@@ -57,6 +61,7 @@ export class LocalDelays {
     this.#timeWrite(now);
     this.#tickDueAt = now + everyMs;
     interval.cpuMs += cpuMs;
+    interval.lateMs += lateMs;
     interval.lateMsMax = Math.max(interval.lateMsMax, lateMs);
     interval.lateSquares += lateMs ** 2;
     interval.pauseSquares += Math.max(0, lateMs - tuning.cpuFactor * cpuMs) ** 2;
@@ -64,7 +69,7 @@ export class LocalDelays {
 
   /** `roundTripMs` is that to the nearest peer. `peers` are the reports to compare with. */
   sample(elapsedMs: Millis, roundTripMs: Millis, peers: readonly HealthReport[]): void {
-    const { cpuMs, lateMsMax, lateSquares, pauseSquares, writeMsMax } = this.#interval;
+    const { cpuMs, lateMs, lateMsMax, lateSquares, pauseSquares, writeMsMax } = this.#interval;
     this.#interval = new Interval();
     // A request meets a pause in proportion to its length, and then waits for half of it.
     const meanWaitMs = (squares: number): Millis => squares / 2 / elapsedMs;
@@ -77,7 +82,10 @@ export class LocalDelays {
     const diskLimitMs = limitOf("diskMs") + tuning.diskMarginMs;
     this.#isNodeSlow = this.#latency.exceeds(latencyLimitMs, this.#isNodeSlow);
     this.#isDiskSlow = this.disk.exceeds(diskLimitMs, this.#isDiskSlow);
-    this.isBusy = cpuMs >= tuning.busyShare * elapsedMs;
+    this.#overdue.add((1_000 * lateMs) / elapsedMs);
+    this.isBusy =
+      cpuMs >= tuning.busyShare * elapsedMs ||
+      this.#overdue.reported >= 1_000 * tuning.overdueShare;
     this.needsDiskProbe =
       this.#write === undefined && (this.#isDiskSlow || this.disk.latest > diskLimitMs);
   }
@@ -94,6 +102,7 @@ export class LocalDelays {
 /** The sums since the last sample. */
 class Interval {
   cpuMs = 0;
+  lateMs = 0;
   lateMsMax = 0;
   lateSquares = 0;
   pauseSquares = 0;

@@ -43,3 +43,17 @@ test.each([
 ])("the verdict on a node with %s", (_, conditions, cause) => {
   expect(causeAfter(conditions)).toBe(cause);
 });
+
+test("a node with a small share of a core is busy until its event loop has kept up for 3 s", () => {
+  const delays = new LocalDelays();
+  let now = 0;
+  const busy = [10, 200, 200, 200, 10, 10, 10].map((turnMs) => {
+    for (let ms = 0; ms < 1_000; ms += turnMs) {
+      now += turnMs;
+      delays.tick(now, 10, turnMs / 10);
+    }
+    delays.sample(1_000, 1, []);
+    return delays.isBusy;
+  });
+  expect(busy).toEqual([false, true, true, true, true, true, false]);
+});
