@@ -2,6 +2,7 @@
  * Keeps the recently replaced versions of counters in memory. A client's put has only a context, and
  * an increment may have replaced the counts that the client read (core/updates/counter-base.ts).
  */
+import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import {
   type CausalContext,
@@ -10,6 +11,7 @@ import {
   type Sibling,
   type Versions,
 } from "../core/versions/versions.ts";
+import { selfTarget } from "./keyspace.ts";
 import { RecordLog } from "./record-log.ts";
 
 interface RecordCodec {
@@ -20,6 +22,11 @@ interface RecordCodec {
 const generationBytesMax = 4 << 20;
 /** Limits the records and siblings that one put examines. */
 const searchedRecordsMax = 1_024;
+
+/** Each hint has its own history. Its versions would otherwise end a search of the replica's too early. */
+export function historyKeyOf(key: Key, target: NodeId): Key {
+  return target === selfTarget ? key : { ...key, high: (key.high ^ target) >>> 0 };
+}
 
 export class CounterHistory {
   readonly #codec: RecordCodec;

@@ -27,7 +27,7 @@ import {
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { ActorTable } from "./actor-table.ts";
-import { CounterHistory } from "./counter-history.ts";
+import { CounterHistory, historyKeyOf } from "./counter-history.ts";
 import { headerRecordBytesMin } from "./key-index.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { PendingCommit } from "./pending-writes.ts";
@@ -104,7 +104,7 @@ export class RecordStore {
   write(cached: CachedRecord, next: Versions, cause: WriteCause = "update"): void {
     const { key, state: before, lastWrite: previous } = cached;
     const versions = this.#strip(key, cached.target, next);
-    this.counterHistory.recordChange(key, before.versions, versions);
+    this.counterHistory.recordChange(historyKeyOf(key, cached.target), before.versions, versions);
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
     const usesReserve = this.#mayUseReserve(cause, before, versions, record.length);

@@ -45,6 +45,7 @@ import {
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { findAbsentKeys } from "./bulk-merge.ts";
+import { historyKeyOf } from "./counter-history.ts";
 import { selfTarget } from "./keyspace.ts";
 import type { OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
 import type { CachedRecord } from "./record-cache.ts";
@@ -267,8 +268,9 @@ export class StoreWriter {
 
   /** A client's put has only a context, so the local replica supplies the counts that it replaces. */
   #deriveCounterBase(work: ClientWrite, current: Versions): CounterBase | undefined {
-    const { key, change, context, olderChanges, derivesCounterBase } = work;
+    const { change, context, olderChanges, derivesCounterBase } = work;
     if (!derivesCounterBase || !change.value) return undefined;
+    const key = historyKeyOf(work.key, work.targets[0] ?? selfTarget);
     if (isTombstone(current) && !olderChanges?.length) {
       const { value, time, counterBase } = change;
       const deleted = this.#deps.records.counterHistory.deletedSiblings(context, key);

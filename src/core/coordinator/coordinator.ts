@@ -16,6 +16,7 @@ import {
   isKeyCommand,
   type OwnerCommand,
   type PutCommand,
+  type Result,
   type ResultCallback,
   shiftSendTime,
 } from "../commands.ts";
@@ -327,7 +328,7 @@ export class Coordinator {
     else if (command.kind === "put" && command.readFirst !== undefined)
       coordinateSet(this.#setDeps, command, answer);
     else if (command.kind === "put" && mayForward && this.#needsReplicaOfRead(command))
-      this.#forward(now, command, answer);
+      this.#forwardToReplicaOfRead(now, command, answer);
     else this.#routeRequest(now, command, answer, mayForward);
   }
 
@@ -370,16 +371,25 @@ export class Coordinator {
     else if (!this.#mayCoordinate(command)) this.#forward(now, command, answer);
     else {
       this.#coordinate(now, command, (result) => {
-        const isRefused = result.kind === "failed" && result.applied === "no";
-        if (!isRefused || result.code !== "DISK_FULL") return answer(result);
         // The other owners may have space.
-        const deadlineMs = Math.max(
-          deadlineMsMin,
-          Math.floor(now + command.deadlineMs - this.#now),
-        );
-        this.#forward(this.#now, { ...command, deadlineMs }, answer);
+        if (isRefusedByFullDisk(result))
+          this.#forward(this.#now, this.#withRemainingTime(now, command), answer);
+        else answer(result);
       });
     }
+  }
+
+  #forwardToReplicaOfRead(now: Millis, command: PutCommand, answer: ResultCallback): void {
+    this.#forward(now, command, (result) => {
+      if (isRefusedByFullDisk(result) && this.#mayCoordinate(command))
+        this.#coordinate(this.#now, this.#withRemainingTime(now, command), answer);
+      else answer(result);
+    });
+  }
+
+  #withRemainingTime(startedAt: Millis, command: PutCommand): PutCommand {
+    const remainingMs = Math.floor(startedAt + command.deadlineMs - this.#now);
+    return { ...command, deadlineMs: Math.max(deadlineMsMin, remainingMs) };
   }
 
   #forward(now: Millis, command: PutCommand, answer: ResultCallback): void {
@@ -549,4 +559,8 @@ function isForEachKey(
 ): boolean {
   for (let i = 0; i < batch.size; i++) if (replies[at + i]?.request !== batch.id + i) return false;
   return true;
+}
+
+function isRefusedByFullDisk(result: Result): boolean {
+  return result.kind === "failed" && result.code === "DISK_FULL" && result.applied === "no";
 }

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { pnCounter } from "../../../src/core/crdt/pn-counter.ts";
+import { fill } from "../consistent/scenario.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 type Step = (bucket: Bucket<number>) => Promise<unknown>;
@@ -285,6 +286,31 @@ describe("a put with the context of a counter at 100", () => {
       await s.settle(first.increment("k"));
       await s.settle(lagging.put("k", 101, { context }));
       expect(await s.settle(first.getNumber("k", { r: 3 }))).toBe(102);
+    }));
+
+  test("counts once at an owner that also stores a hint for the key", () =>
+    runInBucket("siblings", {}, async (s) => {
+      const owners = s.ownersOf("k");
+      const bucket = await s.via([owners[0]]);
+      await s.settle(bucket.increment("k", 100, { w: 3 }));
+      s.cluster.crash(owners[2]);
+      await s.cluster.run(2_000);
+      const { context } = await s.settle(bucket.get("k"));
+      await s.settle(bucket.increment("k"));
+      await s.settle(bucket.put("k", 101, { context }));
+      expect(await s.settle(bucket.getNumber("k"))).toBe(102);
+    }));
+
+  test("is stored by the only owner whose disk has space", () =>
+    runInBucket("siblings", { nodes: 5 }, async (s) => {
+      const owners = s.ownersOf("k");
+      const [full, free] = [await s.via([owners[0]]), await s.via([owners[2]])];
+      await s.settle(full.increment("k", 100));
+      const { context } = await s.settle(full.get("k"));
+      for (const node of owners.slice(0, 2)) await fill(s, node);
+      await s.settle(free.increment("k"));
+      await s.settle(free.put("k", 101, { context }));
+      expect(await s.settle(free.getNumber("k"))).toBe(102);
     }));
 
   test("overwrites the stored counts once the version that it read is forgotten", () =>
