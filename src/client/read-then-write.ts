@@ -15,6 +15,7 @@ import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import { supports } from "../core/ring/features.ts";
+import { isPnCounter, parseDecimal } from "../core/updates/counter.ts";
 import {
   formatKeyVersion,
   isBallot,
@@ -90,7 +91,7 @@ export class ReadThenWrite {
     const isResolved = isAccepted || isCustomResolver(this.#options.resolve);
     const merge = isResolved ? (found: Found) => found.value : crdtMergeFor(value);
     if (merge === undefined)
-      return this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied);
+      return this.#repeatUntilNoSiblings(stored, value, change).catch(throwAsApplied);
     // Ignore a failure to merge siblings. The change is already stored, and an error could make
     // the caller apply it twice.
     return this.#mergeSiblings(entry, stored, value, merge).catch(() => stored);
@@ -180,9 +181,14 @@ export class ReadThenWrite {
     }
   }
 
-  async #repeatUntilNoSiblings(first: Stored, change: ChangeFunction): Promise<Stored> {
+  async #repeatUntilNoSiblings(
+    first: Stored,
+    written: Uint8Array,
+    change: ChangeFunction,
+  ): Promise<Stored> {
     let stored = first;
     let found = await this.read();
+    if (this.#isBesideIncrements(written, found)) return stored;
     for (let writes = 1; found.values.length > 1; writes++) {
       if (writes === mergeRoundsMax) {
         const problem = `other clients created siblings after each of ${mergeRoundsMax} merges`;
@@ -196,6 +202,15 @@ export class ReadThenWrite {
       found = await this.read();
     }
     return { ...stored, context: found.context };
+  }
+
+  /** Reads add concurrent increments to a written number, so the change must not be applied again. */
+  #isBesideIncrements(written: Uint8Array, { values }: Found): boolean {
+    const number = parseDecimal(written);
+    if (number === undefined || values.length < 2) return false;
+    if (!supports(this.#deps.ring(), "counterBases")) return false;
+    const others = values.filter((value) => !isPnCounter(value));
+    return others.length < 2 && others.every((value) => parseDecimal(value) === number);
   }
 
   /**

@@ -327,6 +327,22 @@ describe("a put with the context of a counter at 100", () => {
     }));
 });
 
+test.each(["siblings", "counter"] as const)(
+  "an update of a counter runs once beside an increment in a %s bucket",
+  (kind) =>
+    runInBucket(kind, {}, async (s) => {
+      const [updating, counting] = [await s.via([1]), await s.via([2])];
+      await s.settle(counting.increment("k", 100));
+      let runs = 0;
+      const change = async (): Promise<number> => {
+        if (++runs === 1) await counting.increment("k");
+        return 110;
+      };
+      await s.settle(updating.update("k", change));
+      expect([runs, await s.settle(counting.getNumber("k"))]).toEqual([1, 111]);
+    }),
+);
+
 describe("an increment that the client computes counts once beside a modify", () => {
   const view = { valueEncoding: "view" } as const;
   const counterAt = (by: number): Uint8Array =>
