@@ -317,6 +317,10 @@ function keepsConsistentValue(before: Versions, after: Versions): boolean {
   const [old, stored] = [withoutLock(before).siblings, withoutLock(after).siblings];
   return (
     old.length === stored.length &&
-    old.every(({ dot }, i) => compareDots(dot, stored[i]!.dot) === 0)
+    // A key keeps its stamp after its bucket is dropped, and an ordinary `expire` keeps the dots.
+    old.every(
+      ({ dot, expiresAt }, i) =>
+        compareDots(dot, stored[i]!.dot) === 0 && expiresAt === stored[i]!.expiresAt,
+    )
   );
 }

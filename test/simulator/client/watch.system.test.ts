@@ -307,3 +307,16 @@ test("an older cluster refuses a watch", () =>
     const watch = (await scenario.via([1])).watch({ prefix: "" });
     await expect(watch.next()).rejects.toMatchObject({ code: "PROTOCOL_UNSUPPORTED" });
   }));
+
+test("a watch reports the expiry of a key whose bucket was once consistent", () =>
+  runInBucket("consistent", {}, async (scenario) => {
+    const client = await scenario.network.connect();
+    const db = client.bucket<number>("consistent", { valueEncoding: "json" });
+    await scenario.settle(db.set("k", 1));
+    await scenario.settle(client.dropBucket("consistent"));
+    await scenario.settle(db.set("k", 2));
+    const { events } = await follow(scenario, db, { key: "k" });
+    await scenario.settle(db.expire("k", 1_000));
+    await scenario.cluster.run(3_000);
+    expect(events.at(-1)).toBe("delete k");
+  }));
