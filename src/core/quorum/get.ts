@@ -322,9 +322,10 @@ export class PendingGet extends PendingBatch {
   #maySkipSlowNodes({ strong, weak }: VoteCount): boolean {
     if (this.isStrict || strong + weak < this.quorumSize) return false;
     return this.reads.every(
-      ({ state, isOverdue, node }) =>
+      ({ state, isOverdue, mayBeLost, node }) =>
         state !== "starting" &&
-        (state !== "waiting" || (isOverdue && repliesLate(this.deps.health, node, "memory"))),
+        (state !== "waiting" ||
+          (isOverdue && (mayBeLost || repliesLate(this.deps.health, node, "memory")))),
     );
   }
 
@@ -389,6 +390,7 @@ export class PendingGet extends PendingBatch {
         sentAt: now,
         state: "waiting",
         isOverdue: false,
+        mayBeLost: false,
         replicaState: "current",
         digest: emptyDigest,
         versions: undefined,
@@ -445,6 +447,7 @@ export class PendingGet extends PendingBatch {
         this.#retryRead(now, read);
       }
       if (read.state !== "waiting") continue;
+      read.mayBeLost ||= !this.deps.health.isResponsive(read.node);
       if (!liveness.isLive(read.node)) {
         read.state = "failed";
         read.failure = "down";

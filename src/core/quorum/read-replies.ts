@@ -18,6 +18,8 @@ export interface ReplicaRead {
   state: "waiting" | "answered" | "starting" | "failed";
   /** The replica timed out, so the read tries another node. A late reply still counts. */
   isOverdue: boolean;
+  /** The node was unresponsive during the read, so the request may be lost although it has recovered. */
+  mayBeLost: boolean;
   replicaState: ReplicaStatus;
   digest: Hash;
   versions: Versions | undefined;

@@ -175,6 +175,22 @@ test("an update does not wait for a slow owner until its timeout while another c
     expect(await s.settle(increment(bucket))).toBe(1);
   }));
 
+test("an update does not wait for a read that an owner lost just before it recovered", () =>
+  runInBucket("siblings", options, async (s) => {
+    const [first, second, third] = s.ownersOf("k");
+    const bucket = await s.via([first]);
+    let isCut = true;
+    s.cluster.intercept = (from, to, message) => {
+      if (from === second && message.kind === "read-reply") message.replicaState = "catching-up";
+      return isCut && (from === third || to === third);
+    };
+    await s.cluster.runUntil(() => causesOf(s, third)[first - 1] === "unresponsive");
+    const total = increment(bucket);
+    await s.cluster.run(200);
+    isCut = false;
+    expect(await s.settle(total)).toBe(1);
+  }));
+
 test("a new ring reaches a node behind a cut link without waiting for gossip", () =>
   runInBucket("siblings", options, async (s) => {
     cutLinks([0, 1], [1, 0])(s, [1, 2]);
