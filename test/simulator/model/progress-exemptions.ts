@@ -11,6 +11,7 @@ type Entries = Record<string, Exemption<[Circumstances]>>;
 export const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } as const;
 /** A transaction holds its keys for two more steps after its reply. */
 const unlockMs = 1_000;
+const holdDownMs = 10_000;
 const page = "guarantees.md";
 const majoritySentence = "While a healthy majority of a key's owners is connected";
 
@@ -113,17 +114,17 @@ export const faultExemptions = {
       });
     },
   },
-  "flap-after-blackout": {
+  "flap-after-restarts": {
     page,
-    sentence: "succeed from 5 s after a fault began",
-    // The peers keep a node's outages in memory, so `failover` is too short once all have restarted.
+    sentence:
+      "If all other owners have just crashed, the next outage of a flapping node is a new fault.",
+    // Each owner has then failed, and for one hold-down nothing shows which will fail again.
     applies: (at) => {
       const { faults, conditions, call } = at;
       const flap = faults.find(({ fault }) => fault === "flapping-node");
       if (flap === undefined || at.isSloppy) return false;
-      const since = Math.max(flap.from, call.start - graceMs[at.promise]);
-      const stops = conditions.during(["down"], since, call.end);
-      return at.coversAllOwners(stops.filter(({ from }) => from >= since));
+      const since = Math.max(flap.from, call.start - holdDownMs);
+      return at.coversAllOwners([flap, ...conditions.during(["down"], since, call.end)]);
     },
   },
   burst: {
