@@ -32,6 +32,10 @@ export class Register {
     }
   }
 
+  isUncertain(value: string | undefined): boolean {
+    return this.#uncertain.has(value);
+  }
+
   /** Returns a violation unless one of `values` may be the latest write. */
   check(values: readonly string[], reader: string): string[] {
     const isLatest = (value: string | undefined): boolean =>

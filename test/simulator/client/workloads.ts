@@ -170,6 +170,8 @@ class SessionReads implements Workload {
   /** The values that one read returned and a later read omitted. */
   readonly #superseded = new Set<string>();
   readonly #lastRead = new Map<string, readonly string[]>();
+  /** When the session last read an unacknowledged write of each key. */
+  readonly #uncertainReadAt = new Map<string, number>();
 
   constructor(deps: WorkloadDeps) {
     this.#deps = deps;
@@ -201,6 +203,13 @@ class SessionReads implements Workload {
         const stored = this.#session.set(register.key, value);
         await Promise.all([stored, register.record(value, stored)]);
       } catch (error) {
+        const { conditions } = this.#deps;
+        const readAt = this.#uncertainReadAt.get(register.key);
+        const mayBeLost =
+          isClusterError(error, "SESSION_NOT_SATISFIED") &&
+          readAt !== undefined &&
+          conditions.held("down", readAt, readAt + timeoutMs);
+        if (conditions.exemptions.applies("session-read-lost", mayBeLost)) continue;
         this.#deps.violations.push(`${register.key}: a session failed: ${messageOf(error)}`);
       }
     }
@@ -216,6 +225,8 @@ class SessionReads implements Workload {
     for (const value of this.#lastRead.get(key) ?? [])
       if (!values.includes(value)) this.#superseded.add(value);
     this.#lastRead.set(key, values);
+    if ((values.length > 0 ? values : [undefined]).some((value) => register.isUncertain(value)))
+      this.#uncertainReadAt.set(key, this.#deps.network.cluster.timeline.now);
   }
 }
 

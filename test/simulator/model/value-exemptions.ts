@@ -12,6 +12,10 @@ export const valueExemptions = {
     guarantees,
     "In a cluster, a write is lost only if every node that stored it loses it.",
   ),
+  "session-read-lost": permittedBy(
+    guarantees,
+    "A read can return an unacknowledged write, which a power failure then loses.",
+  ),
   "stale-read": permittedBy(
     guarantees,
     "Read and write quorums then need not overlap, so a read can be stale even if r + w > n.",
