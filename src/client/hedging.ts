@@ -7,6 +7,7 @@
  */
 import { HedgeBudget } from "../core/base/hedge-budget.ts";
 import { hedgeOneIn } from "../core/base/limits.ts";
+import { unresponsiveMs } from "../core/base/timeouts.ts";
 import { commandTraits } from "../core/commands.ts";
 import {
   type Call,
@@ -27,6 +28,8 @@ const responsiveWithinMs = 2 * hedgeDelayMsMin;
 /** After a hedge, new calls avoid the slow node for at least this long. */
 const avoidSlowNodeMsMin = 500;
 const concurrentAttemptsMax = 3;
+const valueBytesPerHedge = 4 << 10;
+const hedgeCostMax = 16;
 
 export class Hedging {
   /** A token bucket that limits hedged requests. Calls and dispatcher timer ticks refill it. */
@@ -54,7 +57,11 @@ export class Hedging {
     const failoverMs = Math.min(failoverDelayMsMax, Math.max(failoverDelayMsMin, timeoutMs / 4));
     const hedgeMs = Math.max(hedgeDelayMsMin, overdueLatencyFactor * connection.latencyMs);
     const delayMs = hedgesOnLatency ? Math.min(hedgeMs, failoverMs) : failoverMs;
-    const isSilent = now - connection.lastReceivedAt >= Math.max(delayMs, failoverDelayMsMin);
+    const cost = hedgeCostOf(call);
+    // A node that replicates large values may have no reply to send, so it must also miss a ping.
+    const isSilent =
+      (cost === 1 || connection.checkSilence(now) >= Math.min(unresponsiveMs, failoverMs)) &&
+      now - connection.lastReceivedAt >= Math.max(delayMs, failoverDelayMsMin);
     const mayHedge = hedgesOnLatency && call.attempts.length === 1;
     if (now - sentAt < delayMs || !(mayHedge || isSilent)) return undefined;
 
@@ -64,9 +71,15 @@ export class Hedging {
     // If the original node is silent but `target` is responsive, fail over without a rate limit. In
     // all other cases the cluster may be overloaded, so rate-limit the extra requests.
     const isFailover = isSilent && now - target.lastReceivedAt <= responsiveWithinMs;
-    if (!isFailover && !this.budget.tryAcquire()) return undefined;
+    if (!isFailover && !this.budget.tryAcquire(cost)) return undefined;
     const avoidMs = Math.max(avoidSlowNodeMsMin, 2 * delayMs);
     connection.avoidUntil = Math.max(connection.avoidUntil, now + avoidMs);
     return target;
   }
+}
+
+/** A hedged put replicates its value again. On congested links, that delays every other call. */
+function hedgeCostOf({ request: { command } }: Call): number {
+  const bytes = command.kind === "put" ? (command.value?.length ?? 0) : 0;
+  return Math.min(hedgeCostMax, 1 + Math.floor(bytes / valueBytesPerHedge));
 }

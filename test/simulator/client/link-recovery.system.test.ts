@@ -67,3 +67,27 @@ describe.each(["siblings", "consistent"] as const)("calls in a %s bucket recover
       await expectRecovery(s, calls);
     }));
 });
+
+test("a client does not repeat large puts that wait for congested links", () =>
+  runInBucket("siblings", {}, async (s) => {
+    const { ids, network } = s.cluster;
+    for (const from of ids) for (const to of ids) network.limitBandwidth(from, to, 400);
+    const bucket = await s.via<unknown>(ids, { routing: "aware" });
+    const submit = s.cluster.submit.bind(s.cluster);
+    const submitBatch = s.cluster.submitBatch.bind(s.cluster);
+    let [calls, attempts] = [0, 0];
+    s.cluster.submit = (...args) => {
+      attempts += 1;
+      submit(...args);
+    };
+    s.cluster.submitBatch = (node, batch) => {
+      attempts += batch.length;
+      submitBatch(node, batch);
+    };
+    const set = () => bucket.set(`k${calls++}`, "v".repeat(16 << 10));
+    await runLoad(s, 1_000, () => [set()]);
+    await runLoad(s, 100, () => Array.from({ length: 60 }, set));
+    const outcome = await (await runLoad(s, 8_000, () => [set()]))();
+    expect(outcome.errors).toEqual([]);
+    expect(attempts).toBeLessThan(1.2 * calls);
+  }));
