@@ -56,6 +56,13 @@ export class PeerClocks {
     return shiftSendTime(command, Number.isFinite(offsetMs) ? offsetMs : sameClockMs, now);
   }
 
+  /** How long the message was under way, or 0 if that is unknown. Call after `fromForward`. */
+  delayOf(now: Millis, from: NodeId, { started, clock }: Forward): Millis {
+    if (clock === undefined) return 0;
+    const offset = this.#offsetOf(from, started, true);
+    return offset === undefined ? 0 : Math.max(0, now - clock - offset.offsetMs);
+  }
+
   /** Undefined if the message is from an earlier process, or uses another clock than the pongs. */
   #offsetOf(node: NodeId, started: Millis, isMonotonic: boolean): ClockOffset | undefined {
     let peer = this.#peers.get(node);

@@ -200,8 +200,18 @@ export class ForwardReceiver {
       command.kind !== "admin" &&
       command.kind !== "atomic" &&
       !this.#isDuplicateUpdate(cacheKey, command)
-    )
-      this.#coordinate(now, command, answer, message.path);
+    ) {
+      if (!this.#isExpiredLock(now, from, message))
+        this.#coordinate(now, command, answer, message.path);
+      else answer(failed("NOT_READY", "the lock request arrived after its deadline; retry"));
+    }
+  }
+
+  /** Its transaction has given up, so the lock would block the key until lock recovery removes it. */
+  #isExpiredLock(now: Millis, from: NodeId, message: ForwardMessage): boolean {
+    const { command } = message;
+    if (command.kind !== "update" || command.update.kind !== "lock") return false;
+    return this.#context.peerClocks.delayOf(now, from, message) > command.deadlineMs;
   }
 
   #isDuplicateUpdate(cacheKey: string, command: Command): boolean {

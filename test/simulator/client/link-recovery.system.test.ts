@@ -91,3 +91,25 @@ test("a client does not repeat large puts that wait for congested links", () =>
     expect(outcome.errors).toEqual([]);
     expect(attempts).toBeLessThan(1.2 * calls);
   }));
+
+test("a lock request that arrives after its deadline does not block the key", () =>
+  runInBucket("consistent", {}, async (s) => {
+    const [leader, other] = s.ownersOf("k");
+    const [near, far] = [await s.via([leader]), await s.via([other])];
+    await s.settle(near.set("k", 0));
+    const held: (() => void)[] = [];
+    s.cluster.intercept = (_from, _to, message, send) => {
+      if (message.kind !== "forward") return false;
+      if (message.command.update?.kind === "lock") held.push(send);
+      return true;
+    };
+    const sets = ["k", "l"].map((key) => ({ type: "set", key, value: 1 }) as const);
+    await expect(s.settle(far.atomic(sets))).rejects.toThrow();
+    await s.cluster.run(10_000);
+    expect(held).not.toEqual([]);
+    for (const send of held) send();
+    await s.cluster.run(50);
+    const outcome = await (await runLoad(s, 100, () => [near.set("k", 2), near.set("l", 2)]))();
+    expect(outcome.errors).toEqual([]);
+    expect(outcome.slowestMs).toBeLessThan(300);
+  }));
