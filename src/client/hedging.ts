@@ -63,14 +63,18 @@ export class Hedging {
       (cost === 1 || connection.checkSilence(now) >= Math.min(unresponsiveMs, failoverMs)) &&
       now - connection.lastReceivedAt >= Math.max(delayMs, failoverDelayMsMin);
     const mayHedge = hedgesOnLatency && call.attempts.length === 1;
-    if (now - sentAt < delayMs || !(mayHedge || isSilent)) return undefined;
+    // Such a node can answer pings although its replicas do not reach it.
+    const isStuck = cost > 1 && now - sentAt >= timeoutMs / 2;
+    if (now - sentAt < delayMs || !(mayHedge || isSilent || isStuck)) return undefined;
 
     call.nextAttemptAt = now + hedgeDelayMsMin;
     const target = this.#connections.choose(call.request, call.triedConnections, now);
     if (target === undefined || call.triedConnections.includes(target)) return undefined;
     // If the original node is silent but `target` is responsive, fail over without a rate limit. In
     // all other cases the cluster may be overloaded, so rate-limit the extra requests.
-    const isFailover = isSilent && now - target.lastReceivedAt <= responsiveWithinMs;
+    const isFailover =
+      (isSilent && now - target.lastReceivedAt <= responsiveWithinMs) ||
+      (isStuck && target.latencyMs < failoverMs);
     if (!isFailover && !this.budget.tryAcquire(cost)) return undefined;
     const avoidMs = Math.max(avoidSlowNodeMsMin, 2 * delayMs);
     connection.avoidUntil = Math.max(connection.avoidUntil, now + avoidMs);

@@ -113,3 +113,17 @@ test("a lock request that arrives after its deadline does not block the key", ()
     expect(outcome.errors).toEqual([]);
     expect(outcome.slowestMs).toBeLessThan(300);
   }));
+
+test("large sets fail over from a node that answers pings but gets no read replies", () =>
+  runInBucket("siblings", {}, async (s) => {
+    const bucket = await s.via<unknown>(s.cluster.ids);
+    let stuck: number | undefined;
+    s.cluster.intercept = (_from, to, { kind }) => {
+      if (!/^read.*-reply$/.test(kind)) return false;
+      stuck ??= to;
+      return to === stuck;
+    };
+    const set = (_: unknown, i: number) => bucket.set(`k${i}`, "v".repeat(64 << 10));
+    const outcome = await (await runLoad(s, 100, () => Array.from({ length: 20 }, set)))();
+    expect(outcome.errors).toEqual([]);
+  }));
