@@ -6,7 +6,7 @@
  *
  * Each writer must make one update at a time. Concurrent updates under one name lose counts.
  */
-import { type Crdt, decodeTaggedObject, encodeJson } from "./crdt.ts";
+import { type Crdt, decodeTaggedObject } from "./crdt.ts";
 
 type Counts = ReadonlyMap<string, number>;
 
@@ -23,6 +23,18 @@ interface PnCounterType extends Crdt<PnCounter> {
   value(counter: PnCounter): number;
 }
 
+const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+// Each counter has its own writer names, so an object of its counts would cost V8 a hidden class.
+// `JSON.parse` therefore reads only large counters, and those with escapes or another layout.
+const plainBytesMax = 4 << 10;
+const plainCount = String.raw`"[\w.-]+":[1-9]\d{0,14}`;
+const plainCounts = String.raw`\{(${plainCount}(?:,${plainCount})*)?\}`;
+const plainCounter = new RegExp(
+  String.raw`^\{"type":"pn-counter","up":${plainCounts},"down":${plainCounts}\}$`,
+);
+
 export const pnCounter: PnCounterType = {
   empty: { up: new Map(), down: new Map() },
   add: ({ up, down }, { by, writer }) =>
@@ -32,8 +44,10 @@ export const pnCounter: PnCounterType = {
   value: ({ up, down }) => Number(sum(up) - sum(down)),
   merge: (a, b) => ({ up: maxPerWriter(a.up, b.up), down: maxPerWriter(a.down, b.down) }),
   encode: ({ up, down }) =>
-    encodeJson({ type: "pn-counter", up: toSortedObject(up), down: toSortedObject(down) }),
+    encoder.encode(`{"type":"pn-counter","up":${formatCounts(up)},"down":${formatCounts(down)}}`),
   decode: (bytes) => {
+    const plain = bytes.length > plainBytesMax ? null : plainCounter.exec(decoder.decode(bytes));
+    if (plain !== null) return { up: splitCounts(plain[1]), down: splitCounts(plain[2]) };
     const fields = decodeTaggedObject(bytes, "pn-counter", ["up", "down"]);
     const up = parseCounts(fields?.["up"]);
     const down = parseCounts(fields?.["down"]);
@@ -63,8 +77,21 @@ function sum(counts: Counts): bigint {
   return total;
 }
 
-function toSortedObject(counts: Counts): Readonly<Record<string, number>> {
-  return Object.fromEntries([...counts.keys()].sort().map((name) => [name, counts.get(name)!]));
+function formatCounts(counts: Counts): string {
+  const names = [...counts.keys()].sort();
+  // The format has an object's order, in which integer names come first.
+  if (names.some((name) => typeof name !== "string" || /^\d+$/.test(name)))
+    return JSON.stringify(Object.fromEntries(names.map((name) => [name, counts.get(name)])));
+  return `{${names.map((name) => `${JSON.stringify(name)}:${counts.get(name)}`).join(",")}}`;
+}
+
+function splitCounts(text: string | undefined): Counts {
+  const counts = new Map<string, number>();
+  for (const entry of text?.split(",") ?? []) {
+    const colon = entry.indexOf(":");
+    counts.set(entry.slice(1, colon - 1), Number(entry.slice(colon + 1)));
+  }
+  return counts;
 }
 
 function parseCounts(value: unknown): Counts | undefined {
