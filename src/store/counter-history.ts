@@ -40,8 +40,8 @@ export class CounterHistory {
   recordChange(key: Key, { siblings }: Versions, after: Versions): void {
     if (!(after.siblings.length === 0 ? siblings : after.siblings).some(hasBase)) return;
     if (this.#newer === undefined || this.#newer.bytes >= generationBytesMax) {
-      this.#older = this.#newer;
-      this.#newer = new RecordLog();
+      [this.#newer, this.#older] = [this.#older ?? new RecordLog(), this.#newer];
+      this.#newer.clear();
     }
     const { vector, dots, operations } = noVersions;
     this.#newer.append(key, this.#codec.encode({ vector, dots, operations, siblings }));

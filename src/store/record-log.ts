@@ -18,6 +18,12 @@ export class RecordLog {
     return this.#end;
   }
 
+  /** Keeps the buffer, which saves growing a new one. */
+  clear(): void {
+    this.#heads.fill(-1);
+    this.#end = 0;
+  }
+
   append({ high, low, bytes }: Key, record: Uint8Array): void {
     const at = this.#end;
     this.#end += header.bytes + bytes.length + record.length;

@@ -14,3 +14,12 @@ test("returns only a key's own records, newest first, also if keys share a slot"
   expect(found).toEqual(keys.map((_, i) => `new ${i},old ${i}`));
   expect([...log.recordsOf(keyOf("b0", Buffer.from("absent")))]).toEqual([]);
 });
+
+test("a cleared log returns only later records", () => {
+  const log = new RecordLog();
+  const key = keyOf("b", Buffer.from("k"));
+  log.append(key, Buffer.from("old"));
+  log.clear();
+  log.append(key, Buffer.from("new"));
+  expect([...log.recordsOf(key)].join()).toBe("new");
+});

@@ -60,6 +60,9 @@ export function baseOfReset(
 
 /** Returns the base of the counter that an increment makes of `siblings`. */
 export function baseOfIncrement(siblings: readonly CounterSibling[]): CounterBase {
+  // Most increments follow another, and keep its base.
+  const only = siblings.length === 1 ? siblings[0]!.counterBase : undefined;
+  if (only !== undefined) return only;
   // A decimal sibling supplies the start value, which must then outrank those of the counters.
   const hasDecimal = siblings.some(isDecimal);
   const times = siblings.map((one) => setAtOf(one) + Number(hasDecimal && !isDecimal(one)));
