@@ -9,6 +9,8 @@
 export const redialCheckMs = 250;
 const pingAfterChecks = 4;
 const dialAfterChecks = 7;
+/** A receiver acknowledges arriving bytes this often, which is just before the sender would ping. */
+export const acknowledgeMs = (pingAfterChecks - 1) * redialCheckMs;
 /** TCP doubles the delay between its SYNs, so a new attempt finds a restored link sooner. */
 const dialEveryChecks = 3;
 const replaceAfterChecks = 2;

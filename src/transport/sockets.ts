@@ -15,7 +15,7 @@ import {
   valueBytesMax,
 } from "../core/base/limits.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
-import { redialCheckMs } from "./redial-policy.ts";
+import { acknowledgeMs } from "./redial-policy.ts";
 import { readRefusal } from "./refusal.ts";
 import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 
@@ -222,7 +222,7 @@ function acknowledgeReads(socket: Ws.WebSocket, stream: Duplex): void {
   });
   stream.on("data", () => {
     const now = performance.now();
-    if (now - pongedAt < redialCheckMs) return;
+    if (now - pongedAt < acknowledgeMs) return;
     pongedAt = now;
     if (socket.readyState === WebSocket.OPEN && socket.bufferedAmount === 0) socket.pong();
   });
