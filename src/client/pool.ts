@@ -62,6 +62,8 @@ interface EndpointState {
   code: string | undefined;
   /** The members that this endpoint reports as down. Undefined until it has sent the ring. */
   down: readonly NodeId[] | undefined;
+  /** The last ring that this endpoint sent. */
+  ring?: RingState;
 }
 
 export interface ConnectionPoolOptions {
@@ -91,6 +93,7 @@ export class ConnectionPool implements ConnectionSource {
   #downNodes: ReadonlySet<NodeId> = new Set();
   #roundRobinIndex = 0;
   #isClosed = false;
+  #hasSeenRollback = false;
 
   constructor(options: ConnectionPoolOptions) {
     this.#options = options;
@@ -398,13 +401,27 @@ export class ConnectionPool implements ConnectionSource {
     endpoint.backoffMs = backoffMsMin;
     endpoint.reason = "connected";
     endpoint.code = undefined;
+    const isReconnect = endpoint.down === undefined;
+    if (isReconnect && endpoint.ring && isNewerRing(endpoint.ring, state))
+      this.#hasSeenRollback = true;
     endpoint.down = down;
-    if (isNewerRing(state, this.#ring)) this.#applyRing(state);
+    endpoint.ring = state;
+    if (isNewerRing(state, this.#ring) || this.#isRingLost()) this.#applyRing(state);
     this.#updateDownNodes();
     this.#options.onChange();
   }
 
+  /** True if every node that had the client's ring was restored. A watch would wait for it forever. */
+  #isRingLost(): boolean {
+    const isBehind = ({ address }: Member): boolean => {
+      const { ring, down } = this.#endpoints.get(address) ?? {};
+      return down !== undefined && isNewerRing(this.#ring!, ring);
+    };
+    return this.#hasSeenRollback && this.#members.every(isBehind);
+  }
+
   #applyRing(state: RingState): void {
+    this.#hasSeenRollback = false;
     this.#ring = state;
     const members = state.members.filter((member) => member.state !== "left");
     this.#addressByNode = new Map(members.map(({ id, address }) => [id, address]));

@@ -320,3 +320,17 @@ test("a watch reports the expiry of a key whose bucket was once consistent", () 
     await scenario.cluster.run(3_000);
     expect(events.at(-1)).toBe("delete k");
   }));
+
+test("a watch starts after every node has lost the client's ring", () =>
+  runInBucket("lww", { nodes: 1, n: 1, r: 1, w: 1 }, async (scenario) => {
+    const { cluster } = scenario;
+    const db = await scenario.via([1]);
+    const image = cluster.imageOf(1);
+    await cluster.admin(1, "bucket-create", { name: "lost" });
+    await cluster.run(1_000);
+    cluster.crash(1);
+    cluster.restore(1, image);
+    await cluster.restart(1);
+    await cluster.run(3_000);
+    expect((await follow(scenario, db, { key: "k" })).events).toContain("ready");
+  }));
