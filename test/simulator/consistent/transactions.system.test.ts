@@ -49,7 +49,7 @@ test("a lock that arrives after its transaction has committed does not apply it 
     expect(await scenario.getEach()).toEqual([1, 2, 1]);
   }));
 
-test("a lock that arrives after its transaction has failed is released", () =>
+test("a lock that arrives after its transaction has timed out is refused", () =>
   runTransactions(async (scenario) => {
     const { cluster, names } = scenario;
     const release = scenario.hold(steps("lock", [2]));
@@ -58,7 +58,7 @@ test("a lock that arrives after its transaction has failed is released", () =>
     await cluster.run(200);
     release();
     await cluster.run(200);
-    expect(await lockHoldersOf(cluster, names[1])).not.toEqual([]);
+    expect(await lockHoldersOf(cluster, names[1])).toEqual([]);
     expect(await scenario.getEach()).toEqual([0, 0, 0]);
   }));
 
