@@ -12,7 +12,7 @@ import { type Disk, type DiskLock, forwardingDisk } from "./env/disk.ts";
 import { DiskSpaceMonitor, isDiskFullError } from "./env/disk-space.ts";
 import { EventLoopBudget } from "./env/event-loop-budget.ts";
 import { ReadLatencyMonitor } from "./env/read-latency.ts";
-import { EngineError, isResourceShortage, resourceShortageError } from "./errors.ts";
+import { EngineError, isResourceShortage, transientWriteError } from "./errors.ts";
 import { RollingManifest } from "./manifest/manifest.ts";
 import { TableCache, TableSet } from "./manifest/table-set.ts";
 import type { ManifestState } from "./manifest/version.ts";
@@ -381,7 +381,7 @@ async function checkSyncedAfterFailure({ commit, scheduler, settings }: EngineCo
 }
 
 function stalledWriteError(cause: unknown): EngineError {
-  if (isResourceShortage(cause)) return resourceShortageError(cause);
+  if (isResourceShortage(cause)) return transientWriteError(cause);
   const message = "the engine was closed while the write was waiting for free disk space";
   return new EngineError("DISK_FULL", message, { cause });
 }

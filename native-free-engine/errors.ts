@@ -179,11 +179,31 @@ export function isResourceShortage(error: unknown): boolean {
   return code === "EMFILE" || code === "ENFILE" || code === workerInitFailedCode;
 }
 
-/** Builds the error for a write that was rejected for lack of file descriptors or threads. */
-export function resourceShortageError(cause: unknown): EngineError {
-  const remedy = "retry later, or raise the limit on open files (ulimit -n) or threads (ulimit -u)";
+/**
+ * Whether another program, such as a virus scanner, may be holding the file. On Windows, libuv
+ * reports a sharing violation as EBUSY, a rename onto an open file or a pending deletion as EPERM,
+ * and ERROR_CANT_ACCESS_FILE as EACCES. Other systems see these codes on SMB and WSL mounts.
+ * A failed write or sync never counts, because it may have changed the file.
+ */
+export function isBusyError(error: unknown): boolean {
+  if (isEngineError(error, "IO")) return isBusyError(error.cause);
+  if (!hasCode(error, "EBUSY", "EPERM", "EACCES")) return false;
+  const { syscall = "" } = error as NodeJS.ErrnoException;
+  return !["write", "fsync", "fdatasync", "mkdir", "scandir"].includes(syscall);
+}
+
+/** Whether the operation had no effect, and may succeed when it is repeated. */
+export function isTransientError(error: unknown): boolean {
+  return isResourceShortage(error) || isBusyError(error);
+}
+
+/** Builds the error for a write that was rejected because a transient error lasted too long. */
+export function transientWriteError(cause: unknown): EngineError {
+  const remedy = isBusyError(cause)
+    ? "check the file's permissions, and whether another program has it open"
+    : "raise the limit on open files (ulimit -n) or threads (ulimit -u)";
   const code = isEngineError(cause, "WORKER") ? "WORKER" : "IO";
-  const message = `write rejected: ${errorMessage(cause)}; ${remedy}`;
+  const message = `write rejected: ${errorMessage(cause)}; retry later, or ${remedy}`;
   return new EngineError(code, message, { cause, applied: "no" });
 }
 

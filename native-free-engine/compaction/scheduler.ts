@@ -10,13 +10,13 @@ import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { DirectoryGuard } from "../env/directory-guard.ts";
 import { type DiskSpaceMonitor, isDiskFullError } from "../env/disk-space.ts";
-import { ShortageRetries } from "../env/shortage-retries.ts";
+import { TransientRetries } from "../env/retries.ts";
 import {
   EngineError,
   errorMessage,
   isFileDamage,
   isResourceShortage,
-  resourceShortageError,
+  transientWriteError,
   wrapSystemError,
 } from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
@@ -120,7 +120,7 @@ export class JobScheduler {
   #isFinishing = false;
   /** The disk-full error that stopped flushing during close. */
   #diskFullFailure: { readonly error: unknown } | undefined;
-  readonly #resourceShortageRetries: Record<Job["kind"], ShortageRetries>;
+  readonly #resourceShortageRetries: Record<Job["kind"], TransientRetries>;
   /**
    * The error that paused flushes or compactions when file descriptors or threads ran out. A later
    * write restarts the job. There is no retry timer, because a timer would keep the process alive.
@@ -139,8 +139,8 @@ export class JobScheduler {
   constructor(deps: JobSchedulerDeps) {
     this.#deps = deps;
     this.#resourceShortageRetries = {
-      flush: new ShortageRetries(deps.clock),
-      compaction: new ShortageRetries(deps.clock),
+      flush: new TransientRetries(deps.clock),
+      compaction: new TransientRetries(deps.clock),
     };
     const { settings, tree, cache } = deps;
     this.#policy = new CompactionPolicy(settings.tuning, tree.tableSet.version, () => ({
@@ -212,7 +212,7 @@ export class JobScheduler {
       if (this.#pauseErrorByJobKind.has("flush")) {
         this.#deps
           .getGroupCommit()
-          .rejectStalledWrites(resourceShortageError(this.#pauseErrorByJobKind.get("flush")));
+          .rejectStalledWrites(transientWriteError(this.#pauseErrorByJobKind.get("flush")));
         return;
       }
       // Another memtable may have become immutable after the flush loop exited.
@@ -606,7 +606,7 @@ export class JobScheduler {
         if (!isResourceShortage(error)) throw wrapSystemError(error, job.kind);
         // Free file descriptors, then retry. The failed job has already removed its output files.
         this.#deps.descriptorCache.shrink();
-        if (this.#stopping || !(await retries.wait())) throw wrapSystemError(error, job.kind);
+        if (this.#stopping || !(await retries.wait(error))) throw wrapSystemError(error, job.kind);
       }
     }
   }

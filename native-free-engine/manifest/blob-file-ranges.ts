@@ -7,7 +7,7 @@ import { blobPath, parseFileName, tablePath } from "../base/file-names.ts";
 import { type BlobFileUsage, blobUsage, type HasBlobFiles } from "../blob/usage.ts";
 import { byNumber } from "../blob/usage-update.ts";
 import type { Disk } from "../env/disk.ts";
-import { hasCode, isResourceShortage } from "../errors.ts";
+import { hasCode, isTransientError } from "../errors.ts";
 import { readTableProperties } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { ManifestState } from "./version.ts";
@@ -62,7 +62,7 @@ function readBlobFiles(
     if (blobFiles[0]!.number < first || blobFiles.at(-1)!.number > last) return undefined;
     return { blobFiles, ...(blobRawBytes !== undefined && { blobRawBytes }) };
   } catch (error) {
-    if (isResourceShortage(error)) throw error;
+    if (isTransientError(error)) throw error;
     return undefined;
   }
 }

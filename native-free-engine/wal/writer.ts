@@ -7,7 +7,7 @@
 import { assert } from "../base/assert.ts";
 import { type Disk, type DiskFile, readFullySync, writeFullySync } from "../env/disk.ts";
 import { isDiskFullError, outOfSpaceError } from "../env/disk-space.ts";
-import { EngineError, errorMessage, isEngineError, isResourceShortage } from "../errors.ts";
+import { EngineError, errorMessage, isEngineError, isTransientError } from "../errors.ts";
 
 /** Bytes of zeros to preallocate, so that most fdatasync calls need not update the file size. */
 const preallocateBytes = 256 << 10;
@@ -47,15 +47,15 @@ export class WalWriter {
   }
 
   /**
-   * Creates the WAL file. Throws only if the process is out of file descriptors, in which case the
-   * call can be retried. The next write reports any other failure.
+   * Creates the WAL file. Throws only a transient error, after which the call can be retried.
+   * The next write reports any other failure.
    */
   create(): void {
     if (this.#failure !== undefined) return;
     try {
       this.#open();
     } catch (cause) {
-      if (isResourceShortage(cause)) throw cause;
+      if (isTransientError(cause)) throw cause;
       if (!isDiskFullError(cause)) this.#failPermanently("write", cause);
     }
   }

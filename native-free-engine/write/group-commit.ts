@@ -16,8 +16,8 @@ import { type ChangeLog, toLatin1 } from "../base/change-log.ts";
 import { queueMicrotask } from "../base/real-timers.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
-import { ShortageRetries } from "../env/shortage-retries.ts";
-import { type EngineError, resourceShortageError } from "../errors.ts";
+import { TransientRetries } from "../env/retries.ts";
+import { type EngineError, isResourceShortage, transientWriteError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
 import { forEachOperation, keyLengthMask, keyOffset } from "../wal/operation.ts";
 import { recordTypeGroup, recordTypeSeal } from "../wal/record.ts";
@@ -92,7 +92,7 @@ export class GroupCommit {
   readonly #eventLoopBudget: EventLoopBudget;
   readonly #groupsByTurn: boolean;
   readonly #syncer: WalSyncer;
-  readonly #retries: ShortageRetries;
+  readonly #retries: TransientRetries;
   #walCreationRetry: Promise<void> | undefined;
   #currentGroup: WriteGroup | undefined;
   #isCommitScheduled = false;
@@ -116,7 +116,7 @@ export class GroupCommit {
     this.#host = deps.host;
     this.#clock = deps.clock;
     this.#eventLoopBudget = deps.budget;
-    this.#retries = new ShortageRetries(deps.clock);
+    this.#retries = new TransientRetries(deps.clock);
     this.syncLatency = new SyncLatencyMonitor(deps.clock);
     this.#syncer = new WalSyncer({
       syncLatency: this.syncLatency,
@@ -382,7 +382,7 @@ export class GroupCommit {
   }
 
   /**
-   * Creates the active WAL file. If file descriptors have run out, schedules a retry and returns
+   * Creates the active WAL file. After a transient error, schedules a retry and returns
    * false. The file is created before the memtable insert, because an insert cannot be undone.
    */
   #createLog(): boolean {
@@ -390,12 +390,12 @@ export class GroupCommit {
       this.#host.activeSegment().log.create();
       this.#retries.reset();
       return true;
-    } catch (shortage) {
-      this.#host.releaseDescriptors();
-      this.#walCreationRetry ??= this.#retries.wait().then((mayRetry) => {
+    } catch (error) {
+      if (isResourceShortage(error)) this.#host.releaseDescriptors();
+      this.#walCreationRetry ??= this.#retries.wait(error).then((mayRetry) => {
         this.#walCreationRetry = undefined;
         if (mayRetry) this.resumeStalledWrites();
-        else this.rejectStalledWrites(resourceShortageError(shortage));
+        else this.rejectStalledWrites(transientWriteError(error));
       });
       return false;
     }

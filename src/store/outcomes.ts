@@ -1,7 +1,7 @@
 /** Delivers the results (outcomes) of store operations, and converts errors to failed results. */
 
 import { queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
-import { type EngineError, isResourceShortage } from "../../native-free-engine/errors.ts";
+import { type EngineError, isTransientError } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
 import type { StoreOutcome } from "../core/events.ts";
 import { isClusterCode, isClusterError, messageOf } from "../errors.ts";
@@ -11,7 +11,7 @@ export type FailedOutcome = Extract<StoreOutcome, { kind: "failed" }>;
 
 /** Whether the error leaves the engine unable to write until the node restarts. */
 export function isFatal(error: unknown): boolean {
-  if (isClusterError(error) || isResourceShortage(error)) return false;
+  if (isClusterError(error) || isTransientError(error)) return false;
   const nonFatal = ["CLOSED", "DISK_FULL", "KEY_TOO_LARGE", "VALUE_TOO_LARGE", "BATCH_TOO_LARGE"];
   return !(isEngineError(error) && nonFatal.includes(error.code));
 }

@@ -4,7 +4,7 @@
  * scan reports corruption and continues. A store that loads a summary (summary.ts) needs no scan.
  */
 
-import { isResourceShortage } from "../../native-free-engine/errors.ts";
+import { isTransientError } from "../../native-free-engine/errors.ts";
 import { isEngineError, type Pair, type Snapshot } from "../../native-free-engine/index.ts";
 import type { Partition } from "../core/base/ids.ts";
 import { digestOf } from "../core/versions/digest.ts";
@@ -32,7 +32,7 @@ export interface StartupScanDeps extends StoreContext {
 
 /** Entries per engine read: few enough that a batch blocks the event loop for well under 1 ms. */
 const scanBatchSize = 128;
-const resourceShortageRetryMs = 100;
+const transientErrorRetryMs = 100;
 const bytesPerMs = (64 << 20) / 1000;
 /** The rate limit adds this size to each record, which limits the CPU use with small records. */
 const recordOverheadBytes = 512;
@@ -148,8 +148,8 @@ export class StartupScan {
         return;
       } catch (error) {
         // If the process ran out of file descriptors, wait and resume after the last counted key.
-        if (!isResourceShortage(error)) throw error;
-        await this.#deps.sleep(resourceShortageRetryMs);
+        if (!isTransientError(error)) throw error;
+        await this.#deps.sleep(transientErrorRetryMs);
       }
     }
   }
