@@ -6,7 +6,7 @@
  */
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
-import { basename, join, relative } from "node:path";
+import { basename, isAbsolute, join, relative } from "node:path";
 import { build } from "rolldown";
 
 const root = import.meta.dirname;
@@ -35,7 +35,7 @@ const entries = [
 const chunkPatterns = {
   // The only library code that kvctl loads at startup.
   shared:
-    /^src\/(errors|node-settings|(settings|terminal)-text|volumes|core\/(base\/(binary|collections|limits)|updates\/counter))\.ts$/,
+    /^src\/(child-processes|errors|node-settings|(settings|terminal)-text|volumes|core\/(base\/(binary|collections|limits)|updates\/counter))\.ts$/,
   base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
@@ -96,8 +96,9 @@ const commonJsLoaders = {
 const sharedOptions = {
   cwd: root,
   platform: "node",
-  // All packages are external, except the runtime helpers for syntax that Node 20 lacks.
-  external: /^(?!@oxc-project\/)[@a-z]/,
+  // All packages are external, except the runtime helpers for syntax that Node 20 lacks. The
+  // bundler also asks about resolved paths, which can start with a lower-case drive letter.
+  external: (id) => !isAbsolute(id) && /^(?!@oxc-project\/)[@a-z]/.test(id),
   transform: { target: "es2023" },
   // Keeps constant names and source path comments in the output.
   optimization: { inlineConst: false },
