@@ -78,7 +78,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/(client|calls)/|^src/(index|server/(serve|clock)|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
+    "^bin/|^src/(client|calls)/|^src/(index|server/(serve|clock)|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
     "^native-free-engine/(index|inspect|base/(expiry-unit|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
@@ -131,7 +131,8 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   { files: /^bench\/engine\/(micro\/suites|scenarios\/cold)\.ts$/, mayImport: /./ },
   {
     files: /^bench\//,
-    mayImport: /^(bench\/|src\/index|native-free-engine\/(index|inspect|level)\.ts)/,
+    mayImport:
+      /^(bench\/|src\/(index|child-processes)|native-free-engine\/(index|inspect|level)\.ts)/,
   },
   // Examples import the package by name, as an application does.
   { files: /^examples\//, mayImport: /^examples\// },
@@ -195,6 +196,7 @@ describe("imports", () => {
     expect(loaded.filter((path) => !path.startsWith("bin/")).sort()).toEqual([
       "native-free-engine/base/assert.ts",
       "native-free-engine/base/limits.ts",
+      "src/child-processes.ts",
       "src/core/base/binary.ts",
       "src/core/base/collections.ts",
       "src/core/base/error-codes.ts",

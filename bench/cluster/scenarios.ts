@@ -1,4 +1,6 @@
 /** Selects the cluster scenarios, which run only on Everwrite, and estimates their duration. */
+
+import { hasJobControl } from "../../src/child-processes.ts";
 import { withTempDirectory } from "../lib/cleanup.ts";
 import type { BenchMetric } from "../lib/scenario.ts";
 import { measureCosts } from "./costs.ts";
@@ -106,6 +108,7 @@ function planFaults(options: ClusterBenchOptions, directory: string): PlannedSce
   const { records: n, valueBytes, rate, seconds, rounds, faults: chosen } = options;
   const load = { n, valueBytes, rate, seconds };
   return faults
+    .filter(({ name }) => hasJobControl || name !== "frozen")
     .filter(({ name }) => chosen.length === 0 || chosen.some((prefix) => name.startsWith(prefix)))
     .map(({ name, durationMultiplier, execute }) => ({
       scene: name,

@@ -1,8 +1,9 @@
 /** Starts server processes on loopback, and kills them if the benchmark exits or is interrupted. */
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, type StdioOptions, spawn } from "node:child_process";
 import { accessSync, constants } from "node:fs";
 import { createServer, connect as dial } from "node:net";
 import { delimiter, join } from "node:path";
+import { executableName, stopChild } from "../../src/child-processes.ts";
 import { onExit } from "../lib/cleanup.ts";
 
 export interface ServerProcess {
@@ -17,6 +18,7 @@ export interface ServerProcessOptions {
   readonly command: string;
   readonly args: readonly string[];
   readonly directory: string;
+  readonly stdio?: StdioOptions;
 }
 
 const stopTimeoutMs = 5_000;
@@ -24,8 +26,9 @@ const readyTimeoutMs = 30_000;
 const pollIntervalMs = 50;
 const outputTailLineCount = 5;
 
-export function startServer({ command, args, directory }: ServerProcessOptions): ServerProcess {
-  const child = spawn(command, args, { cwd: directory, stdio: ["ignore", "pipe", "pipe"] });
+export function startServer(options: ServerProcessOptions): ServerProcess {
+  const { command, args, directory, stdio = ["ignore", "pipe", "pipe"] } = options;
+  const child = spawn(command, args, { cwd: directory, stdio });
   const kill = (): void => void child.kill("SIGKILL");
   const unregister = onExit(kill);
   const lastLines = captureOutput(child);
@@ -46,7 +49,8 @@ export function startServer({ command, args, directory }: ServerProcessOptions):
     pid: child.pid ?? 0,
     firstLine,
     stop: async (signal = "SIGTERM", timeoutMs = stopTimeoutMs) => {
-      if (child.exitCode === null && child.signalCode === null) child.kill(signal);
+      if (signal === "SIGTERM") stopChild(child);
+      else child.kill(signal);
       // Send SIGKILL after a timeout, because a process frozen by SIGSTOP cannot handle SIGTERM.
       const limit = setTimeout(kill, timeoutMs);
       await exited;
@@ -122,7 +126,7 @@ export function sendLine(port: number, line: string): Promise<string> {
 export function isInstalled(command: string): boolean {
   return (process.env["PATH"] ?? "").split(delimiter).some((directory) => {
     try {
-      accessSync(join(directory, command), constants.X_OK);
+      accessSync(join(directory, executableName(command)), constants.X_OK);
       return true;
     } catch {
       return false;

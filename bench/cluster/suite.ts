@@ -1,6 +1,7 @@
 /** `bench cluster`: runs the selected parts, then prints and saves the results. */
 import { mkdirSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { hasJobControl } from "../../src/child-processes.ts";
 import type { BenchOutput } from "../lib/output.ts";
 import { BenchProgress, formatRoughDuration } from "../lib/output.ts";
 import { installPeers, usePeersDirectory } from "../lib/peers.ts";
@@ -44,6 +45,8 @@ export async function runClusterSuite(
   const environment = captureEnvironment();
   const command = `${output.command} cluster ${argv.join(" ")}`.trim();
   const results = new ReportWriter(json, { command, environment, notes: buildNotes(run) });
+  if (!hasJobControl && options.parts.includes("faults"))
+    output.note("frozen: skipped because Windows cannot pause a process with SIGSTOP");
   const lasting = planLastingFaults(options, output.note);
   const seconds = estimateSeconds(run) + lasting.batches.length * lasting.batchSeconds;
   output.note(`estimated duration: ${formatRoughDuration(seconds)}`);

@@ -1,6 +1,7 @@
 /** Helpers for running a benchmark in a child process, for both the parent and the child. */
 import { fork, type StdioOptions } from "node:child_process";
 import { fileURLToPath } from "node:url";
+import { selfKillStatus } from "../../src/child-processes.ts";
 import { onExit } from "./cleanup.ts";
 
 export interface ChildOptions<T> {
@@ -54,7 +55,7 @@ export async function runChildForResult<T>(options: ChildResultOptions): Promise
     onMessage,
   });
   const answer = sent.at(-1);
-  const succeeded = exitStatus === "code 0" || (allowSigkill && exitStatus === "SIGKILL");
+  const succeeded = exitStatus === "code 0" || (allowSigkill && exitStatus === selfKillStatus);
   if (succeeded && answer !== undefined) return answer;
   throw new Error(`${script} ${argument} exited with ${exitStatus}`);
 }

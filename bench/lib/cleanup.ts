@@ -1,9 +1,10 @@
 /** Kills child processes and removes temporary directories when a run exits or is interrupted. */
 import { mkdtempSync, rmSync } from "node:fs";
+import { constants } from "node:os";
 import { join } from "node:path";
+import { terminalStopSignals } from "../../src/child-processes.ts";
 
 const handlers = new Set<() => void>();
-const exitCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129 } as const;
 
 /** Registers a cleanup handler. Returns a function that unregisters it. */
 export function onExit(handler: () => void): () => void {
@@ -28,7 +29,7 @@ export async function withTempDirectory<T>(
 }
 
 /**
- * Installs process listeners that run the cleanup handlers on exit, SIGINT, SIGTERM and SIGHUP.
+ * Installs process listeners that run the cleanup handlers on exit and on a stop signal.
  * Returns a function that removes the listeners.
  */
 export function installExitCleanup(): () => void {
@@ -37,9 +38,9 @@ export function installExitCleanup(): () => void {
     for (const handler of [...handlers].reverse()) handler();
   };
   const exitOnSignal = (signal: NodeJS.Signals): void => {
-    process.exit(exitCodes[signal as keyof typeof exitCodes]);
+    process.exit(128 + constants.signals[signal]);
   };
-  const signals = Object.keys(exitCodes) as NodeJS.Signals[];
+  const signals: NodeJS.Signals[] = ["SIGINT", ...terminalStopSignals];
   process.on("exit", cleanUp);
   for (const signal of signals) process.on(signal, exitOnSignal);
   return () => {

@@ -11,6 +11,7 @@ import { createRequire } from "node:module";
 import { homedir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import { npmCommand } from "../../src/child-processes.ts";
 
 interface PackageJson {
   readonly private?: boolean;
@@ -128,11 +129,12 @@ function readPackageJson(directory: string): PackageJson {
 
 /** Runs npm in the package installation directory. Returns an error line, or "" on success. */
 function runNpm(args: readonly string[]): string {
-  const run = spawnSync("npm", [...args, "--prefix", peersDirectory()], {
+  const npm = npmCommand([...args, "--prefix", peersDirectory()]);
+  const run = spawnSync(npm.command, npm.args, {
     encoding: "utf8",
     cwd: peersDirectory(),
     env: { ...process.env, ...localHeadersEnv() },
-    shell: process.platform === "win32",
+    shell: npm.shell,
     timeout: installMinutesMax * 60_000,
   });
   if (run.status === 0) return "";

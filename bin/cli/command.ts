@@ -161,7 +161,10 @@ export function withQuorumHint(failure: CommandFailure, spec?: CommandSpec): Com
  * Aborts the controller on SIGINT or one of `others`, with the signal's name as the reason. A second
  * signal exits at once, which is safe because recovery handles a partly written WAL record.
  */
-export function abortOnSignals(invocation: Invocation, others: NodeJS.Signals[]): AbortController {
+export function abortOnSignals(
+  invocation: Invocation,
+  others: readonly NodeJS.Signals[],
+): AbortController {
   const controller = new AbortController();
   // Keep the same listeners. Deno also delivers a signal to listeners added while it is handled.
   const stop = (name: NodeJS.Signals): void => {

@@ -6,6 +6,7 @@
  * on a terminal. Files and pipes receive the exact data.
  */
 
+import { isClosedPipe } from "../../src/child-processes.ts";
 import { escapeForTerminal } from "./bytes.ts";
 import type { CommandFailure } from "./exit.ts";
 
@@ -56,7 +57,7 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
   const state = { isClosed: false, failure: undefined as Error | undefined, drawn: 0 };
   stdout.on("error", (error: NodeJS.ErrnoException) => {
     state.isClosed = true;
-    if (error.code !== "EPIPE") state.failure = error;
+    if (!isClosedPipe(error)) state.failure = error;
   });
   // An error on stderr cannot be reported anywhere, so ignore it.
   stderr.on("error", () => {});

@@ -1,5 +1,6 @@
 /** backup create, verify and restore: all data of a cluster in one file on the client. */
 
+import { stopSignals } from "../../src/child-processes.ts";
 import type { Manifest } from "../backup/format.ts";
 import { BackupJob } from "../backup/job.ts";
 import { quote } from "../cli/bytes.ts";
@@ -59,7 +60,7 @@ async function backup(invocation: Invocation): Promise<number> {
   const job = new BackupJob(invocation, path, controller.signal);
   const abort = (): void => controller.abort();
   invocation.onInterrupt(abort);
-  process.once("SIGTERM", abort);
+  for (const name of stopSignals) process.once(name, abort);
   const started = performance.now();
   try {
     const { withHeapGrowth } = await import("../backup/heap-growth.ts");
@@ -76,7 +77,7 @@ async function backup(invocation: Invocation): Promise<number> {
     if (!job.signal.aborted) throw error;
     throw new CommandError("INTERRUPTED", `interrupted; ${actions[verb].ifInterrupted}`);
   } finally {
-    process.off("SIGTERM", abort);
+    for (const name of stopSignals) process.off(name, abort);
   }
 }
 

@@ -1,6 +1,7 @@
 /** serve: runs a cluster node until it receives a signal, leaves the cluster or fails. */
 
 import { once } from "node:events";
+import { acceptShutdownMessage, stopSignals } from "../../src/child-processes.ts";
 import { flagOf, settingEntries } from "../../src/node-settings.ts";
 import type { CommandSpec, Invocation, OptionSpec } from "../cli/command.ts";
 import { abortOnSignals } from "../cli/command.ts";
@@ -37,14 +38,16 @@ async function serve(invocation: Invocation): Promise<number> {
   // Startup can wait indefinitely for other nodes, and is safe to interrupt. It needs handlers,
   // because PID 1 in a container ignores an unhandled SIGTERM and an unhandled SIGHUP is fatal.
   const exitDuringStartup = (): void => process.exit(exitCodes.ok);
-  process.on("SIGTERM", exitDuringStartup).on("SIGHUP", () => undefined);
+  for (const name of stopSignals) process.on(name, exitDuringStartup);
+  process.on("SIGHUP", () => undefined);
+  using _messages = acceptShutdownMessage();
   const node = await serveNode(file, process.env, flags);
   const { address, id, consoleUrl, redisUrl } = node;
   // The node checks its certificate, secret and token files periodically. SIGHUP reloads them now.
   process.on("SIGHUP", () => node.reload());
-  const shutdown = abortOnSignals(invocation, ["SIGTERM"]).signal;
+  const shutdown = abortOnSignals(invocation, stopSignals).signal;
   const stopped = once(shutdown, "abort").then(() => String(shutdown.reason));
-  process.off("SIGTERM", exitDuringStartup);
+  for (const name of stopSignals) process.off(name, exitDuringStartup);
   if (node.state === "joining") {
     await output.result({ ready: false, address, id }, `node ${id} waits at ${address}\n`);
     const plan = `kvctl -e ${options["join"] ?? "NODE"} plan`;

@@ -2,6 +2,7 @@
 
 import { spawnSync } from "node:child_process";
 import { createInterface } from "node:readline";
+import { hasJobControl } from "../../src/child-processes.ts";
 import { clusterCodes } from "../../src/errors.ts";
 import { describeFailure, usageError } from "../cli/exit.ts";
 import type { Output } from "../cli/output.ts";
@@ -51,7 +52,7 @@ async function runCommand(line: string, cluster: DevCluster, output: Output): Pr
 
 /** True for `kvctl dev &`. The kernel suspends a background job that reads from its terminal. */
 function isBackgroundJob(): boolean {
-  if (!process.stdin.isTTY) return false;
+  if (!hasJobControl || !process.stdin.isTTY) return false;
   // Node has no tcgetpgrp(). In the state that ps prints, "+" marks the foreground process group.
   const { status, stdout } = spawnSync("ps", ["-o", "stat=", "-p", String(process.pid)]);
   return status === 0 && !stdout.includes("+");

@@ -2,6 +2,7 @@
 
 import { once } from "node:events";
 import { resolve } from "node:path";
+import { executableName, terminalStopSignals } from "../../src/child-processes.ts";
 import { parseIntegerOption } from "../cli/arguments.ts";
 import type { Invocation } from "../cli/command.ts";
 import { abortOnSignals } from "../cli/command.ts";
@@ -22,8 +23,7 @@ export async function runDev(invocation: Invocation): Promise<number> {
   const firstRedisPort = parseIntegerOption(options, "redisPort", 0, firstPortMax);
   // Restrict new files to the current user, because they contain data and secrets.
   process.umask(0o077);
-  // Closing the terminal sends SIGHUP.
-  const shutdown = abortOnSignals(invocation, ["SIGTERM", "SIGHUP"]);
+  const shutdown = abortOnSignals(invocation, terminalStopSignals);
   const { signal } = shutdown;
   const temporary = typeof data !== "string";
   const directory = temporary ? makeDirectoryRemovedOnExit() : resolve(data);
@@ -87,6 +87,8 @@ function printReady(
   const origin = `http://${endpoints[0]}`;
   const consoleUrl = `${origin}/console/`;
   const otherPorts = redisUrls.slice(1).map((url) => new URL(url).port);
+  // In Windows PowerShell, "curl" is an alias of another command.
+  const curl = executableName("curl");
   const text = `\
 The ${nodeCount}-node development cluster is ready.
 
@@ -97,8 +99,8 @@ The ${nodeCount}-node development cluster is ready.
 
 In another terminal:
 
-  curl -X PUT -d hello ${origin}/v1/kv/greeting
-  curl ${origin}/v1/kv/greeting
+  ${curl} -X PUT -d hello ${origin}/v1/kv/greeting
+  ${curl} ${origin}/v1/kv/greeting
 
 To watch hinted handoff, type "stop 3" here, write some keys, then type "start 3".
 Press Ctrl-C to exit.

@@ -1,6 +1,7 @@
 /** Adapter for Everwrite: three `kvctl serve` processes with n = 3, r = 2 and w = 2. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { serveStdio } from "../../../src/child-processes.ts";
 import {
   type Bucket,
   type Client,
@@ -164,7 +165,7 @@ export async function spawnBenchNode(
     ...["--listen", listen ?? "127.0.0.1:0", "--durability", durability],
     ...["--log-level", "error", ...(seed === undefined ? [] : ["--join", seed])],
   ];
-  const server = startServer({ command: process.execPath, args, directory });
+  const server = startServer({ command: process.execPath, args, directory, stdio: serveStdio });
   onSpawn?.(server);
   const line = await server.firstLine;
   const { address, redisUrl } = JSON.parse(line) as { address: string; redisUrl?: string };

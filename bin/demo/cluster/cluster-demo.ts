@@ -8,6 +8,7 @@
 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { terminalStopSignals } from "../../../src/child-processes.ts";
 import type { Bucket, Client } from "../../../src/client/api.ts";
 import { connect } from "../../../src/client/client.ts";
 import type { RingState, Status } from "../../../src/index.ts";
@@ -49,7 +50,8 @@ export async function clusterDemo(invocation: Invocation): Promise<number> {
   };
   // Also clean up on exit, because Ctrl-C calls process.exit and skips the finally block below.
   process.on("exit", cleanUp);
-  process.once("SIGTERM", () => process.exit(exitCodes.interrupted));
+  for (const name of terminalStopSignals)
+    process.on(name, () => process.exit(exitCodes.interrupted));
   const reporter = createDemoReporter(output);
   const dashboard: DashboardState = {
     phase: "",

@@ -1,6 +1,7 @@
 /** A demo node, running as a `kvctl serve` child process. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
+import { serveStdio, stopChild, withoutTerminal } from "../../../src/child-processes.ts";
 import { CommandError } from "../../cli/exit.ts";
 
 export const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
@@ -31,13 +32,13 @@ export class NodeProcess {
     const args = ["serve", "--json", "--log-level", "warn", "--data", this.directory];
     args.push("--cache-bytes", "32MiB");
     const child = spawn(process.execPath, [kvctlPath, ...args, ...listen, ...joinArgs], {
-      stdio: ["ignore", "pipe", "pipe"],
+      stdio: serveStdio,
       // Keep Ctrl-C from reaching the node directly; the demo stops its nodes itself.
-      detached: true,
+      ...withoutTerminal,
     });
     this.#child = child;
     this.#stderrTail = "";
-    child.stderr.setEncoding("utf8").on("data", (text: string) => {
+    child.stderr?.setEncoding("utf8").on("data", (text: string) => {
       this.#stderrTail = (this.#stderrTail + text).slice(-stderrTailLength);
     });
     this.#exited = new Promise((resolve) => {
@@ -58,7 +59,7 @@ export class NodeProcess {
   /** Shuts down gracefully. Returns the exit code, or null if the node was killed on timeout. */
   async stop(): Promise<number | null> {
     const child = this.#child;
-    child?.kill("SIGTERM");
+    if (child !== undefined) stopChild(child);
     const killTimer = setTimeout(() => child?.kill("SIGKILL"), stopTimeoutMs);
     return this.#exited.finally(() => clearTimeout(killTimer));
   }
