@@ -3,6 +3,7 @@
  * - No flag (`npm test`): the static checks and the tests that need only Node
  * - `--system` (`npm run test:system`): the tests that spawn programs or are slow
  * - `--long` (`npm run test:long`): both tiers at full size, then the mutation tests
+ * - Paths (`npm test -- test/client`): only the default tier's test files under those paths
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +11,8 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { TestRun } from "./runner/test-run.mjs";
 
-const { values } = parseArgs({
+const { values, positionals: paths } = parseArgs({
+  allowPositionals: true,
   options: { system: { type: "boolean" }, long: { type: "boolean" } },
 });
 // The deadlines of the steps depend on this variable.
@@ -18,7 +20,8 @@ if (values.long) process.env.TEST_LONG = "1";
 const steps = await import("./runner/steps.mjs");
 
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-test-"));
-const tests = steps.vitestStep("tests", "--project=isolated --project=shared", {
+const selection = ["--project=isolated", "--project=shared", ...paths].join(" ");
+const tests = steps.vitestStep("tests", selection, {
   minutes: 10,
   logPath: join(scratch, "tests.jsonl"),
 });
@@ -29,12 +32,13 @@ const systemTests = steps.vitestStep("system tests", "--project=system", {
 
 const testRun = new TestRun((text) => process.stdout.write(text));
 // Each step has its own process group, so the terminal's signals do not reach it.
-for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) {
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK"]) {
   process.on(signal, () => testRun.interrupt(`the run received ${signal}`));
 }
 process.stdout.on("error", () => testRun.interrupt("the output was closed"));
 
 if (values.system) await testRun.run(steps.declarations, steps.build);
+else if (paths.length > 0) await testRun.run(tests);
 else await runDefaultTier();
 if (values.system || values.long) await testRun.run(steps.releases, systemTests);
 if (values.long) await testRun.run(steps.mutants);

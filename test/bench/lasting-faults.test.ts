@@ -2,8 +2,8 @@ import { expect, test } from "vitest";
 import { computeFigures, findViolations } from "../../bench/cluster/faults/lasting/figures.ts";
 import type { CallSample } from "../../bench/cluster/faults/lasting/run.ts";
 import { planLastingFaults } from "../../bench/cluster/faults/lasting/suite.ts";
-import { canResolveSources } from "../../bench/cluster/injection/connection-source.ts";
 import { parseClusterOptions } from "../../bench/cluster/options.ts";
+import { needsProc } from "../support/skips.ts";
 
 /** A get and a set each second, from 2 s before a fault of 20 s until 5 s after it. */
 function figuresOf(changeSet: (second: number) => Partial<CallSample>) {
@@ -54,7 +54,7 @@ test.each([
   expect(findViolations(figures, { controlMs: 50, mustBeReported: true }).join()).toMatch(expected);
 });
 
-test.runIf(canResolveSources())("a control of each size precedes the selected faults", () => {
+test("a control of each size precedes the selected faults", needsProc, () => {
   const plan = (flags: string) =>
     planLastingFaults(
       parseClusterOptions(`faults --stores everwrite ${flags}`.split(" "))!,

@@ -30,6 +30,7 @@ const scripts = {
   "sim-mutants": "./sim-mutants.mjs",
   soak: "./soak/main.mjs",
   sweep: "./sweep.mjs",
+  windows: "./windows/main.mjs",
 };
 /** Campaigns in TypeScript, with the folder of each main.ts. */
 const programs = {

@@ -4,13 +4,11 @@
  */
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, expect, test } from "vitest";
-import {
-  canResolveSources,
-  procSourceResolver,
-} from "../../bench/cluster/injection/connection-source.ts";
+import { procSourceResolver } from "../../bench/cluster/injection/connection-source.ts";
 import { LinkTable, perfectQuality } from "../../bench/cluster/injection/links.ts";
 import { NodeProxy, type SourceResolver } from "../../bench/cluster/injection/proxy.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
+import { needsProc } from "../support/skips.ts";
 import { buildFaultSchedule } from "./schedule.ts";
 
 const closers: (() => unknown)[] = [];
@@ -172,18 +170,15 @@ test("senders share a link's bandwidth, and idle time earns no credit", () => {
   expect(links.reserve(toServer, 100, 900, 900)).toBe(1_000);
 });
 
-test.runIf(canResolveSources())(
-  "simultaneous connections are attributed to their process",
-  async () => {
-    const { links, dial: dialNow } = await open(
-      procSourceResolver(() => new Map([[2, process.pid]])),
-    );
-    const connections = Array.from({ length: 20 }, dialNow);
-    for (const { socket } of connections) socket.write("a");
-    await expect.poll(() => connections.every(({ seen }) => seen.text === "A")).toBe(true);
-    expect(links.blackhole(toServer)).toBe(20);
-  },
-);
+test("simultaneous connections are attributed to their process", needsProc, async () => {
+  const { links, dial: dialNow } = await open(
+    procSourceResolver(() => new Map([[2, process.pid]])),
+  );
+  const connections = Array.from({ length: 20 }, dialNow);
+  for (const { socket } of connections) socket.write("a");
+  await expect.poll(() => connections.every(({ seen }) => seen.text === "A")).toBe(true);
+  expect(links.blackhole(toServer)).toBe(20);
+});
 
 test("disabling one fault does not change the schedule of the others", () => {
   const faults = ["a", "b", "c"].map((name, i) => ({ name, meanIntervalMs: 500 * (i + 1) }));

@@ -5,6 +5,9 @@
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { relative } from "node:path";
 
+/** Stands for the reason of a test that was skipped without test/support/skips.ts or a note. */
+export const unnamedSkipReason = "no reason given";
+
 /** A Vitest reporter that appends JSON lines to the file named in TEST_FILE_LOG. */
 // biome-ignore lint/style/noDefaultExport: Vitest loads a reporter from the default export.
 export default class FileLogReporter {
@@ -25,7 +28,10 @@ export default class FileLogReporter {
     // A file also fails if it cannot load, a hook throws or it leaks.
     const failedMin = module.state() === "failed" ? 1 : 0;
     const counts = { passed, failed: Math.max(failed, failedMin), skipped };
-    this.#append(module, { endedAt: Date.now(), ...counts });
+    const skipReasons = [...module.children.allTests("skipped")].map(
+      (test) => test.meta().skipReason ?? test.result().note ?? unnamedSkipReason,
+    );
+    this.#append(module, { endedAt: Date.now(), ...counts, skipReasons });
   }
 
   #append({ moduleId, project }, fields) {
@@ -54,6 +60,7 @@ export function summarizeFileLog(path) {
     details: [
       ...section("slowest files", slowestOf(finished)),
       ...section("files with skipped tests", having("skipped")),
+      ...section("skipped tests by reason", countSkipReasons(finished)),
       ...section("files that did not start", waiting.map(nameOf)),
       ...section("failed files", having("failed")),
       ...section("unfinished files", running.map(nameOf)),
@@ -78,6 +85,13 @@ function slowestOf(finished) {
     .sort((a, b) => b.ms - a.ms)
     .slice(0, 20)
     .map(({ file, ms }) => `${(ms / 1000).toFixed(1).padStart(6)} s  ${file}`);
+}
+
+function countSkipReasons(finished) {
+  const counts = new Map();
+  for (const reason of finished.flatMap(({ skipReasons }) => skipReasons).sort())
+    counts.set(reason, (counts.get(reason) ?? 0) + 1);
+  return [...counts].map(([reason, count]) => `${String(count).padStart(4)}  ${reason}`);
 }
 
 function section(title, lines) {

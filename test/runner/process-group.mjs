@@ -1,10 +1,12 @@
 /** Runs a command in its own process group, so that a deadline also ends the command's children. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { spawnSync } from "../support/blocking-spawn.mjs";
 
 const root = join(import.meta.dirname, "../..");
+const binDirectory = join(root, "node_modules", ".bin");
 const isWindows = process.platform === "win32";
 const outputBytesMax = 64 << 10;
 /** How long to read output after the exit. A process that left the group may hold the pipes open. */
@@ -15,14 +17,17 @@ const drainMs = 2_000;
  * when the command exits, `deadlineMs` passes or `signal` aborts. Resolves with the exit code, the
  * end of the output, and `killedBecause` if the command did not exit by itself. Never rejects.
  */
-export async function runInProcessGroup([program, ...args], { deadlineMs, signal, env, onOutput }) {
-  const path = [join(root, "node_modules", ".bin"), process.env.PATH].join(delimiter);
+export async function runInProcessGroup(command, { deadlineMs, signal, env, onOutput }) {
+  const path = [binDirectory, process.env.PATH].join(delimiter);
+  // On Windows, node_modules/.bin holds batch files, which only a shell can run.
+  const shell = isWindows && existsSync(join(binDirectory, `${command[0]}.cmd`));
+  const [program, ...args] = shell ? [command.map(quoteForCmd).join(" ")] : command;
   const child = spawn(program, args, {
     cwd: root,
     env: { ...process.env, ...env, PATH: path },
     stdio: ["ignore", "pipe", "pipe"],
     detached: !isWindows,
-    shell: isWindows,
+    shell,
   });
   let output = "";
   for (const stream of [child.stdout, child.stderr]) {
@@ -55,6 +60,10 @@ export async function runInProcessGroup([program, ...args], { deadlineMs, signal
     child.stdout?.destroy();
     child.stderr?.destroy();
   }
+}
+
+function quoteForCmd(word) {
+  return /[ &()^]/.test(word) ? `"${word}"` : word;
 }
 
 function killGroup({ pid, exitCode }) {

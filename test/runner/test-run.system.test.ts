@@ -5,6 +5,7 @@ import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { scratch } from "../cli/run-kvctl.ts";
+import { skipIf } from "../support/skips.ts";
 import { timeouts } from "../support/timeouts.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { summarizeFileLog } from "./file-log.mjs";
@@ -54,7 +55,8 @@ test("a killed Vitest run reports its finished tests and names the other files",
   const directory = scratch();
   const files = {
     "vitest.config.mjs": "export default { test: { globals: true, maxWorkers: 3 } };",
-    "passes.test.js": "test('a', () => {}); test('b', () => {}); test.skip('c', () => {});",
+    "passes.test.js": `test('a', () => {}); test('b', () => {}); test.skip('c', () => {});
+      describe('e', ${JSON.stringify(skipIf(true, "too dark"))}, () => test.each([1, 2])('f', () => {}));`,
     "fails-to-load.test.js": "throw new Error('broken');",
     "hangs.test.js":
       "test('d', () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0));",
@@ -80,5 +82,6 @@ test("a killed Vitest run reports its finished tests and names the other files",
   const { output } = finish();
   expect(output).toContain(expected);
   expect(output).toMatch(/slowest files:\n( +[\d.]+ s {2}\S+\n){2}files with skipped tests/);
-  expect(output).toMatch(/1 skipped\nfailed: tests\n\n2 passed, 2 failed\n$/);
+  expect(output).toMatch(/by reason:\n +1 {2}no reason given\n +2 {2}too dark\n/);
+  expect(output).toMatch(/3 skipped\nfailed: tests\n\n2 passed, 2 failed\n$/);
 });

@@ -74,9 +74,10 @@ test("a client token file may have comments and be group-readable", async () => 
 
 test("token create accepts a BOM and keeps group read access", async () => {
   const path = fileWith('\ufeff{"tokens":[]}', 0o640);
+  const { mode } = statSync(path);
   const ran = await kvctlInProcess(["token", "create", "--role", "read", "--token-file", path]);
   expect(ran.code).toBe(0);
-  expect(statSync(path).mode & 0o777).toBe(0o640);
+  expect(statSync(path).mode).toBe(mode);
 });
 
 test("a PEM bundle may contain BOMs and Windows-1252 comments", async () => {

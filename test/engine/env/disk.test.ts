@@ -12,6 +12,7 @@ import {
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
+import { needsProc } from "../../support/skips.ts";
 import { bytes, bytesToText, errorWithCode } from "../disk-fixture.ts";
 
 let scratch = "";
@@ -267,13 +268,10 @@ for (const { name, make, root } of disks) {
   });
 }
 
-test.runIf(process.platform === "linux")(
-  "creating a directory under /proc fails instead of retrying forever",
-  () => {
-    // procfs returns ENOENT for the new directory even though its parent exists.
-    expect(() => nodeDisk().makeDirectorySync("/proc/everwrite/data")).toThrow("ENOENT");
-  },
-);
+test("creating a directory under /proc fails instead of retrying forever", needsProc, () => {
+  // procfs returns ENOENT for the new directory even though its parent exists.
+  expect(() => nodeDisk().makeDirectorySync("/proc/everwrite/data")).toThrow("ENOENT");
+});
 
 test("the system clock advances and sleeps for at least the requested time", async () => {
   const order: string[] = [];

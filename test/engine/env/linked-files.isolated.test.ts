@@ -11,6 +11,7 @@ import {
   verifyEngine,
 } from "../../../native-free-engine/index.ts";
 import { listEntriesAsLinks } from "../../support/reparse-points.ts";
+import { needsSymlinks } from "../../support/skips.ts";
 
 const options = { workers: false };
 let base: string;
@@ -53,17 +54,17 @@ async function countKeys(path: string, readOnly = false): Promise<number> {
 }
 
 describe.each([
-  ["symbolic links", replaceFilesWithLinks],
-  ["reparse points", listEntriesAsLinks],
-])("a database of %s", (_, makeLinks) => {
-  test.each(["crash", "close"] as const)("keeps every key after a %s", async (ending) => {
+  ["symbolic links", replaceFilesWithLinks, needsSymlinks],
+  ["reparse points", listEntriesAsLinks, {}],
+])("a database of %s", (_, makeLinks, needs) => {
+  test.each(["crash", "close"] as const)("keeps every key after a %s", needs, async (ending) => {
     await writeDatabase(ending);
     makeLinks();
     for (const readOnly of [true, false, false])
       expect(await countKeys(directory, readOnly)).toBe(20);
   });
 
-  test("is verified and salvaged with its WAL", async () => {
+  test("is verified and salvaged with its WAL", needs, async () => {
     await writeDatabase("crash");
     makeLinks();
     expect(await verifyEngine(directory)).toMatchObject({ ok: true, logEntries: 10 });
@@ -73,7 +74,7 @@ describe.each([
     expect(await countKeys(directory)).toBe(20);
   });
 
-  test("has a checkpoint that survives its destruction", async () => {
+  test("has a checkpoint that survives its destruction", needs, async () => {
     await writeDatabase("close");
     makeLinks();
     const engine = await openEngine(directory, options);
@@ -86,18 +87,22 @@ describe.each([
   });
 });
 
-test("a broken link to a WAL fails the open and verify until its target returns", async () => {
-  await writeDatabase("crash");
-  replaceFilesWithLinks();
-  const logs = fs.readdirSync(targets).filter((name) => name.endsWith(".log"));
-  for (const name of logs) fs.renameSync(join(targets, name), join(base, name));
-  await expect(countKeys(directory)).rejects.toThrow(".log");
-  expect(await verifyEngine(directory)).toMatchObject({ ok: false });
-  for (const name of logs) fs.renameSync(join(base, name), join(targets, name));
-  expect(await countKeys(directory)).toBe(20);
-});
+test(
+  "a broken link to a WAL fails the open and verify until its target returns",
+  needsSymlinks,
+  async () => {
+    await writeDatabase("crash");
+    replaceFilesWithLinks();
+    const logs = fs.readdirSync(targets).filter((name) => name.endsWith(".log"));
+    for (const name of logs) fs.renameSync(join(targets, name), join(base, name));
+    await expect(countKeys(directory)).rejects.toThrow(".log");
+    expect(await verifyEngine(directory)).toMatchObject({ ok: false });
+    for (const name of logs) fs.renameSync(join(base, name), join(targets, name));
+    expect(await countKeys(directory)).toBe(20);
+  },
+);
 
-test("a listing includes an unrelated link only if it resolves to a file", () => {
+test("a listing includes an unrelated link only if it resolves to a file", needsSymlinks, () => {
   fs.writeFileSync(join(base, "file"), "");
   const links = { "to-file": "file", "to-directory": ".", broken: "missing", loop: "loop" };
   for (const [name, target] of Object.entries(links)) fs.symlinkSync(target, join(base, name));

@@ -6,6 +6,7 @@ import { afterAll, describe, expect, test } from "vitest";
 import { checkConfig, mergeConfigSources } from "../../../src/server/config/config.ts";
 import { readConfigFile, readSecretFile } from "../../../src/server/files.ts";
 import { prepareDirectory } from "../../../src/server/storage/private-directory.ts";
+import { needsUnixModes } from "../../support/skips.ts";
 
 const base = mkdtempSync(join(tmpdir(), "everwrite-config-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
@@ -174,7 +175,11 @@ describe("files", () => {
     expect(() => readConfigFile(path)).toThrow(/"data" appears twice/);
     writeFileSync(path, '{"data": "d"}');
     expect(readConfigFile(path)).toEqual({ data: "d" });
-    // Other users may read the file but not write it.
+  });
+
+  test("other users may read a config file but not write it", needsUnixModes, () => {
+    const path = join(base, "shared.json");
+    writeFileSync(path, '{"data": "d"}');
     chmodSync(path, 0o644);
     expect(readConfigFile(path)).toEqual({ data: "d" });
     chmodSync(path, 0o666);
@@ -183,7 +188,7 @@ describe("files", () => {
     );
   });
 
-  test("a new or empty data directory gets mode 0700", () => {
+  test("a new or empty data directory gets mode 0700", needsUnixModes, () => {
     const path = join(base, "deep", "node");
     prepareDirectory(path);
     expect(statSync(path).mode & 0o777).toBe(0o700);
@@ -193,7 +198,7 @@ describe("files", () => {
     expect(statSync(open).mode & 0o777).toBe(0o700);
   });
 
-  test("a non-empty, world-readable data directory is refused", () => {
+  test("a non-empty, world-readable data directory is refused", needsUnixModes, () => {
     const path = join(base, "shared");
     mkdirSync(path);
     writeFileSync(join(path, "CURRENT"), "");
@@ -201,7 +206,7 @@ describe("files", () => {
     expect(() => prepareDirectory(path)).toThrow(/mode 0755.*chmod 700/);
   });
 
-  test("a secret may have mode 0660, but not 0664, on an fsGroup volume", () => {
+  test("a secret may have mode 0660, but not 0664, on an fsGroup volume", needsUnixModes, () => {
     const volume = join(base, "volume");
     mkdirSync(volume);
     chmodSync(volume, 0o2770);
@@ -213,19 +218,23 @@ describe("files", () => {
     expect(() => readSecretFile(path)).toThrow(/chmod 600/);
   });
 
-  test.each([0o660, 0o604, 0o620, 0o602, 0o777])("a secret of mode %o is refused", (mode) => {
-    const path = join(base, "secret");
-    writeFileSync(path, "text");
-    chmodSync(path, mode);
-    expect(() => readSecretFile(path)).toThrow(
-      expect.objectContaining({
-        code: "INSECURE_PERMISSIONS",
-        message: expect.stringContaining(`chmod 600 ${path}`),
-      }),
-    );
-    chmodSync(path, 0o600);
-    expect(readSecretFile(path)).toBe("text");
-  });
+  test.each([0o660, 0o604, 0o620, 0o602, 0o777])(
+    "a secret of mode %o is refused",
+    needsUnixModes,
+    (mode) => {
+      const path = join(base, "secret");
+      writeFileSync(path, "text");
+      chmodSync(path, mode);
+      expect(() => readSecretFile(path)).toThrow(
+        expect.objectContaining({
+          code: "INSECURE_PERMISSIONS",
+          message: expect.stringContaining(`chmod 600 ${path}`),
+        }),
+      );
+      chmodSync(path, 0o600);
+      expect(readSecretFile(path)).toBe("text");
+    },
+  );
 
   test("a regular file is refused as a data directory", () => {
     const path = join(base, "file");

@@ -5,6 +5,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { NodeServer } from "../../../src/server/running-node.ts";
 import { Store } from "../../../src/store/store.ts";
 import { closedAddress } from "../../support/closed-address.ts";
+import { needsProc } from "../../support/skips.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { probe, scrape } from "./scrape.ts";
 
@@ -66,8 +67,9 @@ test("a node with a staged join is live but not ready", async () => {
 });
 
 // Only Linux routes all of 127.0.0.0/8 to the loopback interface by default.
-test.runIf(process.platform === "linux")(
+test(
   "a node that restarts on a new IP address is not ready until its peers resolve that address",
+  needsProc,
   async () => {
     const records = new Map([
       ["a.test", "127.0.0.11"],
