@@ -1,4 +1,4 @@
-/** Lists directories without the entries that operating systems create at the root of a volume. */
+/** Lists directories without the entries that operating systems and file browsers create. */
 import { readdirSync } from "node:fs";
 
 const systemNames = new Set([
@@ -7,17 +7,25 @@ const systemNames = new Set([
   ".snapshot",
   ".zfs",
   // macOS
+  ".DocumentRevisions-V100",
   ".DS_Store",
   ".fseventsd",
   ".Spotlight-V100",
   ".TemporaryItems",
   ".Trashes",
+  ".VolumeIcon.icns",
   // Windows
   "$RECYCLE.BIN",
+  "desktop.ini",
   "System Volume Information",
+  "Thumbs.db",
 ]);
+/** macOS stores the extended attributes of NAME in ._NAME on exFAT, on shares and in archives. */
+const appleDoublePrefix = "._";
 
 /** Returns an empty list for a newly formatted volume. */
 export function listUserEntries(directory: string): string[] {
-  return readdirSync(directory).filter((name) => !systemNames.has(name));
+  return readdirSync(directory).filter(
+    (name) => !systemNames.has(name) && !name.startsWith(appleDoublePrefix),
+  );
 }

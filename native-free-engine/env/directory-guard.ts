@@ -7,7 +7,7 @@
 import { parseFileName } from "../base/file-names.ts";
 import { EngineError } from "../errors.ts";
 import type { Clock } from "./clock.ts";
-import { type Disk, forwardingDisk } from "./disk.ts";
+import { type Disk, type DiskFile, forwardingDisk } from "./disk.ts";
 
 const checkIntervalMs = 1_000;
 
@@ -17,8 +17,8 @@ export class DirectoryGuard {
   readonly directoryId: string | undefined;
   readonly #baseDisk: Disk;
   readonly #directory: string;
-  /** The IDs of the WALs and manifests that were created through `disk`, by path. */
-  readonly #fileIds = new Map<string, string>();
+  /** The WALs and manifests that were created through `disk` and their first IDs, by path. */
+  readonly #files = new Map<string, { readonly id: string; readonly file: DiskFile }>();
   #failure: EngineError | undefined;
   #onFailure: ((error: EngineError) => void) | undefined;
   #cancelTimer: (() => void) | undefined;
@@ -47,7 +47,9 @@ export class DirectoryGuard {
   check(): EngineError | undefined {
     if (this.#failure !== undefined) return this.#failure;
     if (this.#isDirectoryLost()) return this.#fail(this.#directory);
-    for (const [path, id] of this.#fileIds) if (this.#isLost(path, id)) return this.#fail(path);
+    for (const [path, { id, file }] of this.#files) {
+      if (this.#isLost(path, id, file)) return this.#fail(path);
+    }
     return undefined;
   }
 
@@ -55,9 +57,12 @@ export class DirectoryGuard {
     return this.directoryId !== undefined && this.#isLost(this.#directory, this.directoryId);
   }
 
-  #isLost(path: string, id: string): boolean {
+  #isLost(path: string, id: string, file?: DiskFile): boolean {
     try {
-      return this.#baseDisk.fileIdSync?.(path) !== id;
+      const found = this.#baseDisk.fileIdSync?.(path);
+      // Accept either ID. On macOS, exFAT and FAT32 change a file's ID at its first write. On
+      // Windows before libuv 1.51, a path and its descriptor can have different device numbers.
+      return found === undefined || (found !== id && found !== file?.idSync?.());
     } catch {
       // An error such as EIO does not show that the file is gone.
       return false;
@@ -80,15 +85,17 @@ export class DirectoryGuard {
     return path;
   }
 
-  #track(path: string): void {
+  #track(path: string, file: DiskFile): void {
     const { kind } = parseFileName(path.slice(this.#directory.length + 1));
     if (!path.startsWith(`${this.#directory}/`) || (kind !== "log" && kind !== "manifest")) return;
     // No file has the empty ID, so the next check reports a file that is already gone.
-    this.#fileIds.set(path, this.#baseDisk.fileIdSync?.(path) ?? "");
+    this.#files.set(path, { id: this.#baseDisk.fileIdSync?.(path) ?? "", file });
+    // This call makes the file record its ID when it closes.
+    file.idSync?.();
   }
 
   #untrack(path: string): string {
-    this.#fileIds.delete(path);
+    this.#files.delete(path);
     return path;
   }
 
@@ -100,7 +107,7 @@ export class DirectoryGuard {
         if (mode !== "read" || this.#isDirectoryLost()) this.#checked(path);
         const file = disk.openSync(path, mode);
         try {
-          if (mode === "create") this.#track(path);
+          if (mode === "create") this.#track(path, file);
         } catch (error) {
           file.closeSync();
           throw error;

@@ -29,6 +29,11 @@ export interface DiskFile {
   sync(): Promise<void>;
   /** Returns the file size. */
   bytesSync(): number;
+  /**
+   * Returns the file's present ID, in the format of `Disk.fileIdSync`. Never throws. If it was called
+   * while the file was open, it returns the file's final ID after the close.
+   */
+  idSync?(): string | undefined;
   /** Closes the file. Idempotent, and never throws. */
   closeSync(): void;
 }

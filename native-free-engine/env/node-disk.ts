@@ -12,6 +12,7 @@ import { makeDirectory } from "../base/make-directory.ts";
 import { listUserEntries } from "../base/volume-entries.ts";
 import { hasCode, isResourceShortage } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
+import { readFreeBytes } from "./free-space.ts";
 import { fileIdSync, lockDirectory } from "./node-lock.ts";
 
 const flags: Record<OpenMode, string> = { read: "r", create: "wx+", reuse: "r+" };
@@ -24,7 +25,6 @@ const renamePauseMs = 20;
 const asyncUnlink = promisify(fs.unlink);
 const asyncOpen = promisify(fs.open);
 const asyncSync = promisify(fs.fsync);
-const asyncStatfs = promisify(fs.statfs);
 
 export function nodeDisk(): Disk {
   // Keep a descriptor open for each locked directory, so that directory syncs still work when the
@@ -56,10 +56,7 @@ export function nodeDisk(): Disk {
     },
     syncDirectory: (directory) =>
       syncDirectory(directory).catch((error) => syncWithReservedDescriptor(directory, error)),
-    freeBytes: async (directory) => {
-      const stats = await asyncStatfs(directory);
-      return stats.bavail * stats.bsize;
-    },
+    freeBytes: readFreeBytes,
     lock: (directory) => lockAndReserveDescriptor(directory, reserved),
   };
 }
@@ -95,6 +92,8 @@ class NodeFile implements DiskFile {
   #descriptor: number;
   #closing = false;
   #pendingCalls = 0;
+  /** The last result of `idSync`, or undefined if it was never called. */
+  #id: string | undefined;
 
   constructor(path: string, descriptor: number) {
     this.#path = path;
@@ -148,6 +147,17 @@ class NodeFile implements DiskFile {
     return fs.fstatSync(this.#requireDescriptor("fstat")).size;
   }
 
+  idSync(): string | undefined {
+    if (this.#descriptor === -1) return this.#id;
+    try {
+      const { dev, ino } = fs.fstatSync(this.#descriptor, { bigint: true });
+      this.#id = `${dev}:${ino}`;
+    } catch {
+      // Keep the last ID. On NFS, fstat fails once another host has deleted the file.
+    }
+    return this.#id;
+  }
+
   closeSync(): void {
     if (this.#closing) return;
     this.#closing = true;
@@ -178,6 +188,7 @@ class NodeFile implements DiskFile {
   }
 
   #closeDescriptor(): void {
+    if (this.#id !== undefined) this.idSync();
     try {
       fs.closeSync(this.#descriptor);
     } catch {
@@ -241,14 +252,14 @@ function rename(from: string, to: string): void {
   }
 }
 
-const linkUnsupportedCodes = ["EXDEV", "EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];
-
 async function link(from: string, to: string): Promise<void> {
   try {
     // Linux would link a symbolic link itself, which does not keep the target's data.
     return fs.linkSync(fs.lstatSync(from).isSymbolicLink() ? fs.realpathSync(from) : from, to);
   } catch (error) {
-    if (!hasCode(error, ...linkUnsupportedCodes)) throw error;
+    // Systems disagree on the code for an unsupported link: Windows gives EISDIR on exFAT, and
+    // UNKNOWN at the limit of links. An error with another cause also fails the copy.
+    if (hasCode(error, "EEXIST", "ENOENT")) throw error;
   }
   // Create the file before the first await. `copyFile` gives it the mode of the source.
   fs.closeSync(fs.openSync(to, "wx", 0o600));

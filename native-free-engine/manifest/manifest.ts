@@ -359,7 +359,9 @@ export function encodeCurrent(number: number): string {
 
 export function parseCurrent(content: string): CurrentReadResult {
   const { kind, number } = parseFileName(content.slice(0, Math.max(0, content.indexOf(" "))));
-  if (kind === "manifest" && content === encodeCurrent(number)) return { kind: "ok", number };
+  // Git converts the newline in a checkout with core.autocrlf.
+  const line = content.replace("\r\n", "\n");
+  if (kind === "manifest" && line === encodeCurrent(number)) return { kind: "ok", number };
   const preview = JSON.stringify(content.slice(0, 40));
   return { kind: "damaged", what: `expected a manifest name and its checksum, found ${preview}` };
 }

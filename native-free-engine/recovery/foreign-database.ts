@@ -27,7 +27,7 @@ export function rejectForeignDatabase(disk: Disk, directory: string): void {
 function isForeign(disk: Disk, directory: string): boolean {
   const current = tryReadCurrent(disk, directory);
   if (current === undefined) return hasRocksDbBlobFile(disk, directory);
-  if (!/^MANIFEST-\d+\n$/.test(current)) return false;
+  if (!/^MANIFEST-\d+\r?\n$/.test(current)) return false;
   return !disk.listSync(directory).some((name) => hasEverwriteMagic(disk, directory, name));
 }
 

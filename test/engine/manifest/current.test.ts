@@ -85,7 +85,7 @@ test("non-canonical contents are rejected", () => {
     ` ${content}`,
     content.replace(" ", "  "),
     content.toUpperCase(),
-    content.replace("\n", "\r\n"),
+    content.replace("\n", "\r"),
     content.replace("\n", ""),
     content.replace("MANIFEST-000012", "MANIFEST-12"),
     encodeCurrent(12).replace("MANIFEST-000012", "MANIFEST-000013"),
