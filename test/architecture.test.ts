@@ -55,6 +55,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "native-free-engine/base/make-directory.ts",
     "native-free-engine/base/open-file-limit.ts",
     "native-free-engine/base/volume-entries.ts",
+    "native-free-engine/env/free-space.ts",
     "native-free-engine/env/node-disk.ts",
     "native-free-engine/env/node-lock.ts",
     "src/server/files.ts",

@@ -13,6 +13,7 @@ const usingBuild = {
   "large-cache": "./large-cache.mjs",
   linearizability: "./linearizability/main.mjs",
   load: "./load.mjs",
+  macos: "./macos/main.mjs",
   "metrics-overhead": "./metrics-overhead.mjs",
   nemesis: "../nemesis/run.mjs",
   "node-memory": "./node-memory.mjs",
