@@ -104,11 +104,12 @@ function describeIdentifier(node: ts.Identifier): string {
 }
 
 /** The build output, caches and results that .gitignore names, and the .git file of a worktree. */
-const ignored = /(^|\/)node_modules\/|^bench\/results\/|\.(tgz|cpuprofile)$|^\.git$/;
+const ignored =
+  /(^|\/)node_modules\/|^bench\/results\/|\.(tgz|cpuprofile)$|^\.git$|(^|\/)\.(DS_Store$|_)/;
 
 /** Returns the repository's files, relative to its root. Needs no git, so it works in an archive. */
 export function repositoryFiles(): string[] {
-  const nested = [...allFolders, "docs", ".ci"].flatMap((folder) =>
+  const nested = [...allFolders, "docs", ".ci", ".github"].flatMap((folder) =>
     readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).map(
       (name) => `${folder}/${name.replaceAll("\\", "/")}`,
     ),
