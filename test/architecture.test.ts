@@ -79,9 +79,9 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/(client|calls)/|^src/(index|server/(serve|clock)|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
+    "^bin/|^src/(client|calls)/|^src/(index|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
-    "^native-free-engine/(index|inspect|base/(expiry-unit|make-directory|memory|wrong-type))\\.ts",
+    "^native-free-engine/(index|inspect|env/(node-disk|platform)|base/(expiry-unit|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
 );
 
@@ -114,6 +114,10 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
     files: /^src\/server\/storage\/(restore-staging|checkpoint-files)\.ts$/,
     mayImport: /^(src\/|native-free-engine\/((errors|env\/node-disk)\.ts|base\/))/,
   },
+  {
+    files: /^src\/busy-files\.ts$/,
+    mayImport: /^(src\/errors|native-free-engine\/(errors|env\/(retries|system-clock)))\.ts/,
+  },
   // Listeners reach the core through the request service, which alone uses src/calls.
   {
     files: /^src\/server\/(connections|http|listener|redis)\//,
@@ -125,7 +129,8 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   },
   {
     files: /^src\//,
-    mayImport: /^(src\/|native-free-engine\/((index|errors|online-repair)\.ts|base\/))/,
+    mayImport:
+      /^(src\/|native-free-engine\/((index|errors|online-repair|env\/(free-space|platform))\.ts|base\/))/,
   },
   { files: /^bin\/commands\/bench\.ts$/, mayImport: /^(bin\/|bench\/run\.ts)/ },
   { files: /^bin\//, mayImport: kvctlImports },
@@ -287,6 +292,12 @@ describe("names and comments", () => {
         return !/^[a-z0-9]+(-[a-z0-9]+)*$/.test(stem) || banned.test(stem);
       });
     expect(bad).toEqual([]);
+  });
+
+  test("every path can be checked out on macOS and Windows", () => {
+    const paths = repositoryFiles().map((path) => path.toLowerCase());
+    const reserved = /(^|\/)(con|prn|aux|nul|com\d|lpt\d)([./]|$)|[<>:"|?*]|[. ](\/|$)/;
+    expect(paths.filter((path, i) => reserved.test(path) || paths.indexOf(path) < i)).toEqual([]);
   });
 
   test("only package entry points are named index.ts", () => {

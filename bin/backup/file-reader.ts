@@ -8,6 +8,7 @@ import { type FileHandle, open, stat } from "node:fs/promises";
 import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { z } from "zod";
+import { retryFileCall } from "../../src/busy-files.ts";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
 import { messageOf } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
@@ -77,7 +78,7 @@ export class BackupReader {
     try {
       // Check before opening, because opening a named pipe would block.
       if (!(await stat(job.path)).isFile()) throw new Error("it is not a regular file");
-      const file = await open(job.path);
+      const file = await retryFileCall(() => open(job.path));
       return new BackupReader(job, file, (await file.stat()).size);
     } catch (cause) {
       throw readError(job.path, cause);

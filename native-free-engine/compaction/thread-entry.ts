@@ -6,6 +6,7 @@ import { getPriority, setPriority } from "node:os";
 import { loadHash } from "../base/hash.ts";
 import { releaseVersion } from "../base/release.ts";
 import { nodeDisk } from "../env/node-disk.ts";
+import { hasThreadPriorities } from "../env/platform.ts";
 import { systemClock } from "../env/system-clock.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
@@ -34,9 +35,8 @@ const flushSliceMs = 4 * jobSliceMs;
  */
 const workerNiceness = 10;
 
-/** Lowers this thread's priority on Linux. Elsewhere `setPriority` affects the whole process. */
 function lowerThreadPriority(): void {
-  if (process.platform !== "linux") return;
+  if (!hasThreadPriorities()) return;
   try {
     if (getPriority() < workerNiceness) setPriority(workerNiceness);
   } catch {

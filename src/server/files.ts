@@ -1,7 +1,6 @@
-/** The server's file access: settings, console files and free disk space. */
+/** The server's file access: settings and console files. */
 
 import { readFileSync, statSync } from "node:fs";
-import { statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isObject } from "../core/admin/handler.ts";
@@ -90,10 +89,4 @@ export function readConsoleFile(name: string): Uint8Array {
     const message = `cannot read dist/console/${name}; reinstall everwrite, and do not bundle it`;
     throw new ClusterError("ROUTE_UNKNOWN", message, { cause });
   }
-}
-
-/** Returns the space that this process may still use on the file system of `directory`. */
-export async function readFreeBytes(directory: string): Promise<number> {
-  const { bavail, bsize } = await statfs(directory);
-  return Math.max(0, bavail * bsize);
 }

@@ -1,12 +1,12 @@
 /** Divides the process's memory and file descriptors among the parts of a node. */
 
-import { freemem, totalmem } from "node:os";
 import { cacheBytesMax } from "../../native-free-engine/base/limits.ts";
 import {
   availableMemoryBytes,
   bufferScale,
   type CachePolicy,
 } from "../../native-free-engine/base/memory.ts";
+import { availableMemoryFraction } from "../../native-free-engine/env/platform.ts";
 
 /** Leaves room for other clients beside 10,000 watches over HTTP. */
 const connectionsMax = 12_000;
@@ -75,7 +75,7 @@ export function cacheBudget(
 }
 
 function systemMemory(): MemoryProbe {
-  return { limitBytes: availableMemoryBytes(), availableFraction: () => freemem() / totalmem() };
+  return { limitBytes: availableMemoryBytes(), availableFraction: availableMemoryFraction };
 }
 
 /** Returns a buffer size, reduced if the machine or container has little memory. */

@@ -5,6 +5,7 @@
 
 import { randomBytes } from "node:crypto";
 import { performance, queueMicrotask, sleep } from "../../native-free-engine/base/real-timers.ts";
+import { readFreeBytes } from "../../native-free-engine/env/free-space.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
 import type { NodeId } from "../core/base/ids.ts";
@@ -28,7 +29,6 @@ import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
 import { Driver } from "./driver.ts";
-import { readFreeBytes } from "./files.ts";
 import type { Admission, IncomingConnection, MainListener } from "./listener/listener.ts";
 import type { Listeners } from "./listener/listeners.ts";
 import { JobAudit } from "./logging/job-audit.ts";

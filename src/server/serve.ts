@@ -1,4 +1,5 @@
 /** Starts a node for `kvctl serve` from a configuration file, environment variables and flags. */
+import { retryFileCall } from "../busy-files.ts";
 import { mergeConfigSources, type NodeConfig } from "./config/config.ts";
 import { readConfigFile } from "./files.ts";
 import { type RunningNode, startNode } from "./server.ts";
@@ -11,7 +12,8 @@ export async function serveNode(
   environment: Readonly<Record<string, string | undefined>>,
   flags: Readonly<Record<string, unknown>>,
 ): Promise<RunningNode> {
-  const file = configPath === undefined ? {} : readConfigFile(configPath);
+  const file =
+    configPath === undefined ? {} : await retryFileCall(() => readConfigFile(configPath));
   // `kvctl serve` logs by default, unlike `startNode`.
   const config = mergeConfigSources({ file: { logLevel: "info", ...file }, environment, flags });
   // The cast is safe because startNode validates the configuration before using it.

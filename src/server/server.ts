@@ -2,6 +2,7 @@
 
 import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
 import { syncTimesOf } from "../../native-free-engine/online-repair.ts";
+import { retryFileCall } from "../busy-files.ts";
 import type { ClusterError } from "../errors.ts";
 import { pathSettings } from "../node-settings.ts";
 import { Healer } from "../store/healing/healer.ts";
@@ -48,7 +49,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const log = events.wrap(await openLog(settings.logLevel));
   const openResources: { close(): Promise<void> }[] = [];
   try {
-    const auth = new Authenticator(settings, { log, now: clock.wall });
+    const auth = await retryFileCall(() => new Authenticator(settings, { log, now: clock.wall }));
     openResources.push({ close: async () => auth.files.close() });
     const healer = new Healer(log);
     const engine = await openNodeEngine(settings, healer);

@@ -10,7 +10,6 @@ import {
   dateNow,
   setInterval,
 } from "../../../native-free-engine/base/real-timers.ts";
-import { isResourceShortage } from "../../../native-free-engine/errors.ts";
 import type { CertificateExpiry } from "../../core/admin/report.ts";
 import { certificateWarningMs } from "../../core/base/limits.ts";
 import { ClusterError, isError, messageOf } from "../../errors.ts";
@@ -143,10 +142,10 @@ export class CredentialFiles {
     } catch (error) {
       const why = messageOf(error);
       if (why !== transientFailure) this.#log.error("protection.kept", { paths, why });
-      // Retry at the next check. Otherwise a token that was revoked while the process had no file
-      // descriptors would stay valid, and a certificate installed too early would never be used.
-      if (error instanceof NotValidNowError || (isError(error) && isResourceShortage(error.cause)))
-        watched.transientFailure = why;
+      // Retry at the next check. Otherwise a token that was revoked while its file was unreadable
+      // would stay valid, and a certificate installed too early would never be used.
+      const isReadError = isError(error) && isError(error.cause) && "syscall" in error.cause;
+      if (error instanceof NotValidNowError || isReadError) watched.transientFailure = why;
       return [];
     }
   }

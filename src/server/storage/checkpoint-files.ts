@@ -1,9 +1,11 @@
 /** File system helpers that locate, create and copy checkpoint directories. */
+
 import fs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
+import { retryFileCall } from "../../busy-files.ts";
 import {
   checkpointsDirectoryName,
   findDatabaseDirectory,
@@ -73,14 +75,14 @@ export async function makeCheckpointDirectory(path: string): Promise<void> {
 
 /** Renames `from` and syncs the parent directory. */
 export async function renameDurably(from: string, to: string): Promise<void> {
-  disk.renameSync(from, to);
+  await retryFileCall(() => disk.renameSync(from, to));
   await disk.syncDirectory(dirname(to));
 }
 
 /** Removes a temporary directory recursively. Ignores errors, because a leftover is harmless. */
 export async function removeDirectory(path: string): Promise<void> {
   try {
-    await fs.promises.rm(path, { recursive: true, force: true });
+    await retryFileCall(() => fs.promises.rm(path, { recursive: true, force: true }));
   } catch {
     // Ignore the error. With ENOTDIR, for example, there is nothing to remove.
   }
@@ -113,10 +115,12 @@ export function findNonRegularFile(directory: string): string | undefined {
 export async function copyFiles(from: string, to: string): Promise<void> {
   for (const { name } of dataEntries(from)) {
     const path = join(to, name);
-    await fs.promises.copyFile(join(from, name), path, fs.constants.COPYFILE_FICLONE);
+    await retryFileCall(() =>
+      fs.promises.copyFile(join(from, name), path, fs.constants.COPYFILE_FICLONE),
+    );
     // The source may be read-only, and Windows can only sync a file that is open for writing.
-    await fs.promises.chmod(path, 0o600);
-    const file = disk.openSync(path, "reuse");
+    await retryFileCall(() => fs.promises.chmod(path, 0o600));
+    const file = await retryFileCall(() => disk.openSync(path, "reuse"));
     await file.sync().finally(() => file.closeSync());
   }
   await disk.syncDirectory(to);

@@ -2,11 +2,13 @@
  * Keeps a node's database, which contains cluster secrets, in a directory with mode 0700. That is
  * the data directory if the node can change its mode, and otherwise a subdirectory.
  */
+
 import { accessSync, chmodSync, constants, lstatSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { parseFileName } from "../../../native-free-engine/base/file-names.ts";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
+import { hasUnixModes } from "../../../native-free-engine/env/platform.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import {
   checkpointsDirectoryName,
@@ -27,7 +29,7 @@ const worldWrite = 0o002;
 export function prepareDirectory(data: string): string {
   try {
     makeDirectory(data, 0o700);
-    if (process.platform === "win32") return findDatabaseDirectory(data);
+    if (!hasUnixModes()) return findDatabaseDirectory(data);
     const directory = choosePrivateDirectory(data);
     accessSync(directory, constants.W_OK);
     return directory;

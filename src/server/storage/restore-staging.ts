@@ -3,13 +3,15 @@
  * so the files are staged in a subdirectory and then moved up. CURRENT moves last and commits the
  * restore. After a crash before that, the node refuses to start and the restore can be repeated.
  */
-import { existsSync, lstatSync, rmdirSync } from "node:fs";
-import { rm } from "node:fs/promises";
+
+import { existsSync, lstatSync } from "node:fs";
+import { rm, rmdir } from "node:fs/promises";
 import { join } from "node:path";
 import { currentFileName, parseFileName } from "../../../native-free-engine/base/file-names.ts";
 import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { hasCode } from "../../../native-free-engine/errors.ts";
+import { retryFileCall } from "../../busy-files.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import { checkpointsDirectoryName, findDatabaseDirectory } from "../../volumes.ts";
 import { prepareDirectory, unusableDirectory } from "./private-directory.ts";
@@ -68,7 +70,8 @@ export async function installDatabase<T>(
       await lock.release();
     }
   } catch (cause) {
-    if (!existed && disk.isEmptySync(data)) rmdirSync(data);
+    // This fails if the directory is not empty. Report the original error in any case.
+    if (!existed) await rmdir(data).catch(() => undefined);
     if (cause instanceof ClusterError) throw cause;
     const message = `cannot restore into ${data}: ${messageOf(cause)}`;
     if (hasCode(cause, "LOCKED")) throw new ClusterError("DATA_DIR_LOCKED", message, { cause });
@@ -79,16 +82,17 @@ export async function installDatabase<T>(
 
 async function stageAndCommit<T>(directory: string, build: (staging: string) => Promise<T>) {
   const staging = join(directory, stagingName);
-  const moveUp = (name: string) => disk.renameSync(join(staging, name), join(directory, name));
+  const moveUp = (name: string) =>
+    retryFileCall(() => disk.renameSync(join(staging, name), join(directory, name)));
   await removeStagedFiles(directory);
   try {
     disk.makeDirectorySync(staging);
     const result = await build(staging);
     for (const name of disk.listSync(staging)) {
-      if (name !== currentFileName && isDatabaseFile(name)) moveUp(name);
+      if (name !== currentFileName && isDatabaseFile(name)) await moveUp(name);
     }
     await disk.syncDirectory(directory);
-    moveUp(currentFileName);
+    await moveUp(currentFileName);
     await disk.syncDirectory(directory);
     return result;
   } finally {
@@ -100,9 +104,9 @@ async function stageAndCommit<T>(directory: string, build: (staging: string) => 
 async function removeStagedFiles(directory: string): Promise<void> {
   if (hasUnfinishedRestore(directory)) {
     for (const name of disk.listSync(directory).filter(isDatabaseFile)) {
-      await disk.remove(join(directory, name));
+      await retryFileCall(() => disk.remove(join(directory, name)));
     }
     await disk.syncDirectory(directory);
   }
-  await rm(join(directory, stagingName), { recursive: true, force: true });
+  await retryFileCall(() => rm(join(directory, stagingName), { recursive: true, force: true }));
 }

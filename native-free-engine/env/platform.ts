@@ -1,0 +1,20 @@
+/** Differences between operating systems in file modes, memory statistics and thread priority. */
+import os from "node:os";
+
+/** False on Windows, which uses ACLs. Its modes show only the read-only attribute. */
+export function hasUnixModes(): boolean {
+  return process.platform !== "win32";
+}
+
+/** True on Linux. Elsewhere `os.setPriority` affects the whole process. */
+export function hasThreadPriorities(): boolean {
+  return process.platform === "linux";
+}
+
+/** Returns the fraction of the host's memory that is free or reclaimable, or 1 if it is unknown. */
+export function availableMemoryFraction(): number {
+  if (process.platform !== "darwin") return os.freemem() / os.totalmem();
+  // On macOS, `freemem` omits reclaimable pages. So does `availableMemory` before libuv 1.52.
+  const [major = 0, minor = 0] = process.versions.uv.split(".").map(Number);
+  return major > 1 || minor >= 52 ? process.availableMemory() / os.totalmem() : 1;
+}
