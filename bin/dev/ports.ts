@@ -72,11 +72,13 @@ async function probePorts(ports: readonly number[], hint: string): Promise<numbe
   const servers = ports.map(() => createServer((socket) => socket.destroy()));
   try {
     for (const [i, server] of servers.entries()) {
-      await once(server.listen(ports[i], host), "listening").catch((cause: { code?: string }) => {
-        const reason = cause.code === "EADDRINUSE" ? "the port is in use" : messageOf(cause);
-        const message = `cannot listen on ${host}:${ports[i]}: ${reason}`;
-        throw new CommandError("ADDRESS_UNAVAILABLE", message, { hint, cause });
-      });
+      await once(server.listen({ host, port: ports[i], exclusive: true }), "listening").catch(
+        (cause: { code?: string }) => {
+          const reason = cause.code === "EADDRINUSE" ? "the port is in use" : messageOf(cause);
+          const message = `cannot listen on ${host}:${ports[i]}: ${reason}`;
+          throw new CommandError("ADDRESS_UNAVAILABLE", message, { hint, cause });
+        },
+      );
     }
     return servers.map((server) => (server.address() as AddressInfo).port);
   } finally {

@@ -75,7 +75,8 @@ export class Port {
     return new Promise((resolve, reject) => {
       // Errors after a successful bind are ignored. They are transient, like EMFILE from accept.
       this.#server.on("error", (error) => reject(listenError(this.#options, error)));
-      this.#server.listen({ host, port, backlog }, () => {
+      // Without `exclusive`, workers of node:cluster share the port, although their databases differ.
+      this.#server.listen({ host, port, backlog, exclusive: true }, () => {
         const bound = this.#server.address() as AddressInfo;
         resolve({ host: bound.address, port: bound.port });
       });
