@@ -83,6 +83,7 @@ async function exportEntries(invocation: Invocation): Promise<void> {
   await readDirectory(invocation, exportEngine, exportNode);
   formatter.warnOfOmittedFields();
   formatter.warnOfFormulas();
+  formatter.warnOfConvertedCells();
 }
 
 function progressLine(done: number, started: number): string {
@@ -127,6 +128,7 @@ async function exportCluster(invocation: Invocation): Promise<void> {
     if (output.isClosed) return;
     formatter.warnOfOmittedFields();
     formatter.warnOfFormulas();
+    formatter.warnOfConvertedCells();
     formatter.warnOfOmittedSettings(exported);
     if (bucket === undefined && !allBuckets)
       await warnOfOmittedBuckets(invocation, client, created);

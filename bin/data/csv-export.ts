@@ -5,6 +5,7 @@
 
 import { type Encoding, encode, escapeBytes, tryDecodeUtf8 } from "../cli/bytes.ts";
 import { CommandError } from "../cli/exit.ts";
+import { mayBeConverted } from "./spreadsheet-cells.ts";
 
 export const exportDelimiters = [",", ";", "|", "\t"];
 
@@ -32,6 +33,12 @@ export function csvRow(key: Uint8Array, value: Uint8Array, delimiter: string, en
   }
   const first = resemblesHeader(keyText, valueText) ? `'${keyText}` : escapeFormula(keyText);
   return `${quoteCell(first)}${delimiter}${quoteCell(escapeFormula(valueText))}\r\n`;
+}
+
+/** True if a spreadsheet may change the cell. An apostrophe would protect it, but scripts read the file too. */
+export function isUnprotected(bytes: Uint8Array, encoding: Encoding): boolean {
+  const text = cellText(bytes, encoding) ?? "";
+  return !needsEscape(text) && mayBeConverted(text);
 }
 
 /** Removes the apostrophes that `csvRow` added. */

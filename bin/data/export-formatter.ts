@@ -11,7 +11,7 @@ import { formatTtl, plural } from "../cli/units.ts";
 import { isRedisBucket } from "./bucket-kinds.ts";
 import { collectionMember } from "./collection-fields.ts";
 import { pnCounterTotal } from "./counters.ts";
-import { csvHeader, csvRow, exportDelimiters, isFormula } from "./csv-export.ts";
+import { csvHeader, csvRow, exportDelimiters, isFormula, isUnprotected } from "./csv-export.ts";
 import { entryLine, formatEntry, type LineFormat, withMembers } from "./entry-lines.ts";
 
 type ExportFormat = LineFormat | "csv";
@@ -38,6 +38,8 @@ export class ExportFormatter {
   #omittedExpiryCount = 0;
   #omittedBucketNameCount = 0;
   #formulaRowCount = 0;
+  #unprotectedKeyCount = 0;
+  #unprotectedValueCount = 0;
 
   constructor({ options, output }: Invocation) {
     this.#format = parseFormat(options);
@@ -96,7 +98,11 @@ export class ExportFormatter {
       this.#omittedExpiryCount += 1;
     if (bucket !== "") this.#omittedBucketNameCount += 1;
     const value = total === undefined ? values[0]! : Buffer.from(`${total}`);
-    if (this.#format === "csv") return csvRow(key, value, this.#delimiter, encoding);
+    if (this.#format === "csv") {
+      if (isUnprotected(key, encoding)) this.#unprotectedKeyCount += 1;
+      if (isUnprotected(value, encoding)) this.#unprotectedValueCount += 1;
+      return csvRow(key, value, this.#delimiter, encoding);
+    }
     const line = formatEntry(key, value, { format: "tsv", encoding });
     if (encoding === "text" && line.split(/[\t\r\n]"?|^"/).some(isFormula))
       this.#formulaRowCount += 1;
@@ -137,6 +143,15 @@ export class ExportFormatter {
       const message = `${this.#name} omits the ${what} of ${entries}; use --format ndjson`;
       warn(this.#output, { code, message });
     }
+  }
+
+  warnOfConvertedCells(): void {
+    const [keys, values] = [this.#unprotectedKeyCount, this.#unprotectedValueCount];
+    if (keys + values === 0) return;
+    const message =
+      `a spreadsheet may change ${plural(keys, "key")} and ${plural(values, "value")}, as it ` +
+      "turns 007 into 7 and 3/4 into a date; to edit the file, import both columns as text";
+    warn(this.#output, { code: "CELLS_MAY_CHANGE", message });
   }
 
   /** TSV has no escapes, because scripts and `import --format tsv` read its fields unchanged. */

@@ -2,6 +2,7 @@ import { parse } from "csv-parse/sync";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { csvHeader, csvRow, exportDelimiters } from "../../bin/data/csv-export.ts";
+import { mayBeConverted } from "../../bin/data/spreadsheet-cells.ts";
 import { parseInputOptions } from "../../bin/import/options.ts";
 import { readRecords } from "../../bin/import/reader.ts";
 import { newDatabase } from "./run-kvctl.ts";
@@ -108,4 +109,23 @@ test("export --format csv refuses binary data, which round-trips with --base64",
   const { stdout } = await source.run("export", "--format", "csv", "--base64");
   await target.feed(stdout, "import", "-", "--base64");
   expect((await target.run("get", "k")).bytes.toString("hex")).toBe("f800");
+});
+
+test("text that a spreadsheet reads as a number, date, time or boolean may be converted", () => {
+  const converted =
+    "007|3/4|1-2|1.10|.5|-0|1e5|12E3|1,000|5%|$5|(5)| 7|1234567890123456789|2024-01-02|" +
+    "2024-01-02T03:04:05Z|9:30|9 PM|MARCH1|1-Sep|Jan 2, 2024|true";
+  const kept = '|0|7|-5|1.25|user:007|v1.10|Ada|May|TRUE|{"a":1}|[1]|e5|12 Main St';
+  expect(converted.split("|").filter((text) => !mayBeConverted(text))).toEqual([]);
+  expect(kept.split("|").filter(mayBeConverted)).toEqual([]);
+});
+
+test("export --format csv warns of cells that a spreadsheet may convert, and writes them unchanged", async () => {
+  const { feed, run } = newDatabase();
+  await feed(lines(["007", "00123"], ["7", "3/4"]), "import", "-");
+  expect(await run("export", "--format", "csv")).toMatchObject({
+    code: 0,
+    stdout: `${csvHeader(",")}007,00123\r\n7,3/4\r\n`,
+    stderr: expect.stringMatching(/may change 1 key and 2 values.*as text/),
+  });
 });
