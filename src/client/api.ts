@@ -332,7 +332,7 @@ export interface Updated<V = Uint8Array> extends Stored {
 export interface ScanOptions {
   /** Returns only keys that start with these bytes. Default: all keys. */
   readonly prefix?: BytesInput | undefined;
-  /** Maximum number of keys to return. Default: no limit. */
+  /** Maximum number of keys to return. Default: Infinity. */
   readonly limit?: number | undefined;
   /** Timeout for each page of results, not for the whole scan. Default: the client's timeout. */
   readonly timeoutMs?: number | undefined;
@@ -420,7 +420,7 @@ export type AtomicOptions = Pick<CallOptions, "timeoutMs" | "signal">;
 
 /**
  * One operation of `atomic`. It sees the effects of the earlier ones. As in `set`, an `ifVersion` that
- * is undefined requires an absent key. A `check` needs `ifVersion` or `ifAbsent`.
+ * is undefined requires an absent key. A `check` needs `ifVersion` or `ifAbsent`. `by` defaults to 1.
  */
 export type AtomicOperation<V = Uint8Array> = { readonly key: BytesInput } & (
   | { readonly type: "get" }
@@ -429,9 +429,13 @@ export type AtomicOperation<V = Uint8Array> = { readonly key: BytesInput } & (
       readonly type: "set";
       readonly value: ValueInput<V>;
       readonly ttlMs?: number | undefined;
+      readonly expiresAt?: number | undefined;
     } & Conditions)
   | ({ readonly type: "delete" } & Pick<Conditions, "ifVersion">)
-  | { readonly type: "increment"; readonly by: number; readonly initialTtlMs?: number | undefined }
+  | ({ readonly type: "increment"; readonly by?: number | undefined } & Pick<
+      IncrementOptions,
+      "initialTtlMs" | "ttlMs" | "expiresAt"
+    >)
 );
 
 /** The result of each type of operation. `value` and `version` are undefined for an absent key. */

@@ -31,9 +31,9 @@ type Input = AtomicOperation<unknown>;
 const fieldsByType: Readonly<Record<Input["type"], readonly string[]>> = {
   get: [],
   check: ["ifVersion", "ifAbsent"],
-  set: ["value", "ttlMs", "ifVersion", "ifAbsent"],
+  set: ["value", "ttlMs", "expiresAt", "ifVersion", "ifAbsent"],
   delete: ["ifVersion"],
-  increment: ["by", "initialTtlMs"],
+  increment: ["by", "initialTtlMs", "ttlMs", "expiresAt"],
 };
 
 export async function runAtomic(
@@ -93,11 +93,13 @@ function encodeOperation(bucket: string, input: Input, codec: ValueCodec): KeyOp
   const condition = checkedCondition(input as Conditions);
   if (input.type === "set") {
     const value = checkedValue(codec.encode(input.value, input.key));
-    return toKeyOperation(key, { type: "set", value, ttlMs: input.ttlMs, condition });
+    const { ttlMs, expiresAt } = input;
+    return toKeyOperation(key, { type: "set", value, ttlMs, expiresAt, condition });
   }
   if (input.type !== "increment") return toKeyOperation(key, { type: input.type, condition });
-  checkIncrement(input.by, {});
-  return toKeyOperation(key, { type: "increment", by: input.by, initialTtlMs: input.initialTtlMs });
+  const { by = 1, initialTtlMs, ttlMs, expiresAt } = input;
+  checkIncrement(by, {});
+  return toKeyOperation(key, { type: "increment", by, initialTtlMs, ttlMs, expiresAt });
 }
 
 function decodeResult(

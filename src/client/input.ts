@@ -193,7 +193,7 @@ export function checkedSignal(input: AbortSignal | undefined): AbortSignal | und
 }
 
 export function checkedLimit(input: number | undefined): number {
-  if (input === undefined) return Number.POSITIVE_INFINITY;
+  if (input === undefined || input === Number.POSITIVE_INFINITY) return Number.POSITIVE_INFINITY;
   if (Number.isInteger(input) && input >= 0) return input;
   const message = `limit must be a non-negative integer, got ${describeValue(input)}`;
   throw new ClusterError("RANGE_INVALID", message);

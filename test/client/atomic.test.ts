@@ -127,3 +127,30 @@ test("competing transfers all finish, and every read sees their sum", async () =
   for await (const [, { value }] of db.scan({ prefix: "account/" })) listed.push(value);
   expect(sumOf(listed)).toBe(400);
 });
+
+test("set and increment take an expiry time, and an increment adds 1 by default", async () => {
+  const expiresAt = Date.now() + 600_000;
+  await db.setMany(["count", "past", "ttl"].map((name) => [`at/${name}`, 5]));
+  await db.atomic([
+    { ...set("at/set", 1), expiresAt },
+    { type: "increment", key: "at/count", expiresAt },
+    { ...set("at/past", 1), expiresAt: 1 },
+    { ...add("at/ttl", 1), ttlMs: 600_000 },
+  ]);
+  expect(await db.getMany(["at/set", "at/count", "at/past"])).toMatchObject([
+    { value: 1, expiries: [expiresAt] },
+    { value: 6, expiries: [expiresAt] },
+    { value: undefined },
+  ]);
+  const keys = await db.keys({ prefix: "at/", limit: Infinity }).toArray();
+  expect(keys).toEqual(["at/count", "at/set", "at/ttl"]);
+  expect(await db.ttl("at/ttl")).toBeLessThanOrEqual(600_000);
+});
+
+test.each([
+  ["INVALID_ARGUMENT", { ...set("k", 1), expiresAt: 1, ttlMs: 1 }],
+  ["INVALID_ARGUMENT", { ...add("k", 1), expiresAt: 1, initialTtlMs: 1 }],
+  ["TTL_INVALID", { ...set("k", 1), expiresAt: Number.NaN }],
+])("%s for the expiry of %j", async (code, operation) => {
+  await expect(db.atomic([get("k"), operation])).rejects.toMatchObject({ code, index: 1 });
+});

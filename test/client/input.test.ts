@@ -156,7 +156,8 @@ describe("numeric options", () => {
     expect([input.checkedQuorum("r", 7), toWireTtl(0.5)]).toEqual([7, 1]);
     // On the wire, 0 means no expiry and undefined means the bucket's TTL.
     expect([toWireTtl(Number.POSITIVE_INFINITY), toWireTtl(undefined)]).toEqual([0, undefined]);
-    expect(input.checkedLimit(undefined)).toBe(Number.POSITIVE_INFINITY);
+    for (const limit of [undefined, Infinity])
+      expect(input.checkedLimit(limit)).toBe(Number.POSITIVE_INFINITY);
   });
 });
 

@@ -1,5 +1,8 @@
 /** Handles `POST /v1/atomic`. */
+
 import { z } from "zod";
+import { unixSecondsMax, unixSecondsMin } from "../../../native-free-engine/base/expiry-unit.ts";
+import type { Expiry } from "../../calls/writes.ts";
 import { transactionLimits } from "../../core/base/limits.ts";
 import type { OperationResult } from "../../core/updates/atomic.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
@@ -21,17 +24,31 @@ import { jsonResponse } from "./responses.ts";
 export const atomicBodyBytesMax = 10 << 20;
 
 const { key, value, valueBase64, ttlMs, ifVersion, ifAbsent } = itemFields;
+const expiresAt = ttlSchema
+  .optional()
+  .meta({ description: "Unix milliseconds. Instead of `ttlMs`." });
 const operation = z.discriminatedUnion("type", [
   z.strictObject({ type: z.literal("get"), key }),
   z.strictObject({ type: z.literal("check"), key, ifVersion, ifAbsent }),
   z
-    .strictObject({ type: z.literal("set"), key, value, valueBase64, ttlMs, ifVersion, ifAbsent })
+    .strictObject({
+      type: z.literal("set"),
+      key,
+      value,
+      valueBase64,
+      ttlMs,
+      expiresAt,
+      ifVersion,
+      ifAbsent,
+    })
     .refine(hasOneValue, oneValueRule),
   z.strictObject({ type: z.literal("delete"), key, ifVersion }),
   z.strictObject({
     type: z.literal("increment"),
     key,
-    by: z.int(),
+    by: z.int().default(1),
+    ttlMs,
+    expiresAt,
     initialTtlMs: ttlSchema.optional(),
   }),
 ]);
@@ -76,10 +93,25 @@ export const runAtomic = withJsonBody(
 function decodeOperation(item: Item, query: Query): DecodedOperation {
   const key = decodeKey(item.key);
   if (item.type === "increment")
-    return { type: item.type, key, by: item.by, initialTtlMs: ttlOf(item.initialTtlMs) };
+    return {
+      type: item.type,
+      key,
+      by: item.by,
+      initialTtlMs: ttlOf(item.initialTtlMs),
+      ...expiryIn(item),
+    };
   const condition = conditionOf(item);
   if (item.type !== "set") return { type: item.type, key, condition };
-  return { type: item.type, key, value: valueIn(item, query), ttlMs: ttlOf(item.ttlMs), condition };
+  return { type: item.type, key, value: valueIn(item, query), ...expiryIn(item), condition };
+}
+
+/** Refuses a time in seconds, which would delete the key. A process warning would not reach the caller. */
+function expiryIn(item: Extract<Item, { type: "set" | "increment" }>): Expiry {
+  const time = ttlOf(item.expiresAt);
+  if (time === undefined || time < unixSecondsMin || time >= unixSecondsMax)
+    return { ttlMs: ttlOf(item.ttlMs), expiresAt: time };
+  const problem = `expiresAt ${time} looks like seconds, but must be milliseconds since 1970`;
+  throw new ClusterError("TTL_INVALID", `${problem}; multiply it by 1000`);
 }
 
 function describeResult({ value, version, count }: OperationResult, query: Query): object {

@@ -43,6 +43,8 @@ test.each([
   ["412 PRECONDITION_FAILED", { type: "check", key: "text", ifAbsent: true }],
   ["409 WRONG_TYPE", { type: "increment", key: "text", by: 1 }],
   ["400 INVALID_ARGUMENT", { type: "check", key: "text" }],
+  ["400 TTL_INVALID", { type: "increment", key: "n", expiresAt: 2_000_000_000 }],
+  ["400 INVALID_ARGUMENT", { type: "set", key: "n", value: "", expiresAt: 1, ttlMs: 1 }],
   ["400 KEY_EMPTY", { type: "get", key: "" }],
 ])("%s has the index of the operation", async (outcome, operation) => {
   const response = await post([{ type: "set", key: "text", value: "text" }, operation]);
@@ -85,4 +87,15 @@ test("no client may send a step of a transaction", () => {
   const command = { kind: "update", key: keyOf("c", Buffer.from("a")), update } as never;
   const refusal = authorizeCommand({ name: "admin", role: "admin", scopes: undefined }, command);
   expect(refusal?.code).toBe("FORBIDDEN");
+});
+
+test("set and increment take an expiry time, and an increment adds 1 by default", async () => {
+  const expiresAt = Date.now() + 600_000;
+  await post([
+    { type: "set", key: "at/set", value: "1", expiresAt },
+    { type: "increment", key: "at/count", expiresAt },
+  ]);
+  await using client = await node.client({ token: admin, valueEncoding: "utf8" });
+  const found = { value: "1", expiries: [expiresAt] };
+  expect(await client.bucket("c").getMany(["at/set", "at/count"])).toMatchObject([found, found]);
 });
