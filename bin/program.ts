@@ -19,6 +19,7 @@ import {
 } from "./cli/command-line.ts";
 import { describeFailure, exitCodes, usageError } from "./cli/exit.ts";
 import { readText } from "./cli/files.ts";
+import { withParsedLocations } from "./cli/locations.ts";
 import { createOutput, type Output, type Streams } from "./cli/output.ts";
 import { abortCommand } from "./commands/abort.ts";
 import { backupCommand } from "./commands/backup.ts";
@@ -217,7 +218,7 @@ async function run(spec: CommandSpec, request: CommandRequest): Promise<number> 
   };
   process.on("SIGINT", interrupt);
   try {
-    return (await spec.run(invocation)) ?? exitCodes.ok;
+    return (await spec.run(withParsedLocations(spec, invocation))) ?? exitCodes.ok;
   } finally {
     process.off("SIGINT", interrupt);
   }

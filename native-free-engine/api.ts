@@ -158,13 +158,13 @@ export interface SetOptions extends PutOptions {
   readonly ifAbsent?: boolean | undefined;
 }
 
-export interface UpdateOptions extends WriteOptions {
+export interface UpdateOptions extends WriteOptions, EntryOptions {
   /** New time to live in milliseconds, or Infinity for none. Default: keep the expiry time. */
   readonly ttlMs?: number | undefined;
 }
 
 export interface IncrementOptions extends UpdateOptions {
-  /** The TTL if this call creates the key, as for a fixed window. Not allowed with `ttlMs`. */
+  /** The TTL if this call creates the key, as for a fixed window. Excludes other expiry options. */
   readonly initialTtlMs?: number | undefined;
 }
 
@@ -179,7 +179,7 @@ export type UpdateFunction<V> = (
 
 /** The expiry of one entry. Set at most one of these options. */
 export interface EntryOptions {
-  /** Time to live in milliseconds: above 0, at most ten years. Default: no expiry. */
+  /** Time to live in milliseconds: above 0, at most ten years, or Infinity. Default: no expiry. */
   readonly ttlMs?: number | undefined;
   /** Expiry time in Unix milliseconds, or Infinity for never. May be in the past. */
   readonly expiresAt?: number | undefined;
@@ -438,7 +438,7 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
   /**
    * Applies the operations atomically, even across a crash. Rejects with the same errors as `put`,
    * or with BATCH_TOO_LARGE if the batch exceeds 128 MiB. Unknown fields of an operation are
-   * ignored, with one process warning if they look like a misspelt option.
+   * ignored, with one process warning if they look like a misspelt option or a condition.
    */
   batch<E extends ValueEncoding>(
     operations: readonly (
@@ -470,7 +470,8 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
   deleteMany(keys: Iterable<BytesInput>, options?: WriteOptions): Promise<void>;
   /**
    * Deletes the keys in a range (default: all keys) and returns their number. Works in batches of
-   * 1,000, so it is not atomic. Keys written during the call may or may not be deleted.
+   * 1,000, so it is not atomic. Keys written during the call may or may not be deleted. A bound
+   * that is `undefined` causes a process warning, or INVALID_ARGUMENT if no other bound is set.
    */
   clear(options?: ClearOptions): Promise<number>;
   /**
@@ -597,7 +598,7 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
    * Creates a consistent copy of the database while writes continue, hard-linking tables where
    * possible. Rejects with DIRECTORY_INVALID if `directory` exists and is not empty.
    */
-  checkpoint(directory: string): Promise<void>;
+  checkpoint(directory: string | URL): Promise<void>;
   /**
    * Estimates the bytes that `range` (default: all keys) occupies in tables, blob files and
    * memtables. For each table that holds a bound, the error is at most one block plus 1/16 of the

@@ -411,7 +411,7 @@ export class LsmEngine
     return this.#trackCall(this.#compact(range));
   }
 
-  checkpoint(directory: string): Promise<void> {
+  checkpoint(directory: string | URL): Promise<void> {
     return this.#trackCall(this.#checkpoint(directory));
   }
 
@@ -487,7 +487,10 @@ export class LsmEngine
   #prepareUpdate(options: IncrementOptions, names: Record<string, true>): UpdateSettings {
     this.#checkWritable();
     checkOptions(options, names);
+    const hasTime =
+      hasExpiryOption(options) && (options.expiresAt ?? options.expiresAtMs) !== undefined;
     return {
+      expiry: hasTime ? expiryOf(options, this.#components.clock.now()) : undefined,
       sync: options.sync ?? this.#syncByDefault,
       usesReserve: (options.useReservedSpace ?? options.frees) === true,
       ttlMs: options.ttlMs,
@@ -516,14 +519,15 @@ export class LsmEngine
     await new ManualCompaction(this.#components, bounds, () => this.#checkOpen()).run();
   }
 
-  async #checkpoint(directory: string): Promise<void> {
+  async #checkpoint(location: string | URL): Promise<void> {
+    const directory = absolutePath(location);
     if (typeof directory !== "string" || directory === "") {
       throw argumentError(`directory must be a path, got ${describeType(directory)}`);
     }
     this.#checkWritable();
     this.#components.diskSpace.checkWriteAllowed("normal");
     try {
-      await createCheckpoint(this.#components, absolutePath(directory));
+      await createCheckpoint(this.#components, directory);
     } catch (error) {
       throw wrapSystemError(error, "checkpoint");
     }

@@ -9,6 +9,7 @@ import type { DecodedValue, KeyEncoding, ValueEncoding } from "./base/value-enco
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
 import { newIdentity, openLocalEngine } from "./open-local.ts";
+import { warnIfNodeDirectory } from "./recovery/node-directory.ts";
 import type { SalvageReport } from "./tools/salvage.ts";
 import type { VerifyReport } from "./tools/verify.ts";
 
@@ -70,30 +71,33 @@ export type { VerifyProblem, VerifyReport } from "./tools/verify.ts";
 /**
  * Opens the database in the directory `location`, creating it by default. Rejects with LOCKED if it
  * is already open for writing, CORRUPTION if a file is damaged, OPTION_INVALID for a bad option, or
- * another code from `engineCodes`.
+ * another code from `engineCodes`. A location is a path, which may start with `~/`, or a `file:` URL.
  */
 export function openEngine<E extends ValueEncoding, F extends KeyEncoding = "view">(
-  location: string,
+  location: string | URL,
   options: Omit<EngineOptions<unknown, F>, "valueEncoding"> & { valueEncoding: E },
 ): Promise<Engine<DecodedValue<E>, DecodedValue<F>>>;
 export function openEngine<V = Uint8Array>(
-  location: string,
+  location: string | URL,
   options: EngineOptions<V, "utf8"> & { keyEncoding: "utf8" },
 ): Promise<Engine<V, string>>;
 export function openEngine<V = Uint8Array>(
-  location: string,
+  location: string | URL,
   options: EngineOptions<V>,
 ): Promise<Engine<V>>;
-export function openEngine(location: string, options?: EngineOptions): Promise<Engine>;
+export function openEngine(location: string | URL, options?: EngineOptions): Promise<Engine>;
 export async function openEngine(
-  location: string,
+  location: string | URL,
   options: EngineOptions<unknown, KeyEncoding> = {},
 ): Promise<unknown> {
-  return openLocalEngine(location, options);
+  const directory = absolutePath(location);
+  const engine = await openLocalEngine(directory, options);
+  warnIfNodeDirectory(nodeDisk(), directory, engine);
+  return engine;
 }
 
 /** Checks every file of the database at `location` and reports problems. Modifies nothing. */
-export async function verifyEngine(location: string): Promise<VerifyReport> {
+export async function verifyEngine(location: string | URL): Promise<VerifyReport> {
   const directory = absolutePath(location);
   const { verifyDatabase } = await import("./tools/verify.ts");
   return verifyDatabase(nodeDisk(), directory);
@@ -103,7 +107,7 @@ export async function verifyEngine(location: string): Promise<VerifyReport> {
  * Rebuilds the damaged database at `location` from its readable data. Damaged files are moved to
  * `lost/` and reported. Rejects with LOCKED if the database is open for writing.
  */
-export async function salvageEngine(location: string): Promise<SalvageReport> {
+export async function salvageEngine(location: string | URL): Promise<SalvageReport> {
   const directory = absolutePath(location);
   const { salvageDatabase } = await import("./tools/salvage.ts");
   return salvageDatabase(nodeDisk(), systemClock, directory, newIdentity);
@@ -113,7 +117,7 @@ export async function salvageEngine(location: string): Promise<SalvageReport> {
  * Deletes the database at `location`, and the directory if no other files remain. Does nothing if
  * the directory is missing. Rejects with LOCKED if the database is open for writing.
  */
-export async function destroyEngine(location: string): Promise<void> {
+export async function destroyEngine(location: string | URL): Promise<void> {
   const directory = absolutePath(location);
   const { destroyDatabase } = await import("./destroy.ts");
   return destroyDatabase(nodeDisk(), directory);

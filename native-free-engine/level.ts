@@ -59,6 +59,7 @@ import {
   EverwriteSnapshot,
   unwrapSnapshot,
 } from "./abstract-level/resources.ts";
+import { addWarnings, warnAboutWriteOptions } from "./abstract-level/warnings.ts";
 import type { Engine } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { argumentError, isEngineError } from "./errors.ts";
@@ -134,13 +135,14 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   readonly #runningOperations = new Set<Promise<unknown>>();
 
   /** Creates a database handle for the directory `location` and starts opening it. */
-  constructor(location: string, options?: DatabaseOptions<KDefault, VDefault> | undefined) {
+  constructor(location: string | URL, options?: DatabaseOptions<KDefault, VDefault> | undefined) {
     validateLocation(location);
     const directory = absolutePath(location);
     super(supportedFeatures, options);
     ensureAutoOpen(this);
     this.#directory = directory;
-    this.#location = location;
+    this.#location = typeof location === "string" ? location : directory;
+    addWarnings(this);
   }
 
   /** The directory path that was passed to the constructor. */
@@ -176,7 +178,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   }
 
   /** Creates a consistent copy in a new or empty directory, using hard links where possible. */
-  async checkpoint(directory: string): Promise<void> {
+  async checkpoint(directory: string | URL): Promise<void> {
     const target = absolutePath(directory);
     return this.#whenOpen((engine) => engine.checkpoint(target));
   }
@@ -194,13 +196,13 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   }
 
   /** Deletes a closed database, and its directory if no other files remain. */
-  static async destroy(location: string): Promise<void> {
+  static async destroy(location: string | URL): Promise<void> {
     validateLocation(location);
     await destroyEngine(location).catch(throwLevelError);
   }
 
   /** Rebuilds a closed, damaged database from its readable data; see `salvageEngine`. */
-  static async repair(location: string): Promise<SalvageReport> {
+  static async repair(location: string | URL): Promise<SalvageReport> {
     validateLocation(location);
     return salvageEngine(location).catch(throwLevelError);
   }
@@ -266,12 +268,14 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   }
 
   _put(key: LevelData, value: LevelData, options: PutOptions<unknown, unknown>): Promise<void> {
+    warnAboutWriteOptions("put", options);
     return this.#requireEngine()
       .put(toBytesInput(key), toBytesInput(value), toPutOptions(options))
       .catch(throwLevelError);
   }
 
   _del(key: LevelData, options: WriteOptions): Promise<void> {
+    warnAboutWriteOptions("del", options);
     return this.#requireEngine()
       .delete(toBytesInput(key), toWriteOptions(options))
       .catch(throwLevelError);
@@ -282,7 +286,10 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
       operation.key = toBytesInput(operation.key);
       if (operation.type === "put") operation.value = toBytesInput(operation.value);
       // abstract-level passes on an application's own fields. This one must not expire the key.
-      if ("expiresAt" in operation) operation.expiresAt = undefined;
+      if ("expiresAt" in operation) {
+        warnAboutWriteOptions("batch", operation);
+        operation.expiresAt = undefined;
+      }
     }
     return this.#requireEngine().batch(operations, toWriteOptions(options)).catch(throwLevelError);
   }

@@ -314,6 +314,8 @@ export const batchOptionNames: OptionNames<WriteOptions & EncodingOptions> = {
 export const updateOptionNames: OptionNames<UpdateOptions & EncodingOptions> = {
   ...batchOptionNames,
   ttlMs: true,
+  expiresAt: true,
+  expiresAtMs: true,
 };
 export const entryOptionNames: OptionNames<EntryOptions & EncodingOptions> = {
   ttlMs: true,

@@ -3,7 +3,11 @@
  * use, so a client loads no engine or server code, and the engine loads no server or client.
  */
 
-import { absolutePath, withAbsolutePaths } from "../native-free-engine/base/absolute-path.ts";
+import {
+  absolutePath,
+  type WithFileUrls,
+  withAbsolutePaths,
+} from "../native-free-engine/base/absolute-path.ts";
 import type {
   DecodedValue,
   KeyEncoding,
@@ -24,7 +28,7 @@ import type {
   KeyEncodingOption,
   ValueOf,
 } from "./client/api.ts";
-import { pathSettings } from "./node-settings.ts";
+import { type PathSetting, pathSettings } from "./node-settings.ts";
 import type { NodeConfig } from "./server/config/config.ts";
 import type { RunningNode } from "./server/server.ts";
 import type { Restored, RestoreOptions } from "./server/storage/restore.ts";
@@ -93,9 +97,12 @@ export type {
  *
  * Rejects with a `ClusterError` and leaves nothing open. Common codes are CONFIG_INVALID,
  * INSECURE_BIND, DATA_DIR_LOCKED, ADDRESS_UNAVAILABLE, SEED_UNREACHABLE and IDENTITY_MISMATCH.
+ * Each path in `config` may start with `~/`, or be a `file:` URL.
  */
-export async function startNode(config: NodeConfig): Promise<RunningNode> {
-  const resolved = withAbsolutePaths(config, pathSettings);
+export async function startNode(
+  config: WithFileUrls<NodeConfig, PathSetting>,
+): Promise<RunningNode> {
+  const resolved = withAbsolutePaths<NodeConfig>(config, pathSettings);
   return (await import("./server/server.ts")).startNode(resolved);
 }
 
@@ -132,27 +139,29 @@ export async function connect(
  * the entire cluster. Rejects with CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY, and with
  * INVALID_ARGUMENT or NODE_UNKNOWN for invalid `options.addresses`.
  */
-export async function restoreNode(options: RestoreOptions): Promise<Restored> {
-  const resolved = withAbsolutePaths(options, ["checkpoint", "data"]);
+export async function restoreNode(
+  options: WithFileUrls<RestoreOptions, "checkpoint" | "data">,
+): Promise<Restored> {
+  const resolved = withAbsolutePaths<RestoreOptions>(options, ["checkpoint", "data"]);
   return (await import("./server/storage/restore.ts")).restoreNode(resolved);
 }
 
 /** Opens the embedded database in directory `location`. "everwrite/engine" also exports this. */
 export function openEngine<E extends ValueEncoding, F extends KeyEncoding = "view">(
-  location: string,
+  location: string | URL,
   options: Omit<EngineOptions<unknown, F>, "valueEncoding"> & { valueEncoding: E },
 ): Promise<Engine<DecodedValue<E>, DecodedValue<F>>>;
 export function openEngine<V = Uint8Array>(
-  location: string,
+  location: string | URL,
   options: EngineOptions<V, "utf8"> & { keyEncoding: "utf8" },
 ): Promise<Engine<V, string>>;
 export function openEngine<V = Uint8Array>(
-  location: string,
+  location: string | URL,
   options: EngineOptions<V>,
 ): Promise<Engine<V>>;
-export function openEngine(location: string, options?: EngineOptions): Promise<Engine>;
+export function openEngine(location: string | URL, options?: EngineOptions): Promise<Engine>;
 export async function openEngine(
-  location: string,
+  location: string | URL,
   options: EngineOptions<unknown, KeyEncoding> = {},
 ): Promise<unknown> {
   const directory = absolutePath(location);
@@ -163,19 +172,19 @@ export async function openEngine(
 }
 
 /** Reads and verifies the entire database in directory `location` without modifying it. */
-export async function verifyEngine(location: string): Promise<VerifyReport> {
+export async function verifyEngine(location: string | URL): Promise<VerifyReport> {
   const directory = absolutePath(location);
   return (await import("../native-free-engine/index.ts")).verifyEngine(directory);
 }
 
 /** Rebuilds the damaged database in directory `location` from the data that is still readable. */
-export async function salvageEngine(location: string): Promise<SalvageReport> {
+export async function salvageEngine(location: string | URL): Promise<SalvageReport> {
   const directory = absolutePath(location);
   return (await import("../native-free-engine/index.ts")).salvageEngine(directory);
 }
 
 /** Deletes the database files in directory `location`, and the directory if it is then empty. */
-export async function destroyEngine(location: string): Promise<void> {
+export async function destroyEngine(location: string | URL): Promise<void> {
   const directory = absolutePath(location);
   return (await import("../native-free-engine/index.ts")).destroyEngine(directory);
 }

@@ -52,7 +52,7 @@ const size = (min: number, max: number): Setting => ({
   schema: (z) => z.preprocess(parseSize, z.int().min(min).max(max)),
   argument: "<size>",
 });
-const path = (of: string, argument = "<file>"): Setting => ({
+const path = (of: string, argument = "<file>"): Setting & { isPath: true } => ({
   values: `the path of ${of}`,
   schema: (z) => z.string().min(1),
   isPath: true,
@@ -228,6 +228,12 @@ export const settingEntries = Object.entries(nodeSettings) as [
   keyof typeof nodeSettings,
   Setting,
 ][];
+
+export type PathSetting = keyof {
+  [N in keyof typeof nodeSettings as (typeof nodeSettings)[N] extends { isPath: true }
+    ? N
+    : never]: N;
+};
 
 export const pathSettings = settingEntries.flatMap(([name, { isPath }]) => (isPath ? [name] : []));
 

@@ -1,9 +1,9 @@
 /** Detects mounted volumes and the permissions that Kubernetes sets on them. Changes nothing. */
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { privateDirectoryName } from "../native-free-engine/base/node-markers.ts";
 
-/** The subdirectory for a node's database when the data directory cannot be made private. */
-export const privateDirectoryName = "everwrite-node";
+export { privateDirectoryName };
 /** The subdirectory for checkpoints when the data directory is the root of a volume. */
 export const checkpointsDirectoryName = "checkpoints";
 

@@ -65,10 +65,10 @@ export function rejectInvalidUtf8({ db, endpoints, args, options }: Invocation):
   }
 }
 
-/** On a cluster, "never" means no expiry even if the bucket has a default TTL. */
-export function parseTtl(text: unknown, isCluster: boolean): number | undefined {
+/** "never" means no expiry even if the bucket has a default TTL. */
+export function parseTtl(text: unknown): number | undefined {
   if (typeof text !== "string") return undefined;
-  return isCluster && text === "never" ? Number.POSITIVE_INFINITY : parseDuration(text);
+  return text === "never" ? Number.POSITIVE_INFINITY : parseDuration(text);
 }
 
 /** Returns only the conditions that were given, because an undefined `ifVersion` means "absent". */
@@ -85,6 +85,7 @@ export function parseCondition(options: Options): { ifVersion?: string; ifAbsent
 
 export function parseLimit(text: unknown): number | undefined {
   if (text === undefined) return undefined;
+  if (text === "Infinity") return Number.MAX_SAFE_INTEGER;
   const limit = Number(text);
   if (/^\d+$/.test(String(text)) && Number.isSafeInteger(limit)) return limit;
   throw usageError(`--limit must be a non-negative integer, got ${String(text)}`);

@@ -45,8 +45,8 @@ async function add(invocation: Invocation): Promise<number> {
   const isCluster = targetsCluster(invocation);
   const key = parseKeyArgument(invocation);
   const by = parseBy(args[1] ?? "1");
-  const ttlMs = parseTtl(options["ttl"], isCluster);
-  const initialTtlMs = parseTtl(options["initialTtl"], isCluster);
+  const ttlMs = parseTtl(options["ttl"]);
+  const initialTtlMs = parseTtl(options["initialTtl"]);
   if (ttlMs !== undefined && initialTtlMs !== undefined)
     throw usageError("--ttl and --initial-ttl are mutually exclusive");
   if (isCluster) {

@@ -30,10 +30,7 @@ export const putCommand: CommandSpec = {
   ],
   options: [
     ["--file <f>", "read the value from this file"],
-    [
-      "--ttl <time>",
-      'expire the value after this time, such as 30s or 7d; a cluster also accepts "never"',
-    ],
+    ["--ttl <time>", 'expire the value after this time, such as 30s or 7d, or "never"'],
     flags.sync,
     flags.context,
     flags.blind,
@@ -57,7 +54,7 @@ async function put(invocation: Invocation): Promise<void> {
   if (targetsCluster(invocation)) return putOnCluster(invocation);
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
-  const ttlMs = parseTtl(options["ttl"], false);
+  const ttlMs = parseTtl(options["ttl"]);
   const { ifAbsent } = parseCondition(options);
   const limits = await import("../../native-free-engine/index.ts");
   const value = await readValue(invocation, limits.valueBytesMax);
@@ -70,7 +67,7 @@ async function put(invocation: Invocation): Promise<void> {
 async function putOnCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const key = parseKeyArgument(invocation);
-  const ttlMs = parseTtl(options["ttl"], true);
+  const ttlMs = parseTtl(options["ttl"]);
   const condition = parseCondition(options);
   const value = await readValue(invocation, valueBytesMax);
   const { r, w, strict } = parseQuorumOptions(invocation);

@@ -61,10 +61,10 @@ export async function withDatabase<T>(
 ): Promise<T> {
   const location = requireDatabasePath(invocation);
   // Imported lazily so that help, usage errors and cluster commands do not load the engine.
-  const { openEngine } = await import("../../native-free-engine/index.ts");
+  const { openLocalEngine } = await import("../../native-free-engine/open-local.ts");
   const access = { readOnly: mode === "read", createIfMissing: mode === "create" };
   // Open in format 1, because the directory may belong to a node that can still roll back.
-  const engine = await openEngine(location, { ...access, workers, formatVersion: 1 });
+  const engine = await openLocalEngine(location, { ...access, workers, formatVersion: 1 });
   let result: T;
   try {
     if (mode !== "read") {

@@ -2,8 +2,10 @@
  * Converts the arguments of abstract-level's `_get`, `_put` and similar methods to engine options.
  * abstract-level has already encoded the keys and reduced each encoding to a `StorageFormat`.
  */
+
 import type { AbstractSnapshot } from "abstract-level";
 import type { BytesInput, PutOptions, Range, ReadOptions, WriteOptions } from "../api.ts";
+import { isUrl } from "../base/absolute-path.ts";
 import { argumentError } from "../errors.ts";
 import { type LevelData, type StorageFormat, toBytesInput } from "./formats.ts";
 import { unwrapSnapshot } from "./resources.ts";
@@ -46,8 +48,10 @@ export function toRange({ gt, gte, lt, lte }: LevelRangeRequest): Range {
 }
 
 export function validateLocation(location: unknown): void {
-  if (typeof location !== "string" || location === "") {
-    throw argumentError("location must be the path of a directory, as a non-empty string");
+  if (typeof location === "string" ? location === "" : !isUrl(location)) {
+    throw argumentError(
+      "location must be the path of a directory, as a non-empty string or a file: URL",
+    );
   }
 }
 

@@ -2,6 +2,7 @@
  * EverwriteLevel's iterators, snapshots and chained batches. abstract-level tracks their state and
  * reference counts, and calls the underscore-prefixed methods.
  */
+
 import {
   AbstractChainedBatch,
   AbstractIterator,
@@ -14,6 +15,7 @@ import type { EntryReader, LevelEntry } from "./entry-reader.ts";
 import { throwLevelError } from "./errors.ts";
 import { copyInput, type LevelData } from "./formats.ts";
 import type { ChainedBatchPutOptions, ChainedBatchWriteOptions, ExpiryOptions } from "./options.ts";
+import { warnAboutWriteOptions } from "./warnings.ts";
 
 export class EverwriteIterator<TDatabase, K, V> extends AbstractIterator<TDatabase, K, V> {
   readonly #reader: EntryReader;
@@ -82,11 +84,14 @@ export class EverwriteBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatab
     this.#engine = engine;
   }
 
-  _put(key: LevelData, value: LevelData, { ttlMs }: ExpiryOptions): void {
+  _put(key: LevelData, value: LevelData, options: ExpiryOptions): void {
+    warnAboutWriteOptions("batch", options);
+    const { ttlMs } = options;
     this.#operations.push({ type: "put", key: copyInput(key), value: copyInput(value), ttlMs });
   }
 
-  _del(key: LevelData): void {
+  _del(key: LevelData, options: object): void {
+    warnAboutWriteOptions("batch", options);
     this.#operations.push({ type: "del", key: copyInput(key) });
   }
 

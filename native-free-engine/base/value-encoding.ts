@@ -5,6 +5,7 @@ import { types } from "node:util";
 import { argumentError, errorMessage } from "../errors.ts";
 import { asBuffer } from "./bytes.ts";
 import { copyForCaller } from "./copy-out.ts";
+import { rejectLossyJson, warnAboutLossyJson } from "./lossy-json.ts";
 import { describeType, findLoneSurrogate } from "./text.ts";
 
 /** A user-defined value encoding. Both functions must be synchronous. */
@@ -70,29 +71,12 @@ const jsonEncoding: CustomEncoding<unknown> = {
   encode(value) {
     rejectLossyJson(value);
     const text = JSON.stringify(value);
+    warnAboutLossyJson(value);
     if (text === undefined) throw new Error(`JSON cannot represent ${describeType(value)}`);
     return text;
   },
   decode: (bytes) => JSON.parse(decodeUtf8(bytes)),
 };
-
-/**
- * Rejects values that JSON.stringify would silently change, such as a Map to "{}" or NaN to "null".
- * Nested values are not checked, and follow the rules of JSON.stringify.
- */
-function rejectLossyJson(value: unknown): void {
-  if (typeof value === "number" && !Number.isFinite(value)) {
-    throw new Error(`JSON cannot represent ${value}`);
-  }
-  if (typeof value !== "object" || value === null) return;
-  if (ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value)) {
-    throw new Error('JSON cannot represent bytes; pass valueEncoding "view" to this call');
-  }
-  if (types.isPromise(value)) throw new Error("JSON cannot represent Promise; await it first");
-  if ((types.isMap(value) || types.isSet(value)) && !("toJSON" in value)) {
-    throw new Error(`JSON cannot represent ${describeType(value)}; convert it to an array`);
-  }
-}
 
 /** Describes the valid values of `valueEncoding`, for error messages. */
 export const valueEncodingRule = 'must be "view", "buffer", "utf8", "json" or { encode, decode }';
@@ -136,7 +120,9 @@ function checkedCodec(
     encode(value, key) {
       try {
         if (value === undefined) throw new Error("the value is undefined; delete the key instead");
-        return checkEncoded(encoding.encode(value));
+        const encoded = encoding.encode(value);
+        // JSON.stringify escapes lone surrogates, which saves a pass over the text.
+        return encoding === jsonEncoding ? encoded : checkEncoded(encoded);
       } catch (cause) {
         throw new errorClass("VALUE_ENCODING", describeFailure("encode", key, cause), { cause });
       }

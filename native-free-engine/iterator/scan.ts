@@ -90,7 +90,7 @@ export class EngineScan implements Scan {
 
   /** Returns up to `count` entries, stopping early once their values reach `bytesMax`. */
   async #nextBatch(count: number, bytesMax: number): Promise<Pair[]> {
-    if (!Number.isInteger(count) || count < 1) {
+    if (!(Number.isInteger(count) || count === Number.POSITIVE_INFINITY) || count < 1) {
       throw argumentError(`count must be a positive integer, got ${describeValue(count)}`);
     }
     if (typeof bytesMax !== "number" || !(bytesMax > 0))

@@ -113,6 +113,7 @@ export function ttlToExpiry(ttlMs: number, now: number): number {
   if (typeof ttlMs !== "number") {
     throw argumentError(`ttlMs must be a number of milliseconds, got ${describeType(ttlMs)}`);
   }
+  if (ttlMs === Number.POSITIVE_INFINITY) return 0;
   if (!(ttlMs > 0 && ttlMs <= ttlMsMax)) {
     throw new EngineError(
       "TTL_INVALID",

@@ -12,6 +12,7 @@ import type {
 import { copyKey } from "../base/key-buffer.ts";
 import { describeType } from "../base/text.ts";
 import { type ValueCodec, viewCodec } from "../base/value-encoding.ts";
+import { warnOnce } from "../base/warnings.ts";
 import { argumentError, EngineError, isEngineError } from "../errors.ts";
 import {
   checkOptions,
@@ -101,14 +102,25 @@ function checkIterable(name: string, input: unknown): void {
   throw argumentError(`${name} must be an array or another iterable, got ${describeType(input)}`);
 }
 
-/** Rejects options that would make `clear` delete every key by mistake. */
+/** Rejects options that would make `clear` delete every key by mistake, and warns about a wider range. */
 export function checkClearOptions(options: ClearOptions): void {
   checkOptions(options, clearOptionNames);
   const bounds = Object.entries(options).filter(([name]) => name in rangeOptionNames);
-  if (bounds.length === 0 || bounds.some(([, bound]) => bound !== undefined)) return;
-  throw argumentError(
-    `option ${bounds[0]![0]} is undefined; to delete every key, call clear() without it`,
-  );
+  if (bounds.length > 0 && bounds.every(([, bound]) => bound === undefined)) {
+    throw argumentError(
+      `option ${bounds[0]![0]} is undefined; to delete every key, call clear() without it`,
+    );
+  }
+  warnAboutUnsetBounds(options);
+}
+
+/** Programs may pass an optional bound on purpose, so the call cannot be refused. */
+export function warnAboutUnsetBounds(range: object): void {
+  for (const name in rangeOptionNames) {
+    if (!(name in range) || Reflect.get(range, name) !== undefined) continue;
+    const problem = `option ${name} of clear is undefined, so the call may delete more keys than intended`;
+    warnOnce("EVERWRITE_UNDEFINED_BOUND", `${problem}; set the option or omit it`);
+  }
 }
 
 /** Copies the bounds of a range, so that the caller can reuse its buffers. */

@@ -3,9 +3,12 @@
  * unknown fields as `put` does, because applications pass objects that also hold their own fields.
  */
 
+import { warnOnce } from "../base/warnings.ts";
+
 const optionNames = ["ttlMs", "expiresAt", "expiresAtMs", "valueEncoding"];
 /** Matches other names for an option, such as `ttl` or `expires_in`, after `normalize`. */
-const synonymPattern = /^(ttl|timetolive|maxage|expir|encoding$)/;
+const synonymPattern =
+  /^(ttl|timetolive|maxage|expir|encoding$|[nx]x$|if(absent|present|version|(not)?exists|(none)?match))/;
 const typosMax = 2;
 const checkedNamesMax = 1_024;
 
@@ -15,10 +18,14 @@ const checkedNames = new Set(optionNames);
 export function warnAboutMisspeltFields(operations: readonly unknown[]): void {
   let misspelt: string[] | undefined;
   for (const operation of operations) {
-    if (typeof operation !== "object") continue;
+    if (typeof operation !== "object" || operation === null) continue;
     for (const name in operation) {
       // These comparisons save three set lookups for a typical operation.
       if (name === "type" || name === "key" || name === "value") continue;
+      if (name === "ifAbsent" || name === "ifVersion") {
+        warnAboutConditions("batch", operation);
+        continue;
+      }
       if (checkedNames.has(name) || checkedNames.size >= checkedNamesMax) continue;
       checkedNames.add(name);
       if (resemblesOption(name)) misspelt = [...(misspelt ?? []), JSON.stringify(name)];
@@ -27,6 +34,17 @@ export function warnAboutMisspeltFields(operations: readonly unknown[]): void {
   if (misspelt === undefined) return;
   const message = `batch ignores ${misspelt.join(", ")}; the options of an operation are ${optionNames.join(", ")}`;
   process.emitWarning(message, { code: "EVERWRITE_UNKNOWN_OPTION" });
+}
+
+/** Warns that `call` writes unconditionally. In the client, an undefined `ifVersion` is a condition too. */
+export function warnAboutConditions(call: string, fields: { ifAbsent?: unknown }): void {
+  const name = fields.ifAbsent ? "ifAbsent" : "ifVersion" in fields ? "ifVersion" : undefined;
+  if (name === undefined) return;
+  const remedy = "use the engine's modify, or its set with ifAbsent";
+  warnOnce(
+    "EVERWRITE_UNKNOWN_OPTION",
+    `${call} ignores "${name}", and writes unconditionally; ${remedy}`,
+  );
 }
 
 function resemblesOption(name: string): boolean {

@@ -40,7 +40,7 @@ export interface UpdateSettings {
   /** The TTL if the key is missing. */
   readonly initialTtlMs?: number | undefined;
   /** The new expiry time, or 0 for never. Overrides the TTLs. */
-  readonly expiry?: number;
+  readonly expiry?: number | undefined;
 }
 
 /** The value to store (undefined deletes the key) and the result to return to the caller. */
@@ -132,8 +132,8 @@ export class Updater {
   ): Promise<number> {
     if (!Number.isSafeInteger(by))
       throw argumentError(`the increment must be a safe integer, got ${describeValue(by)}`);
-    if (settings.initialTtlMs !== undefined && settings.ttlMs !== undefined)
-      throw argumentError("pass either initialTtlMs or ttlMs, not both");
+    if (settings.initialTtlMs !== undefined && (settings.ttlMs ?? settings.expiry) !== undefined)
+      throw argumentError("pass only one of initialTtlMs, ttlMs and expiresAt");
     return this.#readModifyWrite(keyInput, settings, (current, key) => {
       const count = current === undefined ? 0 : decodeForIncrement(current.value, key, codec);
       const result = count + by;
@@ -262,7 +262,7 @@ export class Updater {
     const isInitial = current === undefined && settings.initialTtlMs !== undefined;
     const ttlMs = isInitial ? settings.initialTtlMs : settings.ttlMs;
     if (ttlMs === undefined) return current?.expiry ?? 0;
-    return ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlToExpiry(ttlMs, this.#deps.clock.now());
+    return ttlToExpiry(ttlMs, this.#deps.clock.now());
   }
 
   #syncUnlessClosing(): Promise<void> {

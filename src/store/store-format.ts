@@ -10,13 +10,12 @@ import {
   formatVersionMax,
   raiseFormatVersion,
 } from "../../native-free-engine/base/format-version.ts";
+import { storeFormatKey, storeFormatMagic } from "../../native-free-engine/base/node-markers.ts";
 import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
 import { savedRingVersion } from "../core/base/protocol-version.ts";
 import { ClusterError } from "../errors.ts";
 import { kindMeta, metaKey } from "./keyspace.ts";
 
-const formatRecordName = "store";
-const magic = "everwrite-store";
 /** The store version written under cluster protocol 1. Release 0.1.0 can read this version. */
 const versionMin = 2;
 /** Each cluster protocol has its own store version, because it changes the ring's encoding. */
@@ -33,10 +32,10 @@ export type StoreFormat =
   | { readonly kind: "other-version"; readonly version: string };
 
 export async function detectStoreFormat(engine: Engine): Promise<StoreFormat> {
-  const found = await engine.get(metaKey(formatRecordName));
+  const found = await engine.get(storeFormatKey);
   if (found !== undefined) {
     const [foundMagic, foundVersion] = new TextDecoder().decode(found).split(" ");
-    if (foundMagic !== magic) return { kind: "other" };
+    if (foundMagic !== storeFormatMagic) return { kind: "other" };
     for (let version = versionMin; version <= versionMax; version++)
       if (foundVersion === String(version)) return { kind: "store", version };
     return { kind: "other-version", version: `${foundVersion}` };
@@ -82,7 +81,7 @@ export async function ensureStoreFormat(engine: Engine): Promise<void> {
   const format = await detectStoreFormat(engine);
   if (format.kind === "store") matchEngineFormat(engine, format.version);
   else if (format.kind === "empty") {
-    await engine.put(metaKey(formatRecordName), `${magic} ${versionMin}`, { sync: true });
+    await engine.put(storeFormatKey, `${storeFormatMagic} ${versionMin}`, { sync: true });
   } else if (format.kind === "other") {
     throw new ClusterError(
       "DATA_DIR_INVALID",
@@ -99,7 +98,7 @@ export async function ensureStoreFormat(engine: Engine): Promise<void> {
 export function ringWrites(ring: Uint8Array): Parameters<Engine["batch"]>[0] {
   return [
     { type: "put", key: metaKey("ring"), value: ring },
-    { type: "put", key: metaKey(formatRecordName), value: `${magic} ${storeVersionOf(ring)}` },
+    { type: "put", key: storeFormatKey, value: `${storeFormatMagic} ${storeVersionOf(ring)}` },
   ];
 }
 

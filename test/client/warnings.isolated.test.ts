@@ -61,3 +61,11 @@ test("the client warns about the use of a context that an older node's scan lack
   for (let i = 0; i < 2; i++) expect(checkedContext(context)?.bytes).toHaveLength(0);
   expect(warn.mock.calls).toEqual([[expect.any(String), { code: "EVERWRITE_SCAN_CONTEXT" }]]);
 });
+
+test("the client warns once about a Set in a JSON value", async () => {
+  const { connect } = await import("../../src/client/client.ts");
+  const node = await fixture.start("a", { n: 1, partitions: 16 });
+  await using client = await connect(node.address, { valueEncoding: "json" });
+  for (const key of "ab") await client.set(key, { tags: new Set([1]) });
+  expect(warn.mock.calls).toEqual([[expect.any(String), { code: "EVERWRITE_LOSSY_JSON" }]]);
+});

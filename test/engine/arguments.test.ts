@@ -44,3 +44,10 @@ test("a Uint8Array from another realm is accepted", async () => {
   expect(Buffer.from((await engine.get(foreign)) ?? []).toString()).toBe("AB");
   expect(Buffer.from((await engine.get("CD")) ?? []).toString()).toBe("AB");
 });
+
+test("a scan takes Infinity as its limit and as a count", async () => {
+  await engine.put("a", "1");
+  const scan = engine.scan({ limit: Infinity });
+  expect(await scan.nextMany(Infinity)).toHaveLength(1);
+  await scan.close();
+});

@@ -7,7 +7,7 @@
 import { constants } from "node:fs";
 import { access, copyFile, mkdir, readdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { openEngine } from "../../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../../native-free-engine/open-local.ts";
 import { messageOf } from "../../../src/errors.ts";
 import { CommandError } from "../../cli/exit.ts";
 import { makeTempDirectory } from "../../cli/files.ts";
@@ -184,7 +184,7 @@ async function rejectOtherDirectory(path: string): Promise<void> {
   }
   // Everwrite uses the same file names, so only the engine can tell the two formats apart.
   const options = { readOnly: true, createIfMissing: false, workers: false };
-  const engine = await openEngine(path, options).catch(() => undefined);
+  const engine = await openLocalEngine(path, options).catch(() => undefined);
   if (engine === undefined) return;
   await engine.close();
   throw new CommandError("FILE", `${path} is an Everwrite database, not a LevelDB database`, {

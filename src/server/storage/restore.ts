@@ -14,7 +14,8 @@
 import { createHash } from "node:crypto";
 import { join, resolve } from "node:path";
 import { dateNow } from "../../../native-free-engine/base/real-timers.ts";
-import { type Engine, openEngine, verifyEngine } from "../../../native-free-engine/index.ts";
+import { type Engine, verifyEngine } from "../../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../../native-free-engine/online-repair.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { voteRecord } from "../../core/consensus/vote.ts";
 import { promisesAfterRestore, promisesRecordName } from "../../core/consistent/promises.ts";
@@ -121,7 +122,7 @@ function invalidCheckpoint(path: string, reason: string): ClusterError {
 
 async function updateMetadata(path: string, options: RestoreOptions): Promise<Membership> {
   // The checkpoint may be from before an upgrade, and must then stay readable by the older release.
-  const engine = await openEngine(path, {
+  const engine = await openLocalEngine(path, {
     createIfMissing: false,
     durability: "sync",
     formatVersion: 1,

@@ -71,14 +71,13 @@ test("an invalid or conflicting expiresAt writes nothing", async () => {
   for (const options of [...invalid, { expiresAt, ttlMs: 1 }]) {
     await expect(db.put("a", "1", options)).rejects.toMatchObject(code);
     await expect(db.putMany([["a", "1"]], options)).rejects.toMatchObject(code);
+    await expect(db.modify("a", () => "1", options)).rejects.toMatchObject(code);
+    await expect(db.increment("a", 1, options)).rejects.toMatchObject(code);
   }
   for (const options of invalid)
     await expect(
       db.batch([{ type: "put", key: "a", value: "1", ...options }]),
     ).rejects.toMatchObject(code);
-  await expect(db.update("a", () => "1", { expiresAt } as never)).rejects.toMatchObject({
-    code: "OPTION_INVALID",
-  });
   expect(await expiries()).toStrictEqual({});
 });
 
@@ -97,4 +96,34 @@ test("batch warns once about misspelt options, and not about an application's fi
     ],
   ]);
   expect(await expiries()).toStrictEqual({ a: undefined });
+});
+
+test.each(["modify", "update", "increment"])(
+  "%s sets, keeps and removes an expiry time",
+  async (call) => {
+    const write = (options: object) => db[call]("a", call === "increment" ? 1 : () => "1", options);
+    for (const [options, expected] of [
+      [{ expiresAt }, { a: expiresAt }],
+      [{ expiresAt: undefined }, { a: expiresAt }],
+      [{ expiresAtMs: expiresAt + 1 }, { a: expiresAt + 1 }],
+      [{ expiresAt: Infinity }, { a: undefined }],
+      [{ expiresAt: 1 }, {}],
+    ]) {
+      await write(options);
+      expect(await expiries()).toStrictEqual(expected);
+    }
+  },
+);
+
+test("increment refuses initialTtlMs beside expiresAt", async () => {
+  await expect(db.increment("a", 1, { expiresAt, initialTtlMs: 1 })).rejects.toThrow("only one of");
+});
+
+test("every write takes a TTL of Infinity, which ttl returns", async () => {
+  const ttlMs = Infinity;
+  await db.put("a", "1", { ttlMs });
+  await db.set("b", "1", { ttlMs, ifAbsent: true });
+  await db.putMany([["c", "1", { ttlMs }]], { expiresAt });
+  await db.batch([{ type: "put", key: "d", value: "1", ttlMs }]);
+  for (const key of "abcd") expect(await db.ttl(key)).toBe(Infinity);
 });

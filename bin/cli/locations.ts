@@ -1,0 +1,30 @@
+/** Converts the locations on a command line to paths. Windows shells and `--db=~/db` leave `~` as it is. */
+
+import { parseLocation } from "../../native-free-engine/base/location.ts";
+import { type CommandSpec, flagOf, globalOptions, type Invocation } from "./command.ts";
+import { warn } from "./output.ts";
+
+/** The placeholders of the arguments and options that take a path. */
+const pathPlaceholder = /<(dir|file|f|checkpoint)>$/;
+
+export function withParsedLocations(spec: CommandSpec, invocation: Invocation): Invocation {
+  const { db, output } = invocation;
+  const toPath = (name: string, text: string): string => {
+    const { path, warning } = parseLocation(text);
+    if (warning) warn(output, { code: "AMBIGUOUS_LOCATION", message: `${name}: ${warning}` });
+    return path;
+  };
+  const args = invocation.args.map((text, index) => {
+    const form = spec.arguments?.[index]?.[0] ?? "";
+    const isPath = pathPlaceholder.test(form) || (db && form === "<directory-or-name>");
+    return text && isPath ? toPath(form, text) : text;
+  });
+  const forms = [...globalOptions, ...(spec.options ?? [])].map(([form]) => form);
+  const options = { ...invocation.options };
+  for (const [name, value] of Object.entries(options)) {
+    const flag = flagOf(name);
+    const isPath = forms.some((form) => form.includes(`${flag} `) && pathPlaceholder.test(form));
+    if (isPath && typeof value === "string") options[name] = toPath(flag, value);
+  }
+  return { ...invocation, db: db && toPath("--db", db), args, options };
+}
