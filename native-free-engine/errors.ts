@@ -95,11 +95,16 @@ export class EngineError extends Error {
   readonly place: FileLocation | undefined;
 
   constructor(code: EngineCode, message: string, options: EngineErrorOptions = {}) {
-    super(message, "cause" in options ? { cause: options.cause } : undefined);
+    super(withoutUrlTokens(message), "cause" in options ? { cause: options.cause } : undefined);
     this.code = code;
     this.applied = options.applied ?? engineCodes[code].applied;
     this.place = options.place;
   }
+}
+
+/** A URL that was used as a location leaves its token in the path, as in /app/everwrite:/TOKEN@host. */
+function withoutUrlTokens(message = ""): string {
+  return `${message}`.replace(/([\\/][a-z]{2,16}:[\\/])(?![\\/])[^\s@?]*[@?]\S*/gi, "$1…");
 }
 
 /** Builds the `TypeError` for an invalid argument. Its code is INVALID_ARGUMENT. */

@@ -52,6 +52,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "bin/backup/",
     "bin/import/leveldb/source.ts",
     "bin/cli/files.ts",
+    "native-free-engine/base/location.ts",
     "native-free-engine/base/make-directory.ts",
     "native-free-engine/base/open-file-limit.ts",
     "native-free-engine/base/volume-entries.ts",
@@ -81,7 +82,7 @@ const kvctlImports = new RegExp(
   [
     "^bin/|^src/(client|calls)/|^src/(index|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
-    "^native-free-engine/(index|inspect|env/(node-disk|platform)|base/(expiry-unit|make-directory|memory|wrong-type))\\.ts",
+    "^native-free-engine/(index|inspect|open-local|env/(node-disk|platform)|base/(expiry-unit|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
 );
 
@@ -202,6 +203,8 @@ describe("imports", () => {
     expect(loaded.filter((path) => !path.startsWith("bin/")).sort()).toEqual([
       "native-free-engine/base/assert.ts",
       "native-free-engine/base/limits.ts",
+      "native-free-engine/base/location.ts",
+      "native-free-engine/base/node-markers.ts",
       "src/child-processes.ts",
       "src/core/base/binary.ts",
       "src/core/base/collections.ts",

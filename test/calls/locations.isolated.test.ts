@@ -124,3 +124,8 @@ test("the engine warns about a node's directory, and kvctl reads it without a wa
   for (const name of ["node", "volume"]) await (await open(name)).close();
   expect(warningCodes()).toEqual(Array(2).fill("EVERWRITE_NODE_DIRECTORY"));
 });
+
+test("an engine error omits the token of a URL that was used as a path", async () => {
+  const { code, stderr } = await kvctlInProcess(["--db", "everwrite://SECRET@host", "get", "k"]);
+  expect([code === 0, stderr]).toEqual([false, expect.not.stringContaining("SECRET")]);
+});

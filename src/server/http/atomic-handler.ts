@@ -2,7 +2,6 @@
 
 import { z } from "zod";
 import { unixSecondsMax, unixSecondsMin } from "../../../native-free-engine/base/expiry-unit.ts";
-import type { Expiry } from "../../calls/writes.ts";
 import { transactionLimits } from "../../core/base/limits.ts";
 import type { OperationResult } from "../../core/updates/atomic.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
@@ -106,7 +105,9 @@ function decodeOperation(item: Item, query: Query): DecodedOperation {
 }
 
 /** Refuses a time in seconds, which would delete the key. A process warning would not reach the caller. */
-function expiryIn(item: Extract<Item, { type: "set" | "increment" }>): Expiry {
+function expiryIn(
+  item: Extract<Item, { type: "set" | "increment" }>,
+): Record<"ttlMs" | "expiresAt", number | undefined> {
   const time = ttlOf(item.expiresAt);
   if (time === undefined || time < unixSecondsMin || time >= unixSecondsMax)
     return { ttlMs: ttlOf(item.ttlMs), expiresAt: time };
