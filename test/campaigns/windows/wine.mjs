@@ -44,6 +44,7 @@ export class Wine {
       WINEDLLOVERRIDES: "mscoree,mshtml=",
       LC_ALL: "C.UTF-8",
       NODE_OPTIONS: `--require "Z:${workarounds}"`,
+      npm_config_update_notifier: "false",
       NO_COLOR: "1",
       TEST_UNDER_WINE: "1",
       TEST_TIMEOUT_FACTOR: process.env.TEST_TIMEOUT_FACTOR || "4",
@@ -83,6 +84,10 @@ export class Wine {
     if (existsSync(join(bin, "npm.cmd"))) return;
     unpack(nodePackage, this.#nodeDirectory);
     unpack(npmPackage, join(bin, "node_modules/npm"));
+    // Wine's cmd.exe stops at this `goto`, so npm's launchers would exit 0 without running anything.
+    const template = join(bin, "node_modules/npm/node_modules/cmd-shim/lib/index.js");
+    const jump = "endLocal & goto #_undefined_# 2>NUL || title %COMSPEC% & ";
+    writeFileSync(template, readFileSync(template, "utf8").replace(jump, ""));
     for (const name of ["npx.cmd", "npm.cmd"])
       cpSync(join(bin, "node_modules/npm/bin", name), join(bin, name));
   }
