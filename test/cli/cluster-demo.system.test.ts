@@ -39,7 +39,7 @@ describe("kvctl demo", () => {
     expect(readdirSync(temporary)).toEqual([]);
   });
 
-  test("SIGINT exits 130 and removes the data directories", async () => {
+  test.each(["SIGINT", "SIGHUP"] as const)("%s exits 130 and removes the data", async (signal) => {
     const temporary = scratch();
     const child = spawn(process.execPath, [kvctlPath, "demo", "--records", "100000"], {
       env: { ...process.env, TMPDIR: temporary },
@@ -55,7 +55,7 @@ describe("kvctl demo", () => {
     });
     const [directory = ""] = readdirSync(temporary);
     expect(readdirSync(join(temporary, directory)).sort()).toEqual(["n1", "n2", "n3"]);
-    child.kill("SIGINT");
+    child.kill(signal);
     expect(await new Promise((resolve) => child.on("close", resolve))).toBe(130);
     expect(existsSync(join(temporary, directory))).toBe(false);
   });

@@ -2,6 +2,7 @@
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
+import { stopChild } from "../../src/child-processes.ts";
 import { closedAddress } from "../support/closed-address.ts";
 import { serve } from "../support/kvctl-process.mjs";
 import { sized } from "../support/test-size.ts";
@@ -45,6 +46,16 @@ describe("serve", () => {
       stdout: "kept",
     });
     expect(await again.end("SIGINT")).toBe(130);
+  });
+
+  test("shuts down gracefully on an IPC message, which replaces SIGTERM on Windows", async () => {
+    const args = ["--listen", "127.0.0.1:0", "--data", join(scratch(), "n1")];
+    const node = await serve(args, { stdio: ["ignore", "pipe", "pipe", "ipc"] });
+    running.push(node);
+    stopChild(node.child);
+    expect(await node.exited).toBe(0);
+    expect(node.child.killed).toBe(false);
+    expect(node.stderr).toContain("node.closed");
   });
 
   test("acknowledged writes survive kill -9", async () => {
