@@ -52,6 +52,8 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "bin/backup/",
     "bin/import/leveldb/source.ts",
     "bin/cli/files.ts",
+    "bin/cli/output-file.ts",
+    "bin/cli/replace-file.ts",
     "native-free-engine/base/location.ts",
     "native-free-engine/base/make-directory.ts",
     "native-free-engine/base/open-file-limit.ts",

@@ -1,11 +1,11 @@
-/** Writes a backup file under a temporary name, and renames it once it is complete and durable. */
+/** Writes a backup file: its signature, the compressed text and a checksum. */
 
-import { createHash, randomBytes } from "node:crypto";
-import { link, lstat, open, realpath, rename, rm, stat } from "node:fs/promises";
+import { createHash } from "node:crypto";
+import { type FileHandle, link, lstat, rename } from "node:fs/promises";
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { constants, createGzip } from "node:zlib";
-import { CommandError } from "../cli/exit.ts";
+import { replaceFile, syncDirectory } from "../cli/replace-file.ts";
 import { checksumAlgorithm, signature } from "./format.ts";
 
 /** Compression limits a backup's rate, and each output chunk costs two thread pool tasks. */
@@ -21,27 +21,14 @@ export async function writeBackupFile(
   keepsOld: () => Promise<boolean>,
   signal: AbortSignal,
 ): Promise<{ bytes: number; keptAs: string | undefined }> {
-  // Replace the target of a symbolic link, not the link.
-  const destination = await realpath(path).catch(() => path);
-  const existing = await stat(destination).catch(() => undefined);
-  if (existing?.isFile() === false) {
-    throw new CommandError("FILE", `cannot write ${path}: it is not a regular file`);
-  }
-  const temporary = `${destination}.${randomBytes(4).toString("hex")}.partial`;
-  try {
-    const bytes = await writeContents(temporary, text, signal);
+  let keptAs: string | undefined;
+  const keepOld = async (destination: string): Promise<void> => {
     const mustKeep = await keepsOld();
     signal.throwIfAborted();
-    const keptAs = mustKeep ? await keepFile(destination) : undefined;
-    await rename(temporary, destination);
-    await syncDirectory(dirname(destination));
-    return { bytes, keptAs };
-  } catch (cause) {
-    // Report the original error even if the cleanup fails too.
-    await rm(temporary, { force: true }).catch(() => undefined);
-    if (!(cause instanceof Error && "syscall" in cause)) throw cause;
-    throw new CommandError("FILE", `cannot write ${path}: ${cause.message}`, { cause });
-  }
+    if (mustKeep) keptAs = await keepFile(destination);
+  };
+  const bytes = await replaceFile(path, (file) => writeContents(file, text, signal), keepOld);
+  return { bytes, keptAs };
 }
 
 /** Gives the file the first unused name of PATH.1.old, PATH.2.old and so on, and returns that name. */
@@ -61,29 +48,16 @@ async function keepFile(path: string): Promise<string> {
   }
 }
 
-async function writeContents(path: string, text: AsyncIterable<string>, signal: AbortSignal) {
-  const file = await open(path, "ax", 0o600);
-  try {
-    const hash = createHash(checksumAlgorithm).update(signature);
-    await file.appendFile(signature);
-    const append = async (chunks: AsyncIterable<Buffer>): Promise<void> => {
-      for await (const chunk of chunks) {
-        hash.update(chunk);
-        await file.appendFile(chunk);
-      }
-    };
-    await pipeline(text, createGzip(gzipOptions), append, { signal });
-    await file.appendFile(hash.digest());
-    await file.sync();
-    return (await file.stat()).size;
-  } finally {
-    await file.close();
-  }
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  // Windows cannot fsync a directory.
-  if (process.platform === "win32") return;
-  const directory = await open(path);
-  await directory.sync().finally(() => directory.close());
+async function writeContents(file: FileHandle, text: AsyncIterable<string>, signal: AbortSignal) {
+  const hash = createHash(checksumAlgorithm).update(signature);
+  await file.appendFile(signature);
+  const append = async (chunks: AsyncIterable<Buffer>): Promise<void> => {
+    for await (const chunk of chunks) {
+      hash.update(chunk);
+      await file.appendFile(chunk);
+    }
+  };
+  await pipeline(text, createGzip(gzipOptions), append, { signal });
+  await file.appendFile(hash.digest());
+  return (await file.stat()).size;
 }

@@ -44,6 +44,7 @@ export const flags = {
     ["--hex", "use hex for keys and values in arguments, scans, imports and exports"],
     ["--base64", "use base64 for keys and values in arguments, scans, imports and exports"],
   ],
+  out: ["--out <file>", "write to this file instead of stdout; an error keeps the old file"],
   sync: ["--sync", "--db only: fsync the write before returning"],
   bucket: ["--bucket <name>", "cluster only: bucket to use"],
   timeout: ["--timeout <time>", "cluster only: request timeout, such as 500ms or 5s"],

@@ -163,7 +163,7 @@ export function readError(name: string, cause: unknown): CommandError {
   return new CommandError("FILE", `cannot read ${name}: ${messageOf(cause)}`, { cause });
 }
 
-function writeError(name: string, cause: unknown): CommandError {
+export function writeError(name: string, cause: unknown): CommandError {
   const code = (cause as NodeJS.ErrnoException).code === "EEXIST" ? "FILE_EXISTS" : "FILE";
   return new CommandError(code, `cannot write ${name}: ${messageOf(cause)}`, { cause });
 }

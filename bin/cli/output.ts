@@ -84,10 +84,7 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
     },
     write,
     writeColored: (text) => writeExact(stdout.isTTY ? escapeExceptColors(text) : text),
-    result: (value, text) => {
-      const data = json ? `${JSON.stringify(value)}\n` : text;
-      return data === "" ? Promise.resolve() : write(data);
-    },
+    result: resultWriter(json, write),
     note: writeMessage,
     redraw: (text) => {
       if (canRedraw) stderr.write(`\r${escapeForTerminal(text)}\u001b[K`);
@@ -110,6 +107,19 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
       const { exit: _, ...fields } = failure;
       writeMessage(json ? JSON.stringify({ error: fields }) : failureText(failure));
     },
+  };
+}
+
+/** Returns an output that passes its exact data to `write`. Messages still go to stderr. */
+export function divertData(output: Output, write: Output["write"]): Output {
+  const writers = { write, writeColored: write, result: resultWriter(output.json, write) };
+  return { ...output, ...writers, isTerminal: false, hasColor: false, isClosed: false };
+}
+
+function resultWriter(json: boolean, write: Output["write"]): Output["result"] {
+  return (value, text) => {
+    const data = json ? `${JSON.stringify(value)}\n` : text;
+    return data === "" ? Promise.resolve() : write(data);
   };
 }
 

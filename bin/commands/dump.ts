@@ -4,17 +4,21 @@ import { join } from "node:path";
 import { findDatabaseDirectory } from "../../src/volumes.ts";
 import { parseLimit } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
-import type { CommandSpec, Invocation } from "../cli/command.ts";
+import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { CommandError, exitCodes } from "../cli/exit.ts";
 import { exists } from "../cli/files.ts";
+import { withOutputFile } from "../cli/output-file.ts";
 
 export const dumpCommand: CommandSpec = {
   name: "dump",
   summary: "print the contents of a WAL, SSTable, blob or manifest file",
   arguments: [["<file>", "file path, or a file name inside --db"]],
-  options: [["--limit <n>", "maximum number of entries, blocks or records to list (default 1000)"]],
+  options: [
+    ["--limit <n>", "maximum number of entries, blocks or records to list (default 1000)"],
+    flags.out,
+  ],
   examples: ["kvctl dump data/000012.log", "kvctl --db data dump MANIFEST-000001 --json"],
-  run: dump,
+  run: withOutputFile("replace", dump),
 };
 
 /** Prints the file. Returns exit code 1 if the file is corrupt, as `kvctl verify` does. */

@@ -1,6 +1,7 @@
 /** export: prints entries in the format that `import` reads. A cluster export is not a snapshot. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
+import { withOutputFile } from "../cli/output-file.ts";
 import type { ResolverName } from "../../src/calls/resolvers.ts";
 import type { Client, ExportedSibling } from "../../src/client/api.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
@@ -25,7 +26,7 @@ import { scanNodeEntries, toExportEntry } from "../data/node-directory.ts";
 
 export const exportCommand: CommandSpec = {
   name: "export",
-  summary: "write entries to stdout in a format that import reads; one bucket is in key order",
+  summary: "write entries in a format that import reads; one bucket is in key order",
   options: [
     ["--all-buckets", "include every bucket and its settings"],
     ["--with-settings", "include the name and settings of the --bucket"],
@@ -39,14 +40,15 @@ export const exportCommand: CommandSpec = {
     flags.bucket,
     flags.timeout,
     ...flags.encodings,
+    flags.out,
   ],
   examples: [
-    "kvctl --db data export > data.ndjson",
-    "kvctl -e localhost:7400 export --all-buckets > data.ndjson",
-    "kvctl -e localhost:7400 export --bucket names --with-settings > names.ndjson",
-    "kvctl --db data export --format csv --prefix user: > users.csv",
+    "kvctl --db data export --out data.ndjson",
+    "kvctl -e localhost:7400 export --all-buckets --out data.ndjson",
+    "kvctl -e localhost:7400 export --bucket names --with-settings --out names.ndjson",
+    "kvctl --db data export --format csv --prefix user: --out users.csv",
   ],
-  run: exportEntries,
+  run: withOutputFile("replace", exportEntries),
 };
 
 const progressIntervalEntries = 1000;

@@ -10,6 +10,7 @@ import { escapeBytes, parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError, wrongTypeError } from "../cli/exit.ts";
 import type { Output } from "../cli/output.ts";
+import { withOutputFile } from "../cli/output-file.ts";
 import { formatTable } from "../cli/table.ts";
 import { plural } from "../cli/units.ts";
 import { parseQuorumOptions, selectBucket, withClient } from "../cluster/connection.ts";
@@ -33,13 +34,14 @@ export const getCommand: CommandSpec = {
     flags.strict,
     flags.timeout,
     ...flags.encodings,
+    flags.out,
   ],
   examples: [
     "kvctl --db data get user:42",
-    "kvctl --db data get photo > photo.jpg",
+    "kvctl --db data get photo --out photo.jpg",
     "kvctl -e localhost:7400 get user:42",
   ],
-  run: get,
+  run: withOutputFile("replace", get),
 };
 
 async function get(invocation: Invocation): Promise<number> {

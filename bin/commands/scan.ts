@@ -8,6 +8,7 @@ import { parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
 import { type Output, printLines } from "../cli/output.ts";
+import { withOutputFile } from "../cli/output-file.ts";
 import { parseClusterScanOptions, selectBucket, withBulkClient } from "../cluster/connection.ts";
 import { readDirectory } from "../data/database.ts";
 import { decodedMember, entryFormatter } from "../data/entry-formatter.ts";
@@ -26,6 +27,7 @@ export const scanCommand: CommandSpec = {
     flags.bucket,
     flags.timeout,
     ...flags.encodings,
+    flags.out,
   ],
   examples: [
     "kvctl --db data scan --prefix user: --limit 10",
@@ -33,7 +35,7 @@ export const scanCommand: CommandSpec = {
     "kvctl --db data scan --count",
     "kvctl -e localhost:7400 scan --prefix user: --reverse --limit 10",
   ],
-  run: scan,
+  run: withOutputFile("replace", scan),
 };
 
 const countBatchSize = 1000;

@@ -5,6 +5,7 @@ import { parseKeyOption } from "../cli/arguments.ts";
 import { decodeArgument, parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
+import { withOutputFile } from "../cli/output-file.ts";
 import { selectBucket, withClient } from "../cluster/connection.ts";
 import { entryFormatter } from "../data/entry-formatter.ts";
 
@@ -18,13 +19,14 @@ export const watchCommand: CommandSpec = {
     ["--cursor <c>", "resume from a cursor that --json printed"],
     flags.bucket,
     ...flags.encodings,
+    ["--out <file>", "append to this file instead of writing to stdout"],
   ],
   examples: [
     "kvctl -e localhost:7400 watch user:42 user:43",
     "kvctl -e localhost:7400 watch --prefix config/",
     "kvctl -e localhost:7400 watch --prefix order: --changes-only --json",
   ],
-  run: watch,
+  run: withOutputFile("append", watch),
 };
 
 async function watch(invocation: Invocation): Promise<void> {

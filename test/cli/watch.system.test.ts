@@ -1,12 +1,14 @@
 /** Tests the output of `kvctl watch`, its cursor, and how it ends. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { PassThrough, Writable } from "node:stream";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { runProgram } from "../../bin/program.ts";
 import { type Client, connect } from "../../src/index.ts";
-import { kvctlPath, newDatabase } from "./run-kvctl.ts";
+import { kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
 
 let cluster: TestCluster;
@@ -49,6 +51,16 @@ test("prints the current state and then changes, and exits 130 on SIGINT", async
   expect(await watch.next()).toBe("delete\ta");
   watch.child.kill("SIGINT");
   expect(await watch.ended).toEqual({ code: 130, stderr: "" });
+});
+
+test("--out appends events to a file as they arrive", async () => {
+  const file = join(scratch(), "events");
+  writeFileSync(file, "earlier\n");
+  await client.set("name", "Zoë");
+  startWatch(["name", "--out", file]);
+  await expect
+    .poll(() => readFileSync(file, "utf8"))
+    .toBe("earlier\nreset\nput\tname\tZoë\nready\n");
 });
 
 test("prints counters, collections, siblings and binary data as scan does", async () => {

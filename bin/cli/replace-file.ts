@@ -1,0 +1,61 @@
+/** Writes a file under a temporary name, and renames it once it is complete and durable. */
+
+import { randomBytes } from "node:crypto";
+import { rmSync } from "node:fs";
+import { type FileHandle, open, realpath, rename, stat } from "node:fs/promises";
+import { dirname } from "node:path";
+import { CommandError } from "./exit.ts";
+
+/** Creates or replaces a file, with mode 0600. A failure or an exit leaves the old file in place. */
+export async function replaceFile<T>(
+  path: string,
+  write: (file: FileHandle) => Promise<T>,
+  beforeRename?: (destination: string) => Promise<void>,
+): Promise<T> {
+  // Replace the target of a symbolic link, not the link.
+  const destination = await realpath(path).catch(() => path);
+  const existing = await stat(destination).catch(() => undefined);
+  if (existing?.isFile() === false) {
+    throw new CommandError("FILE", `cannot write ${path}: it is not a regular file`);
+  }
+  const temporary = `${destination}.${randomBytes(4).toString("hex")}.partial`;
+  const removeTemporary = (): void => {
+    try {
+      rmSync(temporary);
+    } catch {
+      // Report the original error even if the cleanup fails too.
+    }
+  };
+  process.on("exit", removeTemporary);
+  try {
+    const result = await writeAndSync(temporary, write);
+    await beforeRename?.(destination);
+    await rename(temporary, destination);
+    await syncDirectory(dirname(destination));
+    return result;
+  } catch (cause) {
+    removeTemporary();
+    if (!(cause instanceof Error && "syscall" in cause)) throw cause;
+    throw new CommandError("FILE", `cannot write ${path}: ${cause.message}`, { cause });
+  } finally {
+    process.off("exit", removeTemporary);
+  }
+}
+
+async function writeAndSync<T>(path: string, write: (file: FileHandle) => Promise<T>): Promise<T> {
+  const file = await open(path, "wx", 0o600);
+  try {
+    const result = await write(file);
+    await file.sync();
+    return result;
+  } finally {
+    await file.close();
+  }
+}
+
+export async function syncDirectory(path: string): Promise<void> {
+  // Windows cannot fsync a directory.
+  if (process.platform === "win32") return;
+  const directory = await open(path);
+  await directory.sync().finally(() => directory.close());
+}
