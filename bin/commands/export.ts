@@ -1,7 +1,6 @@
 /** export: prints entries in the format that `import` reads. A cluster export is not a snapshot. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
-import { withOutputFile } from "../cli/output-file.ts";
 import type { ResolverName } from "../../src/calls/resolvers.ts";
 import type { Client, ExportedSibling } from "../../src/client/api.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
@@ -12,6 +11,7 @@ import { parseRange } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
 import { printLines, warn } from "../cli/output.ts";
+import { withOutputFile } from "../cli/output-file.ts";
 import { createProgress } from "../cli/progress.ts";
 import { plural, rate } from "../cli/units.ts";
 import {
