@@ -22,6 +22,8 @@ import { connect } from "./listener-operations.ts";
 
 export interface Part extends KeyRequest {
   readonly key: ModelKey;
+  /** Sent instead of `ttlMs`, which counts from the start of the call to the same time. */
+  readonly expiresAt?: number;
 }
 
 interface PartResult {
@@ -43,8 +45,16 @@ function pickParts(caller: Caller, bucket: ModelBucket): Part[] {
   if (caller.chance(25)) return caller.pickGroup(bucket).map((key) => ({ key, kind: "get" }));
   return pickGroupKeys(caller, bucket).flatMap((key) => {
     const [part, get] = [pickPart(caller, key), { key, kind: "get" } as const];
-    return caller.pick([[part], [part], [get, part], [part, get]])!;
+    // An expiry time can pass before the transaction runs. The model expires keys only between calls.
+    const last = withExpiryTime(caller, part);
+    return caller.pick([[part], [last], [get, last], [part, get]])!;
   });
+}
+
+function withExpiryTime(caller: Caller, part: Part): Part {
+  if (part.ttlMs === undefined) return part;
+  const expiresAt = caller.network.cluster.timeline.now + (part.ttlMs || Infinity);
+  return { ...part, setsExpiry: true, expiresAt };
 }
 
 function pickPart(caller: Caller, key: ModelKey): Part {
@@ -56,13 +66,22 @@ function pickPart(caller: Caller, key: ModelKey): Part {
   const isConditional = kind !== "increment" && caller.chance(20);
   if (kind === "delete") return { key, kind, ...(isConditional && version && { condition }) };
   const [amount, ttlMs] = [key.nextAmount(), caller.pickTtlMs()];
-  return { key, kind, amount, ttlMs, ...(isConditional && { condition }) };
+  return {
+    key,
+    kind,
+    amount,
+    ttlMs,
+    setsExpiry: ttlMs % 2 === 1,
+    ...(isConditional && { condition }),
+  };
 }
 
-function toClientOperation({ key, kind, amount, ttlMs, condition }: Part) {
+function toClientOperation({ key, kind, amount, ttlMs, setsExpiry, expiresAt, condition }: Part) {
+  const expiry = expiresAt === undefined ? { ttlMs: ttlMs || Infinity } : { expiresAt };
   const fields = {
-    ...(kind === "set" && { value: key.add(undefined, amount!), ttlMs: ttlMs || Infinity }),
-    ...(kind === "increment" && { by: amount, initialTtlMs: ttlMs || undefined }),
+    ...(kind === "set" && { value: key.add(undefined, amount!), ...expiry }),
+    ...(kind === "increment" && (setsExpiry ? expiry : { initialTtlMs: ttlMs || undefined })),
+    ...(kind === "increment" && amount !== 1 && { by: amount }),
     ...(typeof condition === "object" && { ifVersion: condition.version }),
     ...(condition === "absent" && { ifAbsent: true }),
   };
@@ -76,7 +95,13 @@ function toHttpOperation(part: Part): DecodedOperation {
       ? { kind: "version", versions: [part.condition.version] }
       : part.condition && { kind: part.condition };
   const value = operation.type === "set" ? Buffer.from(operation.value as string) : undefined;
-  return { ...operation, key: Buffer.from(part.key.name), value, condition } as DecodedOperation;
+  return {
+    ...operation,
+    by: part.amount,
+    key: Buffer.from(part.key.name),
+    value,
+    condition,
+  } as DecodedOperation;
 }
 
 function observe({ kind }: Part, { value, version }: PartResult): Observation {

@@ -11,6 +11,8 @@ export interface Call {
   readonly isUnseen?: boolean | undefined;
   /** For an increment, the initial TTL. 0 or undefined means no expiry. */
   readonly ttlMs?: number | undefined;
+  /** True if an increment sets the expiry of an existing key too. */
+  readonly setsExpiry?: boolean | undefined;
   readonly condition?: "absent" | "present" | { readonly version: string } | undefined;
   /** Sent as a Redis command or script. Its reply has no version. */
   readonly isRedis?: boolean | undefined;
@@ -75,7 +77,8 @@ export function step(state: State, call: Call, skewMs: number): State | undefine
     case "increment": {
       const value = (state.value ?? 0) + (call.by ?? 1);
       if (call.outcome === "ok" && call.result !== value) return undefined;
-      return withVersion({ ...state, value, ...(!exists && expiryOf(call, skewMs)) }, call);
+      const expiry = !exists || call.setsExpiry ? expiryOf(call, skewMs) : {};
+      return withVersion({ ...state, value, ...expiry }, call);
     }
   }
 }
