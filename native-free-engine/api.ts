@@ -341,6 +341,8 @@ export interface EngineStats {
   readonly diskFull: boolean;
   /** The WAL, flush or compaction failure that stopped writes, if any. */
   readonly backgroundError: Error | undefined;
+  /** The error of a flush or compaction that the engine will retry, such as a full disk or a busy file. */
+  readonly retriedError?: Error | undefined;
   /** WAL recovery totals. `droppedBytes` counts incomplete data discarded from the WAL's end. */
   readonly recovery: {
     readonly records: number;

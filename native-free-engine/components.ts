@@ -2,9 +2,13 @@
 
 import { reservedFiles } from "./base/limits.ts";
 import type { RepairHooks } from "./base/repair-hooks.ts";
+import { BackgroundErrors } from "./compaction/background-errors.ts";
+import { JobRunner } from "./compaction/job-runner.ts";
+import { CompactionPolicy } from "./compaction/policy.ts";
 import { SpaceReclaimer } from "./compaction/reclaimer.ts";
 import { JobScheduler } from "./compaction/scheduler.ts";
 import type { Workers } from "./compaction/workers.ts";
+import { WriteThrottle } from "./compaction/write-throttle.ts";
 import type { Clock } from "./env/clock.ts";
 import { DescriptorCache } from "./env/descriptor-cache.ts";
 import type { DirectoryGuard } from "./env/directory-guard.ts";
@@ -12,10 +16,11 @@ import { type Disk, type DiskLock, forwardingDisk } from "./env/disk.ts";
 import { DiskSpaceMonitor, isDiskFullError } from "./env/disk-space.ts";
 import { EventLoopBudget } from "./env/event-loop-budget.ts";
 import { ReadLatencyMonitor } from "./env/read-latency.ts";
-import { EngineError, isResourceShortage, transientWriteError } from "./errors.ts";
+import { EngineError, isTransientError, transientWriteError } from "./errors.ts";
 import { RollingManifest } from "./manifest/manifest.ts";
 import { TableCache, TableSet } from "./manifest/table-set.ts";
 import type { ManifestState } from "./manifest/version.ts";
+import { VersionInstaller } from "./manifest/version-installer.ts";
 import { SpareBuffers } from "./memtable/buffers.ts";
 import { type EngineSettings, listedBlobFilesMaxOf } from "./options.ts";
 import { CachePreloader } from "./read/cache-preloader.ts";
@@ -79,6 +84,9 @@ interface WritePath {
   readonly segments: SegmentManager;
   readonly commit: GroupCommit;
   readonly scheduler: JobScheduler;
+  readonly jobs: JobRunner;
+  readonly versions: VersionInstaller;
+  readonly errors: BackgroundErrors;
 }
 
 export interface EngineComponents extends SharedState, WritePath {
@@ -127,6 +135,8 @@ export function createComponents(
       hashSeed,
       tree,
       scheduler: writePath.scheduler,
+      jobs: writePath.jobs,
+      errors: writePath.errors,
       snapshots: () => state.snapshots.marks(),
       flush: () => flushMemtables(components),
       repair: state.repair,
@@ -148,16 +158,23 @@ export function createComponents(
     // Flush the recovered memtable if it is over 25% full, so later opens need not replay its WAL.
     if (4 * tree.activeSegment.memtable.end > settings.memtableBytes)
       components.segments.sealActive(0);
-    components.scheduler.scheduleCompaction();
+    components.scheduler.start();
     components.reclaimer.start();
   };
-  const { scheduler, diskSpace } = components;
+  const { scheduler, versions, errors, diskSpace } = components;
   const deferredRecovery =
     settings.readOnly || recovered.manifest !== undefined
       ? undefined
-      : new DeferredRecovery({ clock, diskSpace, scheduler, onDone: startBackgroundWork });
+      : new DeferredRecovery({
+          clock,
+          diskSpace,
+          scheduler,
+          versions,
+          errors,
+          onDone: startBackgroundWork,
+        });
   if (recovered.manifest !== undefined) startBackgroundWork();
-  env.directoryGuard?.start(clock, (error) => scheduler.fail(error));
+  env.directoryGuard?.start(clock, (error) => errors.fail(error));
   return components;
 }
 
@@ -232,16 +249,17 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
 
 /** Creates the write path's components. They depend on each other, so they receive getters. */
 function createWritePath(state: SharedState, manifest: RollingManifest | undefined): WritePath {
-  const { clock, budget, diskSpace, snapshots } = state;
+  const { clock, budget, diskSpace, snapshots, settings, tree, cache, repair } = state;
   const { hashSeed } = state.identity;
+  const throttle = new WriteThrottle(state);
   const segments: SegmentManager = new SegmentManager({
+    throttle,
     hashSeed,
     getScheduler: () => scheduler,
     getGroupCommit: () => commit,
     onWritten: () => {
       state.emptyRanges.onWritten();
       diskSpace.onWritten();
-      scheduler.onWritten();
       scheduleSync?.();
     },
     ...state,
@@ -252,18 +270,42 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
     budget,
     groupsByTurn: state.settings.groupCommit === "turn",
   });
-  const scheduler: JobScheduler = new JobScheduler({
-    hashSeed,
-    getGroupCommit: () => commit,
+  const errors = new BackgroundErrors({
+    clock,
     manifest,
-    onFlushed: (segment) => segments.onFlushed(segment),
-    onIdle: () => state.cachePreloader.start(),
+    repair,
+    onFatal: (error) => commit.fail(error),
+  });
+  const versions = new VersionInstaller({
+    manifest,
+    onInstalled: () => throttle.onVersionChanged(),
+    ...state,
+  });
+  const policy = new CompactionPolicy(settings.tuning, tree.tableSet.version, () => ({
+    filterSkips: cache.filterSkips,
+    extraScanSeeks: tree.extraScanSeeks,
+  }));
+  const jobs = new JobRunner({
+    hashSeed,
+    versions,
+    policy,
+    throttle,
     ...state,
     snapshots: () => snapshots.marks(),
   });
+  const scheduler: JobScheduler = new JobScheduler({
+    commit,
+    jobs,
+    policy,
+    throttle,
+    errors,
+    onFlushed: (segment) => segments.onFlushed(segment),
+    onIdle: () => state.cachePreloader.start(),
+    ...state,
+  });
   const isInterval = state.settings.durability === "interval";
   const scheduleSync = isInterval ? createIntervalSyncer(clock, commit, scheduler) : undefined;
-  return { segments, commit, scheduler };
+  return { segments, commit, scheduler, jobs, versions, errors };
 }
 
 function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): ManifestState {
@@ -322,7 +364,8 @@ async function shutDown(
   manifest: RollingManifest | undefined,
   lock: DiskLock | undefined,
 ): Promise<void> {
-  const { commit, scheduler, tableCache, tree, workers, scans, directoryGuard } = components;
+  const { commit, scheduler, errors, tableCache, tree, workers, scans, directoryGuard } =
+    components;
   try {
     directoryGuard?.stop();
     directoryGuard?.check();
@@ -334,7 +377,7 @@ async function shutDown(
     for (const scan of scans.list()) await scan.close();
     await Promise.allSettled([...calls, reclaimerStopped, preloaderStopped, spaceChecksStopped]);
     await commit.waitForWrites();
-    while (commit.hasStalledWrites && scheduler.failure === undefined) {
+    while (commit.hasStalledWrites && errors.failure === undefined) {
       // If the flush fails, reject the queued writes. Writes already in the WAL are still synced.
       await scheduler
         .waitForFlushes()
@@ -345,10 +388,11 @@ async function shutDown(
     const isWritable = manifest !== undefined && !components.diskSpace.isRecoveryPending;
     if (isWritable && commit.failure === undefined) await components.reclaimer.checkBeforeClose();
     await scheduler.stop();
+    await components.versions.waitForEdits();
     if (manifest !== undefined && commit.failure === undefined) {
       if (!components.diskSpace.isRecoveryPending) await sealLogs(components);
       await manifest.finish();
-      if (scheduler.failure === undefined)
+      if (errors.failure === undefined)
         await components.summaryFile.onClosed(closedState(components));
     }
     const lost = directoryGuard?.check();
@@ -357,6 +401,7 @@ async function shutDown(
     if (lost === undefined) await checkSyncedAfterFailure(components);
   } finally {
     await scheduler.stop();
+    await components.versions.waitForEdits();
     tableCache.deletesObsoleteFiles = false;
     await tableCache.waitForRemovals();
     // Drop the reference to the tables, so that each table closes after its last read. If they were
@@ -372,23 +417,23 @@ async function shutDown(
 }
 
 /** Throws if a background failure that no call has reported leaves acknowledged writes unsynced. */
-async function checkSyncedAfterFailure({ commit, scheduler, settings }: EngineComponents) {
+async function checkSyncedAfterFailure({ commit, errors, settings }: EngineComponents) {
   const { failure } = commit;
   if (failure === undefined || commit.hasThrownFailure) return;
-  if (failure !== scheduler.failure && settings.durability !== "interval") return;
+  if (failure !== errors.failure && settings.durability !== "interval") return;
   await commit.waitUntilIdle();
   if (commit.hasUnsyncedWrites) throw failure;
 }
 
 function stalledWriteError(cause: unknown): EngineError {
-  if (isResourceShortage(cause)) return transientWriteError(cause);
+  if (isTransientError(cause)) return transientWriteError(cause);
   const message = "the engine was closed while the write was waiting for free disk space";
   return new EngineError("DISK_FULL", message, { cause });
 }
 
 /** Syncs the unflushed WALs and records their lengths in the manifest. */
 async function sealLogs(components: EngineComponents): Promise<void> {
-  const { tree, commit, scheduler } = components;
+  const { tree, commit, versions } = components;
   if (tree.activeSegment.memtable.end > fileHeaderBytes) commit.seal(tree.activeSegment);
   commit.throwIfFailed();
   const unflushed = [tree.activeSegment, ...tree.sealedSegments].filter(
@@ -400,8 +445,8 @@ async function sealLogs(components: EngineComponents): Promise<void> {
     number: memtable.logNumber,
     end: memtable.end,
   }));
-  await scheduler.installEdit({ added: [], removed: [], sealedLogs }).catch((error: unknown) => {
+  await versions.installEdit({ added: [], removed: [], sealedLogs }).catch((error: unknown) => {
     // The synced WALs are recoverable without this edit.
-    if (!isDiskFullError(error) || scheduler.hasManifestFailed) throw error;
+    if (!isDiskFullError(error) || versions.hasManifestFailed) throw error;
   });
 }

@@ -571,7 +571,7 @@ function decodeRead(
 function collectEngineStats(components: EngineComponents): EngineStats {
   const { tree, segments, scheduler, cache, commit, settings, snapshots, scans, diskSpace } =
     components;
-  const { counters } = scheduler;
+  const { counters } = components.jobs;
   const userBytes = commit.userBytes;
   const written = segments.logBytes + counters.flushBytesWritten + counters.compactionBytesWritten;
   const blobFiles = liveBlobFiles(tree.tableSet.version);
@@ -608,7 +608,8 @@ function collectEngineStats(components: EngineComponents): EngineStats {
     openSnapshots: snapshots.count,
     readOnly: settings.readOnly,
     diskFull: !settings.readOnly && diskSpace.isFull,
-    backgroundError: scheduler.failure ?? commit.failure,
+    backgroundError: components.errors.failure ?? commit.failure,
+    retriedError: components.errors.retriedError,
     recovery: components.recoveryReport,
   };
 }

@@ -31,20 +31,20 @@ export class ManualCompaction {
   }
 
   async run(): Promise<void> {
-    const { scheduler, tree, settings } = this.#components;
-    const garbageFiles = await scheduler.findDroppedBlobs(this.#bounds, async () => {
+    const { jobs, versions, errors, tree, settings } = this.#components;
+    const garbageFiles = await jobs.findDroppedBlobs(this.#bounds, async () => {
       await this.#flush();
-      await scheduler.withBorrowedReserve(() => this.#compactTables());
+      await jobs.withBorrowedReserve(() => this.#compactTables());
     });
     const files = blobFilesWithGarbage(tree.tableSet.version, 0);
     const isWanted = ({ number }: BlobFileUsage) => this.#isFull || garbageFiles.has(number);
     await this.#collect(files.filter(isWanted));
     if (this.#isFull) await this.#collect(await this.#findOutdatedBlobFiles());
     // An older release refuses a manifest if any of its edits has a newer format.
-    if (this.#isFull && settings.formatVersion < formatVersionMax) await scheduler.rollManifest();
-    if (scheduler.failure !== undefined) throw scheduler.failure;
+    if (this.#isFull && settings.formatVersion < formatVersionMax) await versions.rollManifest();
+    if (errors.failure !== undefined) throw errors.failure;
     const { version } = tree.tableSet;
-    const damage = scheduler.skippedBlobFiles.errorIn(version, isWanted);
+    const damage = jobs.skippedBlobFiles.errorIn(version, isWanted);
     if (damage !== undefined) throw damage;
   }
 
@@ -74,16 +74,21 @@ export class ManualCompaction {
       isOutdated: (table, level) => this.#isFull && isTableOutdated(table, level, settings),
     });
     await this.#preloadTableProperties();
-    await scheduler.runManualCompaction(() => {
+    await scheduler.runManualCompaction((version) => {
       this.#checkOpen();
-      return compaction.next(tree.tableSet.version, clock.now());
+      return compaction.next(version, clock.now());
     });
   }
 
   async #collect(files: readonly BlobFileUsage[]): Promise<void> {
     if (files.length === 0) return;
-    const { reclaimer } = this.#components;
-    await collectBlobFiles(this.#components, files, () => reclaimer.isActive);
+    const { reclaimer, scheduler } = this.#components;
+    await collectBlobFiles(
+      this.#components,
+      files,
+      () => reclaimer.isActive,
+      (next) => scheduler.runManualCompaction(next),
+    );
     this.#checkOpen();
   }
 

@@ -8,8 +8,8 @@ import { liveBlobFiles, totalTableBytes, type Version } from "../manifest/versio
 import { blobFilesWithGarbage, tablesReferringTo } from "./blob-relocation.ts";
 import type { GarbageEstimate } from "./garbage.ts";
 
-/** `idle` also applies on a full disk, and `closing` to a program that ends before a full check. */
-export type Load = "busy" | "normal" | "idle" | "closing";
+/** `closing` applies to a program that ends before a full check. */
+export type Load = "busy" | "normal" | "idle" | "disk-full" | "closing";
 
 /** Garbage fraction at which a file is compacted: one half, less a margin for sampling error. */
 const garbageFractionMin = 0.4;
@@ -29,6 +29,7 @@ const busyBlobGarbageFractionMin = 0.6;
  */
 const totalLimits: Partial<Record<Load, { total: number; blobs: number; tables: number }>> = {
   idle: { total: 0.12, blobs: 0.08, tables: 0.05 },
+  "disk-full": { total: 0, blobs: 0, tables: 0 },
   closing: { total: 0.36, blobs: 0.24, tables: 0.15 },
 };
 

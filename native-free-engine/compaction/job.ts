@@ -73,6 +73,13 @@ export interface Subcompaction {
 
 export type Job = FlushJob | CompactionJob;
 
+/** The file numbers that are reserved for the job's tables and blob files. */
+export function outputNumbers(job: Job): readonly number[] {
+  if (job.kind === "compaction") return job.numbers;
+  const length = 1 + (job.splitKeys?.length ?? 0) + (job.spareNumberCount ?? 0);
+  return Array.from({ length }, (_, i) => job.number + i);
+}
+
 export interface JobResult {
   readonly tables: readonly TableInfo[];
   readonly metadataByTable: MetadataByTable;

@@ -1,6 +1,9 @@
 /**
- * Decides which automatic compaction runs next. A level that exceeds its target is compacted.
- * Other compactions only reduce the number of sorted runs, so each needs a budget:
+ * Decides which automatic compaction runs next, in this order: a level that exceeds its target, the
+ * reclaimer's garbage, idle work, then read cost. Garbage also follows each compaction by size, so
+ * that heavy writes cannot starve it.
+ *
+ * The last two only reduce the number of sorted runs, so each needs a budget:
  * - Reads add the cost of the extra runs that they search. A compaction starts once reads have cost
  *   as much as it will, even while writes continue. A compaction by size resets this budget, because
  *   it merges those runs too. Otherwise a long load would end with a rewrite of every level.
@@ -40,9 +43,12 @@ export interface ReadCounts {
   readonly extraScanSeeks: number;
 }
 
+/** Plans a compaction of `version`, or returns undefined if none is needed. */
+export type PlanSource = (version: Version) => CompactionPlan | undefined;
+
 export interface PickedCompaction {
   readonly plan: CompactionPlan;
-  readonly reason: "size" | "reads" | "idle" | "tombstones";
+  readonly reason: "size" | "garbage" | "reads" | "idle" | "tombstones";
 }
 
 export class CompactionPolicy {
@@ -52,6 +58,7 @@ export class CompactionPolicy {
   readonly #pickState: PickState = { cursors: [] };
   #flushSplitKeys: readonly Uint8Array[] = [];
   #idleBudgetBytes: number;
+  #wasLastBySize = false;
   /** True from a lazy open until the first flush. */
   #defersSizeCompactions: boolean;
   /** The part of the total read cost that compactions have used, or that no compaction can lower. */
@@ -73,12 +80,14 @@ export class CompactionPolicy {
   }
 
   /** Returns the next compaction, if any. Call `onCompacted` if it runs. */
-  pick(version: Version, isIdle: boolean): PickedCompaction | undefined {
+  pick(version: Version, isIdle: boolean, garbage?: CompactionPlan): PickedCompaction | undefined {
+    const isGarbageFirst = garbage !== undefined && this.#wasLastBySize;
     // The flush at a clean stop can make a compaction due. It can wait for the next writes, unless
     // those would be stalled.
     const isDeferred = this.#defersSizeCompactions && writePressure(version, this.#limits, 1) === 0;
-    const plan = isDeferred ? undefined : this.pickBySize(version);
+    const plan = isDeferred || isGarbageFirst ? undefined : this.pickBySize(version);
     if (plan !== undefined) return { plan, reason: "size" };
+    if (garbage !== undefined) return { plan: garbage, reason: "garbage" };
     return (isIdle ? this.pickWhenIdle(version) : undefined) ?? this.pickForReads(version);
   }
 
@@ -105,6 +114,7 @@ export class CompactionPolicy {
 
   /** Updates the budgets. `version` includes the result of the compaction. */
   onCompacted({ plan, reason }: PickedCompaction, version: Version): void {
+    this.#wasLastBySize = reason === "size";
     if (reason === "size") this.#usedReadCostBytes += this.#readBudgetBytes;
     if (reason === "reads") this.#usedReadCostBytes += costOf(plan);
     if (reason === "idle") this.#idleBudgetBytes -= costOf(plan);

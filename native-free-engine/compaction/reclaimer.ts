@@ -1,6 +1,8 @@
 /**
- * Frees the disk space of deleted, overwritten and expired data, which size-triggered compaction
- * would keep until more data is written. A background timer runs two kinds of check:
+ * Finds deleted, overwritten and expired data, which size-triggered compaction would keep until more
+ * data is written, and offers the scheduler the compactions that free it.
+ *
+ * A background timer runs two kinds of check:
  * - An expiry check examines only the tables with expired entries. It keeps up with TTL streams.
  * - A full check examines the memtable and all tables, including entries shadowed by newer ones.
  *
@@ -17,14 +19,15 @@ import { levelCount } from "../base/limits.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { BlobFileUsage } from "../blob/usage.ts";
 import type { Clock } from "../env/clock.ts";
-import { type DiskSpaceMonitor, isDiskFullError } from "../env/disk-space.ts";
+import type { DiskSpaceMonitor } from "../env/disk-space.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
-import { isEngineError, isResourceShortage } from "../errors.ts";
+import { isEngineError } from "../errors.ts";
 import { type SnapshotMark, VersionRetention } from "../iterator/visibility.ts";
 import type { Version } from "../manifest/version.ts";
 import type { EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
+import type { BackgroundErrors, WorkKind } from "./background-errors.ts";
 import { collectBlobFiles } from "./blob-collector.ts";
 import { firstFilesWithin } from "./blob-relocation.ts";
 import { type GarbageEstimate, GarbageEstimator } from "./garbage.ts";
@@ -36,7 +39,9 @@ import {
   selectBlobFiles,
   selectTables,
 } from "./garbage-targets.ts";
-import { type CompactionPlan, planPushDown, planRewrite } from "./picker.ts";
+import type { JobRunner } from "./job-runner.ts";
+import { planPushDown, planRewrite } from "./picker.ts";
+import type { PlanSource } from "./policy.ts";
 import type { JobScheduler } from "./scheduler.ts";
 
 const expiryCheckIntervalMs = 1000;
@@ -52,7 +57,6 @@ const busyMemtableFraction = 1 / 4;
  */
 const fullCheckPauseFactor = 20;
 const fullCheckPauseMsMax = 40_000;
-const retryDelayMs = 30_000;
 /** With `opensLazily`, full checks sample all tables once this many bytes have been written. */
 const lazyWrittenBytesMax = 256 << 10;
 /** The database is idle if less than this fraction of a memtable is written between full checks. */
@@ -70,6 +74,8 @@ interface SpaceReclaimerDeps {
   readonly hashSeed: number;
   readonly tree: LsmTree;
   readonly scheduler: JobScheduler;
+  readonly jobs: JobRunner;
+  readonly errors: BackgroundErrors;
   readonly snapshots: () => SnapshotMark[];
   readonly flush: () => Promise<void>;
   readonly repair?: RepairHooks | undefined;
@@ -81,7 +87,6 @@ export class SpaceReclaimer {
   #cancelTimer: (() => void) | undefined;
   #runningCheck: Promise<void> | undefined;
   #isStopped = false;
-  #didLastCheckFail = false;
   #lastFullCheckMs = 0;
   #fullChecksPausedUntilMs = 0;
   #lastCheckSequence = 0;
@@ -92,8 +97,8 @@ export class SpaceReclaimer {
   #fullCheckCount = 0;
   /** The last full check that found no work. Checks are skipped while its result still holds. */
   #cleanCheck: { version: Version; readState: string; nextExpiry: number } | undefined;
-  /** The last blob checks that freed nothing. Each holds until `untilMs`, or until the tables change. */
-  readonly #lastBlobChecks = new Map<Load, { version: Version; untilMs: number }>();
+  /** For each load, the last version in which no blob file needed collection. */
+  readonly #cleanBlobVersions = new Map<Load, Version>();
 
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
@@ -105,7 +110,7 @@ export class SpaceReclaimer {
 
   start(): void {
     this.#lastFullCheckMs = this.#deps.clock.elapsed();
-    this.#scheduleCheck(expiryCheckIntervalMs);
+    this.#scheduleCheck();
   }
 
   /** Cancels the timer and waits for the current step of a running check. Never rejects. */
@@ -120,7 +125,7 @@ export class SpaceReclaimer {
    * rejects, because the work is optional.
    */
   async checkBeforeClose(): Promise<void> {
-    const { tree, clock, scheduler, repair } = this.#deps;
+    const { tree, clock, repair } = this.#deps;
     const state = this.#garbageState("closing");
     const hasExpired = (table: TableInfo): boolean => hasExpiredEntries(table, clock.now());
     const hasKnownGarbage =
@@ -132,7 +137,7 @@ export class SpaceReclaimer {
     if (repair !== undefined || !mayHaveGarbage) return;
     if (databaseBytes(state.version) < garbageBytesFloor(state)) return;
     this.#isStopped = false;
-    await scheduler.finishWith(() => this.#reclaimInSteps()).catch(() => {});
+    await this.#reclaimInSteps().catch(() => {});
     this.#isStopped = true;
   }
 
@@ -156,15 +161,15 @@ export class SpaceReclaimer {
         state,
       );
       if (targets.length === 0) break;
-      await this.#reclaim(targets);
+      await this.#reclaim(targets, "closing");
     }
     const files = selectBlobFiles(this.#garbageState("closing"));
-    await this.#collect(firstFilesWithin(files, closingStepsMax * bytesMax));
+    await this.#collect(firstFilesWithin(files, closingStepsMax * bytesMax), "closing");
   }
 
   /** False once the engine is closing or has failed. */
   get isActive(): boolean {
-    return !this.#isStopped && this.#deps.scheduler.failure === undefined;
+    return !this.#isStopped && this.#deps.errors.failure === undefined;
   }
 
   #garbageState(load: Load): GarbageState {
@@ -172,35 +177,31 @@ export class SpaceReclaimer {
     return { version: tree.tableSet.version, load, memtableBytes: settings.memtableBytes };
   }
 
-  #collect(files: readonly BlobFileUsage[]): Promise<void> {
-    return collectBlobFiles(this.#deps, files, () => this.isActive);
+  /** Work that only a full disk justifies ends once puts are accepted again. */
+  #shouldContinue(load: Load): boolean {
+    return this.isActive && (load !== "disk-full" || this.#deps.diskSpace.rejectsPuts);
   }
 
-  #scheduleCheck(delayMs: number): void {
+  #collect(files: readonly BlobFileUsage[], load: Load): Promise<void> {
+    const compact = (next: PlanSource) => this.#deps.scheduler.compactGarbage(next);
+    return collectBlobFiles(this.#deps, files, () => this.#shouldContinue(load), compact);
+  }
+
+  #scheduleCheck(): void {
     if (!this.isActive) return;
-    this.#cancelTimer = this.#deps.clock.setBackgroundTimer?.(delayMs, () => {
-      this.#runningCheck = this.#check().then(
-        () => this.#scheduleCheck(expiryCheckIntervalMs),
-        (error) => this.#handleError(error),
-      );
+    this.#cancelTimer = this.#deps.clock.setBackgroundTimer?.(expiryCheckIntervalMs, () => {
+      this.#runningCheck = this.#check().then(() => this.#scheduleCheck());
       return this.#runningCheck;
     });
   }
 
-  /** As in other background jobs, corruption or a repeated I/O error makes the engine read-only. */
-  #handleError(error: unknown): void {
-    const { scheduler } = this.#deps;
-    // Without a manifest, each retry would leave its output tables on the disk.
-    if (this.isActive && scheduler.hasManifestFailed) scheduler.fail(error);
+  #onError(kind: WorkKind, error: unknown): void {
+    const { errors } = this.#deps;
     // No caller has seen this failure of the WAL. As a background failure, `close` reports it.
-    if (isEngineError(error, "LOG_FAILED")) scheduler.fail(error);
-    if (this.isActive && !isDiskFullError(error) && !isResourceShortage(error)) {
-      if (isEngineError(error, "CORRUPTION") || this.#didLastCheckFail) scheduler.fail(error);
-      this.#didLastCheckFail = true;
-    }
+    if (this.isActive || isEngineError(error, "LOG_FAILED")) errors.onError(kind, error);
     // Resume with expiry checks. They need no flush, so they can free space on a full disk.
-    this.#pauseFullChecks(retryDelayMs + fullCheckIntervalMs);
-    this.#scheduleCheck(retryDelayMs);
+    if (kind === "table-garbage")
+      this.#pauseFullChecks(errors.backoffLeftMs(kind) + fullCheckIntervalMs);
   }
 
   #pauseFullChecks(ms: number): void {
@@ -209,41 +210,37 @@ export class SpaceReclaimer {
   }
 
   async #check(): Promise<void> {
-    const { tree, settings, scheduler, diskSpace } = this.#deps;
-    scheduler.checkReadCost();
+    const { tree, settings, errors, diskSpace } = this.#deps;
     const writtenBytes = tree.sequence - this.#lastCheckSequence;
     this.#lastCheckSequence = tree.sequence;
-    if (writtenBytes > 0) scheduler.retainWorkers();
     const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
     const isFull = this.#startFullCheckIfDue(isBusy);
     const isQuiet =
       tree.sequence - this.#lastFullCheckSequence < idleMemtableFraction * settings.memtableBytes;
     if (isFull) this.#lastFullCheckSequence = tree.sequence;
-    const load = isBusy ? "busy" : (isFull && isQuiet) || diskSpace.rejectsPuts ? "idle" : "normal";
-    await this.#checkTables(load, isFull);
-    if (isFull && !isBusy && this.isActive) this.#checkedSequence = this.#lastFullCheckSequence;
-    await this.#checkBlobFiles(load);
+    const lightLoad = diskSpace.rejectsPuts ? "disk-full" : isFull && isQuiet ? "idle" : "normal";
+    const load = isBusy ? "busy" : lightLoad;
+    try {
+      if (errors.backoffLeftMs("table-garbage") === 0) await this.#checkTables(load, isFull);
+      if (isFull) errors.clear("table-garbage");
+      if (isFull && !isBusy && this.isActive) this.#checkedSequence = this.#lastFullCheckSequence;
+    } catch (error) {
+      this.#onError("table-garbage", error);
+    }
+    await this.#checkBlobFiles(load).catch((error) => this.#onError("blob-garbage", error));
   }
 
   async #checkBlobFiles(load: Load): Promise<void> {
-    const { clock, scheduler } = this.#deps;
+    const { errors, jobs } = this.#deps;
+    if (errors.backoffLeftMs("blob-garbage") > 0) return;
     const state = this.#garbageState(load);
     const { version } = state;
-    const last = this.#lastBlobChecks.get(load);
-    if (last?.version === version && clock.elapsed() < last.untilMs) return;
-    const files = scheduler.skippedBlobFiles.exclude(version, selectBlobFiles(state));
-    if (files.length === 0) {
-      this.#lastBlobChecks.set(load, { version, untilMs: Number.POSITIVE_INFINITY });
-      return;
+    if (this.#cleanBlobVersions.get(load) !== version) {
+      const files = jobs.skippedBlobFiles.exclude(version, selectBlobFiles(state));
+      if (files.length === 0) this.#cleanBlobVersions.set(load, version);
+      await this.#collect(files, load);
     }
-    try {
-      await this.#collect(files);
-    } catch (error) {
-      // `#handleError` would postpone the full checks at every retry. Only they find new deletes,
-      // which reduce the values to copy.
-      if (!isDiskFullError(error) || scheduler.hasManifestFailed) throw error;
-      this.#lastBlobChecks.set(load, { version, untilMs: clock.elapsed() + retryDelayMs });
-    }
+    errors.clear("blob-garbage");
   }
 
   async #checkTables(load: Load, isFull: boolean): Promise<void> {
@@ -251,7 +248,7 @@ export class SpaceReclaimer {
     const { version } = tree.tableSet;
     const now = clock.now();
     const snapshots = this.#deps.snapshots();
-    const readState = JSON.stringify([tree.sequence, snapshots]);
+    const readState = JSON.stringify([tree.sequence, snapshots, load === "disk-full"]);
     const clean = this.#cleanCheck;
     if (clean?.version === version && clean.readState === readState && now < clean.nextExpiry)
       return;
@@ -264,16 +261,16 @@ export class SpaceReclaimer {
     if (isFull)
       this.#pauseFullChecks(fullCheckPauseFactor * (clock.elapsed() - this.#lastFullCheckMs));
     const targets = selectTables(estimates, { ...this.#garbageState(load), version });
-    const isComplete = tablesMax >= tables.length;
+    const isComplete = tablesMax >= tables.length && (load === "idle" || load === "disk-full");
     if (targets.length > 0) {
       // Heavy writes flush the memtable anyway, and waiting for an empty flush queue could starve.
       await this.#reclaim(
         load === "busy" ? targets.filter(({ needsFlush }) => !needsFlush) : targets,
+        load,
       );
-    } else if (isFull && load === "idle" && isComplete && !this.#estimator.hasFailedReads) {
+    } else if (isFull && isComplete && !this.#estimator.hasFailedReads) {
       this.#cleanCheck = { version, readState, nextExpiry: nextExpiryAfter(now, estimates) };
     }
-    if (isFull) this.#didLastCheckFail = false;
   }
 
   #startFullCheckIfDue(isBusy: boolean): boolean {
@@ -295,7 +292,9 @@ export class SpaceReclaimer {
     this.#fullCheckCount += 1;
     const isLazy =
       settings.tuning.opensLazily && tree.sequence - this.#openedSequence < lazyWrittenBytesMax;
-    return isLazy ? this.#fullCheckCount : Number.POSITIVE_INFINITY;
+    return isLazy && !this.#deps.diskSpace.rejectsPuts
+      ? this.#fullCheckCount
+      : Number.POSITIVE_INFINITY;
   }
 
   /** Only a full check examines the memtable, and looks for newer versions of the sampled keys. */
@@ -314,18 +313,20 @@ export class SpaceReclaimer {
   }
 
   /** Merges the shadowing entries down into the targets, then rewrites the remaining targets. */
-  async #reclaim(targets: readonly GarbageEstimate[]): Promise<void> {
+  async #reclaim(targets: readonly GarbageEstimate[], load: Load): Promise<void> {
     const { limits } = this.#deps.settings.tuning;
     if (this.isActive && targets.some(({ needsFlush }) => needsFlush)) await this.#deps.flush();
     const batch = new Set(targets.flatMap(({ table }) => table ?? []));
     for (let level = 0; level < levelCount - 1; level++) {
       for (const table of await this.#findShadowingTables(targets, level)) {
-        await this.#compact((version) => planPushDown(version, limits, level, table, [...batch]));
+        await this.#compact(load, (version) =>
+          planPushDown(version, limits, level, table, [...batch]),
+        );
       }
     }
     for (const table of this.#deps.tree.tableSet.version.levels.flat()) {
       if (batch.has(table))
-        await this.#compact((version) => planRewrite(version, limits, table, batch));
+        await this.#compact(load, (version) => planRewrite(version, limits, table, batch));
     }
   }
 
@@ -348,13 +349,12 @@ export class SpaceReclaimer {
     if (budget.shouldYield(sampleCount)) await budget.resolveNextTurn(undefined);
   }
 
-  /** Compacts a single table, so that size-triggered compactions can run before the next one. */
-  async #compact(plan: (version: Version) => CompactionPlan | undefined): Promise<void> {
-    const { scheduler, tree } = this.#deps;
-    const next = () => (this.isActive ? plan(tree.tableSet.version) : undefined);
+  async #compact(load: Load, plan: PlanSource): Promise<void> {
+    const { scheduler, jobs, tree } = this.#deps;
+    const next: PlanSource = (version) => (this.#shouldContinue(load) ? plan(version) : undefined);
     // `next` returns undefined once the table has left its level.
-    if (next() === undefined) return;
-    await scheduler.withBorrowedReserve(() => scheduler.runManualCompaction(next));
+    while (next(tree.tableSet.version) !== undefined)
+      await jobs.withBorrowedReserve(() => scheduler.compactGarbage(next));
   }
 }
 

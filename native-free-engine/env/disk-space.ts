@@ -169,10 +169,12 @@ export class DiskSpaceMonitor {
     const isFull = this.#diskFullError !== undefined;
     const isLastResort = this.#rejectsDeletes || (isFull && isManual && this.#loanCount > 0);
     const fraction = isLastResort ? minimumReserveFraction : isFull || isManual ? 1 / 2 : 1;
-    return this.#deps.disk.freeBytes(this.#deps.directory).then(
-      (free) => free - fraction * this.#deps.reserveBytes,
-      () => Number.POSITIVE_INFINITY,
-    );
+    return (await this.freeBytes()) - fraction * this.#deps.reserveBytes;
+  }
+
+  /** Measures the free space, including the reserve. Returns Infinity if that fails. */
+  freeBytes(): Promise<number> {
+    return this.#deps.disk.freeBytes(this.#deps.directory).catch(() => Number.POSITIVE_INFINITY);
   }
 
   #refreshIfStale(): void {

@@ -379,8 +379,6 @@ interface RollingManifestOptions {
 
 /** Appends edits to the manifest. Starts a new manifest when the current one grows too large. */
 export class RollingManifest {
-  /** Makes the next append start a new manifest, whatever the size of the current one. */
-  isRollDue = false;
   readonly #options: RollingManifestOptions;
   #activeWriter: ManifestWriter | undefined;
 
@@ -398,9 +396,14 @@ export class RollingManifest {
   /** Resolves once the edit is durable. Calls must not overlap. */
   async append(edit: VersionEdit): Promise<void> {
     let writer = this.#activeWriter;
-    if (writer === undefined || this.isRollDue || writer.shouldRoll(this.#options.rollBytes))
+    if (writer === undefined || writer.shouldRoll(this.#options.rollBytes))
       writer = await this.#switchToNewManifest();
     await writer.append(edit, this.#options.listedBlobFilesMax());
+  }
+
+  /** Starts a new manifest, whatever the size of the current one. */
+  async roll(): Promise<void> {
+    await this.#switchToNewManifest();
   }
 
   async finish(): Promise<void> {
@@ -430,7 +433,6 @@ export class RollingManifest {
       return previous;
     }
     this.#activeWriter = next;
-    this.isRollDue = false;
     previous?.close();
     if (previous !== undefined) tryRemove(disk, pathIn(directory, manifestName(previous.number)));
     return next;

@@ -5,10 +5,11 @@
  * names no predecessor.
  */
 
+import type { BackgroundErrors } from "../compaction/background-errors.ts";
 import type { JobScheduler } from "../compaction/scheduler.ts";
 import type { Clock } from "../env/clock.ts";
-import { type DiskSpaceMonitor, isDiskFullError } from "../env/disk-space.ts";
-import { isResourceShortage } from "../errors.ts";
+import type { DiskSpaceMonitor } from "../env/disk-space.ts";
+import type { VersionInstaller } from "../manifest/version-installer.ts";
 
 const retryIntervalMs = 1_000;
 
@@ -16,6 +17,8 @@ interface DeferredRecoveryDeps {
   readonly clock: Clock;
   readonly diskSpace: DiskSpaceMonitor;
   readonly scheduler: JobScheduler;
+  readonly versions: VersionInstaller;
+  readonly errors: BackgroundErrors;
   readonly onDone: () => void;
 }
 
@@ -47,20 +50,19 @@ export class DeferredRecovery {
   }
 
   async #finish(): Promise<void> {
-    const { diskSpace, scheduler, onDone } = this.#deps;
+    const { diskSpace, scheduler, versions, errors, onDone } = this.#deps;
     await diskSpace.refresh();
-    if (!diskSpace.hasReservedSpace) return this.#schedule();
-    await scheduler.installEdit({ added: [], removed: [] });
+    if (!diskSpace.hasReservedSpace || errors.backoffLeftMs("recovery") > 0)
+      return this.#schedule();
+    await versions.installEdit({ added: [], removed: [] });
     await scheduler.waitForFlushes();
     diskSpace.isRecoveryPending = false;
     await diskSpace.refresh();
+    errors.clear("recovery");
     onDone();
   }
 
   #onError(error: unknown): void {
-    const { scheduler } = this.#deps;
-    const isTransient = isDiskFullError(error) || isResourceShortage(error);
-    if (isTransient && !scheduler.hasManifestFailed) this.#schedule();
-    else scheduler.fail(error);
+    if (this.#deps.errors.onError("recovery", error) !== "stop") this.#schedule();
   }
 }

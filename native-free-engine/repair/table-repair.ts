@@ -121,7 +121,7 @@ export class TableRepair implements RepairHooks {
    */
   async quarantine(beforeInstall: (losses: readonly TableLoss[]) => Promise<void>): Promise<void> {
     const { components } = this.#engine;
-    const { scheduler } = components;
+    const { scheduler, versions, errors } = components;
     await scheduler.runExclusively(async () => {
       const damaged = new Set(this.#problems.keys());
       const plan = await planQuarantine(components, damaged, (ms) => this.pause(ms));
@@ -137,14 +137,14 @@ export class TableRepair implements RepairHooks {
         discardOutputs(components, plan.edit);
         throw error;
       }
-      await scheduler.installEdit(plan.edit).catch((error: unknown) => {
-        scheduler.fail(error);
+      await versions.installEdit(plan.edit).catch((error: unknown) => {
+        errors.fail(error);
         throw error;
       });
       for (const file of this.#problems.keys()) {
         if (!this.#isLive(file)) this.#problems.delete(file);
       }
-      scheduler.isCompactionPaused = false;
+      errors.isAwaitingRepair = false;
     });
   }
 
@@ -169,7 +169,7 @@ export class TableRepair implements RepairHooks {
   async pause(ms = 0): Promise<void> {
     await this.clock.sleep(ms);
     if (this.#isStopped) throw new EngineError("CLOSED", "the engine is closing");
-    const { failure } = this.#engine.components.scheduler;
+    const { failure } = this.#engine.components.errors;
     if (failure !== undefined) throw failure;
   }
 

@@ -24,7 +24,8 @@ export interface SegmentManagerDeps {
   readonly tableCache: TableCache;
   readonly descriptorCache: DescriptorCache;
   readonly allocateFileNumber: () => number;
-  readonly getScheduler: () => { scheduleFlush(): void; readonly stallMsPerByte: number };
+  readonly getScheduler: () => { scheduleFlush(): void };
+  readonly throttle: { readonly stallMsPerByte: number };
   readonly getGroupCommit: () => GroupCommit;
   /** Called after each group of writes is appended to the WAL. */
   readonly onWritten: () => void;
@@ -63,7 +64,7 @@ export class SegmentManager implements GroupCommitHost {
       return true;
     }
     if (tree.sealedSegments.length < settings.tuning.sealedMax) return this.sealActive(bytes);
-    // Restart flushing, in case it paused for lack of file descriptors or threads.
+    // Restart flushing, in case it paused after a transient error.
     this.#deps.getScheduler().scheduleFlush();
     return false;
   }
@@ -115,7 +116,7 @@ export class SegmentManager implements GroupCommitHost {
   }
 
   stallMsPerByte(): number {
-    return this.#deps.getScheduler().stallMsPerByte;
+    return this.#deps.throttle.stallMsPerByte;
   }
 
   /** Frees a flushed memtable and deletes its WAL. The manifest must already list the new table. */

@@ -90,7 +90,8 @@ test("compactions leave half of the reserve for deletions and wait for free spac
   expect(free()).toBeGreaterThanOrEqual(reserveBytes / 2);
   const { compactions } = engine.stats();
   disk.capacityBytes *= 3;
-  await clock.sleep(5000);
+  await clock.runFor(5);
+  await clock.sleep(1000);
   expect(engine.stats().compactions).toBeGreaterThan(compactions);
   await engine.close();
 });
