@@ -242,6 +242,15 @@ export type KeysOptions = Omit<ScanOptions, "values" | "expiries" | "patient">;
 /** Options of `clear`. */
 export interface ClearOptions extends Range, Pick<WriteOptions, "sync"> {}
 
+/** Options for `close`. Only those of the first call apply. */
+export interface CloseOptions {
+  /**
+   * Whether to compact garbage, and wait up to 5 s to delete busy files. Set it to false to meet a
+   * shutdown deadline; a later run then frees the space. Default true.
+   */
+  readonly reclaimSpace?: boolean | undefined;
+}
+
 /** One entry of a scan. */
 export type Pair<V = Uint8Array, K = Uint8Array> = [key: K, value: V] & {
   /** Expiry time in Unix milliseconds. Set only by scans with `expiries: true`. */
@@ -614,8 +623,10 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
    * its current step. A running `clear`, an update that waits for an async function or a write
    * stall, and later reads and writes fail with CLOSED. Idempotent. Emits a process warning if
    * the directory or WAL was deleted, moved or replaced after a write. Rejects if the WAL cannot be
-   * synced, unless an earlier call has reported that failure. An engine that was open for less than
-   * 10 s first frees garbage, if that is over about a quarter of the database.
+   * synced, unless an earlier call has reported that failure.
+   *
+   * It first compacts garbage that the background checks, 10 s apart, have not seen, if that is over
+   * about a quarter of the database. This can rewrite 1 GiB of tables and 1 GiB of values.
    */
-  close(): Promise<void>;
+  close(options?: CloseOptions): Promise<void>;
 }

@@ -11,7 +11,8 @@ import {
   temporarySuffix,
 } from "./base/file-names.ts";
 import type { EngineComponents } from "./components.ts";
-import { type Disk, writeFullySync } from "./env/disk.ts";
+import { writeFullySync } from "./env/disk.ts";
+import { forEachWithRetries, retryWhileBusy } from "./env/retries.ts";
 import { EngineError } from "./errors.ts";
 import { ManifestWriter, switchCurrent } from "./manifest/manifest.ts";
 import { liveFiles, type Version } from "./manifest/version.ts";
@@ -25,13 +26,14 @@ export async function createCheckpoint(
   components: EngineComponents,
   directory: string,
 ): Promise<void> {
-  const { disk, tree, commit, segments } = components;
+  const { disk, tree, commit, segments, checkpointDirectories } = components;
   // Write pending operations to the WAL. Do not await between this loop and `sealActive`, or a new
   // write could start a WAL record that is still incomplete when the WAL is sealed.
   while (!commit.flushGroup()) await commit.waitForWrites();
   commit.throwIfFailed();
   // Do not await between this check and the creation of the first file. Otherwise two concurrent
   // checkpoints could both find the directory empty.
+  if (checkpointDirectories.has(directory)) throw notEmptyError(directory);
   const existed = disk.existsSync(directory);
   if (existed && !disk.isEmptySync(directory)) throw notEmptyError(directory);
   if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0))
@@ -46,12 +48,15 @@ export async function createCheckpoint(
     return path;
   };
   try {
+    // A busy file can delay the creation of the first file.
+    checkpointDirectories.add(directory);
     disk.makeDirectorySync(directory);
     await writeCheckpointFiles(components, directory, view.tableSet.version, reservePath);
   } catch (error) {
-    removePartialCheckpoint(disk, reservedPaths, existed ? undefined : directory);
+    await removePartialCheckpoint(components, reservedPaths, existed ? undefined : directory);
     throw error;
   } finally {
+    checkpointDirectories.delete(directory);
     view.release();
   }
 }
@@ -62,11 +67,12 @@ async function writeCheckpointFiles(
   version: Version,
   reservePath: (name: string) => string,
 ): Promise<void> {
-  const { disk, tree, identity, allocateFileNumber } = components;
+  const { disk, clock, tree, identity, allocateFileNumber } = components;
   const sealed = [...tree.sealedSegments].reverse().map((segment) => segment.memtable);
   const oldestMemtable = sealed[0] ?? tree.activeSegment.memtable;
   for (const { name } of liveFiles(version)) {
-    await disk.link(pathIn(components.directory, name), reservePath(name));
+    const path = reservePath(name);
+    await retryWhileBusy(clock, () => disk.link(pathIn(components.directory, name), path));
   }
   for (const { logNumber, arena, end } of sealed) {
     await writeLog(components, reservePath(logName(logNumber)), arena, end);
@@ -82,11 +88,13 @@ async function writeCheckpointFiles(
     sealedLogs: sealed.map((memtable) => ({ number: memtable.logNumber, end: memtable.end })),
   };
   const listMax = listedBlobFilesMaxOf(components.settings);
-  const manifest = await ManifestWriter.create(disk, directory, number, state, listMax);
+  const manifest = await retryWhileBusy(clock, () =>
+    ManifestWriter.create(disk, directory, number, state, listMax),
+  );
   manifest.close();
   reservePath(currentFileName + temporarySuffix);
   reservePath(currentFileName);
-  await switchCurrent(disk, directory, number);
+  await switchCurrent(disk, directory, number, clock);
 }
 
 function notEmptyError(directory: string): EngineError {
@@ -97,9 +105,15 @@ function notEmptyError(directory: string): EngineError {
  * Removes the files of a failed checkpoint, so that it can be retried in the same directory.
  * CURRENT is removed first, so a partial cleanup never looks like a valid database.
  */
-function removePartialCheckpoint(disk: Disk, paths: readonly string[], directory?: string): void {
+async function removePartialCheckpoint(
+  { disk, clock }: EngineComponents,
+  paths: readonly string[],
+  directory?: string,
+): Promise<void> {
   try {
-    for (const path of paths.toReversed()) if (disk.existsSync(path)) disk.removeSync(path);
+    await forEachWithRetries(clock, paths.toReversed(), (path) => {
+      if (disk.existsSync(path)) disk.removeSync(path);
+    });
     if (directory !== undefined) disk.removeDirectorySync(directory);
   } catch {
     // Ignore cleanup errors, so that the caller sees the original failure.
@@ -112,7 +126,9 @@ async function writeLog(
   arena: Uint8Array,
   end: number,
 ): Promise<void> {
-  const file = components.disk.openSync(path, "create");
+  const file = await retryWhileBusy(components.clock, () =>
+    components.disk.openSync(path, "create"),
+  );
   try {
     for (let at = 0; at < end; at += copyChunkBytes) {
       writeFullySync(file, arena, at, Math.min(copyChunkBytes, end - at), at);

@@ -16,6 +16,7 @@ import { type Disk, type DiskLock, forwardingDisk } from "./env/disk.ts";
 import { DiskSpaceMonitor, isDiskFullError } from "./env/disk-space.ts";
 import { EventLoopBudget } from "./env/event-loop-budget.ts";
 import { ReadLatencyMonitor } from "./env/read-latency.ts";
+import type { RemovalRetries } from "./env/removal-retries.ts";
 import { EngineError, isTransientError, transientWriteError } from "./errors.ts";
 import { RollingManifest } from "./manifest/manifest.ts";
 import { TableCache, TableSet } from "./manifest/table-set.ts";
@@ -52,6 +53,7 @@ interface EngineEnv extends Env {
   readonly directory: string;
   /** Undefined in read-only mode. */
   readonly directoryGuard?: DirectoryGuard | undefined;
+  readonly removalRetries?: RemovalRetries | undefined;
   readonly settings: EngineSettings;
 }
 
@@ -74,6 +76,8 @@ interface SharedState extends EngineEnv {
   readonly diskSpace: DiskSpaceMonitor;
   /** Open scans, which are closed together with the engine. */
   readonly scans: ScanRegistry;
+  /** The targets of running checkpoints. */
+  readonly checkpointDirectories: Set<string>;
   readonly allocateFileNumber: () => number;
   /** Returns the next unused file number without allocating it. */
   readonly nextFile: () => number;
@@ -94,7 +98,7 @@ export interface EngineComponents extends SharedState, WritePath {
   readonly reclaimer: SpaceReclaimer;
   readonly summaryFile: SummaryFile;
   /** Closes the engine after the `running` calls have settled. */
-  shutDown(running: Iterable<Promise<void>>): Promise<void>;
+  shutDown(running: Iterable<Promise<void>>, reclaimsSpace: boolean): Promise<void>;
 }
 
 /** Builds the components from the recovered state and starts background work. */
@@ -109,6 +113,7 @@ export function createComponents(
     ? undefined
     : new RollingManifest(recovered.manifest, {
         disk,
+        clock,
         directory,
         rollBytes: settings.tuning.manifestRollBytes,
         allocateFileNumber,
@@ -142,12 +147,12 @@ export function createComponents(
       repair: state.repair,
     }),
     summaryFile: new SummaryFile(
-      { disk, directory, userBytes: () => writePath.commit.userBytes },
+      { disk, clock, directory, userBytes: () => writePath.commit.userBytes },
       recovered.closedState,
     ),
-    shutDown: (running) => {
+    shutDown: (running, reclaimsSpace) => {
       const calls = deferredRecovery ? [...running, deferredRecovery.stop()] : running;
-      return shutDown(components, calls, manifest, lock);
+      return shutDown(components, calls, manifest, lock, reclaimsSpace);
     },
     // Keep the spreads last. If an object literal starts with a spread, V8 gives each object a new
     // hidden class. Opening a second engine would then deoptimize the compiled code.
@@ -239,6 +244,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
       writtenBytes: () => tree.sequence,
     }),
     scans: new ScanRegistry(),
+    checkpointDirectories: new Set(),
     allocateFileNumber: () => nextFile++,
     nextFile: () => nextFile,
     descriptorCache,
@@ -363,6 +369,7 @@ async function shutDown(
   calls: Iterable<Promise<void>>,
   manifest: RollingManifest | undefined,
   lock: DiskLock | undefined,
+  reclaimsSpace: boolean,
 ): Promise<void> {
   const { commit, scheduler, errors, tableCache, tree, workers, scans, directoryGuard } =
     components;
@@ -386,7 +393,8 @@ async function shutDown(
       await commit.waitForWrites();
     }
     const isWritable = manifest !== undefined && !components.diskSpace.isRecoveryPending;
-    if (isWritable && commit.failure === undefined) await components.reclaimer.checkBeforeClose();
+    if (reclaimsSpace && isWritable && commit.failure === undefined)
+      await components.reclaimer.checkBeforeClose();
     await scheduler.stop();
     await components.versions.waitForEdits();
     if (manifest !== undefined && commit.failure === undefined) {
@@ -411,6 +419,7 @@ async function shutDown(
     await commit.waitUntilIdle();
     for (const { log } of [tree.activeSegment, ...tree.sealedSegments]) log.close();
     manifest?.close();
+    await components.removalRetries?.stop(reclaimsSpace ? undefined : 0);
     await workers.close();
     await lock?.release();
   }

@@ -1,32 +1,41 @@
 /** Deletes a database's files, and its directory if no other files remain. */
 
-import { currentFileName, parseFileName } from "./base/file-names.ts";
+import { currentFileName, parseFileName, pathIn } from "./base/file-names.ts";
+import type { Clock } from "./env/clock.ts";
 import type { Disk } from "./env/disk.ts";
+import { briefWaitMs, retryWhileBusy } from "./env/retries.ts";
+import { systemClock } from "./env/system-clock.ts";
 import { hasCode } from "./errors.ts";
 import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
 
 /** Rejects with LOCKED if the database is in use. Does nothing if the directory is missing. */
-export async function destroyDatabase(disk: Disk, directory: string): Promise<void> {
+export async function destroyDatabase(
+  disk: Disk,
+  directory: string,
+  clock: Clock = systemClock,
+): Promise<void> {
   if (!disk.existsSync(directory)) return;
-  rejectForeignDatabase(disk, directory);
+  await retryWhileBusy(clock, () => rejectForeignDatabase(disk, directory));
+  const remove = (name: string) =>
+    retryWhileBusy(clock, () => disk.removeSync(pathIn(directory, name)));
   const lock = await disk.lock(directory);
   try {
     const names = disk.listSync(directory);
     // Remove CURRENT first, so that a crash cannot leave a partial database that looks valid.
     if (names.includes(currentFileName)) {
-      disk.removeSync(`${directory}/${currentFileName}`);
+      await remove(currentFileName);
       disk.syncDirectorySync(directory);
     }
     for (const name of names) {
       const { kind } = parseFileName(name);
       if (kind === "other" || kind === "current" || kind === "lock") continue;
-      disk.removeSync(`${directory}/${name}`);
+      await remove(name);
     }
   } finally {
     await lock.release();
   }
   try {
-    disk.removeDirectorySync(directory);
+    await retryWhileBusy(clock, () => disk.removeDirectorySync(directory), briefWaitMs);
   } catch (error) {
     // Keep a directory that contains unrelated files, is a mount point or a symbolic link, or whose
     // parent is not writable.

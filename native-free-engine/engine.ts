@@ -8,6 +8,7 @@ import type {
   BatchOperation,
   BytesInput,
   ClearOptions,
+  CloseOptions,
   DeleteOptions,
   EncodingOptions,
   Engine,
@@ -425,12 +426,12 @@ export class LsmEngine
     return collectEngineStats(this.#components);
   }
 
-  close(): Promise<void> {
+  close(options?: CloseOptions): Promise<void> {
     this.#watches.close();
-    this.#closePromise ??= this.#components.shutDown([
-      ...this.#runningCalls,
-      this.#updater.close(),
-    ]);
+    this.#closePromise ??= this.#components.shutDown(
+      [...this.#runningCalls, this.#updater.close()],
+      options?.reclaimSpace !== false,
+    );
     return this.#closePromise;
   }
 

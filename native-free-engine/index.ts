@@ -17,6 +17,7 @@ export type {
   BatchOperation,
   BytesInput,
   ClearOptions,
+  CloseOptions,
   Compression,
   DeleteOptions,
   Durability,

@@ -4,6 +4,8 @@ import { manifestName, parseFileName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
 import { type Disk, readWholeFile } from "./env/disk.ts";
 import { nodeDisk } from "./env/node-disk.ts";
+import { retryWhileBusy } from "./env/retries.ts";
+import { systemClock } from "./env/system-clock.ts";
 import { parseCurrent } from "./manifest/manifest.ts";
 import { type DescribedBlobFile, describeBlobFile } from "./tools/inspect-blob.ts";
 import type { DescribedDamage } from "./tools/inspect-entry.ts";
@@ -40,7 +42,7 @@ const defaultLimit = 1000;
  * Decodes a file, choosing the format by file name. Rejects with a system error if a read fails.
  */
 export function describeFile(path: string, limit?: number): Promise<FileDescription> {
-  return describeFileOn(nodeDisk(), path, limit);
+  return retryWhileBusy(systemClock, () => describeFileOn(nodeDisk(), path, limit));
 }
 
 export async function describeFileOn(

@@ -8,6 +8,7 @@ import { isBlobFileOutdated, isTableOutdated } from "./compaction/outdated-files
 import { RangeCompaction } from "./compaction/range-compaction.ts";
 import { type EngineComponents, flushMemtables } from "./components.ts";
 import { isDiskFullError } from "./env/disk-space.ts";
+import { retryWhileBusy } from "./env/retries.ts";
 import {
   estimateUncompressedBytes,
   type KeyBounds,
@@ -42,6 +43,7 @@ export class ManualCompaction {
     if (this.#isFull) await this.#collect(await this.#findOutdatedBlobFiles());
     // An older release refuses a manifest if any of its edits has a newer format.
     if (this.#isFull && settings.formatVersion < formatVersionMax) await versions.rollManifest();
+    await this.#components.removalRetries?.retry();
     if (errors.failure !== undefined) throw errors.failure;
     const { version } = tree.tableSet;
     const damage = jobs.skippedBlobFiles.errorIn(version, isWanted);
@@ -94,7 +96,7 @@ export class ManualCompaction {
 
   /** In format 1, every blob file is outdated. */
   async #findOutdatedBlobFiles(): Promise<readonly BlobFileUsage[]> {
-    const { tree, settings, tableCache } = this.#components;
+    const { tree, settings, tableCache, clock } = this.#components;
     const set = tree.tableSet.retain();
     try {
       const files = liveBlobFiles(set.version);
@@ -103,7 +105,8 @@ export class ManualCompaction {
       const outdated: BlobFileUsage[] = [];
       for (const file of files) {
         this.#checkOpen();
-        if (await isBlobFileOutdated(tableCache.blobs, file, settings, codec)) outdated.push(file);
+        const isOutdated = () => isBlobFileOutdated(tableCache.blobs, file, settings, codec);
+        if (await retryWhileBusy(clock, isOutdated)) outdated.push(file);
       }
       return outdated;
     } finally {
@@ -117,7 +120,8 @@ export class ManualCompaction {
     try {
       for (const handle of set.handles) {
         this.#checkOpen();
-        if (overlaps(handle.info, this.#bounds)) await handle.loadHasShadowedVersions();
+        if (overlaps(handle.info, this.#bounds))
+          await retryWhileBusy(this.#components.clock, () => handle.loadHasShadowedVersions());
       }
     } finally {
       set.release();

@@ -10,7 +10,16 @@ import { LsmEngine } from "./engine.ts";
 import { DirectoryGuard } from "./env/directory-guard.ts";
 import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
 import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
-import { argumentError, EngineError, errorMessage, hasCode, isSystemError } from "./errors.ts";
+import { RemovalRetries } from "./env/removal-retries.ts";
+import { forEachWithRetries, retryWhileBusy } from "./env/retries.ts";
+import {
+  argumentError,
+  EngineError,
+  errorMessage,
+  hasCode,
+  isBusyError,
+  isSystemError,
+} from "./errors.ts";
 import { liveBlobFiles } from "./manifest/version.ts";
 import { type EngineTuning, resolveEngineSettings } from "./options.ts";
 import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
@@ -22,7 +31,7 @@ import {
   recoverOrDefer,
   recoverReadOnly,
 } from "./recovery/recovery.ts";
-import { offlineMetadataHooks } from "./repair/metadata-copy.ts";
+import { offlineMetadataHooks, waitForMetadataCopy } from "./repair/metadata-copy.ts";
 import type { TableRepair } from "./repair/table-repair.ts";
 
 /** Internal parameters for opening an engine. Tests can override them. */
@@ -74,7 +83,7 @@ export async function openWithEnv(
 async function openReadWrite(
   baseEnv: RecoveryDeps & Pick<OpenContext, "repair">,
 ): Promise<LsmEngine> {
-  const { directory, settings } = baseEnv;
+  const { directory, settings, clock } = baseEnv;
   let disk = withDirectorySyncGuard(baseEnv.disk);
   if (!disk.existsSync(directory)) {
     // Throws DATABASE_MISSING unless `createIfMissing` is set.
@@ -82,14 +91,17 @@ async function openReadWrite(
     disk.makeDirectorySync(directory);
   }
   // Reject a LevelDB directory before locking it, because LevelDB also has a file named LOCK.
-  rejectForeignDatabase(disk, directory);
+  await retryWhileBusy(clock, () => rejectForeignDatabase(disk, directory));
   const lock = await disk.lock(directory);
+  let removalRetries: RemovalRetries | undefined;
   try {
     const directoryGuard = new DirectoryGuard(disk, directory);
-    disk = directoryGuard.disk;
+    removalRetries = new RemovalRetries(directoryGuard.disk, clock, directory);
+    disk = removalRetries.disk;
     const workers = withDirectorySyncs(disk, baseEnv.workers);
-    const env = { ...baseEnv, disk, workers, directoryGuard };
+    const env = { ...baseEnv, disk, workers, directoryGuard, removalRetries };
     const recovered = await (settings.tuning.opensOnFullDisk ? recoverOrDefer : recover)(env);
+    if (env.repair !== undefined) await waitForMetadataCopy(disk, clock, directory);
     const repair = env.repair ?? offlineMetadataHooks(disk, directory, () => components);
     const components: EngineComponents = createComponents({ ...env, repair }, recovered, lock);
     // Measure free space now, so that even the first write is rejected on a full disk.
@@ -97,6 +109,7 @@ async function openReadWrite(
     if (env.repair !== undefined) await env.repair.attach(components);
     return new LsmEngine(components);
   } catch (error) {
+    await removalRetries?.stop(0);
     await lock.release();
     throw isDiskFullError(error) ? diskFullError(baseEnv, error) : error;
   }
@@ -125,21 +138,22 @@ async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
   let previousMessage: string | undefined;
   for (let attempt = 1; ; attempt++) {
     try {
-      const recovered = recoverReadOnly(env);
+      const recovered = await recoverReadOnly(env);
       const components = createComponents(env, recovered, undefined);
       try {
         // Open every file now, so that it stays readable if a concurrent writer deletes it.
         const { tableSet } = components.tree;
-        for (const handle of tableSet.handles) handle.table();
-        for (const { number } of liveBlobFiles(tableSet.version))
-          components.tableCache.blobs.open(number);
+        await forEachWithRetries(env.clock, tableSet.handles, (handle) => handle.table());
+        await forEachWithRetries(env.clock, liveBlobFiles(tableSet.version), ({ number }) =>
+          components.tableCache.blobs.open(number),
+        );
       } catch (error) {
         components.tableCache.closeAll();
         throw error;
       }
       return new LsmEngine(components);
     } catch (error) {
-      const fatal = hasCode(error, "DATABASE_MISSING", "FORMAT_TOO_NEW");
+      const fatal = hasCode(error, "DATABASE_MISSING", "FORMAT_TOO_NEW") || isBusyError(error);
       const message = String(error);
       if (fatal || message === previousMessage || attempt === readOnlyAttemptsMax) throw error;
       previousMessage = message;

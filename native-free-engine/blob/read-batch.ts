@@ -3,15 +3,21 @@
  * writes records in key order, so a scan meets those of each file in ascending or descending order,
  * even if several files interleave. Only requested records are read.
  */
+
+import type { Clock } from "../env/clock.ts";
+import { retryWhileBusy } from "../env/retries.ts";
+import { isBusyError } from "../errors.ts";
 import { type BlobReader, type RecordRun, runBytesMax } from "./reader.ts";
 import type { BlobReference } from "./reference.ts";
 
 export class BlobReadBatch {
   readonly #reader: BlobReader;
+  readonly #clock: Clock;
   readonly #runs: RecordRun[] = [];
   readonly #lastRunByFile = new Map<number, RecordRun>();
 
-  constructor(reader: BlobReader) {
+  constructor(reader: BlobReader, clock: Clock) {
+    this.#clock = clock;
     this.#reader = reader;
   }
 
@@ -37,10 +43,25 @@ export class BlobReadBatch {
     const reads: Promise<void>[] = [];
     // A synchronous read may find the disk slow. All later runs are then read asynchronously.
     for (const run of this.#runs) {
-      if (reads.length === 0 && this.#reader.allowsSyncReads()) this.#reader.readRunSync(run);
-      else reads.push(this.#reader.readRun(run));
+      if (reads.length > 0 || !this.#tryReadSync(run)) reads.push(this.#readAsync(run));
     }
     return reads.length === 0 ? undefined : waitForAll(reads);
+  }
+
+  /** Returns false if the disk is slow or the file is busy. */
+  #tryReadSync(run: RecordRun): boolean {
+    if (!this.#reader.allowsSyncReads()) return false;
+    try {
+      this.#reader.readRunSync(run);
+      return true;
+    } catch (error) {
+      if (isBusyError(error)) return false;
+      throw error;
+    }
+  }
+
+  #readAsync(run: RecordRun): Promise<void> {
+    return retryWhileBusy(this.#clock, () => this.#reader.readRun(run));
   }
 }
 

@@ -7,7 +7,14 @@
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { Clock } from "../env/clock.ts";
 import { isDiskFullError } from "../env/disk-space.ts";
-import { EngineError, errorMessage, hasCode, isFileDamage, isTransientError, isEngineError } from "../errors.ts";
+import {
+  EngineError,
+  errorMessage,
+  hasCode,
+  isEngineError,
+  isFileDamage,
+  isTransientError,
+} from "../errors.ts";
 
 const backoffMsMin = 500;
 /** A retry on a full disk may write until it finds no space, so it backs off further. */
@@ -64,8 +71,10 @@ export class BackgroundErrors {
       return "stop";
     }
     // space-limiter.ts refuses a repeated compaction before it writes, with no system error as cause.
-    const wasRefused = kind === "compaction" && isEngineError(error, "DISK_FULL") && error.cause === undefined;
-    const msMax = isDiskFullError(error) && !wasRefused ? diskFullBackoffMsMax : transientBackoffMsMax;
+    const wasRefused =
+      kind === "compaction" && isEngineError(error, "DISK_FULL") && error.cause === undefined;
+    const msMax =
+      isDiskFullError(error) && !wasRefused ? diskFullBackoffMsMax : transientBackoffMsMax;
     const backoffMs = isTemporary ? Math.min(Math.max(backoffMsMin, 2 * last.backoffMs), msMax) : 0;
     this.#retries.set(kind, {
       error: toEngineError(error),

@@ -5,7 +5,7 @@
  * failed sync may have lost the entry of a new WAL file.
  */
 
-import { errorMessage } from "../errors.ts";
+import { errorMessage, isBusyError } from "../errors.ts";
 import { type Disk, forwardingDisk } from "./disk.ts";
 
 export function withDirectorySyncGuard(disk: Disk): Disk {
@@ -18,6 +18,8 @@ export function withDirectorySyncGuard(disk: Disk): Disk {
   };
   const recordFailure = (directory: string, error: unknown): never => {
     failures.set(directory, error);
+    // Callers take a busy file as proof that nothing has changed, so report EIO instead.
+    if (isBusyError(error)) throwIfFailed(directory);
     throw error;
   };
   return {

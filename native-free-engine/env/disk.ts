@@ -13,6 +13,8 @@
  * as ENOENT, ENOSPC and EIO, which callers wrap.
  */
 import { pathIn, temporarySuffix } from "../base/file-names.ts";
+import type { Clock } from "./clock.ts";
+import { retryWhileBusy } from "./retries.ts";
 
 /** `create` fails if the file exists. `reuse` opens an existing file for writing. */
 export type OpenMode = "read" | "create" | "reuse";
@@ -154,25 +156,40 @@ export function readWholeFile(disk: Disk, path: string, bytesMax?: number): Uint
   }
 }
 
-/** Replaces a file atomically, and syncs it and its directory. */
-export async function replaceFile(disk: Disk, directory: string, name: string, bytes: Uint8Array) {
+/**
+ * Replaces a file atomically, and syncs it and its directory. Each step waits for a busy file. After
+ * a transient error, the old file is unchanged.
+ */
+export async function replaceFile(
+  { disk, clock, directory }: { disk: Disk; clock: Clock; directory: string },
+  name: string,
+  bytes: Uint8Array,
+  waitMsMax?: number,
+): Promise<void> {
   const path = pathIn(directory, name);
   const temporary = path + temporarySuffix;
-  // A crash may have left a stale temporary file.
-  if (disk.existsSync(temporary)) disk.removeSync(temporary);
-  const file = disk.openSync(temporary, "create");
+  const create = (): DiskFile => {
+    // A crash may have left a stale temporary file.
+    if (disk.existsSync(temporary)) disk.removeSync(temporary);
+    return disk.openSync(temporary, "create");
+  };
+  const file = await retryWhileBusy(clock, create, waitMsMax);
   try {
     writeFullySync(file, bytes, 0, bytes.length, 0);
     await file.sync();
-  } finally {
     file.closeSync();
+    await retryWhileBusy(clock, () => disk.renameSync(temporary, path), waitMsMax);
+  } catch (error) {
+    file.closeSync();
+    tryRemove(disk, temporary);
+    throw error;
   }
-  disk.renameSync(temporary, path);
   await disk.syncDirectory(directory);
 }
 
 /**
- * Removes a file that is not in the manifest. Ignores errors: the next open retries the removal.
+ * Removes a file that is not in the manifest. Ignores errors: removal-retries.ts or the next open
+ * repeats the removal.
  */
 export function tryRemove(disk: Disk, path: string): void {
   try {

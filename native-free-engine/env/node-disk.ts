@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 import { parseFileName } from "../base/file-names.ts";
 import { makeDirectory } from "../base/make-directory.ts";
 import { listUserEntries } from "../base/volume-entries.ts";
-import { hasCode, isResourceShortage } from "../errors.ts";
+import { hasCode, isTransientError } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { readFreeBytes } from "./free-space.ts";
 import { fileIdSync, lockDirectory } from "./node-lock.ts";
@@ -18,9 +18,6 @@ import { fileIdSync, lockDirectory } from "./node-lock.ts";
 const flags: Record<OpenMode, string> = { read: "r", create: "wx+", reuse: "r+" };
 const fileMode = 0o644;
 const isWindows = process.platform === "win32";
-/** On Windows, virus scanners briefly lock files. Retry a rename for about two seconds. */
-const renameAttemptsMax = 100;
-const renamePauseMs = 20;
 
 const asyncUnlink = promisify(fs.unlink);
 const asyncOpen = promisify(fs.open);
@@ -32,7 +29,7 @@ export function nodeDisk(): Disk {
   const reserved = new Map<string, number>();
   const syncWithReservedDescriptor = (directory: string, error: unknown): void => {
     const descriptor = reserved.get(directory);
-    if (descriptor === undefined || !isResourceShortage(error)) throw error;
+    if (descriptor === undefined || !isTransientError(error)) throw error;
     syncDescriptor(descriptor);
   };
   return {
@@ -42,7 +39,7 @@ export function nodeDisk(): Disk {
     existsSync: (path) => fs.existsSync(path),
     fileIdSync,
     makeDirectorySync: makeSyncedDirectory,
-    renameSync: rename,
+    renameSync: (from, to) => fs.renameSync(from, to),
     link,
     removeSync: (path) => fs.unlinkSync(path),
     remove: (path) => asyncUnlink(path),
@@ -236,19 +233,6 @@ function makeSyncedDirectory(directory: string): void {
   for (let created = path; ; created = dirname(created)) {
     syncDirectorySync(dirname(created));
     if (created === first || created === dirname(created)) return;
-  }
-}
-
-function rename(from: string, to: string): void {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      fs.renameSync(from, to);
-      return;
-    } catch (error) {
-      const isTransient = hasCode(error, "EPERM", "EACCES", "EBUSY");
-      if (!isWindows || !isTransient || attempt === renameAttemptsMax) throw error;
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, renamePauseMs);
-    }
   }
 }
 

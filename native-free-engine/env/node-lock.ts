@@ -31,6 +31,7 @@ import {
   lockedError,
   type SocketState,
 } from "./lock-record.ts";
+import { retryWhileBusy } from "./retries.ts";
 import { systemClock } from "./system-clock.ts";
 
 const heldLocksKey = Symbol.for("everwrite.locks");
@@ -159,8 +160,9 @@ class DirectoryLock implements DiskLock {
       // Check that LOCK still holds our record. Release 0.1.0 does not look for competing
       // processes, and may have removed our record while replacing a stale one.
       await this.#waitForContendersToGiveUp(await this.#findContenders());
-      if (!this.#ownsLockFile()) await systemClock.sleep(pollIntervalMs);
-      if (!this.#ownsLockFile()) throw await this.#lockedError();
+      const isOwner = () => this.#retry(() => this.#ownsLockFile());
+      if (!(await isOwner())) await systemClock.sleep(pollIntervalMs);
+      if (!(await isOwner())) throw await this.#lockedError();
     }
     await this.#removeStaleSockets();
   }
@@ -353,15 +355,15 @@ class DirectoryLock implements DiskLock {
   async #writeLockFile(): Promise<boolean> {
     const { livenessSocket, kernelLock } = this.#ownRecord;
     const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
-    this.#cleanups.push(() => this.#removeLockFile());
+    this.#cleanups.push(() => this.#retry(() => this.#removeLockFile()));
     for (let attempt = 0; attempt < takeoverAttemptsMax; attempt++) {
-      const existing = readLockFile(this.#lockPath);
+      const existing = await this.#retry(() => readLockFile(this.#lockPath));
       if (existing !== undefined) {
         await this.#throwUnlessLockIsStale(existing);
-        this.#removeStaleRecord(existing);
+        await this.#removeStaleRecord(existing);
       }
       try {
-        this.#createRecord();
+        await this.#createRecord();
       } catch (error) {
         if (hasCode(error, "EEXIST")) continue;
         // A database on a full disk must still open, so that data can be deleted.
@@ -389,13 +391,15 @@ class DirectoryLock implements DiskLock {
    * Creates LOCK atomically by linking a complete temporary file into place. Release 0.1.0 would
    * treat an empty or unreadable LOCK as stale and take over.
    */
-  #createRecord(): void {
+  async #createRecord(): Promise<void> {
     try {
-      fs.writeFileSync(this.#temporaryPath, encodeLockRecord(this.#ownRecord), { mode: 0o644 });
+      await this.#retry(() =>
+        fs.writeFileSync(this.#temporaryPath, encodeLockRecord(this.#ownRecord), { mode: 0o644 }),
+      );
       if (this.#isWritableByOthers) tryOptionalCall(() => fs.chmodSync(this.#temporaryPath, 0o644));
-      linkOrCopy(this.#temporaryPath, this.#lockPath);
+      await this.#retry(() => linkOrCopy(this.#temporaryPath, this.#lockPath));
     } finally {
-      fs.rmSync(this.#temporaryPath, { force: true });
+      await this.#retry(() => fs.rmSync(this.#temporaryPath, { force: true }));
     }
   }
 
@@ -417,21 +421,34 @@ class DirectoryLock implements DiskLock {
    * Deletes LOCK if its content equals `stale`. Another process may replace LOCK at any time, so
    * the file is first renamed and checked again. If the content has changed, LOCK is restored.
    */
-  #removeStaleRecord(stale: string): void {
-    if (readLockFile(this.#lockPath) !== stale) return;
+  async #removeStaleRecord(stale: string): Promise<void> {
+    const renameIfStale = (): boolean => {
+      if (readLockFile(this.#lockPath) !== stale) return false;
+      fs.renameSync(this.#lockPath, this.#temporaryPath);
+      return true;
+    };
     let isStale = false;
     try {
-      fs.renameSync(this.#lockPath, this.#temporaryPath);
+      if (!(await this.#retry(renameIfStale))) return;
       try {
-        isStale = readLockFile(this.#temporaryPath) === stale;
+        isStale = await this.#retry(() => readLockFile(this.#temporaryPath) === stale);
       } finally {
-        if (!isStale) linkOrCopy(this.#temporaryPath, this.#lockPath);
+        if (!isStale) await this.#retry(() => linkOrCopy(this.#temporaryPath, this.#lockPath));
       }
     } catch (error) {
       if (!hasCode(error, "ENOENT", "EEXIST")) throw error;
     } finally {
-      fs.rmSync(this.#temporaryPath, { force: true });
+      await this.#retry(() => fs.rmSync(this.#temporaryPath, { force: true }));
     }
+  }
+
+  /** Waits for a busy file, but reports at once that the directory is not writable. */
+  #retry<T>(operation: () => T): Promise<T> {
+    const isWritable = tryOptionalCall(() => {
+      fs.accessSync(this.#directory, fs.constants.W_OK);
+      return true;
+    });
+    return retryWhileBusy(systemClock, operation, isWritable ? undefined : 0);
   }
 
   #readRecord(path = this.#lockPath): LockRecord | undefined {

@@ -3,6 +3,7 @@
  * delegate to the current table's cursor, which is faster than copying a dozen fields on every step.
  */
 import { atEnd, blocked, type Cursor } from "../base/cursor.ts";
+import { isBusyError } from "../errors.ts";
 import type { FirstKeyIndex } from "../sstable/first-key-index.ts";
 import type { Table } from "../sstable/table.ts";
 import type { TableCursorOptions } from "../sstable/table-cursor.ts";
@@ -144,7 +145,7 @@ export class LevelIterator implements Cursor {
     if (this.#tableCursor.state === atEnd) this.#skipExhaustedTables();
   }
 
-  /** Completes a seek or step that is blocked on a disk read. */
+  /** Completes a seek or step that is blocked on a disk read. Can be repeated if a file is busy. */
   async load(): Promise<void> {
     while (this.#tableCursor.state === blocked) {
       if (this.#tableCursor === blockedCursor) await this.#openAsync();
@@ -185,9 +186,14 @@ export class LevelIterator implements Cursor {
     // Deselect the current table first, so that no table stays selected if the open below throws.
     this.close();
     const mayOpen = table.isOpen || this.#options.allowsSyncRead();
-    this.#tableCursor = mayOpen ? table.table().cursor(this.#options) : blockedCursor;
+    try {
+      this.#tableCursor = mayOpen ? table.table().cursor(this.#options) : blockedCursor;
+    } catch (error) {
+      if (!isBusyError(error)) throw error;
+      this.#tableCursor = blockedCursor;
+    }
     this.#tableIndex = target;
-    return mayOpen;
+    return this.#tableCursor !== blockedCursor;
   }
 
   async #openAsync(): Promise<void> {

@@ -19,7 +19,9 @@ import { toArray } from "../base/to-array.ts";
 import { BlobReadBatch } from "../blob/read-batch.ts";
 import type { BlobReader } from "../blob/reader.ts";
 import { readReference } from "../blob/reference.ts";
+import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
+import { retryWhileBusy } from "../env/retries.ts";
 import { argumentError, EngineError } from "../errors.ts";
 import type { KeySpan } from "../sstable/block-columns.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
@@ -48,6 +50,7 @@ export interface ScanSettings {
   readonly budget: EventLoopBudget;
   readonly isLowPriority: boolean;
   readonly blobs: BlobReader;
+  readonly clock: Clock;
 }
 
 /** The data that a scan reads. */
@@ -125,7 +128,7 @@ export class EngineScan implements Scan {
         this.#blobReads = undefined;
         if (pendingReads !== undefined) await pendingReads;
         if (pairs.length === countMax || bytes >= bytesMax || this.#hasReachedEnd) break;
-        if (iterator.state === blocked) await iterator.load();
+        if (iterator.state === blocked) await loadWithRetries(iterator, this.#options.clock);
         if (budget.shouldYield(entriesPerClockCheck)) await budget.resolveNextTurn(undefined);
         if (this.#closed) throw new EngineError("CLOSED", "the scan was closed while reading");
       }
@@ -264,10 +267,14 @@ export class EngineScan implements Scan {
   #readBlob({ bytes, valueAt }: CursorEntry): Uint8Array {
     const reference = readReference(bytes, valueAt);
     const value = allocateScanValue(reference.valueBytes);
-    this.#blobReads ??= new BlobReadBatch(this.#options.blobs);
+    this.#blobReads ??= new BlobReadBatch(this.#options.blobs, this.#options.clock);
     this.#blobReads.add(reference, value);
     return value;
   }
+}
+
+function loadWithRetries(iterator: MergingIterator, clock: Clock): Promise<void> {
+  return retryWhileBusy(clock, () => iterator.load());
 }
 
 function valueBytesAt({ kind, bytes, valueAt, valueLength }: CursorEntry): number {

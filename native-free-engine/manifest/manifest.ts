@@ -17,6 +17,7 @@ import {
   pathIn,
 } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
+import type { Clock } from "../env/clock.ts";
 import {
   type Disk,
   type DiskFile,
@@ -26,13 +27,14 @@ import {
   writeFullySync,
 } from "../env/disk.ts";
 import { isDiskFullError, outOfSpaceError } from "../env/disk-space.ts";
+import { briefWaitMs, retryWhileBusy } from "../env/retries.ts";
 import {
   corruptionError,
   type EngineError,
   type FileLocation,
   ioError,
   isEngineError,
-  isResourceShortage,
+  isTransientError,
   undefinedIfCorrupt,
 } from "../errors.ts";
 import { describeTable } from "../sstable/metadata.ts";
@@ -342,9 +344,16 @@ export function readCurrentText(disk: Disk, directory: string): string | undefin
 }
 
 /** Atomically points CURRENT at a manifest, which must already be durable. */
-export async function switchCurrent(disk: Disk, directory: string, number: number): Promise<void> {
+export async function switchCurrent(
+  disk: Disk,
+  directory: string,
+  number: number,
+  clock: Clock,
+  waitMsMax?: number,
+): Promise<void> {
   try {
-    await replaceFile(disk, directory, currentFileName, Buffer.from(encodeCurrent(number)));
+    const bytes = Buffer.from(encodeCurrent(number));
+    await replaceFile({ disk, clock, directory }, currentFileName, bytes, waitMsMax);
   } catch (cause) {
     throw ioError({ file: currentFileName }, "replacement", cause);
   }
@@ -366,7 +375,11 @@ export function parseCurrent(content: string): CurrentReadResult {
   return { kind: "damaged", what: `expected a manifest name and its checksum, found ${preview}` };
 }
 
+/** After a transient error, the old manifest stays in use for at least this long. */
+const rollRetryDelayMs = 2_000;
+
 interface RollingManifestOptions {
+  readonly clock: Clock;
   readonly disk: Disk;
   readonly directory: string;
   /** File size that a manifest must exceed before a new one is started. */
@@ -381,6 +394,7 @@ interface RollingManifestOptions {
 export class RollingManifest {
   readonly #options: RollingManifestOptions;
   #activeWriter: ManifestWriter | undefined;
+  #nextRollAtMs = Number.NEGATIVE_INFINITY;
 
   /** Without `first`, the first append starts a new manifest. */
   constructor(first: ManifestWriter | undefined, options: RollingManifestOptions) {
@@ -395,15 +409,15 @@ export class RollingManifest {
 
   /** Resolves once the edit is durable. Calls must not overlap. */
   async append(edit: VersionEdit): Promise<void> {
-    let writer = this.#activeWriter;
-    if (writer === undefined || writer.shouldRoll(this.#options.rollBytes))
-      writer = await this.#switchToNewManifest();
-    await writer.append(edit, this.#options.listedBlobFilesMax());
-  }
-
-  /** Starts a new manifest, whatever the size of the current one. */
-  async roll(): Promise<void> {
-    await this.#switchToNewManifest();
+    const { clock, rollBytes, listedBlobFilesMax } = this.#options;
+    if (this.#activeWriter === undefined) await this.roll();
+    else if (this.#activeWriter.shouldRoll(rollBytes) && clock.elapsed() >= this.#nextRollAtMs) {
+      await this.roll(briefWaitMs).catch((error: unknown) => {
+        if (!isTransientError(error)) throw error;
+        this.#nextRollAtMs = clock.elapsed() + rollRetryDelayMs;
+      });
+    }
+    await this.#activeWriter!.append(edit, listedBlobFilesMax());
   }
 
   async finish(): Promise<void> {
@@ -414,28 +428,27 @@ export class RollingManifest {
     this.#activeWriter?.close();
   }
 
-  async #switchToNewManifest(): Promise<ManifestWriter> {
+  /** Starts a new manifest. After a transient error, the old one stays in use. */
+  async roll(waitMsMax?: number): Promise<void> {
     const previous = this.#activeWriter;
-    const { disk, directory, getState, listedBlobFilesMax } = this.#options;
+    const { disk, clock, directory, getState, listedBlobFilesMax } = this.#options;
     const number = this.#options.allocateFileNumber();
     let next: ManifestWriter | undefined;
     try {
-      next = await ManifestWriter.create(disk, directory, number, getState(), listedBlobFilesMax());
-      await switchCurrent(disk, directory, number);
+      const create = () =>
+        ManifestWriter.create(disk, directory, number, getState(), listedBlobFilesMax());
+      next = await retryWhileBusy(clock, create, waitMsMax);
+      await switchCurrent(disk, directory, number, clock, waitMsMax);
     } catch (error) {
       next?.close();
-      if (next === undefined && isDiskFullError(error))
+      // After any other error, CURRENT may already name the new manifest.
+      if (next === undefined || isTransientError(error))
         tryRemove(disk, pathIn(directory, manifestName(number)));
-      if (!isResourceShortage(error) || previous === undefined) throw error;
-      // Out of file descriptors: keep the old manifest and retry at the next edit. CURRENT is
-      // unchanged, because this error can occur only before CURRENT is replaced.
-      tryRemove(disk, pathIn(directory, manifestName(number)));
-      return previous;
+      throw error;
     }
     this.#activeWriter = next;
     previous?.close();
     if (previous !== undefined) tryRemove(disk, pathIn(directory, manifestName(previous.number)));
-    return next;
   }
 }
 

@@ -161,7 +161,7 @@ export class TableCache {
     const { disk, directory } = this.#deps;
     const removal = disk
       .remove(pathIn(directory, file))
-      // If the file cannot be deleted now, it is deleted when the database is next opened.
+      // env/removal-retries.ts repeats a failed deletion.
       .catch(() => {})
       .finally(() => this.#pendingRemovals.delete(removal));
     this.#pendingRemovals.add(removal);

@@ -1,7 +1,7 @@
 /**
  * Point reads. A lookup searches the active memtable, the sealed memtables, then one table of each
  * sorted run, newest run first. It stops at the first value or tombstone for the key.
- * Lookups are synchronous, except for cache misses and blob reads on a slow disk.
+ * Lookups are synchronous, except for cache misses and blob reads on a slow disk, and for busy files.
  */
 
 import { allocateResultBytes, copyRangeForCaller } from "../base/copy-out.ts";
@@ -20,6 +20,8 @@ import { type BlobReference, readReference } from "../blob/reference.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
+import { retryWhileBusy } from "../env/retries.ts";
+import { isBusyError } from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import { findTableInRun, type TableHandle, type TableSet } from "../manifest/table-set.ts";
 import type { BlockCache } from "../sstable/block-cache.ts";
@@ -93,10 +95,14 @@ export class PointReader {
 
   /** Like `get`, but returns a promise only if the read would block on a slow disk. */
   getDirect(key: Key, mark: SnapshotMark | undefined): Value | Promise<Value> {
-    const outcome = this.#find(key, mark, this.#readLatency);
-    if (this.#mustReadAsync(outcome))
-      return this.#readAsync([key], mark).then((values) => values[0]);
-    return outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
+    try {
+      const outcome = this.#find(key, mark, this.#readLatency);
+      if (!this.#mustReadAsync(outcome))
+        return outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
+    } catch (error) {
+      if (!isBusyError(error)) throw error;
+    }
+    return this.#readAsync([key], mark).then((values) => values[0]);
   }
 
   /** Like `get`, but also returns the expiry time. */
@@ -114,7 +120,12 @@ export class PointReader {
   }
 
   has(key: Key, mark: SnapshotMark | undefined): Promise<boolean> {
-    const outcome = this.#find(key, mark, this.#readLatency);
+    let outcome: number = needsDisk;
+    try {
+      outcome = this.#find(key, mark, this.#readLatency);
+    } catch (error) {
+      if (!isBusyError(error)) throw error;
+    }
     if (outcome === needsDisk) {
       return this.getExpiry(key, mark).then((expiry) => expiry !== undefined);
     }
@@ -126,15 +137,19 @@ export class PointReader {
     if (keys.length > syncGetManyKeysMax) return this.#readAsync(keys, mark);
     const values: Value[] = new Array(keys.length);
     let bytes = 0;
-    for (let i = 0; i < keys.length; i++) {
-      const outcome = this.#find(keys[i]!, mark, this.#readLatency);
-      if (this.#mustReadAsync(outcome) || bytes > syncGetManyBytesMax) {
-        return this.#readAsync(keys, mark, values.slice(0, i));
+    let i = 0;
+    try {
+      for (; i < keys.length; i++) {
+        const outcome = this.#find(keys[i]!, mark, this.#readLatency);
+        if (this.#mustReadAsync(outcome) || bytes > syncGetManyBytesMax) break;
+        const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
+        if (value !== undefined) bytes += value.length;
+        values[i] = value;
       }
-      const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
-      if (value !== undefined) bytes += value.length;
-      values[i] = value;
+    } catch (error) {
+      if (!isBusyError(error)) throw error;
     }
+    if (i < keys.length) return this.#readAsync(keys, mark, values.slice(0, i));
     return this.#resolveNowOrNextTurn(
       values,
       1 + (keys.length >>> 1) + (bytes >>> log2BytesPerWorkUnit),
@@ -233,9 +248,17 @@ export class PointReader {
         const inMemory = view.memtables.some((memtable) =>
           memtable.find(key, key.length, hash, end - memtable.firstSequence, result),
         );
-        const value = inMemory
-          ? this.#copyValue(result, mark)
-          : await this.#findInTablesAsync(view.tableSet, key, hash, mark, result, readsBlobs);
+        let value: Value;
+        try {
+          value = inMemory
+            ? this.#copyValue(result, mark)
+            : await this.#findInTablesAsync(view.tableSet, key, hash, mark, result, readsBlobs);
+        } catch (error) {
+          if (!isBusyError(error)) throw error;
+          value = await retryWhileBusy(this.#clock, () =>
+            this.#findInTablesAsync(view.tableSet, key, hash, mark, result, readsBlobs),
+          );
+        }
         values.push(value);
         const units = 1 + ((value?.length ?? 0) >>> log2BytesPerWorkUnit);
         if (this.#eventLoopBudget.shouldYield(units))

@@ -7,7 +7,7 @@
 
 import { parseFileName, pathIn } from "../base/file-names.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { EngineError } from "../errors.ts";
+import { EngineError, hasCode, isBusyError } from "../errors.ts";
 import { readCurrentText } from "../manifest/manifest.ts";
 import { logMagic, manifestMagic } from "../wal/record.ts";
 
@@ -38,7 +38,8 @@ function hasRocksDbBlobFile(disk: Disk, directory: string): boolean {
   try {
     const names = disk.listSync(directory).filter((name) => parseFileName(name).kind === "blob");
     return names.some((name) => rocksDbBlobHeader.equals(header(name)));
-  } catch {
+  } catch (error) {
+    rethrowIfBusy(error);
     return false;
   }
 }
@@ -47,9 +48,16 @@ function hasRocksDbBlobFile(disk: Disk, directory: string): boolean {
 function tryReadCurrent(disk: Disk, directory: string): string | undefined {
   try {
     return readCurrentText(disk, directory);
-  } catch {
+  } catch (error) {
+    rethrowIfBusy(error);
     return undefined;
   }
+}
+
+/** A busy file may be foreign, so the caller must wait for it. A denied one stays unreadable. */
+function rethrowIfBusy(error: unknown): void {
+  const cause = error instanceof EngineError ? error.cause : error;
+  if (isBusyError(cause) && !hasCode(cause, "EACCES")) throw error;
 }
 
 function hasEverwriteMagic(disk: Disk, directory: string, name: string): boolean {

@@ -15,7 +15,8 @@ import {
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
 import { isDiskFullError } from "../env/disk-space.ts";
-import { corruptionError, EngineError, hasCode } from "../errors.ts";
+import { forEachWithRetries, retryWhileBusy } from "../env/retries.ts";
+import { corruptionError, EngineError, hasCode, isBusyError } from "../errors.ts";
 import {
   checkManifestNotTruncated,
   ManifestWriter,
@@ -120,14 +121,21 @@ export function readDirectoryState(
 
 /** Recovers the database for writing. The caller must hold the directory lock. */
 export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
-  const { disk, directory, settings } = deps;
-  const { fileNames, state } = readDirectoryState(disk, directory, settings);
+  const { disk, clock, directory, settings } = deps;
+  const { fileNames, state } = await retryWhileBusy(clock, () =>
+    readDirectoryState(disk, directory, settings),
+  );
   const start = state ?? initialState(deps.newIdentity());
   let nextFile = Math.max(start.nextFile, highestFileNumber(fileNames) + 1);
   const allocateFileNumber = (): number => nextFile++;
-  if (deps.repair === undefined) checkTables(disk, directory, start.version);
-  else await preserveUnlistedFiles(disk, directory, fileNames, start.version);
-  const replay = replayUnflushedLogs(disk, directory, fileNames, start);
+  if (deps.repair === undefined) await checkTables(deps, start.version);
+  else
+    await retryWhileBusy(clock, () =>
+      preserveUnlistedFiles(disk, directory, fileNames, start.version),
+    );
+  const replay = await retryWhileBusy(clock, () =>
+    replayUnflushedLogs(disk, directory, fileNames, start),
+  );
   const rewritten = await rewriteLogs(deps, start, replay, allocateFileNumber);
   const { version, metadataByTable } = rewritten;
   const activeSegment =
@@ -148,21 +156,28 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   const listMax = listedBlobFilesMaxOf(
     start.hasBlobFileRanges ? { ...settings, formatVersion: 3 } : settings,
   );
-  const manifest = await ManifestWriter.create(disk, directory, number, next, listMax).catch(
-    (error: unknown) => {
-      discardSegment(deps, activeSegment);
-      throw error;
-    },
-  );
+  const createManifest = () => ManifestWriter.create(disk, directory, number, next, listMax);
+  const manifest = await retryWhileBusy(clock, createManifest).catch((error: unknown) => {
+    discardSegment(deps, activeSegment);
+    throw error;
+  });
   try {
-    await switchCurrent(disk, directory, number);
+    await switchCurrent(disk, directory, number, clock);
   } catch (error) {
-    // Do not delete the new manifest and WAL, because CURRENT may already name that manifest.
     manifest.close();
     activeSegment.log.close();
+    // After any other error, CURRENT may already name the new manifest.
+    if (isBusyError(error)) {
+      discardSegment(deps, activeSegment);
+      tryRemove(disk, `${directory}/${manifestName(number)}`);
+    }
     throw error;
   }
-  removeObsoleteFiles(disk, directory, fileNames, { version, logNumber, manifestNumber: number });
+  removeObsoleteFiles(disk, directory, [...fileNames, ...rewritten.abandonedFiles], {
+    version,
+    logNumber,
+    manifestNumber: number,
+  });
   return {
     identity: { databaseId: start.databaseId, hashSeed: start.hashSeed },
     version,
@@ -183,7 +198,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
  * has no manifest, and deferred-recovery.ts does the remaining steps.
  */
 export async function recoverOrDefer(deps: RecoveryDeps): Promise<RecoveryResult> {
-  const { disk, directory } = deps;
+  const { disk, clock, directory } = deps;
   const oldNames = new Set(listDirectory(disk, directory));
   try {
     return await recover(deps);
@@ -194,9 +209,9 @@ export async function recoverOrDefer(deps: RecoveryDeps): Promise<RecoveryResult
     await disk.syncDirectory(directory).catch(() => Promise.reject(error));
     for (const name of disk.listSync(directory)) {
       const isNew = !oldNames.has(name) && parseFileName(name).number > 0;
-      if (isNew) tryRemove(disk, `${directory}/${name}`);
+      if (isNew) await retryWhileBusy(clock, () => disk.removeSync(`${directory}/${name}`));
     }
-    await syncLogs(disk, directory, [...oldNames]);
+    await retryWhileBusy(clock, () => syncLogs(disk, directory, [...oldNames]));
     return recoverReadOnly(deps);
   }
 }
@@ -211,12 +226,15 @@ async function syncLogs(disk: Disk, directory: string, names: readonly string[])
 }
 
 /** Opens read-only, without writing any file or taking the lock. */
-export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
-  const { disk, directory, settings } = deps;
-  const { fileNames, state } = readDirectoryState(disk, directory, settings);
-  assert(state !== undefined, "a read-only open must not create a database");
-  if (settings.readOnly || deps.repair === undefined) checkTables(disk, directory, state.version);
-  const replay = replayUnflushedLogs(disk, directory, fileNames, state);
+export async function recoverReadOnly(deps: RecoveryDeps): Promise<RecoveryResult> {
+  const { disk, clock, directory, settings } = deps;
+  // Read the manifest and the WALs in one step, because a concurrent writer deletes WALs soonest.
+  const { fileNames, state, replay } = await retryWhileBusy(clock, () => {
+    const { fileNames, state } = readDirectoryState(disk, directory, settings);
+    assert(state !== undefined, "a read-only open must not create a database");
+    return { fileNames, state, replay: replayUnflushedLogs(disk, directory, fileNames, state) };
+  });
+  if (settings.readOnly || deps.repair === undefined) await checkTables(deps, state.version);
   const { databaseId, hashSeed } = state;
   const sealed = replay.logs.map((log) => {
     const { number, firstSequence } = log;
@@ -266,8 +284,10 @@ export function replayUnflushedLogs(
 }
 
 /** Checks that every table and blob file in the manifest exists and has the recorded size. */
-function checkTables(disk: Disk, directory: string, version: Version): void {
-  for (const file of liveFiles(version)) checkFileSize(disk, directory, file);
+function checkTables({ disk, clock, directory }: RecoveryDeps, version: Version): Promise<void> {
+  return forEachWithRetries(clock, liveFiles(version), (file) =>
+    checkFileSize(disk, directory, file),
+  );
 }
 
 export function checkFileSize(disk: Disk, directory: string, expected: LiveFile): void {

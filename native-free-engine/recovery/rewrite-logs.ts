@@ -5,11 +5,12 @@
  * long as flushing. Older WAL files are flushed to tables.
  */
 import { assert } from "../base/assert.ts";
-import { logName } from "../base/file-names.ts";
+import { blobName, logName, tableName } from "../base/file-names.ts";
 import type { JobResult } from "../compaction/job.ts";
 import type { Workers } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
+import { retryWhileBusy } from "../env/retries.ts";
 import { EngineError } from "../errors.ts";
 import { applyEdit, type ManifestState, type Version } from "../manifest/version.ts";
 import { Memtable, memtableOverheadBytes, type Segment } from "../memtable/memtable.ts";
@@ -33,6 +34,8 @@ export interface LogRewriteResult {
   readonly metadataByTable: MetadataByTable;
   /** The new memtable and WAL file. Undefined if no records were copied. */
   readonly activeSegment: Segment | undefined;
+  /** Names of the files that failed flushes may have left. */
+  readonly abandonedFiles: readonly string[];
 }
 
 export async function rewriteLogs(
@@ -44,24 +47,33 @@ export async function rewriteLogs(
   const logs = replay.logs.filter(({ operations }) => operations > 0);
   const kept = newestLogsThatFit(logs, deps.settings.memtableBytes);
   const metadataByTable = new Map<number, CloneableMetadata>();
+  const abandonedFiles: string[] = [];
   let version = state.version;
   for (const log of logs.slice(0, logs.length - kept.length)) {
-    const result = await flushLog(deps, state, log, allocateFileNumber());
+    const result = await retryWhileBusy(deps.clock, () => {
+      const number = allocateFileNumber();
+      return flushLog(deps, state, log, number).catch((error: unknown) => {
+        abandonedFiles.push(tableName(number), blobName(number));
+        throw error;
+      });
+    });
     for (const [number, metadata] of result.metadataByTable) metadataByTable.set(number, metadata);
     const added = result.tables.map((table) => ({ level: 0, table }));
     version = applyEdit(version, { added, removed: [] });
   }
-  if (kept.length === 0) return { version, metadataByTable, activeSegment: undefined };
+  if (kept.length === 0)
+    return { version, metadataByTable, abandonedFiles, activeSegment: undefined };
   const bytes = totalLogBytes(kept);
   const activeSegment = newSegment(deps, allocateFileNumber(), state, replay.nextSequence, bytes);
   try {
+    await retryWhileBusy(deps.clock, () => activeSegment.log.create());
     await copyRecords(activeSegment, kept, state.lastSequence);
   } catch (error) {
     discardSegment(deps, activeSegment);
     // Throw the underlying I/O error: the LOG_FAILED message applies only to an open database.
     throw error instanceof EngineError && error.cause !== undefined ? error.cause : error;
   }
-  return { version, metadataByTable, activeSegment };
+  return { version, metadataByTable, abandonedFiles, activeSegment };
 }
 
 /**

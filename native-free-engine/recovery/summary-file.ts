@@ -10,9 +10,11 @@
  */
 import { createHash } from "node:crypto";
 import { compare, readU32, writeU32 } from "../base/bytes.ts";
-import { pathIn, temporarySuffix } from "../base/file-names.ts";
+import { pathIn } from "../base/file-names.ts";
 import { checksum } from "../base/hash.ts";
+import type { Clock } from "../env/clock.ts";
 import { type Disk, readWholeFile, replaceFile, tryRemove } from "../env/disk.ts";
+import { briefWaitMs } from "../env/retries.ts";
 import { liveFiles, type ManifestState } from "../manifest/version.ts";
 
 const fileName = "SUMMARY";
@@ -36,6 +38,7 @@ export interface ClosedState extends Pick<ManifestState, "databaseId" | "logNumb
 }
 
 interface SummaryFileDeps {
+  readonly clock: Clock;
   readonly disk: Disk;
   readonly directory: string;
   /** The bytes that callers have written since the engine was opened. */
@@ -90,15 +93,13 @@ export class SummaryFile {
 
   /** Called by the engine once `state` is durable. Never rejects: the file is optional. */
   async onClosed(state: ClosedState): Promise<void> {
-    const { disk, directory, userBytes } = this.#deps;
+    const { userBytes } = this.#deps;
     if (this.#unsaved?.userBytes !== userBytes()) return;
     const bytes = new Uint8Array(headerBytes + this.#unsaved.summary.length);
     bytes.set(hashOf(state), checksumBytes);
     bytes.set(this.#unsaved.summary, headerBytes);
     writeU32(bytes, 0, checksumOf(bytes));
-    await replaceFile(disk, directory, fileName, bytes).catch(() =>
-      tryRemove(disk, pathIn(directory, fileName + temporarySuffix)),
-    );
+    await replaceFile(this.#deps, fileName, bytes, briefWaitMs).catch(() => {});
   }
 }
 

@@ -12,7 +12,9 @@ import { parseFileName, pathIn } from "../base/file-names.ts";
 import { checksum } from "../base/hash.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { EngineComponents } from "../components.ts";
+import type { Clock } from "../env/clock.ts";
 import { type Disk, readWholeFile, replaceFile } from "../env/disk.ts";
+import { briefWaitMs, retryWhileBusy } from "../env/retries.ts";
 import { type EngineError, isFileDamage } from "../errors.ts";
 import type { Version } from "../manifest/version.ts";
 import { openScan } from "../read/open-scan.ts";
@@ -128,7 +130,7 @@ export class MetadataCopy {
   async #save(onDamage: (error: EngineError) => void): Promise<void> {
     // The bound is unknown if an offline tool found the file damaged.
     if (this.#end.length === 0) return;
-    const { disk, directory, tree } = this.#components;
+    const { clock, tree } = this.#components;
     // This bound changes once per memtable, so most saves between flushes write nothing.
     const sequence = tree.activeSegment.memtable.firstSequence;
     const pairs: [string, string][] = [];
@@ -137,11 +139,12 @@ export class MetadataCopy {
     // newer tables, which a stale copy would not cover.
     const keys = openScan(this.#components, { lt: this.#end, values: false }, undefined);
     for await (const [key] of keys) {
-      const value = this.#readOr(key, (error) => {
+      const readCopy = (error: EngineError): string | undefined => {
         if (!this.covers(error.place?.file, version)) throw error;
         onDamage(error);
         return this.#copiedValue(key);
-      });
+      };
+      const value = await retryWhileBusy(clock, () => this.#readOr(key, readCopy));
       if (value !== undefined) pairs.push([toBase64(key), toBase64(value)]);
     }
     const contents = { sequence, end: toBase64(this.#end), pairs };
@@ -150,7 +153,7 @@ export class MetadataCopy {
     const bytes = new Uint8Array(checksumBytes + json.length);
     bytes.set(Buffer.from(json), checksumBytes);
     writeU32(bytes, 0, this.#checksumOf(bytes));
-    await replaceFile(disk, directory, fileName, bytes);
+    await replaceFile(this.#components, fileName, bytes, briefWaitMs);
     this.#json = json;
     this.#contents = contents;
   }
@@ -160,6 +163,16 @@ export class MetadataCopy {
     const { hashSeed } = this.#components.identity;
     return checksum(bytes, checksumBytes, bytes.length - checksumBytes, hashSeed);
   }
+}
+
+/** Call before creating a `MetadataCopy`, which takes a busy file for a missing one. Never rejects. */
+export async function waitForMetadataCopy(
+  disk: Disk,
+  clock: Clock,
+  directory: string,
+): Promise<void> {
+  const open = (): void => disk.openSync(pathIn(directory, fileName), "read").closeSync();
+  await retryWhileBusy(clock, open).catch(() => {});
 }
 
 /**

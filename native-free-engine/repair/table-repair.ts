@@ -10,7 +10,13 @@ import type { RepairHooks } from "../base/repair-hooks.ts";
 import { type BlobFileUsage, blobUsage } from "../blob/usage.ts";
 import type { EngineComponents } from "../components.ts";
 import type { Clock } from "../env/clock.ts";
-import { corruptionError, type DamageLocation, EngineError, isFileDamage } from "../errors.ts";
+import {
+  corruptionError,
+  type DamageLocation,
+  EngineError,
+  isBusyError,
+  isFileDamage,
+} from "../errors.ts";
 import { type LiveFile, liveFiles, type Version } from "../manifest/version.ts";
 import { removeTrimmedFiles } from "../recovery/lost-directory.ts";
 import { checkFileSize } from "../recovery/recovery.ts";
@@ -100,7 +106,8 @@ export class TableRepair implements RepairHooks {
       try {
         checkFileSize(components.disk, components.directory, file);
       } catch (error) {
-        this.#onReadError(error);
+        // The scrubber checks a busy file later.
+        if (!isBusyError(error)) this.#onReadError(error);
       }
     }
     await this.saveMetadata();

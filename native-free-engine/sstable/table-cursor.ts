@@ -8,6 +8,7 @@ import { keyHead, readU16, readU32 } from "../base/bytes.ts";
 import { checkAttached } from "../base/copy-out.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
+import { isBusyError } from "../errors.ts";
 import {
   emptyEntryView,
   entryAt,
@@ -234,13 +235,19 @@ export class TableCursor implements Cursor {
       if (reader.fetchSync(block, false))
         return { bytes: reader.bytes, at: reader.at, end: reader.end };
       if (!this.#allowsSyncRead()) return undefined;
-      if (this.#readsSinceSeek++ < singleBlockReads) {
-        reader.fetchSync(block, true);
-        this.#body = copyBody(reader.bytes, reader.at, reader.end);
-        return this.#body;
+      try {
+        if (this.#readsSinceSeek++ < singleBlockReads) {
+          reader.fetchSync(block, true);
+          this.#body = copyBody(reader.bytes, reader.at, reader.end);
+          return this.#body;
+        }
+        const { first, end } = this.#readAheadRange(block);
+        range = reader.readRange(first, end);
+      } catch (error) {
+        // Only an asynchronous read can wait for a busy file.
+        if (isBusyError(error)) return undefined;
+        throw error;
       }
-      const { first, end } = this.#readAheadRange(block);
-      range = reader.readRange(first, end);
       this.#readAheadBuffer = range;
     }
     checkAttached(range.bytes, 1);

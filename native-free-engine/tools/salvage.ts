@@ -26,6 +26,7 @@ import { blobUsage } from "../blob/usage.ts";
 import { inlineWorkers, type Workers, withDirectorySyncs } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
+import { forEachWithRetries, retryWhileBusy } from "../env/retries.ts";
 import { EngineError, undefinedIfCorrupt } from "../errors.ts";
 import { ManifestWriter, switchCurrent } from "../manifest/manifest.ts";
 import {
@@ -91,10 +92,17 @@ export async function salvageDatabase(
   if (!disk.existsSync(directory)) {
     throw new EngineError("DATABASE_MISSING", `${directory} does not exist`);
   }
-  rejectForeignDatabase(disk, directory);
+  await retryWhileBusy(clock, () => rejectForeignDatabase(disk, directory));
   const lock = await disk.lock(directory);
   try {
-    const inventory = takeInventory(disk, directory, newIdentity);
+    // Wait for busy files before the first change. Later steps report any other error.
+    await forEachWithRetries(clock, disk.listSync(directory), (name) => {
+      if (parseFileName(name).number > 0)
+        disk.openSync(pathIn(directory, name), "read").closeSync();
+    }).catch(() => {});
+    const inventory = await retryWhileBusy(clock, () =>
+      takeInventory(disk, directory, newIdentity),
+    );
     return await new Salvage(disk, clock, directory, inventory).run();
   } finally {
     await lock.release();
@@ -103,6 +111,7 @@ export async function salvageDatabase(
 
 class Salvage {
   readonly #disk: Disk;
+  readonly #clock: Clock;
   readonly #directory: string;
   readonly #inventory: SalvageInventory;
   readonly #workers: Workers;
@@ -121,6 +130,7 @@ class Salvage {
 
   constructor(disk: Disk, clock: Clock, directory: string, inventory: SalvageInventory) {
     this.#disk = disk;
+    this.#clock = clock;
     this.#directory = directory;
     this.#inventory = inventory;
     this.#workers = withDirectorySyncs(disk, inlineWorkers(disk, clock));
@@ -145,7 +155,7 @@ class Salvage {
     const lost = [...this.#lostRegions, ...this.#blobs.lostRegions];
     await this.#preserveDamagedFiles();
     await this.#installManifest();
-    this.#removeReplacedFiles();
+    await this.#removeReplacedFiles();
     return {
       ...this.#counts,
       tablesLost: this.#counts.tablesLost + this.#inventory.missingTables.length,
@@ -356,7 +366,7 @@ class Salvage {
       const path = pathIn(this.#directory, name);
       if (!this.#disk.existsSync(path)) continue;
       const copy = this.#findUnusedPath(pathIn(lost, name), path);
-      if (copy !== undefined) await this.#disk.link(path, copy);
+      if (copy !== undefined) await retryWhileBusy(this.#clock, () => this.#disk.link(path, copy));
     }
     this.#disk.syncDirectorySync(lost);
   }
@@ -394,11 +404,11 @@ class Salvage {
       listMax,
     );
     await manifest.finish();
-    await switchCurrent(this.#disk, this.#directory, number);
+    await switchCurrent(this.#disk, this.#directory, number, this.#clock);
   }
 
   /** Deletes the originals that salvage has replaced. Damaged ones keep a hard link in `lost/`. */
-  #removeReplacedFiles(): void {
+  async #removeReplacedFiles(): Promise<void> {
     const live = new Set(this.#tables.map(({ table }) => tableName(table.number)));
     // Delete blob files last, so that no remaining table refers to a deleted one.
     const isBlobFile = (name: string) => Number(parseFileName(name).kind === "blob");
@@ -407,7 +417,7 @@ class Salvage {
       const path = pathIn(this.#directory, name);
       const { kind } = parseFileName(name);
       if (kind === "current" || live.has(name) || !this.#disk.existsSync(path)) continue;
-      this.#disk.removeSync(path);
+      await retryWhileBusy(this.#clock, () => this.#disk.removeSync(path));
     }
     this.#disk.syncDirectorySync(this.#directory);
   }

@@ -7,8 +7,11 @@ import { compare } from "../base/bytes.ts";
 import { blobName, currentFileName, pathIn, tableName, tablePath } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { blobUsage } from "../blob/usage.ts";
+import type { Clock } from "../env/clock.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { corruptionError, errorMessage, isEngineError } from "../errors.ts";
+import { retryWhileBusy } from "../env/retries.ts";
+import { systemClock } from "../env/system-clock.ts";
+import { corruptionError, errorMessage, ioError, isBusyError, isEngineError } from "../errors.ts";
 import { liveFiles, type ManifestState } from "../manifest/version.ts";
 import { resolveEngineSettings } from "../options.ts";
 import {
@@ -73,9 +76,21 @@ const emptyCounts = {
   droppedAt: undefined,
 };
 
-export async function verifyDatabase(disk: Disk, directory: string): Promise<VerifyReport> {
+export async function verifyDatabase(
+  disk: Disk,
+  directory: string,
+  clock: Clock = systemClock,
+): Promise<VerifyReport> {
   await Promise.all([loadHash(), loadFilterPackage()]);
   const verified: VerifiedFiles = { tables: new Map(), blobFiles: new Map() };
+  return retryWhileBusy(clock, () => verifyUntilUnchanged(disk, directory, verified));
+}
+
+function verifyUntilUnchanged(
+  disk: Disk,
+  directory: string,
+  verified: VerifiedFiles,
+): VerifyReport {
   for (let attempts = 1; ; attempts++) {
     const problems: VerifyProblem[] = [];
     const found = runCheck(problems, currentFileName, () =>
@@ -228,6 +243,7 @@ function runCheck<T>(problems: VerifyProblem[], file: string, check: () => T): T
     return check();
   } catch (error) {
     if (isEngineError(error) && error.code !== "CORRUPTION") throw error;
+    if (isBusyError(error)) throw ioError({ file }, "read", error);
     const place = isEngineError(error) ? error.place : undefined;
     problems.push({ file: place?.file ?? file, offset: place?.offset, what: errorMessage(error) });
     return undefined;

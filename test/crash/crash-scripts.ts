@@ -149,6 +149,10 @@ export function generateBlobScript(seed: number): Script {
 
 export const blobScriptValues = 4;
 
+export function withBusyFiles(script: Script): Script {
+  return { ...script, name: `busy ${script.name}`, setup: { ...script.setup, hasBusyFiles: true } };
+}
+
 /** Creates the in-memory disk for a script. `watch` is called before each disk operation. */
 export function diskFor(script: Script, watch?: () => void): MemoryDisk {
   return new MemoryDisk({

@@ -5,6 +5,7 @@
  */
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { RelocatedValues } from "../../native-free-engine/compaction/blob-relocation.ts";
+import { checkNoObsoleteFiles } from "../support/obsolete-files.ts";
 import { sized } from "../support/test-size.ts";
 import {
   afterPowerCut,
@@ -20,6 +21,7 @@ import {
   generateScript,
   runScript,
   type Script,
+  withBusyFiles,
 } from "./crash-scripts.ts";
 import {
   CrashPointRecorder,
@@ -32,7 +34,7 @@ import {
   statesChecked,
 } from "./crash-states.ts";
 import type { WriteCounts } from "./history.ts";
-import { openEngine, ScriptDriver } from "./script-driver.ts";
+import { directory, openEngine, ScriptDriver } from "./script-driver.ts";
 
 /** A power cut is simulated at every `stride`th disk operation. */
 const stride = sized({ short: 7, long: 1 });
@@ -42,6 +44,7 @@ const reclaimScripts = Array.from({ length: 2 * scale }, (_, i) =>
   generateReclaimScript(firstSeed + i),
 );
 const blobScripts = Array.from({ length: scale }, (_, i) => generateBlobScript(firstSeed + i));
+const busyScripts = [...scripts, ...reclaimScripts, ...blobScripts].map(withBusyFiles);
 
 interface Progress {
   readonly mark: WriteCounts;
@@ -66,6 +69,7 @@ async function checkWindow(script: Script, from: number): Promise<boolean> {
   moments.end();
   expect(driver.errors).toEqual([]);
   expect(driver.violations).toEqual([]);
+  checkNoObsoleteFiles(disk, directory);
   for (const moment of moments.all) {
     if (moment.operation % stride !== 0) continue;
     const { mark, checkpoints } = moment.extra;
@@ -87,10 +91,13 @@ async function checkWindow(script: Script, from: number): Promise<boolean> {
 }
 
 describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs }, () => {
-  test.each([...scripts, ...reclaimScripts, ...blobScripts])("$name", async (script) => {
-    let from = 1;
-    while (await checkWindow(script, from)) from += windowOperations;
-  });
+  test.each([...scripts, ...reclaimScripts, ...blobScripts, ...busyScripts])(
+    "$name",
+    async (script) => {
+      let from = 1;
+      while (await checkWindow(script, from)) from += windowOperations;
+    },
+  );
 
   test.each(reclaimScripts)("$name frees all but its one live value", async (script) => {
     const { disk } = await runScript(script, diskFor(script));

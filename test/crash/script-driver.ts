@@ -20,6 +20,8 @@ export const directory = "/db";
 export interface Setup {
   readonly options: EngineOptions;
   readonly tuning: Partial<EngineTuning>;
+  /** Whether files are busy at random while the script has an open engine, as on Windows. */
+  readonly hasBusyFiles?: boolean;
 }
 
 export function openEngine(
@@ -99,7 +101,12 @@ export class ScriptDriver {
     return this.#engine !== undefined;
   }
 
-  async open(clock?: Clock): Promise<void> {
+  async open(clock: Clock = new ScriptClock()): Promise<void> {
+    if (this.setup.hasBusyFiles) {
+      const random = randomFrom(this.seed + this.disk.operations);
+      const elapsed = (): number => clock.elapsed();
+      this.disk.busyFiles.randomHolds = { elapsed, random, probability: 0.1, holdMsMax: 200 };
+    }
     await this.#attempt(async () => {
       const start = this.disk.journal.length;
       this.#engine = await openEngine(this.disk, this.setup, directory, clock);
@@ -217,6 +224,7 @@ export class ScriptDriver {
     await this.#runSyncBarrier(() => engine.close());
     await this.awaitWrites();
     this.#engine = undefined;
+    this.disk.busyFiles.releaseAll();
   }
 
   /**

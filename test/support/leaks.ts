@@ -7,6 +7,7 @@
 import type { ChildProcess } from "node:child_process";
 import { subscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
+import type { CloseOptions } from "../../native-free-engine/api.ts";
 import type { EngineComponents } from "../../native-free-engine/components.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { scaled } from "./timeouts.mjs";
@@ -33,9 +34,9 @@ export function trackEngines(Engine: typeof LsmEngine): typeof LsmEngine {
       engines.set(this, leakError(`the engine or node in ${components.directory} is still open`));
     }
 
-    override close(): Promise<void> {
+    override close(options?: CloseOptions): Promise<void> {
       engines.delete(this);
-      return super.close();
+      return super.close(options);
     }
   };
 }

@@ -1,5 +1,6 @@
 /** Tests that the CURRENT file is replaced atomically and parsed strictly. */
 import { expect, test } from "vitest";
+import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import {
   encodeCurrent,
   readCurrent,
@@ -26,7 +27,7 @@ test("CURRENT names the new manifest after a switch", async () => {
   const disk = newDisk();
   expect(readCurrent(disk, "/db")).toEqual({ kind: "missing" });
   for (const number of [1, 12, 1_000_000, Number.MAX_SAFE_INTEGER]) {
-    await switchCurrent(disk, "/db", number);
+    await switchCurrent(disk, "/db", number, systemClock);
     expect(readCurrent(disk, "/db")).toEqual({ kind: "ok", number });
   }
   expect(disk.files()).toEqual([path]);
@@ -35,7 +36,7 @@ test("CURRENT names the new manifest after a switch", async () => {
 test("a leftover CURRENT.tmp does not block a switch", async () => {
   const disk = newDisk();
   disk.replace(`${path}.tmp`, Buffer.from("MANIFEST-0"));
-  await switchCurrent(disk, "/db", 12);
+  await switchCurrent(disk, "/db", 12, systemClock);
   expect(readCurrent(disk, "/db")).toEqual({ kind: "ok", number: 12 });
 });
 
@@ -43,10 +44,10 @@ test("a switch is atomic under crashes and durable once it returns", async () =>
   const random = randomFrom(seed);
   for (let operation = 1, done = false; !done; operation++) {
     const disk = newDisk();
-    await switchCurrent(disk, "/db", 12);
+    await switchCurrent(disk, "/db", 12, systemClock);
     disk.failAt(disk.operations + operation, "crash", { torn: random() });
     try {
-      await switchCurrent(disk, "/db", 13);
+      await switchCurrent(disk, "/db", 13, systemClock);
       done = true;
     } catch (error) {
       expect(error).toMatchObject({ code: "IO", place: { file: "CURRENT" } });
@@ -58,7 +59,7 @@ test("a switch is atomic under crashes and durable once it returns", async () =>
       const found = readCurrent(crashedDisk, "/db");
       const allowed = done ? [13] : [12, 13];
       expect(found.kind === "ok" && allowed.includes(found.number), context).toBe(true);
-      await switchCurrent(crashedDisk, "/db", 14);
+      await switchCurrent(crashedDisk, "/db", 14, systemClock);
       expect(readCurrent(crashedDisk, "/db"), context).toEqual({ kind: "ok", number: 14 });
     }
   }
@@ -100,7 +101,7 @@ test("non-canonical contents are rejected", () => {
 
 test("a read error is reported as IO with its cause", async () => {
   const disk = newDisk();
-  await switchCurrent(disk, "/db", 12);
+  await switchCurrent(disk, "/db", 12, systemClock);
   disk.failReadAt(disk.reads + 1, "EIO");
   expect(() => readCurrent(disk, "/db")).toThrow(
     expect.objectContaining({ code: "IO", cause: expect.objectContaining({ code: "EIO" }) }),

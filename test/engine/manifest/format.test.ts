@@ -1,6 +1,7 @@
 /** Checks the manifest and CURRENT examples in the format documentation byte for byte. */
 import { expect, test } from "vitest";
 import { locationSeed } from "../../../native-free-engine/base/hash.ts";
+import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import {
   ManifestWriter,
   readCurrent,
@@ -61,7 +62,7 @@ test("the reader decodes the documented manifest", async () => {
 
 test("CURRENT is written and read as documented", async () => {
   const disk = await newManifestDisk();
-  await switchCurrent(disk, directory, number);
+  await switchCurrent(disk, directory, number, systemClock);
   expect(hex(bytesInPage("current"))).toBe(hex(disk.bytesOf("/db/CURRENT")));
   disk.replace("/db/CURRENT", bytesInPage("current"));
   expect(readCurrent(disk, directory)).toEqual({ kind: "ok", number });

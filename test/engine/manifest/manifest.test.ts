@@ -3,6 +3,7 @@
  * corruption, and validates every payload.
  */
 import { describe, expect, test } from "vitest";
+import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { encodeState } from "../../../native-free-engine/manifest/json.ts";
 import {
   readCurrent,
@@ -149,7 +150,7 @@ describe("a crash", () => {
     try {
       const writer = await createTestManifest(disk);
       progress.issued = 0;
-      await switchCurrent(disk, directory, number);
+      await switchCurrent(disk, directory, number, systemClock);
       progress.acknowledged = 0;
       for (let k = 1; k <= edits; k++) {
         progress.issued = k;

@@ -9,11 +9,13 @@ import {
   forwardingDisk,
   type OpenMode,
 } from "../../../native-free-engine/env/disk.ts";
+import { retryWhileBusy } from "../../../native-free-engine/env/retries.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { verifyDatabase } from "../../../native-free-engine/tools/verify.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
-import { pick } from "../../support/random.ts";
+import { checkNoObsoleteFiles } from "../../support/obsolete-files.ts";
+import { pick, randomFrom } from "../../support/random.ts";
 import {
   bytesOf,
   type Change,
@@ -77,6 +79,11 @@ export class ModelDriver {
 
   async open(): Promise<void> {
     this.#applyReadDelay();
+    if (this.preset.busySeed !== undefined) {
+      const random = randomFrom(this.preset.busySeed + this.state.size);
+      const elapsed = (): number => this.clock.elapsed();
+      this.disk.busyFiles.randomHolds ??= { elapsed, random, probability: 0.03, holdMsMax: 100 };
+    }
     this.engine = await this.openAt(databasePath, {});
   }
 
@@ -108,6 +115,11 @@ export class ModelDriver {
       };
     return Object.assign(file, { read: count(file.read), readSync: count(file.readSync) });
   };
+
+  /** `getSync` cannot wait for a busy file, so its caller retries. */
+  getSync(key: string, snapshot?: Snapshot): Promise<Uint8Array | undefined> {
+    return retryWhileBusy(this.clock, () => this.engine.getSync(bytesOf(key), { snapshot }));
+  }
 
   /** The state that a read should see if it does not use a snapshot. */
   get currentView(): OracleView {
@@ -143,6 +155,7 @@ export class ModelDriver {
     }
     await this.awaitBackgroundTasks();
     this.markDurable();
+    checkNoObsoleteFiles(this.disk, databasePath);
     await this.#afterClose();
     await this.open();
     await this.compareAll();
@@ -248,7 +261,7 @@ export class ModelDriver {
   }
 
   async verify(): Promise<void> {
-    const report = await verifyDatabase(this.disk, databasePath);
+    const report = await verifyDatabase(this.disk, databasePath, this.clock);
     if (!report.ok) throw new Error(`verify: ${JSON.stringify(report.problems)}`);
   }
 

@@ -7,7 +7,7 @@ import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import { pick } from "../../support/random.ts";
 import { checkCosts, checkSpace } from "./model-costs.ts";
 import type { ModelDriver } from "./model-driver.ts";
-import { bytesOf, hexPreview, pairsIn, valueIn } from "./model-oracle.ts";
+import { hexPreview, pairsIn, valueIn } from "./model-oracle.ts";
 import * as reads from "./model-reads.ts";
 import {
   awaitWrite,
@@ -163,7 +163,7 @@ async function burst(driver: ModelDriver, random: Random): Promise<void> {
   const issued = issueBurst(driver, random);
   if (pick(random, 2) === 0) await undefined;
   const key = driver.preset.key(random);
-  const seen = driver.engine.getSync(bytesOf(key));
+  const seen = await driver.getSync(key);
   const possible = [valueIn(driver.currentView, key)];
   for (const change of issued.flatMap((one) => one.changes)) {
     if (change.key === key) possible.push(change.stored?.value);
@@ -194,5 +194,5 @@ async function checkpointAndCompare(driver: ModelDriver, random: Random): Promis
     await driver.compareWith(copy, { state: states[1]!, time });
   }
   await copy.close();
-  await destroyDatabase(driver.disk, directory);
+  await destroyDatabase(driver.disk, directory, driver.clock);
 }

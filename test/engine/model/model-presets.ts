@@ -17,6 +17,8 @@ export interface Preset {
   readonly compressible?: boolean;
   /** Latency of each disk read. A slow read makes iterators wait for I/O. */
   readonly slowReadMs?: number;
+  /** If set, files are busy at random, as on Windows. */
+  readonly busySeed?: number;
   /** Overrides of `defaultWeights`. */
   readonly weights?: Readonly<Record<string, number>>;
   /** Relative run time of one test step. A preset with cost 3 runs a third as many steps. */

@@ -22,7 +22,7 @@ export async function get(driver: ModelDriver, random: Random): Promise<void> {
     overwriteBuffers(bytes);
     const value = await result;
     driver.expectValue(value, expected, `get ${hexPreview(key)}`);
-    driver.expectValue(driver.engine.getSync(bytesOf(key), { snapshot }), expected, "getSync");
+    driver.expectValue(await driver.getSync(key, snapshot), expected, "getSync");
     if (value !== undefined && expected !== undefined) driver.retain(value, expected);
   }
 }

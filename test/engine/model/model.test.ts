@@ -18,11 +18,15 @@ describe(`the engine matches a sorted map, from seed ${seed}`, () => {
   });
 
   for (const preset of presets) {
-    test(
-      preset.name,
-      async () => {
+    test.each([
+      [preset.name, false],
+      [`${preset.name}, with busy files`, true],
+    ])(
+      "%s",
+      async (_, isBusy) => {
         for (let i = 0; i < seeds; i++) {
-          await checkModel(preset, seed + i, Math.ceil(steps / (preset.stepCost ?? 1)));
+          const chosen = isBusy ? { ...preset, busySeed: seed + i } : preset;
+          await checkModel(chosen, seed + i, Math.ceil(steps / (preset.stepCost ?? 1)));
         }
       },
       timeout,

@@ -4,6 +4,7 @@ import type { SimCluster } from "../cluster.ts";
 import { healthyNetwork, lossyNetwork, type NetworkConditions } from "../network.ts";
 import type { CatalogDeps } from "./deps.ts";
 import {
+  busyFiles,
   diskCorruption,
   diskRollbacks,
   disksBelowReserve,
@@ -99,6 +100,7 @@ export function createCatalog(
       fullDisks(0),
       failingDisks(0),
       slowDisks,
+      busyFiles,
     ],
     losses: [
       diskRollbacks(operator),

@@ -1,10 +1,10 @@
-/** Disk faults: no space, I/O errors, slow syncs, rollback, swapped disks and corruption. */
+/** Disk faults: no space, I/O errors, slow syncs, busy files, rollback, swapped disks and corruption. */
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import type { SimCluster } from "../cluster.ts";
-import type { HostImage } from "../host.ts";
+import { databaseDirectory, type HostImage } from "../host.ts";
 import type { Operator } from "../operator.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
@@ -78,6 +78,24 @@ export const slowDisks: SimFaultKind = {
     if (node === undefined || !isSlow) return "";
     cluster.setDiskSlowdown(node, factor);
     return `the disk of node ${node} is ${factor} times as slow`;
+  },
+};
+
+/** Holds files on every disk for up to 50 ms, as a virus scanner does. It excuses no failed call. */
+export const busyFiles: SimFaultKind = {
+  name: "disk-busy",
+  everyMs: 4_000,
+  inject: (cluster, random) => {
+    for (const id of cluster.ids) {
+      cluster.diskOf(id).busyFiles.randomHolds = {
+        elapsed: () => cluster.timeline.now,
+        random: () => random.below(1_000) / 1_000,
+        probability: 0.3,
+        holdMsMax: 50,
+        prefix: databaseDirectory,
+      };
+    }
+    return "files are briefly busy on every disk";
   },
 };
 

@@ -1,6 +1,6 @@
 /**
  * An in-memory `Disk` that provides only the durability the interface guarantees. It can lose
- * unsynced data, fail any operation, fill up, delay reads and corrupt files.
+ * unsynced data, fail any operation, fill up, delay reads, and hold or corrupt files.
  *
  *   const disk = new MemoryDisk();
  *   disk.failAt(17, "crash"); // operations count from 1
@@ -15,6 +15,7 @@ import type { Disk, DiskFile, DiskLock, OpenMode } from "../../../native-free-en
 import { type LockHolder, lockedError } from "../../../native-free-engine/env/lock-record.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { EngineError } from "../../../native-free-engine/errors.ts";
+import { BusyFiles } from "./busy-files.ts";
 import { Directory } from "./directory.ts";
 import {
   type DiskOperationKind,
@@ -61,6 +62,7 @@ export class MemoryDisk implements Disk {
   capacityBytes: number;
   /** Number of files that were opened and not yet closed. */
   openFileCount = 0;
+  readonly busyFiles = new BusyFiles();
   readonly #options: MemoryDiskOptions;
   readonly #schedule: Schedule;
   readonly #faults: FaultInjector;
@@ -107,6 +109,7 @@ export class MemoryDisk implements Disk {
   /** Cancels scheduled faults and ends persistent EIO and ENOSPC errors. */
   heal(): void {
     this.#faults.heal();
+    this.busyFiles.releaseAll();
   }
 
   /** Sets the latency of each read. 0 disables the delay. */
@@ -165,6 +168,7 @@ export class MemoryDisk implements Disk {
 
   openSync(path: string, mode: OpenMode): DiskFile {
     this.#faults.assertNotCrashed();
+    this.busyFiles.check("open", path);
     const inode = mode === "create" ? this.#create(path) : this.#inode(path, "open");
     this.openFileCount += 1;
     return new MemoryFile(baseName(path), mode !== "read", inode, {
@@ -222,6 +226,7 @@ export class MemoryDisk implements Disk {
     if (replaced instanceof Directory && !replaced.isEmpty) {
       throw systemError("ENOTEMPTY", "rename", to);
     }
+    this.busyFiles.check("rename", from, to);
     this.#admit("rename", `${baseName(from)} -> ${baseName(to)}`);
     if (replaced === node) return;
     if (source.directory === target.directory) {
@@ -240,6 +245,7 @@ export class MemoryDisk implements Disk {
     const inode = this.#inode(from, "link");
     const { directory, name } = this.#parent(to, "link");
     if (directory.get(name) !== undefined) throw systemError("EEXIST", "link", to);
+    this.busyFiles.check("link", from);
     this.#admit("link", `${baseName(from)} -> ${baseName(to)}`);
     directory.change([[name, inode]]);
   }
@@ -252,6 +258,7 @@ export class MemoryDisk implements Disk {
     this.#faults.assertNotCrashed();
     this.#inode(path, "unlink");
     const { directory, name } = this.#parent(path, "unlink");
+    this.busyFiles.check("unlink", path);
     this.#admit("remove", name);
     directory.change([[name, undefined]]);
   }
