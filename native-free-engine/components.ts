@@ -7,6 +7,7 @@ import { JobRunner } from "./compaction/job-runner.ts";
 import { CompactionPolicy } from "./compaction/policy.ts";
 import { SpaceReclaimer } from "./compaction/reclaimer.ts";
 import { JobScheduler } from "./compaction/scheduler.ts";
+import { VersionInstaller } from "./compaction/version-installer.ts";
 import type { Workers } from "./compaction/workers.ts";
 import { WriteThrottle } from "./compaction/write-throttle.ts";
 import type { Clock } from "./env/clock.ts";
@@ -21,7 +22,6 @@ import { EngineError, isTransientError, transientWriteError } from "./errors.ts"
 import { RollingManifest } from "./manifest/manifest.ts";
 import { TableCache, TableSet } from "./manifest/table-set.ts";
 import type { ManifestState } from "./manifest/version.ts";
-import { VersionInstaller } from "./manifest/version-installer.ts";
 import { SpareBuffers } from "./memtable/buffers.ts";
 import { type EngineSettings, listedBlobFilesMaxOf } from "./options.ts";
 import { CachePreloader } from "./read/cache-preloader.ts";

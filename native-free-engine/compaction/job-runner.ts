@@ -17,7 +17,6 @@ import {
   overlaps,
   totalTableBytes,
 } from "../manifest/version.ts";
-import type { VersionInstaller } from "../manifest/version-installer.ts";
 import type { Segment } from "../memtable/memtable.ts";
 import { blobFileBytesOf, type EngineSettings, tableFormatFor } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
@@ -30,6 +29,7 @@ import type { CompactionPolicy } from "./policy.ts";
 import { SkippedBlobFiles } from "./skipped-blob-files.ts";
 import { CompactionSpaceLimiter } from "./space-limiter.ts";
 import { runSubcompactions, splitCompaction } from "./subcompactions.ts";
+import type { VersionInstaller } from "./version-installer.ts";
 import type { Workers } from "./workers.ts";
 import type { WriteThrottle } from "./write-throttle.ts";
 

@@ -7,9 +7,9 @@
 
 import type { BackgroundErrors } from "../compaction/background-errors.ts";
 import type { JobScheduler } from "../compaction/scheduler.ts";
+import type { VersionInstaller } from "../compaction/version-installer.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DiskSpaceMonitor } from "../env/disk-space.ts";
-import type { VersionInstaller } from "../manifest/version-installer.ts";
 
 const retryIntervalMs = 1_000;
 

@@ -1,11 +1,11 @@
 /** Applies version edits in order. An edit takes effect only after it is synced to the manifest. */
 import { assert } from "../base/assert.ts";
 import { isDiskFullError } from "../env/disk-space.ts";
+import type { RollingManifest } from "../manifest/manifest.ts";
+import { type TableCache, TableSet } from "../manifest/table-set.ts";
+import { applyEdit, type VersionEdit } from "../manifest/version.ts";
 import type { LsmTree } from "../read/tree.ts";
 import type { MetadataByTable } from "../sstable/metadata.ts";
-import type { RollingManifest } from "./manifest.ts";
-import { type TableCache, TableSet } from "./table-set.ts";
-import { applyEdit, type VersionEdit } from "./version.ts";
 
 interface VersionInstallerDeps {
   readonly tree: LsmTree;
