@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Redis } from "ioredis";
@@ -13,10 +13,12 @@ import { spawnKvctl } from "../../support/kvctl-process.mjs";
 const app = mkdtempSync(join(tmpdir(), "everwrite-app-"));
 process.on("exit", () => rmSync(app, { recursive: true, force: true, maxRetries: 3 }));
 
-const archive = run(`npm pack --silent --pack-destination "${app}"`, ".").trim();
+run(`npm pack --silent --pack-destination "${app}"`, ".");
+const [archive] = readdirSync(app);
 run("npm init -y && npm pkg set type=module");
 run(`npm install --prefer-offline --no-audit --no-fund ./${archive} tsx`);
-assert.equal(archive, `everwrite-${run("npx kvctl --version").trim()}.tgz`);
+// With --no, npx never downloads a package of that name.
+assert.equal(archive, `everwrite-${run("npx --no -- kvctl --version").trim()}.tgz`);
 
 const kvctl = join(app, "node_modules/everwrite/dist/bin/kvctl.js");
 const flags = ["--json", "--port", "0", "--redis-port", "0", "--data", join(app, "Zoë's cluster")];
@@ -53,6 +55,6 @@ function checkPrograms(endpoints) {
   for (const source of readFileSync("README.md", "utf8").match(/(?<=^```ts\n).*?(?=^```)/gms)) {
     const program = source.replace(/127\.0\.0\.1:740(\d)/g, (_, index) => endpoints[index]);
     writeFileSync(join(app, "app.ts"), program);
-    assert.deepEqual(run("npx tsx app.ts").match(/.+/g), source.match(/(?<=\/\/ => ).+/g));
+    assert.deepEqual(run("npx --no -- tsx app.ts").match(/.+/g), source.match(/(?<=\/\/ => ).+/g));
   }
 }
