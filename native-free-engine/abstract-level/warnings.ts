@@ -42,7 +42,7 @@ function withJsonWarning(encoding: Encoding): Encoding {
   const copy: Encoding = Object.assign(Object.create(Object.getPrototypeOf(encoding)), encoding);
   copy.encode = (value) => {
     const text = encoding.encode(value);
-    warnAboutLossyJson(value);
+    warnAboutLossyJson(value, text);
     return text;
   };
   jsonEncodings.set(encoding, copy).set(copy, copy);

@@ -4,6 +4,15 @@ import { types } from "node:util";
 import { describeType } from "./text.ts";
 import { warnOnce } from "./warnings.ts";
 
+/**
+ * A traversal adds up to 15% to `JSON.stringify`. After the first long values, only a sample is traversed,
+ * and those that contain "{}", as every Set and Map does. The interval is prime, to cover periodic writes.
+ */
+const longTextLengthMin = 256;
+const longValuesBeforeSampling = 1_000;
+const sampleInterval = 31;
+let longValueCount = 0;
+
 /** Checks only the value itself. A program may not need a nested value, so that causes a warning. */
 export function rejectLossyJson(value: unknown): void {
   if (typeof value === "number" && !Number.isFinite(value)) {
@@ -22,10 +31,16 @@ export function rejectLossyJson(value: unknown): void {
 }
 
 /**
- * Warns once per type. Call it after `JSON.stringify`, which rejects cycles. A replacer function would
+ * Warns once per type. `text` is the result of `JSON.stringify`. A replacer function would
  * save this traversal, but disables V8's fast path.
  */
-export function warnAboutLossyJson(value: unknown): void {
+export function warnAboutLossyJson(value: unknown, text: unknown): void {
+  if (typeof text === "string" && text.length >= longTextLengthMin) {
+    longValueCount += 1;
+    const isSampled =
+      longValueCount <= longValuesBeforeSampling || longValueCount % sampleInterval === 0;
+    if (!isSampled && !text.includes("{}")) return;
+  }
   try {
     visit(value);
   } catch {

@@ -71,7 +71,7 @@ const jsonEncoding: CustomEncoding<unknown> = {
   encode(value) {
     rejectLossyJson(value);
     const text = JSON.stringify(value);
-    warnAboutLossyJson(value);
+    warnAboutLossyJson(value, text);
     if (text === undefined) throw new Error(`JSON cannot represent ${describeType(value)}`);
     return text;
   },

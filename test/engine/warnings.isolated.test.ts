@@ -111,3 +111,14 @@ test.each([0, 1, 2])("Level warns in a sublevel of depth %i", async (depth) => {
     expectWarning(warning);
   }
 });
+
+test("after many long JSON values, a Set still warns at once, and NaN within 31 writes", async () => {
+  await using db = await open();
+  const write = (count: number, field: unknown) =>
+    db.putMany(Array(count).fill(["k", { text: "x".repeat(256), field }]));
+  await write(1_000, 1);
+  await write(1, new Set([1]));
+  expectWarning("contains Set");
+  await write(31, Number.NaN);
+  expectWarning("contains NaN");
+});
