@@ -14,6 +14,8 @@ import { hasCode, isTransientError } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { readFreeBytes } from "./free-space.ts";
 import { fileIdSync, lockDirectory } from "./node-lock.ts";
+import { retryWhileBusy } from "./retries.ts";
+import { systemClock } from "./system-clock.ts";
 
 const flags: Record<OpenMode, string> = { read: "r", create: "wx+", reuse: "r+" };
 const fileMode = 0o644;
@@ -243,17 +245,22 @@ async function link(from: string, to: string): Promise<void> {
   } catch (error) {
     // Systems disagree on the code for an unsupported link: Windows gives EISDIR on exFAT, and
     // UNKNOWN at the limit of links. An error with another cause also fails the copy.
-    if (hasCode(error, "EEXIST", "ENOENT")) throw error;
+    if (hasCode(error, "EEXIST", "ENOENT", "EBUSY")) throw error;
   }
   // Create the file before the first await. `copyFile` gives it the mode of the source.
   fs.closeSync(fs.openSync(to, "wx", 0o600));
   try {
-    await fs.promises.copyFile(from, to, fs.constants.COPYFILE_FICLONE);
+    // A scanner may hold the new file after each step.
+    await retryWhileBusy(systemClock, () =>
+      fs.promises.copyFile(from, to, fs.constants.COPYFILE_FICLONE),
+    );
     // Windows can only sync a file that is open for writing.
-    const descriptor = await asyncOpen(to, isWindows ? "r+" : "r");
+    const descriptor = await retryWhileBusy(systemClock, () =>
+      asyncOpen(to, isWindows ? "r+" : "r"),
+    );
     await asyncSync(descriptor).finally(() => fs.closeSync(descriptor));
   } catch (error) {
-    await fs.promises.rm(to, { force: true });
+    await retryWhileBusy(systemClock, () => fs.promises.rm(to, { force: true }));
     throw error;
   }
 }

@@ -44,6 +44,9 @@ function waitMsFor(error: unknown): number {
   return isBusyError(error) ? busyWaitMs : shortageWaitMs;
 }
 
+/** Errors that have outlasted their retries. An enclosing `retryWhileBusy` does not wait again. */
+const finalErrors = new WeakSet<Error>();
+
 /**
  * Repeats `operation` while a file is busy. The first attempt starts synchronously. Wrap single
  * steps: a scanner holds each new file, so repeating both its creation and its rename never succeeds.
@@ -57,7 +60,10 @@ export async function retryWhileBusy<T>(
     try {
       return await operation();
     } catch (error) {
-      if (!isBusyError(error) || !(await retries.wait(error, waitMsMax))) throw error;
+      if (!isBusyError(error) || finalErrors.has(error as Error)) throw error;
+      if (await retries.wait(error, waitMsMax)) continue;
+      finalErrors.add(error as Error);
+      throw error;
     }
   }
 }

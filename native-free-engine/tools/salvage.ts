@@ -26,7 +26,7 @@ import { blobUsage } from "../blob/usage.ts";
 import { inlineWorkers, type Workers, withDirectorySyncs } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
-import { forEachWithRetries, retryWhileBusy } from "../env/retries.ts";
+import { retryWhileBusy } from "../env/retries.ts";
 import { EngineError, undefinedIfCorrupt } from "../errors.ts";
 import { ManifestWriter, switchCurrent } from "../manifest/manifest.ts";
 import {
@@ -95,11 +95,6 @@ export async function salvageDatabase(
   await retryWhileBusy(clock, () => rejectForeignDatabase(disk, directory));
   const lock = await disk.lock(directory);
   try {
-    // Wait for busy files before the first change. Later steps report any other error.
-    await forEachWithRetries(clock, disk.listSync(directory), (name) => {
-      if (parseFileName(name).number > 0)
-        disk.openSync(pathIn(directory, name), "read").closeSync();
-    }).catch(() => {});
     const inventory = await retryWhileBusy(clock, () =>
       takeInventory(disk, directory, newIdentity),
     );
@@ -148,7 +143,7 @@ class Salvage {
     try {
       if (state === undefined) await this.#rebuildWithoutManifest();
       else await this.#repairWithManifest(state);
-      this.#classifyUnusedBlobFiles();
+      await this.#retry(() => this.#classifyUnusedBlobFiles());
     } finally {
       this.#blobs.close();
     }
@@ -172,14 +167,14 @@ class Salvage {
   /** Replaces damaged tables within their levels and flushes the WAL files to level 0. */
   async #repairWithManifest({ version, logNumber, sealedLogs }: ManifestState): Promise<void> {
     const { levels } = version;
-    this.#blobs.checkFilesOf(levels.flat());
+    await this.#retry(() => this.#blobs.checkFilesOf(levels.flat()));
     for (const [level, tables] of levels.entries()) {
       // Level 0 is ordered by file number, and a repaired table gets a new, higher number. To keep
       // the order, copy every newer level 0 table to a new number too.
       let renumber = false;
       for (const info of level === 0 ? tables.toReversed() : tables) {
-        const isDamaged = !this.#isTableIntact(info);
-        const needsRepair = isDamaged || !this.#areBlobsIntact(info);
+        const isDamaged = !(await this.#retry(() => this.#isTableIntact(info)));
+        const needsRepair = isDamaged || !(await this.#retry(() => this.#areBlobsIntact(info)));
         renumber ||= needsRepair && level === 0;
         const age = { info, level, number: info.number, hasMetadata: true };
         const kept =
@@ -196,7 +191,7 @@ class Salvage {
       if (number < logNumber) this.#replacedFiles.add(logName(number));
       else {
         const end = sealedLogs.find((log) => log.number === number)?.end;
-        const tables = await this.#flushLog(this.#readLog(number, end));
+        const tables = await this.#flushLog(await this.#retry(() => this.#readLog(number, end)));
         for (const table of tables) this.#tables.push({ level: 0, table });
       }
     }
@@ -205,16 +200,20 @@ class Salvage {
   /** Merges all readable tables and WAL records into the last level. */
   async #rebuildWithoutManifest(): Promise<void> {
     const sources: TableAge[] = [];
-    const ages = this.#inventory.tableNumbers.map((number) => this.#readTableAge(number));
-    this.#blobs.checkFilesOf(ages.map(({ info }) => info));
+    const ages = await this.#retry(() =>
+      this.#inventory.tableNumbers.map((number) => this.#readTableAge(number)),
+    );
+    await this.#retry(() => this.#blobs.checkFilesOf(ages.map(({ info }) => info)));
     for (const age of ages) {
-      const isDamaged = !age.hasMetadata || !this.#isTableIntact(age.info);
-      if (!isDamaged && this.#areBlobsIntact(age.info)) sources.push(age);
+      const isDamaged =
+        !age.hasMetadata || !(await this.#retry(() => this.#isTableIntact(age.info)));
+      if (!isDamaged && (await this.#retry(() => this.#areBlobsIntact(age.info))))
+        sources.push(age);
       else sources.push(...this.#copyTable(age, isDamaged).map((info) => ({ ...age, info })));
     }
     const newest = Math.max(0, ...sources.map(({ info }) => info.maxSequence));
     for (const number of this.#inventory.logNumbers) {
-      const log = this.#readLog(number);
+      const log = await this.#retry(() => this.#readLog(number));
       // WAL files are flushed in order, so this WAL was already flushed if a table has newer data.
       if (log.endSequence <= newest) this.#replacedFiles.add(logName(number));
       else sources.push(...(await this.#flushLog(log)).map((info) => flushedTableAge(info)));
@@ -224,21 +223,27 @@ class Salvage {
     this.#isTableOrderGuessed = isOrderInferred;
     const inputs = sources.map(({ info }) => info);
     const outputsMax = 2 * Math.ceil(totalTableBytes(inputs) / tableBytes) + inputs.length + 2;
-    const built = await this.#workers.run({
-      kind: "compaction",
-      directory: this.#directory,
-      format: this.#tableFormat(levelCount - 1),
-      snapshots: [],
-      // Time 0 keeps the compaction from dropping expired entries.
-      now: 0,
-      runs,
-      numbers: Array.from({ length: outputsMax }, () => this.#nextFileNumber++),
-      tableBytes,
-      deeper: [],
-    });
+    const built = await this.#retry(() =>
+      this.#workers.run({
+        kind: "compaction",
+        directory: this.#directory,
+        format: this.#tableFormat(levelCount - 1),
+        snapshots: [],
+        // Time 0 keeps the compaction from dropping expired entries.
+        now: 0,
+        runs,
+        numbers: Array.from({ length: outputsMax }, () => this.#nextFileNumber++),
+        tableBytes,
+        deeper: [],
+      }),
+    );
     for (const { number } of inputs) this.#replacedFiles.add(tableName(number));
     this.#counts.tablesRewritten = this.#inventory.tableNumbers.length - this.#counts.tablesLost;
     for (const table of built.tables) this.#tables.push({ level: levelCount - 1, table });
+  }
+
+  #retry<T>(step: () => T | Promise<T>): Promise<T> {
+    return retryWhileBusy(this.#clock, step);
   }
 
   #keepTable(table: TableInfo): readonly TableInfo[] {
@@ -338,17 +343,19 @@ class Salvage {
     );
     if (log.operationCount === 0) return [];
     const memtable = log.buildMemtable(this.#inventory.identity.hashSeed);
-    const { tables } = await this.#workers.run({
-      kind: "flush",
-      directory: this.#directory,
-      format: this.#tableFormat(0),
-      snapshots: [],
-      now: 0,
-      number: this.#nextFileNumber++,
-      arena: memtable.arena,
-      end: memtable.end,
-      firstSequence: log.firstSequence,
-    });
+    const { tables } = await this.#retry(() =>
+      this.#workers.run({
+        kind: "flush",
+        directory: this.#directory,
+        format: this.#tableFormat(0),
+        snapshots: [],
+        now: 0,
+        number: this.#nextFileNumber++,
+        arena: memtable.arena,
+        end: memtable.end,
+        firstSequence: log.firstSequence,
+      }),
+    );
     return tables;
   }
 
@@ -366,7 +373,7 @@ class Salvage {
       const path = pathIn(this.#directory, name);
       if (!this.#disk.existsSync(path)) continue;
       const copy = this.#findUnusedPath(pathIn(lost, name), path);
-      if (copy !== undefined) await retryWhileBusy(this.#clock, () => this.#disk.link(path, copy));
+      if (copy !== undefined) await this.#retry(() => this.#disk.link(path, copy));
     }
     this.#disk.syncDirectorySync(lost);
   }
@@ -396,12 +403,8 @@ class Salvage {
     };
     // The directory may belong to a node that can still roll back, so avoid engine format 3.
     const listMax = Number.POSITIVE_INFINITY;
-    const manifest = await ManifestWriter.create(
-      this.#disk,
-      this.#directory,
-      number,
-      state,
-      listMax,
+    const manifest = await this.#retry(() =>
+      ManifestWriter.create(this.#disk, this.#directory, number, state, listMax),
     );
     await manifest.finish();
     await switchCurrent(this.#disk, this.#directory, number, this.#clock);
@@ -417,7 +420,7 @@ class Salvage {
       const path = pathIn(this.#directory, name);
       const { kind } = parseFileName(name);
       if (kind === "current" || live.has(name) || !this.#disk.existsSync(path)) continue;
-      await retryWhileBusy(this.#clock, () => this.#disk.removeSync(path));
+      await this.#retry(() => this.#disk.removeSync(path));
     }
     this.#disk.syncDirectorySync(this.#directory);
   }

@@ -1,8 +1,9 @@
-/** Takes and releases the directory lock while another program holds the lock files. */
+/** Tests the real disk's lock and file copy while another program holds their files. */
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { lockDirectory } from "../../../native-free-engine/env/node-lock.ts";
 import { systemError } from "../../support/memory-disk/faults.ts";
 
@@ -26,4 +27,20 @@ test.each(calls)("the lock waits while %s finds its files busy", async (call) =>
   failuresLeft = 2;
   await lock.release();
   expect(fs.readdirSync(directory)).toEqual([]);
+});
+
+test("a copy in place of a hard link waits for its new file", async () => {
+  const directory = fs.mkdtempSync(join(tmpdir(), "everwrite-"));
+  onTestFinished(() => {
+    vi.restoreAllMocks();
+    fs.rmSync(directory, { recursive: true });
+  });
+  const [from, to] = [join(directory, "from"), join(directory, "to")];
+  fs.writeFileSync(from, "data");
+  vi.spyOn(fs, "linkSync").mockImplementation(() => {
+    throw systemError("EXDEV", "link", to);
+  });
+  vi.spyOn(fs.promises, "copyFile").mockRejectedValueOnce(systemError("EBUSY", "copyfile", to));
+  await nodeDisk().link(from, to);
+  expect(fs.readFileSync(to, "utf8")).toBe("data");
 });
