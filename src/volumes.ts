@@ -1,7 +1,9 @@
 /** Detects mounted volumes and the permissions that Kubernetes sets on them. Changes nothing. */
+
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { privateDirectoryName } from "../native-free-engine/base/node-markers.ts";
+import { hasUnixModes } from "../native-free-engine/env/platform.ts";
 
 export { privateDirectoryName };
 /** The subdirectory for checkpoints when the data directory is the root of a volume. */
@@ -51,7 +53,7 @@ export function hasInsecureMode(
   forbidden: number,
 ): boolean {
   const excess = mode & forbidden;
-  if (process.platform === "win32" || excess === 0) return false;
+  if (!hasUnixModes() || excess === 0) return false;
   const isOwnGroup = process.getgroups?.().includes(gid);
   return !(excess === groupWrite && isOwnGroup && hasFsGroupMode(dirname(path)));
 }

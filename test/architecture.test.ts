@@ -45,7 +45,6 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   "@peculiar/x509": ["bin/certificates/certificate.ts"],
   "reflect-metadata": ["bin/certificates/certificate.ts"],
   "ipaddr.js": ["bin/certificates/certificate.ts", "src/transport/rate-limit-key.ts"],
-  "write-file-atomic": ["bin/cli/files.ts"],
   "crc-32": ["bin/import/leveldb/format.ts"],
   snappyjs: ["bin/import/leveldb/format.ts"],
   "node:fs": [
@@ -207,6 +206,7 @@ describe("imports", () => {
       "native-free-engine/base/limits.ts",
       "native-free-engine/base/location.ts",
       "native-free-engine/base/node-markers.ts",
+      "native-free-engine/env/platform.ts",
       "src/child-processes.ts",
       "src/core/base/binary.ts",
       "src/core/base/collections.ts",
@@ -276,6 +276,12 @@ describe("the engine", () => {
     const others = shipped.filter(({ path }) => !writers.includes(path));
     expect(offendingNames(printers, others)).toEqual([]);
   });
+});
+
+test("only env/ and the module for child processes ask for the operating system", () => {
+  const allowed = /^(native-free-engine\/env\/|src\/child-processes\.ts)/;
+  const others = shipped.filter(({ path }) => !allowed.test(path));
+  expect(offendingNames(["process.platform", "os.platform", "platform"], others)).toEqual([]);
 });
 
 test("only the codec and the ring's validation compare a protocol version with a number", () => {

@@ -5,7 +5,9 @@ import { type FileHandle, link, lstat, rename } from "node:fs/promises";
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { constants, createGzip } from "node:zlib";
-import { replaceFile, syncDirectory } from "../cli/replace-file.ts";
+import { nodeDisk } from "../../native-free-engine/env/node-disk.ts";
+import { retryFileCall } from "../../src/busy-files.ts";
+import { replaceFile } from "../cli/replace-file.ts";
 import { checksumAlgorithm, signature } from "./format.ts";
 
 /** Compression limits a backup's rate, and each output chunk costs two thread pool tasks. */
@@ -41,9 +43,9 @@ async function keepFile(path: string): Promise<string> {
     } catch {
       if (await lstat(name).catch(() => undefined)) continue;
       // Some file systems have no hard links.
-      await rename(path, name);
+      await retryFileCall(() => rename(path, name));
     }
-    await syncDirectory(dirname(path));
+    await nodeDisk().syncDirectory(dirname(path));
     return name;
   }
 }

@@ -1,7 +1,7 @@
 /** File helpers for kvctl. Database files are accessed through the engine instead. */
 
-import { existsSync, fstatSync, mkdtempSync, rmSync, statSync } from "node:fs";
-import { chown, open, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { existsSync, fstatSync, mkdtempSync, rmSync, type Stats, statSync } from "node:fs";
+import { type FileHandle, open, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { messageOf } from "../../src/errors.ts";
@@ -27,7 +27,7 @@ export async function openInput(path: string): Promise<Input> {
     const chunks = wrapReadErrors("standard input", stdin);
     return { chunks, totalBytes: undefined, stop: () => stdin.destroy() };
   }
-  const file = await open(path).catch((error: unknown) => {
+  const file = await retry(() => open(path)).catch((error: unknown) => {
     throw readError(path, error);
   });
   const stat = await file.stat();
@@ -67,7 +67,7 @@ type Decoder = (bytes: Buffer) => string;
 
 export async function readText(path: string | URL, decode: Decoder = String): Promise<string> {
   try {
-    return decode(await readFile(path));
+    return decode(await retry(() => readFile(path)));
   } catch (cause) {
     throw readError(String(path), cause);
   }
@@ -75,7 +75,7 @@ export async function readText(path: string | URL, decode: Decoder = String): Pr
 
 /** Reads a secret file. Throws if it is world-readable, or if other users can change it. */
 export async function readSecret(path: string, decode: Decoder): Promise<string> {
-  const file = await open(path).catch((error: unknown) => {
+  const file = await retry(() => open(path)).catch((error: unknown) => {
     throw readError(path, error);
   });
   try {
@@ -121,28 +121,37 @@ export async function writeNewFile(path: string, content: string, mode: number):
 
 /** Replaces the file atomically, after syncing the new content. Follows symbolic links. */
 export async function writeSecret(path: string, content: string): Promise<void> {
-  const { default: writeFileAtomic } = await import("write-file-atomic");
-  try {
-    // Preserve the group and its read permission. Otherwise a node that runs as another user could
-    // fail to reload a token file, and would keep accepting revoked tokens.
+  const { replaceFile } = await import("./replace-file.ts");
+  await replaceFile(path, async (file) => {
     const old = statSync(path, { throwIfNoEntry: false });
-    const isGroupReadable = old !== undefined && (old.mode & 0o040) !== 0;
-    await writeFileAtomic(path, content, {
-      mode: isGroupReadable ? 0o640 : 0o600,
-      // The library ignores a denied chown and a short write on a full disk. Do both steps here
-      // first, so that either failure leaves the old file in place.
-      tmpfileCreated: async (tempPath) => {
-        if (isGroupReadable) await chown(tempPath, -1, old.gid);
-        await writeFile(tempPath, content);
-      },
-    });
-  } catch (cause) {
-    throw writeError(path, cause);
+    if (old !== undefined) await copyAccess(old, file);
+    await file.writeFile(content);
+  });
+}
+
+/**
+ * Preserves the owner, the group and its read permission. Otherwise a node that runs as another user
+ * could fail to reload a token file, and would keep accepting revoked tokens. Changes only what
+ * differs, because a file system with fixed owners and modes may refuse the calls.
+ */
+async function copyAccess(old: Stats, file: FileHandle): Promise<void> {
+  const created = await file.stat();
+  if ((old.mode & 0o040) !== 0) {
+    if (created.gid !== old.gid) await file.chown(-1, old.gid);
+    if ((created.mode & 0o040) === 0) await file.chmod(0o640);
   }
+  // Only root can give a file to another user.
+  if (created.uid === 0 && (old.uid !== 0 || old.gid !== created.gid))
+    await file.chown(old.uid, old.gid);
+}
+
+/** Loads the retries on first use, to keep them out of kvctl's startup. */
+async function retry<T>(call: () => Promise<T>): Promise<T> {
+  return (await import("../../src/busy-files.ts")).retryFileCall(call);
 }
 
 export function removeFile(path: string): Promise<void> {
-  return rm(path, { force: true });
+  return retry(() => rm(path, { force: true }));
 }
 
 export function makeTempDirectory(): { readonly path: string; remove(): void } {

@@ -2,8 +2,10 @@
 
 import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
-import { type FileHandle, open, realpath, rename, stat } from "node:fs/promises";
+import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
+import { nodeDisk } from "../../native-free-engine/env/node-disk.ts";
+import { retryFileCall } from "../../src/busy-files.ts";
 import { CommandError } from "./exit.ts";
 
 /** Creates or replaces a file, with mode 0600. A failure or an exit leaves the old file in place. */
@@ -30,11 +32,11 @@ export async function replaceFile<T>(
   try {
     const result = await writeAndSync(temporary, write);
     await beforeRename?.(destination);
-    await rename(temporary, destination);
-    await syncDirectory(dirname(destination));
+    await retryFileCall(() => rename(temporary, destination));
+    await nodeDisk().syncDirectory(dirname(destination));
     return result;
   } catch (cause) {
-    removeTemporary();
+    await retryFileCall(() => rm(temporary)).catch(() => undefined);
     if (!(cause instanceof Error && "syscall" in cause)) throw cause;
     throw new CommandError("FILE", `cannot write ${path}: ${cause.message}`, { cause });
   } finally {
@@ -51,11 +53,4 @@ async function writeAndSync<T>(path: string, write: (file: FileHandle) => Promis
   } finally {
     await file.close();
   }
-}
-
-export async function syncDirectory(path: string): Promise<void> {
-  // Windows cannot fsync a directory.
-  if (process.platform === "win32") return;
-  const directory = await open(path);
-  await directory.sync().finally(() => directory.close());
 }

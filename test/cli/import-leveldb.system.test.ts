@@ -72,6 +72,12 @@ test("copies binary keys, empty entries and sublevels without modifying the sour
   expect(await db.sublevel("users").get("42")).toBe("Ada");
 });
 
+test("accepts a CURRENT file that ends in CRLF", async () => {
+  const { path, file } = await createSource();
+  writeFileSync(file("CURRENT"), readFileSync(file("CURRENT"), "utf8").replace("\n", "\r\n"));
+  expect((await newDatabase().run("import", path)).stderr).toContain("imported 201 entries");
+});
+
 test("accepts the incomplete WAL record and unfinished tables that a crash leaves", async () => {
   const { path, file } = await createSource();
   truncate(file(".log"));

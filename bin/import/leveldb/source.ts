@@ -8,6 +8,7 @@ import { constants } from "node:fs";
 import { access, copyFile, mkdir, readdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { openLocalEngine } from "../../../native-free-engine/open-local.ts";
+import { retryFileCall } from "../../../src/busy-files.ts";
 import { messageOf } from "../../../src/errors.ts";
 import { CommandError } from "../../cli/exit.ts";
 import { makeTempDirectory } from "../../cli/files.ts";
@@ -89,7 +90,9 @@ export class LevelDbSource {
   async #createCheckpoint(): Promise<void> {
     await mkdir(this.#checkpoint);
     const names = new Set(await readdir(this.#path));
-    const manifestName = await this.#copyAndParse("CURRENT", parseCurrent);
+    const manifestName = this.#parse("CURRENT", await this.#read("CURRENT"), parseCurrent);
+    // LevelDB does not accept the CRLF of a checkout with core.autocrlf.
+    await writeFile(join(this.#checkpoint, "CURRENT"), `${manifestName}\n`);
     const { tables, logNumber } = await this.#copyAndParse(manifestName, parseManifest);
     await this.#copyLogs(names, logNumber);
     // Link only live tables. LevelDB can reuse the file number of an unfinished table, and would
@@ -100,7 +103,7 @@ export class LevelDbSource {
       this.#parse(name, await this.#read(name), verifyTable);
       const [from, to] = [resolve(this.#path, name), join(this.#checkpoint, name)];
       // Windows restricts symbolic links to privileged users.
-      await symlink(from, to).catch(() => copyFile(from, to));
+      await symlink(from, to).catch(() => retryFileCall(() => copyFile(from, to)));
       this.#listener.onTableVerified(index + 1, tables.size);
     }
   }
@@ -126,7 +129,7 @@ export class LevelDbSource {
   }
 
   #read(name: string): Promise<Buffer> {
-    return readFile(join(this.#path, name)).catch((error: unknown) => {
+    return retryFileCall(() => readFile(join(this.#path, name))).catch((error: unknown) => {
       throw codeOf(error) === "ENOENT" ? this.#damaged(`${name} is missing`) : error;
     });
   }
@@ -193,7 +196,7 @@ async function rejectOtherDirectory(path: string): Promise<void> {
 }
 
 function parseCurrent(file: Buffer): string {
-  const name = /^(MANIFEST-\d+)\n$/.exec(file.toString())?.[1];
+  const name = /^(MANIFEST-\d+)\r?\n$/.exec(file.toString())?.[1];
   if (name === undefined) throw new Error("the file does not name a manifest");
   return name;
 }
