@@ -51,6 +51,8 @@ async function runDefaultTier() {
   await testRun.run(steps.declarations, steps.build);
   await Promise.all([
     testRun.run(tests),
-    sourceChecks.then(() => testRun.run(steps.unusedCode, steps.packageLint, steps.levelSuite)),
+    sourceChecks.then(() => testRun.run(steps.unusedCode, steps.levelSuite)),
   ]);
+  // This check runs `npm pack`. In npm 10 that always rebuilds dist/, which the tests load.
+  await testRun.run(steps.packageLint);
 }

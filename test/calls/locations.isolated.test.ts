@@ -68,7 +68,7 @@ test.each([
 test.for(["~/db", "file:///db", ":memory:", "everwrite://SECRET@host"])(
   "a database that a release created as %s opens, with one warning",
   async (name, { skip }) => {
-    skip(namesForbidColons && name.includes(":"), "Windows forbids colons in file names");
+    skip(namesForbidColons && name.includes(":"), "Windows: a file name cannot have a colon");
     await kvctlInProcess(["--db", `./${name}`, "put", "k", "v"]);
     for (let i = 0; i < 2; i++) {
       await using db = await open(name);

@@ -28,14 +28,16 @@ export default class FileLogReporter {
     // A file also fails if it cannot load, a hook throws or it leaks.
     const failedMin = module.state() === "failed" ? 1 : 0;
     const counts = { passed, failed: Math.max(failed, failedMin), skipped };
+    // Vitest also reports a test as skipped if a hook before it fails.
+    const fallback = failedMin > 0 ? "its file failed" : unnamedSkipReason;
     const skipReasons = [...module.children.allTests("skipped")].map(
-      (test) => test.meta().skipReason ?? test.result().note ?? unnamedSkipReason,
+      (test) => test.meta().skipReason ?? test.result().note ?? fallback,
     );
     this.#append(module, { endedAt: Date.now(), ...counts, skipReasons });
   }
 
   #append({ moduleId, project }, fields) {
-    const file = relative(project.config.root, moduleId);
+    const file = relative(project.config.root, moduleId).replaceAll("\\", "/");
     appendFileSync(this.#path, `${JSON.stringify({ file, ...fields })}\n`);
   }
 }

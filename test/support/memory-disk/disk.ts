@@ -394,7 +394,8 @@ export class MemoryDisk implements Disk {
  */
 function splitPath(path: string): string[] {
   const parts: string[] = [];
-  for (const part of path.split(/[\\/]/)) {
+  // On Windows, `checkpoint` resolves "/copy" to a path with a drive letter.
+  for (const part of path.replace(/^[a-z]:/i, "").split(/[\\/]/)) {
     if (part === "..") parts.pop();
     else if (part !== "" && part !== ".") parts.push(part);
   }
