@@ -27,6 +27,8 @@ export async function createCheckpoint(
   directory: string,
 ): Promise<void> {
   const { disk, tree, commit, segments, checkpointDirectories } = components;
+  // A write may be waiting for the creation of its WAL.
+  if (commit.walCreationRetry !== undefined) await commit.waitForEarlierWrites();
   // Write pending operations to the WAL. Do not await between this loop and `sealActive`, or a new
   // write could start a WAL record that is still incomplete when the WAL is sealed.
   while (!commit.flushGroup()) await commit.waitForWrites();

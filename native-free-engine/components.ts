@@ -187,6 +187,8 @@ export function createComponents(
 export async function flushMemtables(components: EngineComponents): Promise<void> {
   components.diskSpace.checkWriteAllowed("reserved");
   const { commit, tree, segments, scheduler } = components;
+  // A write may be waiting for the creation of its WAL.
+  if (commit.walCreationRetry !== undefined) await commit.waitForEarlierWrites();
   while (!commit.flushGroup()) await commit.waitForWrites();
   if (commit.failure !== undefined) throw commit.failure;
   if (tree.activeSegment.memtable.keyCount > 0 && !segments.sealActive(0))

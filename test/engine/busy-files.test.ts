@@ -133,6 +133,16 @@ describe.each(busyCodes)("%s", (code) => {
     expect(await db.has("k")).toBe(false);
   });
 
+  test("flush and checkpoint include a write that waits for its WAL", async () => {
+    const { open, holdBriefly } = await setUp();
+    const db = await open();
+    await db.flush();
+    holdBriefly(/log$/);
+    await Promise.all([db.put("k", "x"), db.flush(), db.checkpoint("/copy")]);
+    expect(db.stats().logBytes).toBe(0);
+    expect(await (await open({}, "/copy")).has("k")).toBe(true);
+  });
+
   test("a flush that can neither finish nor delete its outputs resumes by itself", async () => {
     const { disk, clock, open } = await setUp();
     const db = await open();
