@@ -92,7 +92,7 @@ export class ModelKey {
 
   /** Returns `text` plus `amount`. Without `text`, returns the value of a set. */
   add(text: string | undefined, amount: number): string {
-    if (this.encoding === "array") return JSON.stringify([...JSON.parse(text ?? "[]"), amount]);
+    if (this.encoding === "array") return JSON.stringify([JSON.parse(text ?? "[]"), amount].flat());
     const sum = Number(text ?? 0) + amount;
     if (Number.isNaN(sum)) throw new Error(`modify of ${this.name} received ${text}`);
     return `${sum}`.padEnd(this.encoding === "padded" ? paddedBytes : 0);
