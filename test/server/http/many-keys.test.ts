@@ -93,7 +93,7 @@ test("a body that is not JSON is refused", async () => {
 
 test("large values end a listing's page and a batch's response", async () => {
   const keys = Array.from({ length: 17 }, (_, i) => `large${10 + i}`);
-  await client.putMany(keys.map((key) => [key, new Uint8Array(1 << 20)]));
+  for (const key of keys) await client.put(key, new Uint8Array(1 << 20));
   const page = await listed("prefix=large&details=true");
   expect([page.keys.length, page.next]).toEqual([4, expect.any(String)]);
   const { results, failed } = (await sendJson("POST /v1/batch/get", { keys })).json;
