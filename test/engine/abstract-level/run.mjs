@@ -10,6 +10,7 @@ import { join } from "node:path";
 import suite from "abstract-level/test/index.js";
 import tape from "tape";
 import { EverwriteLevel } from "../../../dist/native-free-engine/level.js";
+import { scaled } from "../../support/timeouts.mjs";
 
 /**
  * The suite's test and assertion counts with every feature enabled. Lower counts mean that tests
@@ -17,7 +18,7 @@ import { EverwriteLevel } from "../../../dist/native-free-engine/level.js";
  */
 const testsMin = 1464;
 const assertionsMin = 5120;
-const timeoutMs = 400_000;
+const timeoutMs = scaled(400_000);
 
 const totals = { tests: 0, assertions: 0, failed: 0 };
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-level-suite-"));
