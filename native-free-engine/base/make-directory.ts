@@ -23,6 +23,10 @@ function ensureDirectory(path: string, mode: number): void {
   try {
     mkdirSync(path, { mode });
   } catch (error) {
-    if (!stat(path)?.isDirectory()) throw error;
+    if (stat(path)?.isDirectory()) return;
+    if (!stat(dirname(path))?.isFile()) throw error;
+    // Windows reports ENOENT if the parent is a file.
+    const message = `ENOTDIR: not a directory, mkdir '${path}'`;
+    throw Object.assign(new Error(message), { code: "ENOTDIR", syscall: "mkdir", path });
   }
 }

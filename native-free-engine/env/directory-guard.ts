@@ -64,8 +64,9 @@ export class DirectoryGuard {
       // Windows before libuv 1.51, a path and its descriptor can have different device numbers.
       return found === undefined || (found !== id && found !== file?.idSync?.());
     } catch {
-      // An error such as EIO does not show that the file is gone.
-      return false;
+      // An error such as EIO does not show that the file is gone. But Windows can keep the
+      // name of a deleted file until it is closed, and `stat` fails with EPERM meanwhile.
+      return file?.isUnlinkedSync?.() === true;
     }
   }
 

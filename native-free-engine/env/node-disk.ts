@@ -157,6 +157,14 @@ class NodeFile implements DiskFile {
     return this.#id;
   }
 
+  isUnlinkedSync(): boolean {
+    try {
+      return fs.fstatSync(this.#requireDescriptor("fstat")).nlink === 0;
+    } catch {
+      return false;
+    }
+  }
+
   closeSync(): void {
     if (this.#closing) return;
     this.#closing = true;

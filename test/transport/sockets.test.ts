@@ -293,7 +293,7 @@ test("closing the listener ends its connections and frees the port", async () =>
   await client.opened;
   await node.listener.close();
   await client.closed;
-  expect(node.closeReasons).toHaveLength(1);
+  await expect.poll(() => node.closeReasons).toHaveLength(1);
   const again = await listen({ ...node.listener.address, admit: () => expect.unreachable() });
   await again.close();
 });

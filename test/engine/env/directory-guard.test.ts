@@ -8,6 +8,7 @@ import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { newIdentity } from "../../../native-free-engine/open-local.ts";
 import { ModelClock } from "../../support/model-clock.ts";
+import { skipOnWindows, skipUnderWine } from "../../support/skips.ts";
 
 const lost = {
   code: "LOG_FAILED",
@@ -51,14 +52,32 @@ function replaceWithCopy(path: string): void {
   fs.cpSync(`${path}.old`, path, { recursive: true, filter });
 }
 
-test.each<[string, (path: string) => void]>([
-  ["directory is deleted", (path) => fs.rmSync(path, { recursive: true })],
-  ["directory is moved", (path) => fs.renameSync(path, `${path}.old`)],
-  ["directory is replaced", replaceWithCopy],
-  ["WAL is deleted", (path) => fs.rmSync(fileMatching(path, /\.log$/))],
-  ["WAL is replaced", (path) => replaceWithCopy(fileMatching(path, /\.log$/))],
-  ["manifest is deleted", (path) => fs.rmSync(fileMatching(path, /^MANIFEST/))],
-])("an idle engine rejects writes after its %s", async (_name, change) => {
+const changesDirectory = skipOnWindows("a directory with open files cannot be moved or deleted");
+const deletesOpenFile = skipUnderWine("the deletion of an open file is invisible until it closes");
+
+const changes: [string, object, (path: string) => void][] = [
+  ["directory is deleted", changesDirectory, (path) => fs.rmSync(path, { recursive: true })],
+  ["directory is moved", changesDirectory, (path) => fs.renameSync(path, `${path}.old`)],
+  ["directory is replaced", changesDirectory, replaceWithCopy],
+  ["WAL is deleted", deletesOpenFile, (path) => fs.rmSync(fileMatching(path, /\.log$/))],
+  ["WAL is marked for deletion, as on Windows", deletesOpenFile, markWalForDeletion],
+  ["WAL is replaced", {}, (path) => replaceWithCopy(fileMatching(path, /\.log$/))],
+  ["manifest is deleted", deletesOpenFile, (path) => fs.rmSync(fileMatching(path, /^MANIFEST/))],
+];
+
+function markWalForDeletion(path: string): void {
+  fs.rmSync(fileMatching(path, /\.log$/));
+  const { statSync } = fs;
+  vi.spyOn(fs, "statSync").mockImplementation((file, options) => {
+    if (String(file).endsWith(".log")) throw Object.assign(new Error("EPERM"), { code: "EPERM" });
+    return statSync(file, options);
+  });
+}
+
+for (const [name, needs, change] of changes)
+  test(`an idle engine rejects writes after its ${name}`, needs, () => expectRejection(change));
+
+async function expectRejection(change: (path: string) => void): Promise<void> {
   const path = newPath();
   const { db, clock } = await open(path);
   await db.put("key", "value");
@@ -69,9 +88,9 @@ test.each<[string, (path: string) => void]>([
   await expect(db.put("key", "lost")).rejects.toMatchObject({ ...lost, applied: "no" });
   expect(await db.has("key")).toBe(true);
   await db.close();
-});
+}
 
-test("close warns of writes to a deleted directory", async () => {
+test("close warns of writes to a deleted directory", changesDirectory, async () => {
   const path = newPath();
   const { db } = await open(path);
   await db.put("key", "value");
@@ -83,34 +102,42 @@ test("close warns of writes to a deleted directory", async () => {
   expect(fs.existsSync(path)).toBe(false);
 });
 
-test("a new database at the path is not changed, even before the periodic check", async () => {
-  const path = newPath();
-  const { db } = await open(path);
-  await db.put("key", "old");
-  fs.renameSync(path, `${path}.old`);
-  const { db: other } = await open(path);
-  await other.put("key", "new");
-  const before = regularFiles(path);
-  await expect(db.compact()).rejects.toMatchObject(lost);
-  await db.close();
-  expect(regularFiles(path)).toEqual(before);
-  const { db: moved } = await open(`${path}.old`);
-  expect(await moved.get("key", { valueEncoding: "utf8" })).toBe("old");
-});
+test(
+  "a new database at the path is not changed, even before the periodic check",
+  changesDirectory,
+  async () => {
+    const path = newPath();
+    const { db } = await open(path);
+    await db.put("key", "old");
+    fs.renameSync(path, `${path}.old`);
+    const { db: other } = await open(path);
+    await other.put("key", "new");
+    const before = regularFiles(path);
+    await expect(db.compact()).rejects.toMatchObject(lost);
+    await db.close();
+    expect(regularFiles(path)).toEqual(before);
+    const { db: moved } = await open(`${path}.old`);
+    expect(await moved.get("key", { valueEncoding: "utf8" })).toBe("old");
+  },
+);
 
-test("a running job and close leave a copy of the directory alone, including its LOCK", async () => {
-  const path = newPath();
-  let before: Record<string, string> | undefined;
-  const { db } = await open(path, () => {
-    replaceWithCopy(path);
-    before = regularFiles(path);
-  });
-  await db.put("key", "value");
-  await expect(db.flush()).rejects.toMatchObject(lost);
-  await db.close();
-  expect(before).toHaveProperty("LOCK");
-  expect(regularFiles(path)).toEqual(before);
-});
+test(
+  "a running job and close leave a copy of the directory alone, including its LOCK",
+  changesDirectory,
+  async () => {
+    const path = newPath();
+    let before: Record<string, string> | undefined;
+    const { db } = await open(path, () => {
+      replaceWithCopy(path);
+      before = regularFiles(path);
+    });
+    await db.put("key", "value");
+    await expect(db.flush()).rejects.toMatchObject(lost);
+    await db.close();
+    expect(before).toHaveProperty("LOCK");
+    expect(regularFiles(path)).toEqual(before);
+  },
+);
 
 test("the engine's own file deletions are not reported", async () => {
   const { db, clock } = await open(newPath());

@@ -12,7 +12,7 @@ import {
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { needsProc } from "../../support/skips.ts";
+import { needsProc, skipOnWindows } from "../../support/skips.ts";
 import { bytes, bytesToText, errorWithCode } from "../disk-fixture.ts";
 
 let scratch = "";
@@ -31,6 +31,9 @@ const disks = [
 
 for (const { name, make, root } of disks) {
   describe(name, () => {
+    const unixOnly = (reason: string) => (make === nodeDisk ? skipOnWindows(reason) : {});
+    const replacesOpenFile = unixOnly("a rename cannot replace an open file");
+    const syncsDirectory = unixOnly("a directory cannot be synced");
     let disk: Disk;
     let directory: string;
     const path = (file: string): string => join(directory, file);
@@ -202,7 +205,7 @@ for (const { name, make, root } of disks) {
       );
     });
 
-    test("a rename replaces its target without affecting open handles", () => {
+    test("a rename replaces its target without affecting open handles", replacesOpenFile, () => {
       write("a", "new");
       write("b", "old");
       const old = disk.openSync(path("b"), "read");
@@ -234,8 +237,10 @@ for (const { name, make, root } of disks) {
       const file = disk.openSync(path("a"), "read");
       disk.removeSync(path("a"));
       await disk.remove(path("b"));
-      expect(disk.listSync(directory)).toEqual([]);
       expect(textOf(file)).toBe("kept");
+      // Windows can list a removed file until it is closed.
+      if (process.platform === "win32") file.closeSync();
+      expect(disk.listSync(directory)).toEqual([]);
       file.closeSync();
       expect(() => disk.removeSync(path("a"))).toThrow(errorWithCode("ENOENT"));
       await expect(disk.remove(path("b"))).rejects.toThrow(errorWithCode("ENOENT"));
@@ -251,7 +256,7 @@ for (const { name, make, root } of disks) {
       expect(() => disk.removeDirectorySync(path("sub"))).toThrow(errorWithCode("ENOENT"));
     });
 
-    test("directories can be synced, and missing ones cannot", async () => {
+    test("directories can be synced, and missing ones cannot", syncsDirectory, async () => {
       write("a", "x");
       disk.syncDirectorySync(directory);
       await disk.syncDirectory(directory);
