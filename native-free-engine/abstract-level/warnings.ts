@@ -9,36 +9,42 @@ interface Encoding {
   encode(value: unknown): unknown;
 }
 
-interface Database {
-  readonly hooks: { readonly newsub: { add(hook: (sublevel: Database) => void): void } };
-}
-
 const jsonEncodings = new WeakMap<Encoding, Encoding>();
 
 /**
- * Overrides `clear` and `valueEncoding` of a database and its sublevels. abstract-level creates the
+ * Overrides `clear` and the encodings of a database and its sublevels. abstract-level creates the
  * sublevels itself, and encodes bounds and values before `_clear` and `_put` receive them.
  */
-export function addWarnings(db: Database): void {
+export function addWarnings(db: object): void {
   const inherited = Object.getPrototypeOf(db);
   const overrides = {
     clear(options: unknown): Promise<void> {
       if (typeof options === "object" && options !== null) warnAboutClear(options);
       return inherited.clear.call(this, options);
     },
+    // abstract-level requires that a name gives the same encoding for keys and values.
+    keyEncoding(name: unknown): Encoding {
+      return withJsonWarning(inherited.keyEncoding.call(this, name));
+    },
     valueEncoding(name: unknown): Encoding {
-      const encoding: Encoding = inherited.valueEncoding.call(this, name);
-      if (encoding.name !== "json") return encoding;
-      return jsonEncodings.get(encoding) ?? withJsonWarning(encoding);
+      return withJsonWarning(inherited.valueEncoding.call(this, name));
+    },
+    // It also requires that a new database has no hooks, so `newsub` cannot be used.
+    _sublevel(name: unknown, options: unknown): object {
+      const sublevel: object = inherited._sublevel.call(this, name, options);
+      addWarnings(sublevel);
+      return sublevel;
     },
   };
   for (const [name, value] of Object.entries(overrides))
     Object.defineProperty(db, name, { value, writable: true, configurable: true });
-  db.hooks.newsub.add(addWarnings);
 }
 
-/** Returns a copy, because other Level databases in the process share the encoding. */
+/** Copies the JSON encoding, because other Level databases in the process share it. */
 function withJsonWarning(encoding: Encoding): Encoding {
+  if (encoding.name !== "json") return encoding;
+  const existing = jsonEncodings.get(encoding);
+  if (existing !== undefined) return existing;
   const copy: Encoding = Object.assign(Object.create(Object.getPrototypeOf(encoding)), encoding);
   copy.encode = (value) => {
     const text = encoding.encode(value);
