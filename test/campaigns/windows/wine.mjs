@@ -49,6 +49,8 @@ export class Wine {
       npm_config_update_notifier: "false",
       ...(certificates && { NODE_EXTRA_CA_CERTS: windowsPath(certificates) }),
       NO_COLOR: "1",
+      // One server thread handles the system calls of all processes. More workers delay requests.
+      VITEST_MAX_WORKERS: "2",
       TEST_UNDER_WINE: "1",
       TEST_TIMEOUT_FACTOR: process.env.TEST_TIMEOUT_FACTOR || "4",
     };
