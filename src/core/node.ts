@@ -101,6 +101,8 @@ type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
 const noEffects: readonly Effect[] = [];
 const loggedClockStepMsMin = 1_000;
+/** While the node serves clients, only one tick in this interval runs maintenance, to save CPU time. */
+const maintenanceIntervalMs = 50;
 const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
   "write-batch",
   "replicate",
@@ -124,6 +126,7 @@ export class Node implements EffectSink {
   readonly #storeCallbacks = new NumberTable<StoreCallback>();
   readonly #evaluations = new NumberTable<(outcome: RedisOutcome, now: Millis) => void>();
   #lastTicket = 0;
+  #maintenanceAt: Millis = 0;
   #lastEventAt: Millis = Number.NEGATIVE_INFINITY;
   #resumedAt: Millis = Number.NEGATIVE_INFINITY;
   #wallOffsetMs: Millis = 0;
@@ -473,6 +476,7 @@ export class Node implements EffectSink {
       default:
         unreachable(event);
     }
+    if (this.#ring !== ringBefore) this.#maintenanceAt = now;
     if (this.#ring !== ringBefore || event.kind === "tick") {
       this.#heldMessages.release(now, this.#ring, ({ from, message, epoch }) =>
         this.#receive(now, from, message, epoch),
@@ -653,6 +657,22 @@ export class Node implements EffectSink {
 
   #tick(now: Millis, everyMs: Millis): void {
     this.#backgroundBudget.tick(now, everyMs);
+    if (now >= this.#maintenanceAt || !this.#backgroundBudget.isServing(now))
+      this.#tickMaintenance(now);
+    this.#rebalancer.tick(now);
+    this.#handoff.tick(now);
+    this.#antiEntropy.tick(now);
+    this.#coordinator.tick(now);
+    this.#transactions.tick(now);
+    this.#probes.tick(now);
+    this.#handovers.tick(now);
+    this.#consistentKeys.tick(now);
+    this.#pubsub.tick(now);
+  }
+
+  /** Runs the timers that neither time out a request nor pace the copying of data. */
+  #tickMaintenance(now: Millis): void {
+    this.#maintenanceAt = now + maintenanceIntervalMs;
     this.#gossip.tick(now);
     this.#startupContact.update(now, this.#ring);
     this.#incarnations.tick(now);
@@ -660,16 +680,7 @@ export class Node implements EffectSink {
     this.#addressUpdater.tick(now);
     this.#replicaState.tick(now);
     this.#publishLocalRebuildStatus();
-    this.#rebalancer.tick(now);
-    this.#handoff.tick(now);
-    this.#antiEntropy.tick(now);
     this.#tombstoneGc.tick(now);
-    this.#coordinator.tick(now);
-    this.#transactions.tick(now);
-    this.#probes.tick(now);
-    this.#handovers.tick(now);
-    this.#consistentKeys.tick(now);
-    this.#pubsub.tick(now);
     this.#admin.tick(now);
   }
 
