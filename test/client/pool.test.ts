@@ -271,38 +271,27 @@ describe("routing", () => {
 
   test("slow nodes are tried before nodes reported as down", async () => {
     const { client, a, b, c } = await startWithThirdDown();
-    const before = c.requests.length;
-    for (const node of [a, b, c]) {
-      node.answer = (command) => (isSlow(command) ? "silence" : found("value"));
+    // After the first call, the client avoids the node that was slow. The second call must still
+    // hedge to that node. A third attempt may go to `c`, if this process pauses for 100 ms.
+    for (const slowKey of ["slow 1", "slow 2"]) {
+      const asked: FakeNode[] = [];
+      for (const node of [a, b, c]) {
+        node.answer = ({ key }) =>
+          text(key.bytes) === slowKey && asked.push(node) === 1 ? "silence" : found("value");
+      }
+      const call = client.get(slowKey);
+      // Fast reads refill the hedge budget.
+      while (asked.length < 2) await Promise.all(keys.map((key) => client.get(key)));
+      await call;
+      expect(asked.slice(0, 2).includes(c)).toBe(false);
     }
-    const slow = () =>
-      [a, b, c].flatMap((node) =>
-        node.requests
-          .filter(({ command }) => isSlow(command))
-          .map(({ request }) => ({ node, request })),
-      );
-    const calls: Promise<unknown>[] = [];
-    // Each slow call is sent to two nodes. After the first call, the client avoids the node that
-    // was slow. The second call must still hedge to that node, and not to `c`, which is reported as
-    // down.
-    for (const asked of [2, 4]) {
-      calls.push(client.get("slow", { timeoutMs: 4000 }));
-      // Issue fast reads to refill the hedge budget until the slow call has been hedged.
-      while (slow().length < asked) await Promise.all(keys.map((key) => client.get(key)));
-    }
-    expect(c.requests.length).toBe(before);
-    for (const { node, request } of slow()) {
-      const result = found("at last");
-      node.broadcast({ kind: "result", request, result, signedContext: undefined });
-    }
-    await Promise.all(calls);
   });
 });
 
 describe("a connection", () => {
   test("is reopened after a failure, and its write is retried with the same operation ID", async () => {
     const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
-    const client = await open([a, b]);
+    const client = await open([a, b], { hedge: false });
     await until(() => a.connections + b.connections === 2);
     let cuts = 0;
     for (const node of [a, b]) node.answer = () => (cuts++ === 0 ? "cut" : stored);
