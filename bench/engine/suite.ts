@@ -1,7 +1,8 @@
 /** Runs the selected engine benchmarks, then prints and saves the results. */
 
-import { mkdirSync, statfsSync } from "node:fs";
+import { mkdirSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { readFreeBytes } from "../../native-free-engine/env/free-space.ts";
 import { UsageError } from "../lib/arguments.ts";
 import { histogramPackage, latencySampleInterval } from "../lib/latency.ts";
 import { unsupportedReason } from "../lib/measurement.ts";
@@ -66,7 +67,7 @@ export async function runEngineSuite(
     notes,
   });
   note(
-    `estimated duration: ${formatRoughDuration(seconds)}; ${checkDiskSpace(schedule, directory)}`,
+    `estimated duration: ${formatRoughDuration(seconds)}; ${await checkDiskSpace(schedule, directory)}`,
   );
   if (seconds > longRunSeconds)
     note("to shorten the run, use --rounds, --seconds, --n, --peers or --workloads");
@@ -152,14 +153,17 @@ function installDependencies(
   return { targets, unavailable, available };
 }
 
-function checkDiskSpace({ sizes, scenarios }: BenchSchedule, directory: string): string {
+async function checkDiskSpace(
+  { sizes, scenarios }: BenchSchedule,
+  directory: string,
+): Promise<string> {
   const needed = estimateDiskBytes([...sizes, ...scenarios]);
   const text = `up to ${formatSize(needed)} of disk in ${directory}`;
   if (sizes.length + scenarios.length === 0) return `temporary files in ${directory}`;
-  const { bavail, bsize } = statfsSync(directory);
-  if (bavail * bsize < needed) {
+  const freeBytes = await readFreeBytes(directory);
+  if (freeBytes < needed) {
     throw new Error(
-      `the run needs ${text}, but ${formatSize(bavail * bsize)} is free; choose another --dir`,
+      `the run needs ${text}, but ${formatSize(freeBytes)} is free; choose another --dir`,
     );
   }
   return text;
