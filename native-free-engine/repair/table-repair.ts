@@ -14,6 +14,7 @@ import {
   corruptionError,
   type DamageLocation,
   EngineError,
+  hasCode,
   isBusyError,
   isFileDamage,
 } from "../errors.ts";
@@ -106,8 +107,8 @@ export class TableRepair implements RepairHooks {
       try {
         checkFileSize(components.disk, components.directory, file);
       } catch (error) {
-        // The scrubber checks a busy file later.
-        if (!isBusyError(error)) this.#onReadError(error);
+        // The scrubber checks a busy file later. EACCES usually lasts, so report it now.
+        if (!isBusyError(error) || hasCode(error, "EACCES")) this.#onReadError(error);
       }
     }
     await this.saveMetadata();

@@ -47,7 +47,7 @@ async function open(disk: MemoryDisk, settings: Partial<ScrubSettings> = {}) {
     await scrubber.close();
     await engine.close();
   };
-  return { engine, repair, scrubber, run, close };
+  return { engine, repair, scrubber, errors, run, close };
 }
 
 /** Writes 2 MB of values: a table, or a blob file if they are large. */
@@ -104,5 +104,16 @@ test("a pass skips the rest of a file that a compaction deletes", async () => {
   await run(4);
   expect(scrubber.totals.passes).toBe(1);
   expect(scrubber.totals.bytes).toBeLessThan(3 * chunkBytes);
+  await close();
+});
+
+test.each([
+  ["EACCES", 1],
+  ["EBUSY", 0],
+] as const)("a blob file with %s causes %i error reports at the open", async (code, count) => {
+  const { disk } = await filledDisk(50_000);
+  disk.busyFiles.hold(/blob$/, code);
+  const { errors, close } = await open(disk);
+  expect(errors).toHaveLength(count);
   await close();
 });

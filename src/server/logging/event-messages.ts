@@ -22,6 +22,9 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "core.refused": "an internal operation or a peer's message failed or was rejected",
   "disk.has-room": "the disk has free space again, and the node accepts writes",
   "disk.not-merged": "compaction failed on a full disk; remove other files to free space",
+  "disk.retrying":
+    "a flush or compaction keeps failing, and writes may fail; check file permissions, programs " +
+    "that hold the files, and the limits on open files and threads",
   "disk.slow-sync": "an fsync took over 1 s; check the disk for errors, throttling and other load",
   "job.done": "a client reported the outcome of a backup, a restore or a bucket drop",
   "job.started": "a client reported the start of a backup, a restore or a bucket drop",

@@ -1,10 +1,10 @@
 /**
  * Logs when the disk becomes full and when it has space again, even on an idle node.
- * It also reports a failed attempt to free space, and an engine failure that no write has met yet.
+ * It also reports background work that keeps failing, and an engine failure that no write has met yet.
  */
 
 import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
-import { isFileDamage } from "../../../native-free-engine/errors.ts";
+import { isFileDamage, isTransientError } from "../../../native-free-engine/errors.ts";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { isFatal } from "../../store/outcomes.ts";
 import type { Log } from "../logging/log.ts";
@@ -25,7 +25,7 @@ export class DiskMonitor {
   readonly #deps: DiskMonitorDeps;
   readonly #timer = setInterval(() => this.#check(), checkIntervalMs).unref();
   #wasFull = false;
-  #hasLoggedRetry = false;
+  #lastRetryEvent: string | undefined;
 
   constructor(deps: DiskMonitorDeps) {
     this.#deps = deps;
@@ -48,11 +48,14 @@ export class DiskMonitor {
       });
     }
     this.#wasFull = diskFull;
-    const isRetrying = diskFull && retriedError !== undefined;
-    if (isRetrying && !this.#hasLoggedRetry) {
-      const why = String(retriedError);
-      this.#deps.log.warn("disk.not-merged", { directory: this.#deps.directory, why });
-    }
-    this.#hasLoggedRetry = isRetrying;
+    const event = retryEventOf(retriedError, diskFull);
+    if (event !== undefined && event !== this.#lastRetryEvent)
+      this.#deps.log.warn(event, { directory: this.#deps.directory, why: String(retriedError) });
+    this.#lastRetryEvent = event;
   }
+}
+
+function retryEventOf(error: Error | undefined, isDiskFull: boolean): string | undefined {
+  if (isTransientError(error)) return "disk.retrying";
+  return isDiskFull && error !== undefined ? "disk.not-merged" : undefined;
 }

@@ -1,4 +1,4 @@
-/** Tests logging on a full disk. */
+/** Tests logging of a full disk and of retried background work. */
 import { beforeEach, expect, test, vi } from "vitest";
 import type { EngineStats } from "../../../native-free-engine/index.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
@@ -34,4 +34,21 @@ test("logs a full disk, failed compaction and recovery once each", async () => {
   stats.diskFull = true;
   await advance(100_000);
   expect(warn).toHaveBeenCalledTimes(3);
+});
+
+test("logs each period in which background work cannot open a file", async () => {
+  const denied = Object.assign(new Error("denied"), { code: "EACCES", syscall: "open" });
+  let retriedError: Error | undefined;
+  const warn = vi.fn();
+  const monitor = new DiskMonitor({
+    engine: { stats: () => ({ diskFull: false, retriedError }) as EngineStats },
+    directory: "n1",
+    log: { ...silentLog, warn },
+    onSpaceAvailable: vi.fn(),
+    onFatal: vi.fn(),
+  });
+  for (retriedError of [denied, undefined, denied]) await vi.advanceTimersByTimeAsync(10_000);
+  monitor.stop();
+  const call = ["disk.retrying", { directory: "n1", why: "Error: denied" }];
+  expect(warn.mock.calls).toEqual([call, call]);
 });
