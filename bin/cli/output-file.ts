@@ -4,20 +4,26 @@
  */
 
 import { type FileHandle, open } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
 import { stopSignals } from "../../src/child-processes.ts";
 import type { CommandSpec, Invocation } from "./command.ts";
 import { exitCodes, usageError } from "./exit.ts";
-import { writeError } from "./files.ts";
+import { exists, writeError } from "./files.ts";
 import { divertData } from "./output.ts";
 
 type WriteData = (file: FileHandle) => Promise<number>;
+
+/** After `>> FILE`, /dev/stdout is a link to FILE. Replacing it would discard the earlier content. */
+const stdoutNames = ["-", "/dev/stdout"];
 
 /** Wraps a command's `run`. A command that runs until it is interrupted needs the mode "append". */
 export function withOutputFile(mode: "replace" | "append", run: CommandSpec["run"]) {
   return async (invocation: Invocation): Promise<number> => {
     const path = invocation.options["out"];
-    if (typeof path !== "string" || path === "-") return (await run(invocation)) ?? exitCodes.ok;
+    if (typeof path !== "string" || stdoutNames.includes(path))
+      return (await run(invocation)) ?? exitCodes.ok;
     if (path === "") throw usageError("--out is empty", "give a file name");
+    await rejectDatabaseFile(path);
     const writeData: WriteData = async (file) => {
       const write = (data: string | Uint8Array) => file.appendFile(data).catch(failWrite(path));
       const output = divertData(invocation.output, write);
@@ -25,6 +31,13 @@ export function withOutputFile(mode: "replace" | "append", run: CommandSpec["run
     };
     return mode === "replace" ? replace(path, writeData) : append(path, writeData);
   };
+}
+
+async function rejectDatabaseFile(path: string): Promise<void> {
+  const names = await import("../../native-free-engine/base/file-names.ts");
+  if (names.parseFileName(basename(path)).kind === "other") return;
+  if (exists(join(dirname(path), names.currentFileName)))
+    throw usageError(`--out ${path} names a file of a database`, "use another name or directory");
 }
 
 async function replace(path: string, writeData: WriteData): Promise<number> {

@@ -44,3 +44,16 @@ test("an unusable path is refused, and a dash means stdout", async () => {
   expect((await db.run("scan", "--out", "")).code).toBe(2);
   expect((await db.run("scan", "--count", "--out", "-")).stdout).toBe("2\n");
 });
+
+test("/dev/stdout means stdout", async () => {
+  expect((await db.run("scan", "--count", "--out", "/dev/stdout")).stdout).toBe("2\n");
+});
+
+test("a file of a database is not replaced", async () => {
+  const wal = join(directory, "000012.log");
+  expect((await db.run("scan", "--count", "--out", wal)).code).toBe(0);
+  writeFileSync(join(directory, "CURRENT"), "");
+  expect((await db.run("scan", "--out", wal)).stderr).toContain("names a file of a database");
+  expect(readFileSync(wal, "utf8")).toBe("2\n");
+  expect((await db.run("scan", "--out", file)).code).toBe(0);
+});
