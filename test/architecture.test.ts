@@ -140,7 +140,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   {
     files: /^bench\//,
     mayImport:
-      /^(bench\/|src\/(index|child-processes)|native-free-engine\/(index|inspect|level)\.ts)/,
+      /^(bench\/|src\/(index|child-processes)|native-free-engine\/(index|inspect|level|env\/free-space)\.ts)/,
   },
   // Examples import the package by name, as an application does.
   { files: /^examples\//, mayImport: /^examples\// },
