@@ -644,7 +644,7 @@ export class Node implements EffectSink {
   #onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
     const isLast = outcome.kind !== "write-results" || outcome.isLast;
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
-    if (isLast) this.#health.delays.onStoreOutcome(now, ticket);
+    if (isLast) this.#health.delays.onStoreOutcome(now, ticket, outcome);
     if (outcome.kind === "replicated") this.#health.onWritesRejected(outcome.rejected);
     callback?.(outcome, now);
   }

@@ -5,6 +5,7 @@
 
 import type { HealthReport } from "../base/health.ts";
 import type { Millis, Ticket } from "../base/ids.ts";
+import type { StoreOutcome } from "../events.ts";
 import { Samples, upperMedianOf } from "./samples.ts";
 
 const tuning = {
@@ -30,17 +31,21 @@ export class LocalDelays {
   /** The milliseconds of each second in which a tick was overdue. */
   readonly #overdue = new Samples();
   isBusy = false;
-  /** True if the last write was slow, so that an idle node must write to learn whether that lasts. */
+  /** True if the last write was slow or failed, so that an idle node must write to learn whether that lasts. */
   needsDiskProbe = false;
   #isNodeSlow = false;
   #isDiskSlow = false;
   /** One write at a time is timed. Its time leaves out pauses and long turns of the event loop. */
   #write: { readonly ticket: Ticket; countedTo: Millis; ms: Millis } | undefined;
+  /** Since when every timed write has failed, as in a directory that is not writable. */
+  #failingSince: Millis | undefined;
+  #keepsFailing = false;
   #tickDueAt: Millis = Number.POSITIVE_INFINITY;
   #interval = new Interval();
 
   get cause(): "stalled-disk" | "slow-node" | "slow-disk" | undefined {
     if (this.#write !== undefined && this.#write.ms >= tuning.stallMs) return "stalled-disk";
+    if (this.#keepsFailing) return "stalled-disk";
     if (this.#isDiskSlow) return "slow-disk";
     return this.#isNodeSlow ? "slow-node" : undefined;
   }
@@ -49,8 +54,9 @@ export class LocalDelays {
     this.#write ??= { ticket, countedTo: now, ms: 0 };
   }
 
-  onStoreOutcome(now: Millis, ticket: Ticket): void {
+  onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
     if (this.#write?.ticket !== ticket) return;
+    this.#failingSince = hasIoError(outcome) ? (this.#failingSince ?? now) : undefined;
     this.#timeWrite(now);
     this.#write = undefined;
   }
@@ -60,6 +66,7 @@ export class LocalDelays {
     const lateMs = Math.max(0, now - this.#tickDueAt);
     this.#timeWrite(now);
     this.#tickDueAt = now + everyMs;
+    this.#keepsFailing = now - (this.#failingSince ?? now) >= tuning.stallMs;
     interval.cpuMs += cpuMs;
     interval.lateMs += lateMs;
     interval.lateMsMax = Math.max(interval.lateMsMax, lateMs);
@@ -86,8 +93,9 @@ export class LocalDelays {
     this.isBusy =
       cpuMs >= tuning.busyShare * elapsedMs ||
       this.#overdue.reported >= 1_000 * tuning.overdueShare;
+    const wasSlow = this.#isDiskSlow || this.disk.latest > diskLimitMs;
     this.needsDiskProbe =
-      this.#write === undefined && (this.#isDiskSlow || this.disk.latest > diskLimitMs);
+      this.#write === undefined && (wasSlow || this.#failingSince !== undefined);
   }
 
   #timeWrite(now: Millis): void {
@@ -97,6 +105,14 @@ export class LocalDelays {
     write.countedTo = now;
     this.#interval.writeMsMax = Math.max(this.#interval.writeMsMax ?? 0, write.ms);
   }
+}
+
+/** A full disk has its own code and health cause. */
+function hasIoError(outcome: StoreOutcome): boolean {
+  if (outcome.kind === "write-results") return outcome.results.some(hasIoError);
+  if (outcome.kind === "replicated")
+    return outcome.rejected.some(({ reason }) => reason.kind === "failed" && hasIoError(reason));
+  return outcome.kind === "failed" && outcome.code === "IO";
 }
 
 /** The sums since the last sample. */

@@ -17,7 +17,7 @@ function causeAfter({
     const now = turn * turnMs;
     delays.tick(now, 10, cpuMs);
     if (turn % writeTurns === 0) {
-      delays.onStoreOutcome(now, turn - writeTurns);
+      delays.onStoreOutcome(now, turn - writeTurns, { kind: "durable" });
       delays.onWriteStarted(now, turn);
     }
     if (now > 0 && now % 1_000 === 0) delays.sample(1_000, roundTripMs, [peer, peer]);
@@ -42,6 +42,27 @@ test.each([
   ["a write of over 2 s", { writeTurns: 1_000, seconds: 2.1 }, "stalled-disk"],
 ])("the verdict on a node with %s", (_, conditions, cause) => {
   expect(causeAfter(conditions)).toBe(cause);
+});
+
+const ioError = { kind: "failed", code: "IO" };
+
+test.each([
+  [ioError, "stalled-disk"],
+  [{ kind: "write-results", results: [ioError] }, "stalled-disk"],
+  [{ kind: "replicated", rejected: [{ reason: ioError }] }, "stalled-disk"],
+  [{ kind: "failed", code: "DISK_FULL" }, undefined],
+])("2 s of the outcome %j give the cause %s, until a write succeeds", (failure, cause) => {
+  const delays = new LocalDelays();
+  const causes = [failure, failure, failure, { kind: "durable" }].map((outcome, second) => {
+    const now = 1_000 * second;
+    delays.onWriteStarted(now, second);
+    delays.onStoreOutcome(now, second, outcome);
+    delays.tick(now, 1_000, 0);
+    delays.sample(1_000, 1, []);
+    expect(delays.needsDiskProbe).toBe(cause !== undefined && outcome === failure);
+    return delays.cause;
+  });
+  expect(causes).toEqual([undefined, undefined, cause, undefined]);
 });
 
 test("a node with a small share of a core is busy until its event loop has kept up for 3 s", () => {
