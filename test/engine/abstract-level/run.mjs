@@ -23,7 +23,7 @@ const timeoutMs = scaled(400_000);
 const totals = { tests: 0, assertions: 0, failed: 0 };
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-level-suite-"));
 const started = Date.now();
-let databases = 0;
+const databases = [];
 let current = "";
 let finished = false;
 
@@ -44,8 +44,9 @@ test.createStream({ objectMode: true }).on("data", count).on("end", finish);
 suite({
   test,
   factory(options) {
-    databases += 1;
-    return new EverwriteLevel(join(scratch, String(databases)), options);
+    const db = new EverwriteLevel(join(scratch, String(databases.length)), options);
+    databases.push(db);
+    return db;
   },
 });
 
@@ -61,7 +62,7 @@ function count(row) {
   console.log(row.error?.stack ?? { expected: row.expected, actual: row.actual });
 }
 
-function finish() {
+async function finish() {
   finished = true;
   const { tests, assertions } = totals;
   if (tests < testsMin) fail(`only ${tests} tests ran, ${testsMin} were expected`);
@@ -74,8 +75,11 @@ function finish() {
   if (addons.length > 0) fail(`native add-ons were loaded: ${addons.join(", ")}`);
   const seconds = ((Date.now() - started) / 1000).toFixed(1);
   const megabytes = Math.round(process.memoryUsage.rss() / 2 ** 20);
-  console.log(`${databases} databases in ${seconds} s, ${megabytes} MiB, node ${process.version}`);
-  // Exit explicitly, because the suite leaves most of its databases open.
+  console.log(
+    `${databases.length} databases in ${seconds} s, ${megabytes} MiB, node ${process.version}`,
+  );
+  // Windows cannot delete an open database. The suite has replaced methods of some databases.
+  await Promise.allSettled(databases.map(async (db) => EverwriteLevel.prototype._close.call(db)));
   process.exit();
 }
 
