@@ -353,9 +353,9 @@ function rotateEquallyFastPeers(
   const first = nodes[from];
   if (first === undefined || rotation === 0) return;
   const fastestMs = liveness.latencyMs(first);
-  // Unhealthy peers keep the order of their verdicts.
-  if (fastestMs > stalledLatencyMs) return;
-  const limitMs = Math.max(fastestMs * similarLatencyFactor, fastestMs + similarLatencyMs);
+  const similarMs = Math.max(fastestMs * similarLatencyFactor, fastestMs + similarLatencyMs);
+  // Unhealthy peers keep the order of their verdicts, also behind a peer with an overdue reply.
+  const limitMs = Math.min(similarMs, stalledLatencyMs);
   let to = from + 1;
   while (to < nodes.length && liveness.latencyMs(nodes[to]!) <= limitMs) to += 1;
   for (let steps = rotation % (to - from); steps > 0; steps--) {

@@ -141,6 +141,8 @@ describe("placement", () => {
       [3, 1, 4, 2],
       [3, 4, 2, 1],
     ]);
+    // Node 1 has an overdue reply, and nodes 2 and 4 are unhealthy.
+    expect(readOrders([0, 1_000, 1_001, 0, 1_002])).toEqual(Array(3).fill([3, 1, 2, 4]));
     const slower = [0, 2, 2, 0, 3.5, 1];
     expect(readOrders(slower)).toEqual([
       [3, 1, 2, 4],
