@@ -670,7 +670,7 @@ export class Node implements EffectSink {
     this.#pubsub.tick(now);
   }
 
-  /** Runs the timers that neither time out a request nor pace the copying of data. */
+  /** Runs the timers that neither time out a read or write nor pace the copying of data. */
   #tickMaintenance(now: Millis): void {
     this.#maintenanceAt = now + maintenanceIntervalMs;
     this.#gossip.tick(now);
