@@ -20,7 +20,9 @@ import {
   useBaselineBuild,
 } from "../stores/everwrite-build.ts";
 import { degradedWorkloads } from "./degraded.ts";
+import { countReplicatedWrites, writeCountingFlags } from "./replicated-writes.ts";
 import { compareRestores, restoreWorkload } from "./restore.ts";
+import { transactionWorkloads } from "./transactions.ts";
 import {
   type CpuTarget,
   type CpuWorkload,
@@ -30,7 +32,7 @@ import {
   redisCallers,
 } from "./workloads.ts";
 
-const allWorkloads = [...cpuWorkloads, ...degradedWorkloads];
+const allWorkloads = [...transactionWorkloads, ...cpuWorkloads, ...degradedWorkloads];
 
 const cpuUsage = `\
 bench cpu [WORKLOAD…]  compare the server CPU time per key with another build (default: every workload)
@@ -51,6 +53,8 @@ interface Sample {
   readonly busiestUs: number;
   readonly keysPerSecond: number;
   readonly p999Ms: number;
+  /** Replicated writes per call, or 0 if the workload does not count them. */
+  readonly writes: number;
 }
 
 export async function runCpuSuite(argv: readonly string[], output: BenchOutput): Promise<number> {
@@ -64,9 +68,8 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
   useBaselineBuild(options.baseline);
   mkdirSync(options.directory, { recursive: true });
   output.print(describeEnvironment(captureEnvironment()));
-  const lines = [
-    ["", "µs a key", "ratio", "busiest node", "ratio", "keys/s", "ratio", "p99.9 ms", "ratio"],
-  ];
+  const keyLines = [headingsPer("key")];
+  const callLines = [[...headingsPer("call"), "replicated writes", "baseline"]];
   const compare = async (current: CpuTarget, baseline: CpuTarget): Promise<void> => {
     // Load both at once. Otherwise only the first would be idle before the warm-up.
     await Promise.all([current, baseline].map(loadKeys));
@@ -77,7 +80,9 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
       const samples: Sample[][] = [];
       while (samples.length < rounds)
         samples.push(await measureRound([current, baseline], workload, seconds));
-      lines.push([workload.name, ...summarize(samples)]);
+      const line = [workload.name, ...summarize(samples)];
+      if (workload.countsWrites) callLines.push([...line, ...summarizeWrites(samples)]);
+      else keyLines.push(line);
     }
   };
   await withTempDirectory(options.directory, (directory) =>
@@ -89,7 +94,8 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
       }),
     ),
   );
-  if (workloads.length > 0) output.print(`\n${alignColumns(lines)}`);
+  for (const lines of [callLines, keyLines])
+    if (lines.length > 1) output.print(`\n${alignColumns(lines)}`);
   output.print(
     "- figures: medians of this build; ratios: to the baseline, median and range of the rounds",
   );
@@ -138,13 +144,16 @@ async function withCluster(
 ): Promise<void> {
   mkdirSync(directory);
   const settings = { redis: "127.0.0.1:0" };
-  const nodes = await spawnBenchCluster({
-    directory,
-    build,
-    settings,
-    nodes: count,
-    durability: "sync",
-  });
+  const nodes = await spawnBenchCluster(
+    {
+      directory,
+      build,
+      settings,
+      nodes: count,
+      durability: "sync",
+    },
+    writeCountingFlags,
+  );
   const servers = nodes.map(({ server }) => server);
   const redis: RedisConnection[] = [];
   try {
@@ -181,6 +190,13 @@ async function measureRound(
 ): Promise<Sample[]> {
   const readCpuMs = ({ pids }: CpuTarget): number[] =>
     pids.map((pid) => readProcessUsage(pid).cpuMs);
+  const countWrites = (): Promise<number[]> =>
+    Promise.all(
+      clusters.map(({ endpoints }) =>
+        workload.countsWrites ? countReplicatedWrites(endpoints) : 0,
+      ),
+    );
+  const writesBefore = await countWrites();
   const sides = clusters.map((cluster) => ({
     cluster,
     before: readCpuMs(cluster),
@@ -201,7 +217,8 @@ async function measureRound(
       loads.push(load);
     }
   }
-  return sides.map(({ cluster, before, loads }) => {
+  const writesAfter = await countWrites();
+  return sides.map(({ cluster, before, loads }, side) => {
     const keys = sum(loads.map(({ operations }) => operations)) * workload.keysPerCall;
     const costs = readCpuMs(cluster).map((cpuMs, i) => (1000 * (cpuMs - before[i]!)) / keys);
     return {
@@ -209,12 +226,24 @@ async function measureRound(
       busiestUs: Math.max(...costs),
       keysPerSecond: keys / sum(loads.map((load) => load.seconds)),
       p999Ms: sum(loads.map(({ latency }) => latency.p999Ms)) / slices,
+      writes: (writesAfter[side]! - writesBefore[side]!) / keys,
     };
   });
 }
 
 function sum(values: readonly number[]): number {
   return values.reduce((total, value) => total + value, 0);
+}
+
+function headingsPer(unit: string): string[] {
+  const figures = [`µs a ${unit}`, "busiest node", `${unit}s/s`, "p99.9 ms"];
+  return ["", ...figures.flatMap((figure) => [figure, "ratio"])];
+}
+
+function summarizeWrites(rounds: readonly (readonly Sample[])[]): string[] {
+  return [0, 1].map((side) =>
+    medianAndRange(rounds.map((round) => round[side]!.writes))!.median.toFixed(2),
+  );
 }
 
 /** Each round has the sample of this build, and then that of the baseline. */

@@ -20,6 +20,8 @@ export interface CpuWorkload {
   readonly name: string;
   readonly callers: number;
   readonly keysPerCall: number;
+  /** Also reports the replicated writes of consistent keys. */
+  readonly countsWrites?: true;
   operate(target: CpuTarget, caller: number): Promise<unknown>;
   /** Runs once, before the warm-up. */
   prepare?(target: CpuTarget): Promise<void>;
@@ -29,14 +31,14 @@ export interface CpuWorkload {
 
 export const loadedKeyCount = 10_000;
 export const redisCallers = 64;
-const consistentBucket = "consistent";
+export const consistentBucket = "consistent";
 const smallValues = new ValuePool(100);
-const redisValue = "v".repeat(100);
+export const redisValue = "v".repeat(100);
 const random = new Xorshift32(5);
 export const randomKey = (): Buffer => keyAt(random.below(loadedKeyCount));
 export const randomValue = (): Buffer => smallValues.valueAt(random.below(loadedKeyCount), 0);
 const redisKey = (index: number): string => `key:${index}`;
-const randomRedisKey = (): string => redisKey(random.below(loadedKeyCount));
+export const randomRedisKey = (): string => redisKey(random.below(loadedKeyCount));
 
 export const cpuWorkloads: readonly CpuWorkload[] = [
   {

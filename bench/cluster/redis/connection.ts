@@ -24,7 +24,7 @@ export class RedisConnection {
     return new RedisConnection(socket);
   }
 
-  /** Pipelines commands that reply with one line, or with a string without line breaks. Rejects on an error. */
+  /** Pipelines commands whose replies have no line break within a string. Rejects on an error. */
   run(...commands: readonly Argv[]): Promise<string[]> {
     const encode = (argv: Argv): string =>
       `*${argv.length}\r\n${argv.map((one) => `$${`${one}`.length}\r\n${one}\r\n`).join("")}`;
@@ -42,7 +42,12 @@ export class RedisConnection {
     this.#input += text;
     const lines = this.#input.split("\r\n").slice(0, -1);
     const lengthLines = lines.filter((line) => /^\$\d/.test(line)).length;
-    if (this.#pending === undefined || lines.length - lengthLines < this.#pending.lines) return;
+    const items = lines.reduce(
+      (sum, line) => sum + (/^\*\d+$/.test(line) ? Number(line.slice(1)) : 0),
+      0,
+    );
+    if (this.#pending === undefined || lines.length - lengthLines - items < this.#pending.lines)
+      return;
     this.#input = "";
     const error = lines.find((line) => line.startsWith("-"));
     if (error === undefined) this.#pending.resolve(lines);

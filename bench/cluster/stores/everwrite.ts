@@ -123,11 +123,16 @@ function createStore(name: string, durability: NodeDurability, build = currentBu
 }
 
 /** Starts a new cluster and waits until all nodes are live and no data is being transferred. */
-export async function spawnBenchCluster(request: BenchNodesOptions): Promise<StartedNode[]> {
+export async function spawnBenchCluster(
+  request: BenchNodesOptions,
+  nodeFlags: readonly string[] = [],
+): Promise<StartedNode[]> {
   const started: StartedNode[] = [];
   try {
     for (let i = 0; i < request.nodes; i++) {
-      started.push(await spawnBenchNode(request, { number: i + 1, join: started[0]?.address }));
+      started.push(
+        await spawnBenchNode(request, { number: i + 1, join: started[0]?.address, nodeFlags }),
+      );
     }
     await waitUntilStable(
       started.map(({ address }) => address),
