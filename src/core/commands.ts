@@ -8,11 +8,7 @@ import type { KeyRange } from "./base/key-range.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { KeyOperation, OperationResult } from "./updates/atomic.ts";
 import type { RedisAtomic, RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
-import {
-  isTransactionStep,
-  type StepResult,
-  type TransactionStep,
-} from "./updates/transaction-step.ts";
+import { isStepOrRead, type StepResult, type TransactionStep } from "./updates/transaction-step.ts";
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, CounterBase, Entry, Sibling, Versions } from "./versions/versions.ts";
@@ -285,11 +281,13 @@ export const commandTraits = {
     hedge: "if-silent",
     ops: ["put", "delete", "increment", "expire"],
     protocol: ({ update }) =>
-      isTransactionStep(update) ||
-      conditionOf(update)?.kind === "unchanged" ||
-      (update.kind === "redis" && update.channelPrefixes)
-        ? 4
-        : 3,
+      update.kind === "read"
+        ? 5
+        : isStepOrRead(update) ||
+            conditionOf(update)?.kind === "unchanged" ||
+            (update.kind === "redis" && update.channelPrefixes)
+          ? 4
+          : 3,
   },
   // Only if it just reads.
   atomic: { access: "write", hedge: "if-silent", ops: ["atomic"], protocol: () => 4 },
@@ -324,6 +322,7 @@ export function isReadOnly(command: Command): boolean {
   if (command.kind === "atomic")
     return command.redis?.update.isReadOnly ?? command.operations.every(({ update }) => !update);
   if (command.kind !== "update") return isRead(command);
+  if (command.update.kind === "read") return true;
   return command.update.kind === "redis" && command.update.isReadOnly;
 }
 
@@ -344,7 +343,7 @@ export function isKeyCommand(command: Command): command is KeyCommand {
 
 export function opOf(command: Command): (typeof commandTraits)[Command["kind"]]["ops"][number] {
   if (command.kind === "update") {
-    if (isTransactionStep(command.update)) return "atomic";
+    if (isStepOrRead(command.update)) return "atomic";
     const { kind } = command.update;
     return isReadOnly(command) ? "get" : kind === "set" || kind === "redis" ? "put" : kind;
   }

@@ -211,6 +211,12 @@ const writtenState = fc.option(keyState, { nil: undefined });
 const keyWrites = fc.array(fc.record({ key: bound, written: writtenState }), { maxLength: 3 });
 const step = fc.oneof(
   fc.record({
+    kind: fc.constant("read" as const),
+    attempt,
+    fingerprint: text,
+    valueBytesMax: fc.nat(),
+  }),
+  fc.record({
     kind: fc.constant("lock" as const),
     attempt,
     primary: bound,
@@ -332,22 +338,27 @@ const result: fc.Arbitrary<Result> = fc.oneof(
       { maxLength: 3 },
     ),
   }),
-  fc.record({
-    kind: fc.constant("step" as const),
-    outcome: fc.constantFrom(...stepOutcomes),
-    locked: fc.option(
-      fc.record({
-        state: keyState,
-        revision: text,
-        nextVersion: text,
-        writtenAt: time,
-        lockedAt: time,
-        hasWaited: fc.boolean(),
-      }),
-      { nil: undefined },
+  fc
+    .record({
+      kind: fc.constant("step" as const),
+      outcome: fc.constantFrom(...stepOutcomes),
+      locked: fc.option(
+        fc.record({
+          state: keyState,
+          revision: text,
+          nextVersion: text,
+          writtenAt: time,
+          lockedAt: time,
+          hasWaited: fc.boolean(),
+        }),
+        { nil: undefined },
+      ),
+      writes: keyWrites,
+      fingerprint: text,
+    })
+    .map(({ fingerprint, ...result }) =>
+      result.outcome === "read" ? { ...result, fingerprint } : result,
     ),
-    writes: keyWrites,
-  }),
   fc.record({ kind: fc.constant("answer" as const), json: text }),
   fc.record({
     kind: fc.constant("failed" as const),

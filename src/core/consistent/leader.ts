@@ -351,6 +351,7 @@ export class Leader {
       lateCheck: new LateCheck(this.#deps, now),
       bucketTtlMs: bucket?.ttlMs ?? 0,
       bucketEpoch: bucket?.consistency?.createdIn ?? 0,
+      gcRound: stored.round,
       acks: majorityOf(ring.localOwners(batch.partition)),
     };
     const interrupted = this.#interrupted.get(batch.queue);
@@ -465,8 +466,7 @@ export class Leader {
     assert(steps.length > 0 || batch.tasks.length === 0, "an evaluator makes progress");
     if (steps.length < batch.tasks.length)
       batch.queue.tasks = [...batch.tasks.splice(steps.length), ...batch.queue.tasks];
-    const commands = batch.tasks.map(({ command }) => command);
-    const outcome = applyBatch(versions, commands, steps, options);
+    const outcome = applyBatch(versions, batch.tasks, steps, options);
     if (outcome.record === undefined) return outcome;
     this.#write(now, batch, outcome, outcome.record, round);
     return undefined;

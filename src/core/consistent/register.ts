@@ -4,9 +4,10 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
+import type { KeyTask } from "../requests/key-queues.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { BatchUpdate, EvaluatorInput, Steps } from "../updates/evaluator.ts";
-import { isTransactionStep } from "../updates/transaction-step.ts";
+import { isStepOrRead, type TransactionStep } from "../updates/transaction-step.ts";
 import { absentKey } from "../updates/update.ts";
 import { type Ballot, formatKeyVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf, withoutLock } from "../versions/locks.ts";
@@ -36,6 +37,8 @@ export interface BatchOptions {
   readonly bucketTtlMs: Millis;
   /** The bucket's `createdIn`, or 0. */
   readonly bucketEpoch: number;
+  /** The round of tombstone GC in which the record was read. */
+  readonly gcRound: number;
   readonly acks: number;
 }
 
@@ -51,6 +54,13 @@ export interface BatchOutcome {
 const absentContext: CausalContext = {
   ...emptyContext,
   dots: [{ actor: noBallot, counter: 1 }],
+};
+
+const unchangedResult: ResultOf<"step"> = {
+  kind: "step",
+  outcome: "unchanged",
+  locked: undefined,
+  writes: [],
 };
 
 /** True if the leader wrote the record in this term, so that no owner has a newer one. */
@@ -74,7 +84,7 @@ export function mayResumeWrite(written: Versions, stored: Versions): boolean {
 }
 
 export function batchUpdateOf(command: OwnerCommand): BatchUpdate {
-  return command.kind === "get" || isTransactionStep(command.update) ? undefined : command.update;
+  return command.kind === "get" || isStepOrRead(command.update) ? undefined : command.update;
 }
 
 /** Pass the evaluator's steps to `applyBatch`, with the same options. */
@@ -116,11 +126,11 @@ export function evaluatorInputOf(
  */
 export function applyBatch(
   stored: Versions,
-  commands: readonly OwnerCommand[],
+  tasks: readonly Pick<KeyTask, "command" | "hasMetLock">[],
   steps: Steps,
   options: BatchOptions,
 ): BatchOutcome {
-  assert(steps.length === commands.length, "each command has one step");
+  assert(steps.length === tasks.length, "each command has one step");
   const { term, leader, acks } = options;
   const time = Math.floor(options.wallTime);
   const found = storedValueOf(stored);
@@ -132,9 +142,17 @@ export function applyBatch(
   const isUnsettled = !isEmpty(stored) && !isSettled(stored, term.ballot);
   const mustRestamp = hasExpired || isUnsettled || lockSiblingOf(stored) !== undefined;
   const hasChanged = steps.map((step) => step.kind === "step" && step.written !== undefined);
+  const currentRevision = (): string => {
+    // A revision must be that of the record after this batch.
+    if (mustRestamp) lastWrite ??= term.nextDot();
+    return revisionOf(current?.dot ?? lastWrite ?? term.absentRevisions.get(stampOf(stored)));
+  };
   const results = steps.map((step, index): Result => {
     if (step.kind === "failed") return step;
-    if (commands[index]!.kind === "get") return foundResult(current, leader);
+    const { command, hasMetLock } = tasks[index]!;
+    if (command.kind === "get") return foundResult(current, leader);
+    if (command.update.kind === "read")
+      return readResult(command.update, current, currentRevision(), hasMetLock, options);
     const { written, reports, count, replies } = step;
     let version: string | undefined;
     if (written !== undefined) {
@@ -143,11 +161,7 @@ export function applyBatch(
       current = values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
       lastWrite = dot;
       if (reports === "version") version = formatKeyVersion(dot);
-    } else if (reports === "revision") {
-      // A revision must be that of the record after this batch.
-      if (mustRestamp) lastWrite ??= term.nextDot();
-      version = revisionOf(current?.dot ?? lastWrite ?? term.absentRevisions.get(stampOf(stored)));
-    }
+    } else if (reports === "revision") version = currentRevision();
     const context = reports === "version" ? contextFor(current) : emptyContext;
     const trace = undefined;
     return { kind: "stored", context, fastest: leader, acks, count, version, replies, trace };
@@ -201,6 +215,25 @@ export function recordOf(
 export function writeTimeOf(stored: Versions): Millis {
   const { siblings, vector } = withoutLock(stored);
   return (siblings.at(-1) ?? vector.at(-1))?.time ?? 0;
+}
+
+function readResult(
+  step: Extract<TransactionStep, { kind: "read" }>,
+  value: Sibling | undefined,
+  revision: string,
+  hasWaited: boolean,
+  { term, gcRound, wallTime }: BatchOptions,
+): ResultOf<"step"> {
+  // A key without a record has no revision. It can have been written since an earlier read only if
+  // a later GC round has removed the tombstone, or another leader has served it.
+  const fingerprint = revision || `${term.ballot} ${gcRound}`;
+  if (fingerprint === step.fingerprint) return unchangedResult;
+  if ((value?.value.length ?? 0) > step.valueBytesMax)
+    return { ...unchangedResult, outcome: "refused" };
+  const state = value ? { values: [value.value], expiresAt: value.expiresAt } : absentKey;
+  const lockedAt = Math.floor(wallTime);
+  const locked = { state, revision, nextVersion: "", writtenAt: 0, lockedAt, hasWaited };
+  return { kind: "step", outcome: "read", locked, writes: [], fingerprint };
 }
 
 function foundResult(value: Sibling | undefined, leader: NodeId): ResultOf<"found"> {

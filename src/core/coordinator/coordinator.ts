@@ -55,7 +55,7 @@ import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import type { Consistency } from "../ring/ring-state.ts";
 import { parseDecimal } from "../updates/counter.ts";
-import { isTransactionStep } from "../updates/transaction-step.ts";
+import { isStepOrRead } from "../updates/transaction-step.ts";
 import { WatchRequests } from "../watch/watch-requests.ts";
 import { type GetOrPut, groupCommands } from "./command-groups.ts";
 import { LoadShedder } from "./load-shedding.ts";
@@ -318,7 +318,7 @@ export class Coordinator {
     if (error !== undefined) answer(error);
     else if (command.kind === "changes") this.watches.poll(now, command, answer, mayForward);
     // Shedding a step would waste the transaction's earlier steps, or leave a key locked.
-    else if (command.kind === "update" && isTransactionStep(command.update))
+    else if (command.kind === "update" && isStepOrRead(command.update))
       this.#routeToOwner(now, command, consistency, answer, mayForward, path);
     else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
     else if (command.kind === "update" || (consistency !== undefined && isKeyCommand(command)))

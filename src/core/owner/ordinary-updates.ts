@@ -36,7 +36,7 @@ import {
 } from "../updates/counter-base.ts";
 import { CounterWriters } from "../updates/counter-writers.ts";
 import { readDigestOf } from "../updates/read-digest.ts";
-import { isTransactionStep } from "../updates/transaction-step.ts";
+import { isStepOrRead } from "../updates/transaction-step.ts";
 import {
   type Applied,
   applyUpdate,
@@ -189,7 +189,7 @@ export class OrdinaryUpdates {
     const operations: Operation[] = [];
     const outcomes = tasks.map(updateOf).map((command): Applied | Failed => {
       const { update, operation, sent } = command;
-      assert(update.kind !== "redis" && !isTransactionStep(update), "the bucket is ordinary");
+      assert(update.kind !== "redis" && !isStepOrRead(update), "the bucket is ordinary");
       const isRemembered = isDeduplicated(update);
       const known = [found.context.operations, operations];
       if (isRemembered && known.some((ids) => containsOperation(ids, operation))) {

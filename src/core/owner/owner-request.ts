@@ -250,7 +250,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     this.mayBeApplied = true;
     // The owner's timeout error arrives before this request times out.
     const remainingMs = this.deadlineAt - now;
-    const marginMs = isLock(this.command)
+    const marginMs = isLockOrReadStep(this.command)
       ? Math.min(lockReplyMs, remainingMs / 4)
       : Math.min(retryMs, remainingMs / 10);
     const deadlineMs = Math.max(deadlineMsMin, Math.floor(remainingMs - marginMs));
@@ -295,13 +295,15 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 }
 
-function isLock(command: OwnerCommand): boolean {
-  return command.kind === "update" && command.update.kind === "lock";
+function isLockOrReadStep(command: OwnerCommand): boolean {
+  return (
+    command.kind === "update" && (command.update.kind === "lock" || command.update.kind === "read")
+  );
 }
 
 function lockTimeoutFailure(command: OwnerCommand, when: string): Failed {
   const message = `other transactions did not release the key ${when}; retry, or raise the timeout`;
+  if (isLockOrReadStep(command)) return failed("CONFLICT", message);
   if (isReadOnly(command)) return failed("READ_TIMEOUT", message);
-  if (isLock(command)) return failed("CONFLICT", message);
   return overloaded(message, retryMs);
 }

@@ -4,7 +4,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { OwnerCommand, PutCommand, UpdateCommand } from "../commands.ts";
 import { isRepeatable } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
-import { isTransactionStep } from "../updates/transaction-step.ts";
+import { isStepOrRead } from "../updates/transaction-step.ts";
 import { type Condition, conditionOf, type Update } from "../updates/update.ts";
 import { formatKeyVersion, isBallot, noBallot } from "../versions/ballots.ts";
 import type { CausalContext } from "../versions/versions.ts";
@@ -16,7 +16,7 @@ export function checkOrdinaryUpdate(
   const { update } = command;
   if (update.kind === "redis") return ordinaryBucketRefusal(command.key.bucket);
   // The transaction's node checks the bucket again before its next attempt.
-  if (isTransactionStep(update))
+  if (isStepOrRead(update))
     return failed(
       "NOT_READY",
       `bucket ${command.key.bucket} is not consistent on this node; retry`,

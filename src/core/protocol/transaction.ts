@@ -63,17 +63,31 @@ const lockedKey = struct<LockedKey>({
   hasWaited: waits,
 });
 
-export const stepResultCodec = struct<StepResult>({
+const commonResult = struct<Omit<StepResult, "fingerprint">>({
   outcome: oneOf(stepOutcomes, "step outcome"),
   locked: optional(lockedKey, "lock flag"),
   writes: keyWrites,
 });
 
+export const stepResultCodec: Codec<StepResult> = {
+  write(writer, result) {
+    commonResult.write(writer, result);
+    if (result.outcome === "read") text.write(writer, result.fingerprint!);
+  },
+  read(reader) {
+    const result = commonResult.read(reader);
+    return result.outcome === "read" ? { ...result, fingerprint: text.read(reader) } : result;
+  },
+};
+
 export function writeStep(writer: WireWriter, step: TransactionStep): void {
   writer.varint(step.attempt.at);
   writer.u32(step.attempt.nonce);
   if (step.kind === "unlock") written.write(writer, step.written);
-  else if (step.kind === "lock") {
+  else if (step.kind === "read") {
+    text.write(writer, step.fingerprint);
+    writer.varint(step.valueBytesMax);
+  } else if (step.kind === "lock") {
     writer.block(step.primary);
     waits.write(writer, step.waits);
     writer.varint(step.valueBytesMax);
@@ -87,6 +101,8 @@ export function writeStep(writer: WireWriter, step: TransactionStep): void {
 export function readStep(reader: WireReader, kind: TransactionStep["kind"]): TransactionStep {
   const attempt: AttemptId = readOperation(reader, false);
   if (kind === "unlock") return { kind, attempt, written: written.read(reader) };
+  if (kind === "read")
+    return { kind, attempt, fingerprint: text.read(reader), valueBytesMax: reader.varint() };
   if (kind === "lock") {
     const fields = { primary: reader.block(), waits: waits.read(reader) };
     return { kind, attempt, ...fields, valueBytesMax: reader.varint(), ageMs: reader.varint() };

@@ -2,7 +2,7 @@
 
 import { conditionVersionsMax } from "../base/limits.ts";
 import type { UpdateCommand } from "../commands.ts";
-import { isTransactionStep } from "../updates/transaction-step.ts";
+import { isStepOrRead } from "../updates/transaction-step.ts";
 import type { Condition } from "../updates/update.ts";
 import { kindsByCode } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
@@ -19,13 +19,14 @@ const updateCodes = {
   lock: 6,
   decide: 7,
   unlock: 8,
+  read: 9,
 } as const;
 const updateKinds = kindsByCode(updateCodes);
 const conditionKinds = [undefined, "absent", "present", "version", "unchanged"] as const;
 
 export function writeUpdate(writer: WireWriter, update: UpdateCommand["update"]): void {
   writer.u8(updateCodes[update.kind]);
-  if (isTransactionStep(update)) writeStep(writer, update);
+  if (isStepOrRead(update)) writeStep(writer, update);
   if (update.kind === "redis") writeRedisUpdate(writer, update);
   if (update.kind === "set" || update.kind === "delete") writeCondition(writer, update.condition);
   if (update.kind === "set") writer.block(update.value);
@@ -71,6 +72,7 @@ export function readUpdate(reader: WireReader): UpdateCommand["update"] {
     case "lock":
     case "decide":
     case "unlock":
+    case "read":
       return readStep(reader, kind);
     case undefined:
       throw new UnsupportedError(reader.offset, `unknown update ${code}`);

@@ -15,7 +15,7 @@ import {
 } from "../base/limits.ts";
 import type { Command, CommandOf, ExpiringValue, UpdateCommand } from "../commands.ts";
 import { checkTransactionSize, type KeyOperation, withIndex } from "../updates/atomic.ts";
-import { isTransactionStep } from "../updates/transaction-step.ts";
+import { isStepOrRead } from "../updates/transaction-step.ts";
 
 export type DataCommand = Exclude<Command, { readonly kind: "admin" }>;
 /** A transaction is not among these, but its steps are. */
@@ -108,8 +108,7 @@ function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Faile
 }
 
 function validateUpdate(update: UpdateCommand["update"]): Failed | undefined {
-  if (update.kind === "delete" || update.kind === "redis" || isTransactionStep(update))
-    return undefined;
+  if (update.kind === "delete" || update.kind === "redis" || isStepOrRead(update)) return undefined;
   if (update.kind === "expire") return validateTtl(update.ttlMs);
   const error =
     update.kind === "set" ? validateValue(update.value) : validateTtl(update.initialTtlMs);

@@ -58,6 +58,8 @@ const protocolOfFeature = {
   counterBases: 5,
   /** `expire` changes the expiry time of a sibling, and keeps its dot. */
   expiryChanges: 5,
+  /** The `read` step of a read-only transaction. */
+  lockFreeReads: 5,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

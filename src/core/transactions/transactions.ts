@@ -18,6 +18,7 @@ import type { NodeContext } from "../node-context.ts";
 import { validateCommand } from "../requests/validate.ts";
 import { applyOperations } from "../updates/atomic.ts";
 import type { TransactionStep } from "../updates/transaction-step.ts";
+import { ReadTransactions } from "./read-transactions.ts";
 import { finishCommit, type StepCallback, unlock } from "./steps.ts";
 import { Transaction, type TransactionDeps } from "./transaction.ts";
 
@@ -40,6 +41,7 @@ const recoveryRetryMs = 200;
 export class Transactions {
   readonly #deps: TransactionsDeps;
   readonly #transactionDeps: TransactionDeps;
+  readonly #reads: ReadTransactions;
   /** Oldest first. */
   readonly #waiting = new Set<Transaction>();
   readonly #running = new Set<Transaction>();
@@ -66,10 +68,16 @@ export class Transactions {
       },
       ...deps,
     };
+    this.#reads = new ReadTransactions(this.#transactionDeps, (command, answer) =>
+      this.#runWithLocks(command, answer),
+    );
   }
 
   get isDrained(): boolean {
-    return this.#waiting.size + this.#running.size + this.#runningStepCount === 0;
+    return (
+      this.#waiting.size + this.#running.size + this.#runningStepCount === 0 &&
+      this.#reads.isDrained
+    );
   }
 
   /** Calls `answer` exactly once, possibly synchronously. */
@@ -78,7 +86,12 @@ export class Transactions {
     const command = shiftSendTime(given, now, now);
     const refusal = validateCommand(command, { n: state.n, partitions });
     if (refusal !== undefined) answer(refusal);
-    else if (this.#waiting.size >= requestsMax) answer(this.#overloadedError());
+    else if (this.#reads.accepts(command)) this.#reads.request(command, answer);
+    else this.#runWithLocks(command, answer);
+  }
+
+  #runWithLocks(command: AtomicCommand, answer: ResultCallback): void {
+    if (this.#waiting.size >= requestsMax) answer(this.#overloadedError());
     else this.#waiting.add(new Transaction(this.#transactionDeps, command, answer));
   }
 
@@ -103,11 +116,13 @@ export class Transactions {
   advance(): void {
     do {
       for (const callback of this.#ended.length === 0 ? none : this.#ended.splice(0)) callback();
+      this.#reads.startWaiting();
       if (this.#waiting.size > 0) this.#startWaiting();
     } while (this.#ended.length > 0);
   }
 
   tick(now: Millis): void {
+    this.#reads.tick(now);
     for (const transaction of this.#running) transaction.tick(now);
     for (const transaction of this.#waiting) {
       if (now < transaction.lockDeadlineAt) continue;

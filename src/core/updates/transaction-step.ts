@@ -30,6 +30,14 @@ export type TransactionStep = { readonly attempt: AttemptId } & (
     }
   /** Does nothing unless the attempt holds the lock. */
   | { readonly kind: "unlock"; readonly written: KeyState | undefined }
+  /** Takes no lock, and waits for one as a get does. Needs protocol 5. */
+  | {
+      readonly kind: "read";
+      /** From an earlier read, or empty. If the key still has it, the outcome is `unchanged`. */
+      readonly fingerprint: string;
+      /** A key with a larger value refuses. */
+      readonly valueBytesMax: number;
+    }
 );
 
 export interface KeyWrite {
@@ -38,7 +46,7 @@ export interface KeyWrite {
   readonly written: KeyState | undefined;
 }
 
-/** A key as its leader found it when it took the lock. */
+/** A key as its leader found it in a `lock` or `read` step. */
 export interface LockedKey {
   /** Has at most one value, and none if it has expired. */
   readonly state: KeyState;
@@ -60,16 +68,27 @@ export const stepOutcomes = [
   "committed",
   "aborted",
   "unlocked",
+  "read",
+  "unchanged",
 ] as const;
 
 export interface StepResult {
   readonly outcome: (typeof stepOutcomes)[number];
-  /** Set if the outcome is `locked`. */
+  /** Set if the outcome is `locked` or `read`. */
   readonly locked: LockedKey | undefined;
+  /** Set if the outcome is `read`. If two reads have the same one, no write came between them. */
+  readonly fingerprint?: string | undefined;
   /** The commit record, if an `abort` has found one. */
   readonly writes: readonly KeyWrite[];
 }
 
-export function isTransactionStep(update: { readonly kind: string }): update is TransactionStep {
+/** Omits `read`, which a leader queues and evaluates like a get. */
+export function isTransactionStep(update: {
+  readonly kind: string;
+}): update is Exclude<TransactionStep, { kind: "read" }> {
   return update.kind === "lock" || update.kind === "decide" || update.kind === "unlock";
+}
+
+export function isStepOrRead(update: { readonly kind: string }): update is TransactionStep {
+  return update.kind === "read" || isTransactionStep(update);
 }

@@ -112,7 +112,7 @@ export function applyUpdate(
 
 /** Any update that is not an `Update`, such as that of Redis commands. */
 interface OtherUpdate {
-  readonly kind: "redis" | "lock" | "decide" | "unlock";
+  readonly kind: "redis" | "lock" | "decide" | "unlock" | "read";
 }
 
 export function conditionOf(update: Update | OtherUpdate): Condition | undefined {

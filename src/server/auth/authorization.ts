@@ -12,7 +12,7 @@ import type { Poll } from "../../core/base/watch-poll.ts";
 import { type Command, type CommandOf, isReadOnly, opOf } from "../../core/commands.ts";
 import type { DataCommand } from "../../core/requests/validate.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
-import { isTransactionStep } from "../../core/updates/transaction-step.ts";
+import { isStepOrRead } from "../../core/updates/transaction-step.ts";
 
 export type Role = "read" | "write" | "admin";
 
@@ -50,7 +50,7 @@ export function callerOf(principal: Principal, remote: string): Caller {
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
 export function authorizeCommand(principal: Principal, command: Command): Failed | undefined {
   if (command.kind === "admin") return authorizeAdminCommand(principal, command.name);
-  if (command.kind === "update" && isTransactionStep(command.update))
+  if (command.kind === "update" && isStepOrRead(command.update))
     return forbidden("only a node may send the steps of a transaction");
   if (principal.role === "read" && !isReadOnly(command)) {
     const action = command.kind === "atomic" ? "write in a transaction" : opOf(command);

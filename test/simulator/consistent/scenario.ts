@@ -29,6 +29,9 @@ export class Scenario {
 
   static async start(options: Partial<SimClusterOptions> = {}): Promise<Scenario> {
     const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 4, diskMsMax: 2, ...options });
+    // Without surveys, the cluster keeps the protocol that it starts with.
+    if (options.protocol !== undefined)
+      cluster.intercept = (_from, _to, { kind }) => kind === "survey";
     await cluster.start();
     await cluster.admin(1, "bucket-create", { name: "locks", consistent: true });
     await cluster.pollUntil(() => cluster.isStable, 10_000);

@@ -4,9 +4,9 @@ import type { Bucket } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { toMapKey } from "../../../src/core/base/key.ts";
 import type { Result } from "../../../src/core/commands.ts";
-import { stepOf } from "../../../src/core/consistent/lock-steps.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
+import { isStepOrRead } from "../../../src/core/updates/transaction-step.ts";
 import { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../cluster.ts";
 import type { SimClusterOptions } from "../cluster-options.ts";
@@ -20,10 +20,11 @@ export const usableMs = 5_000;
 
 export type Matcher = (from: NodeId, to: NodeId, message: Message) => boolean;
 
-/** Returns `lock`, `commit`, `renew`, `abort` or `unlock` for a message that carries a step. */
+/** Returns `read`, `lock`, `commit`, `renew`, `abort` or `unlock` for a message that carries a step. */
 export function stepNameOf(message: Message): string | undefined {
   const isUpdate = message.kind === "forward" && message.command.kind === "update";
-  const step = isUpdate ? stepOf(message.command) : undefined;
+  const step =
+    isUpdate && isStepOrRead(message.command.update) ? message.command.update : undefined;
   return step?.kind === "decide" ? step.decision : step?.kind;
 }
 

@@ -83,20 +83,26 @@ test("a listing of keys omits those that only an uncommitted transaction has loc
     expect(scenario.recoveredCount).toBeGreaterThan(0);
   }));
 
+// Below protocol 5, every read-only transaction takes locks.
 test("a read-only transaction starts again if its locks were released as stale", () =>
-  runTransactions(async (scenario) => {
-    const { cluster, recorder, names } = scenario;
-    const release = scenario.hold(
-      (...sent) => steps("lock", [2])(...sent) || steps("renew")(...sent),
-    );
-    const reply = recorder.transact(coordinator, names, get, 8_000);
-    await cluster.run(100);
-    expect(await cluster.settle(scenario.incrementAll(1))).toMatchObject({ kind: "atomic" });
-    await cluster.run(200);
-    release();
-    const results = names.map(() => ({ value: expect.toSatisfy((bytes) => bytes?.[0] === 0x31) }));
-    expect(await cluster.settle(reply)).toMatchObject({ results });
-  }));
+  runTransactions(
+    async (scenario) => {
+      const { cluster, recorder, names } = scenario;
+      const release = scenario.hold(
+        (...sent) => steps("lock", [2])(...sent) || steps("renew")(...sent),
+      );
+      const reply = recorder.transact(coordinator, names, get, 8_000);
+      await cluster.run(100);
+      expect(await cluster.settle(scenario.incrementAll(1))).toMatchObject({ kind: "atomic" });
+      await cluster.run(200);
+      release();
+      const results = names.map(() => ({
+        value: expect.toSatisfy((bytes) => bytes?.[0] === 0x31),
+      }));
+      expect(await cluster.settle(reply)).toMatchObject({ results });
+    },
+    { protocol: 4 },
+  ));
 
 test("competing transactions all finish although a lock is stale before its next step arrives", () =>
   runTransactions(async (scenario) => {
@@ -174,7 +180,7 @@ test("a transaction locks few keys before it finds that their values are over it
       if (result?.kind === "step" && result.outcome === "locked") lockedCount += 1;
       return false;
     };
-    const call = bucket.atomic(keys.map((key) => ({ type: "get", key })));
+    const call = bucket.atomic(keys.map((key) => ({ type: "delete", key })));
     await expect(cluster.settle(call)).rejects.toMatchObject({ code: "VALUE_TOO_LARGE" });
     await cluster.run(500);
     // The first and last key in one attempt, and five keys in the next.

@@ -1,0 +1,177 @@
+/**
+ * Coordinates one read-only transaction without locks. It reads all keys in passes, until a pass finds
+ * none changed. Reads are linearizable and wait for locks, so the values coexisted just before that pass.
+ */
+
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { type Key, toMapKey } from "../base/key.ts";
+import { deadlineMsMin, transactionLimits } from "../base/limits.ts";
+import type { AtomicCommand, Result, ResultOf } from "../commands.ts";
+import type { NodeContext } from "../node-context.ts";
+import { findBucket } from "../ring/buckets.ts";
+import { checkValueBytes, keysOf, type TransactionInput } from "../updates/atomic.ts";
+import type { LockedKey } from "../updates/transaction-step.ts";
+import type { StepSender } from "./steps.ts";
+
+export interface ReadTransactionDeps extends Pick<NodeContext, "ring">, StepSender {
+  /** The time of the current event. */
+  now(): Millis;
+  /** Calls `done` once, possibly synchronously. */
+  evaluate(
+    command: AtomicCommand,
+    input: TransactionInput,
+    done: (evaluation: { readonly result: Result }) => void,
+  ): void;
+}
+
+/** Undefined means that the transaction needs locks. */
+export type ReadCallback = (result: Result | undefined) => void;
+
+/** The first pass counts too. */
+const changedPassesMax = 3;
+/** Reads that are sent together share this size. Larger values are read one by one. */
+const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;
+const retryMs = 25;
+/** The largest difference between leaders' clocks for which keys still expire together. */
+const expiryWaitMsMax = 1_000;
+
+export class ReadTransaction {
+  readonly keys: readonly Key[];
+  /** The result of `toMapKey` for each key. */
+  readonly names: readonly string[];
+  readonly #deps: ReadTransactionDeps;
+  readonly #command: AtomicCommand;
+  readonly #deadlineAt: Millis;
+  readonly #done: ReadCallback;
+  /** The latest reply with a state, indexed like the keys. */
+  readonly #reads: (ResultOf<"step"> | undefined)[] = [];
+  #valueBytes = 0;
+  #changedPassCount = 0;
+  #hasWaitedForExpiry = false;
+  #nextPassAt: Millis = Infinity;
+
+  // The state of the current pass.
+  #pendingCount = 0;
+  #largeIndices: number[] = [];
+  #hasChanged = false;
+  #isContended = false;
+  #failure: Failed | undefined;
+
+  constructor(
+    deps: ReadTransactionDeps,
+    command: AtomicCommand,
+    deadlineAt: Millis,
+    done: ReadCallback,
+  ) {
+    this.keys = keysOf(command.operations);
+    this.names = this.keys.map(toMapKey);
+    this.#deps = deps;
+    this.#command = command;
+    this.#deadlineAt = deadlineAt;
+    this.#done = done;
+  }
+
+  startPass(): void {
+    const { length } = this.keys;
+    this.#nextPassAt = Infinity;
+    this.#largeIndices = [];
+    this.#hasChanged = false;
+    this.#isContended = false;
+    this.#failure = undefined;
+    const consistency = findBucket(this.#deps.ring().state, this.#command.key.bucket)?.consistency;
+    // A transaction with locks reports what is wrong with the bucket.
+    if (consistency === undefined || consistency.pending) this.#done(undefined);
+    else
+      for (let index = 0; index < length; index++)
+        this.#read(index, Math.floor(concurrentValueBytesMax / length));
+  }
+
+  tick(now: Millis): void {
+    if (now >= this.#nextPassAt) this.startPass();
+  }
+
+  #read(index: number, valueBytesMax: number): void {
+    const fingerprint = this.#reads[index]?.fingerprint ?? "";
+    const step = {
+      kind: "read",
+      attempt: this.#command.operation,
+      fingerprint,
+      valueBytesMax,
+    } as const;
+    this.#pendingCount += 1;
+    this.#deps.send(this.keys[index]!, step, this.#remainingMs, (result) => {
+      if (result.kind === "failed") this.#failure ??= result;
+      else if (result.outcome !== "unchanged") this.#replaceRead(index, result);
+      if (--this.#pendingCount === 0) this.#onAllReplied();
+    });
+  }
+
+  #replaceRead(index: number, result: ResultOf<"step">): void {
+    const [old, found] = [this.#reads[index]?.locked, result.locked];
+    this.#reads[index] = found && result;
+    this.#valueBytes += valueBytesOf(found) - valueBytesOf(old);
+    this.#hasChanged ||= old !== found;
+    this.#isContended ||= old !== undefined && found?.hasWaited === true;
+    if (found === undefined) this.#largeIndices.push(index);
+  }
+
+  #onAllReplied(): void {
+    const tooLarge = checkValueBytes("old", this.#valueBytes);
+    if (this.#failure !== undefined) this.#onFailure(this.#failure);
+    else if (this.#largeIndices.length > 0 && tooLarge === undefined)
+      this.#read(this.#largeIndices.pop()!, concurrentValueBytesMax);
+    else if (this.#hasChanged && this.keys.length > 1) {
+      if (this.#isContended || ++this.#changedPassCount >= changedPassesMax) this.#done(undefined);
+      else this.startPass();
+    } else if (tooLarge !== undefined) this.#done(tooLarge);
+    else this.#onValidated(this.#reads.map((read) => read!.locked!));
+  }
+
+  #onValidated(found: readonly LockedKey[]): void {
+    const waitMs = this.#hasWaitedForExpiry ? 0 : expiryLagMsOf(found);
+    if (waitMs > 0 && waitMs <= Math.min(expiryWaitMsMax, this.#remainingMs / 2)) {
+      this.#hasWaitedForExpiry = true;
+      this.#changedPassCount = 1;
+      this.#nextPassAt = this.#deps.now() + waitMs;
+      return;
+    }
+    const keys = new Map(this.names.map((name, index) => [name, found[index]!]));
+    const readAt = Math.max(...found.map(({ lockedAt }) => lockedAt));
+    const now = Math.min(readAt, ...found.map(({ state }) => (state.expiresAt || Infinity) - 1));
+    this.#deps.evaluate(this.#command, { keys, now, bucketTtlMs: 0 }, ({ result }) =>
+      this.#done(result),
+    );
+  }
+
+  /** Reports the codes that a transaction with locks would. */
+  #onFailure(failure: Failed): void {
+    const isTimeout = failure.code === "READ_TIMEOUT";
+    const problem = `too few of a key's owners answered within ${this.#command.deadlineMs} ms`;
+    if ((isTimeout || failure.retry === "later") && this.#remainingMs > 2 * retryMs + deadlineMsMin)
+      this.#nextPassAt = this.#deps.now() + retryMs;
+    else
+      this.#done(isTimeout ? failed("QUORUM_UNAVAILABLE", problem) : { ...failure, applied: "no" });
+  }
+
+  get #remainingMs(): Millis {
+    return this.#deadlineAt - this.#deps.now();
+  }
+}
+
+function valueBytesOf(key: LockedKey | undefined): number {
+  return key?.state.values[0]?.length ?? 0;
+}
+
+/**
+ * An absent key may have expired by a clock that is ahead. Returns the time until the other leaders
+ * have expired the values that this clock would. Only a key's own leader may expire it.
+ */
+function expiryLagMsOf(keys: readonly LockedKey[]): Millis {
+  let [absentAt, lagMs] = [0, 0];
+  for (const { state, lockedAt } of keys)
+    if (state.values.length === 0) absentAt = Math.max(absentAt, lockedAt);
+  for (const { state, lockedAt } of keys)
+    if (state.expiresAt <= absentAt) lagMs = Math.max(lagMs, state.expiresAt - lockedAt);
+  return lagMs;
+}

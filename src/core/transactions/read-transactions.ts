@@ -1,0 +1,123 @@
+/** Admits the read-only transactions of this node, and passes those whose keys keep changing to the locks. */
+
+import { overloaded } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { deadlineMsMin, requestsMax } from "../base/limits.ts";
+import { type AtomicCommand, isReadOnly, type ResultCallback } from "../commands.ts";
+import { supports } from "../ring/features.ts";
+import { ReadTransaction, type ReadTransactionDeps } from "./read-transaction.ts";
+
+type RunWithLocks = (command: AtomicCommand, answer: ResultCallback) => void;
+
+interface Waiting {
+  readonly answer: ResultCallback;
+  readonly refuseAt: Millis;
+  /** The key that last kept the transaction from starting. */
+  busyName: string | undefined;
+}
+
+/** Leaders do not shed steps, so this limits their load as well as this node's memory. */
+const runningKeysMax = 2_048;
+/** The share of the transactions that name one key, so that a locked key does not delay all others. */
+const runningKeysPerKeyMax = runningKeysMax / 4;
+
+export class ReadTransactions {
+  readonly #deps: ReadTransactionDeps;
+  readonly #runWithLocks: RunWithLocks;
+  /** Oldest first. */
+  readonly #waiting = new Map<ReadTransaction, Waiting>();
+  readonly #running = new Set<ReadTransaction>();
+  #runningKeyCount = 0;
+  /** For each key, the total key count of the running transactions that name it. */
+  readonly #runningKeysByName = new Map<string, number>();
+  #mayStartMore = false;
+
+  constructor(deps: ReadTransactionDeps, runWithLocks: RunWithLocks) {
+    this.#deps = deps;
+    this.#runWithLocks = runWithLocks;
+  }
+
+  get isDrained(): boolean {
+    return this.#waiting.size + this.#running.size === 0;
+  }
+
+  accepts(command: AtomicCommand): boolean {
+    return isReadOnly(command) && supports(this.#deps.ring().state, "lockFreeReads");
+  }
+
+  /** Calls `answer` exactly once, possibly synchronously. */
+  request(command: AtomicCommand, answer: ResultCallback): void {
+    if (this.#waiting.size >= requestsMax) {
+      this.#refuse(answer);
+      return;
+    }
+    const now = this.#deps.now();
+    const deadlineAt = now + command.deadlineMs;
+    const read = new ReadTransaction(this.#deps, command, deadlineAt, (result) => {
+      this.#running.delete(read);
+      this.#count(read, -read.keys.length);
+      this.#mayStartMore = true;
+      if (result !== undefined) answer(result);
+      else this.#fallBack(command, deadlineAt, answer);
+    });
+    // A transaction that started later could time out after its work was done.
+    const refuseAt = now + command.deadlineMs / 2;
+    this.#waiting.set(read, { answer, refuseAt, busyName: undefined });
+    this.#mayStartMore = true;
+  }
+
+  /** Call after the results of steps were handled. */
+  startWaiting(): void {
+    if (!this.#mayStartMore) return;
+    this.#mayStartMore = false;
+    const isBusy = (name: string): boolean =>
+      (this.#runningKeysByName.get(name) ?? 0) >= runningKeysPerKeyMax;
+    for (const [read, waiting] of this.#waiting) {
+      if (this.#runningKeyCount >= runningKeysMax) return;
+      if (waiting.busyName === undefined || !isBusy(waiting.busyName))
+        waiting.busyName = read.names.find(isBusy);
+      if (waiting.busyName !== undefined) continue;
+      this.#waiting.delete(read);
+      this.#running.add(read);
+      this.#count(read, read.keys.length);
+      read.startPass();
+    }
+  }
+
+  tick(now: Millis): void {
+    for (const read of this.#running) read.tick(now);
+    for (const [read, { answer, refuseAt }] of this.#waiting) {
+      if (now < refuseAt) continue;
+      this.#waiting.delete(read);
+      this.#refuse(answer);
+    }
+  }
+
+  /** A lock needs disk space, so on full disks the transaction continues without locks. */
+  #fallBack(command: AtomicCommand, deadlineAt: Millis, answer: ResultCallback): void {
+    const withTimeLeft = (): AtomicCommand => ({
+      ...command,
+      deadlineMs: Math.max(deadlineMsMin, Math.floor(deadlineAt - this.#deps.now())),
+    });
+    this.#runWithLocks(withTimeLeft(), (result) => {
+      const isDiskFull = result.kind === "failed" && result.code === "DISK_FULL";
+      if (isDiskFull && deadlineAt - this.#deps.now() > deadlineMsMin)
+        this.request(withTimeLeft(), answer);
+      else answer(result);
+    });
+  }
+
+  #count({ names }: ReadTransaction, keyCount: number): void {
+    this.#runningKeyCount += keyCount;
+    for (const name of names) {
+      const total = (this.#runningKeysByName.get(name) ?? 0) + keyCount;
+      if (total === 0) this.#runningKeysByName.delete(name);
+      else this.#runningKeysByName.set(name, total);
+    }
+  }
+
+  #refuse(answer: ResultCallback): void {
+    const count = this.#waiting.size + this.#running.size;
+    answer(overloaded(`the node has ${count} unfinished read-only transactions; retry later`, 50));
+  }
+}
