@@ -20,7 +20,7 @@ import { applyOperations } from "../updates/atomic.ts";
 import type { TransactionStep } from "../updates/transaction-step.ts";
 import { ReadTransactions } from "./read-transactions.ts";
 import { finishCommit, type StepCallback, unlock } from "./steps.ts";
-import { Transaction, type TransactionDeps } from "./transaction.ts";
+import { Transaction, type TransactionDeps } from "./group.ts";
 
 export interface TransactionsDeps extends NodeContext {
   /** The time of the current event. */

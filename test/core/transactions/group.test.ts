@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
-import { Transaction } from "../../../src/core/transactions/transaction.ts";
+import { Transaction } from "../../../src/core/transactions/group.ts";
 
 test.each([
   [false, "unlock"],
