@@ -69,8 +69,10 @@ export class Term {
     this.absentRevisions = new AbsentRevisions(ballot);
   }
 
-  nextDot(): Dot {
-    return { actor: this.ballot, counter: ++this.#sequence };
+  /** Issues `count` dots, and returns the last. */
+  nextDot(count = 1): Dot {
+    this.#sequence += count;
+    return { actor: this.ballot, counter: this.#sequence };
   }
 }
 

@@ -43,6 +43,8 @@ export const staleLockMs = 1_000;
  * waiting `lock` of a dead coordinator would take the key in turn, and hold it until it is stale.
  */
 const lockWaitMsMax = 1_000;
+/** A lock reserves one version for each transaction of a group. It stores the last of them. */
+export const versionsPerLock = 1_024;
 const noWrites: readonly KeyWrite[] = [];
 
 /** Ignores a lock that was left in a dropped bucket of the same name. */
@@ -181,7 +183,7 @@ class LockableKey {
       this.#value = undefined;
       this.#stamp = term.nextDot();
     }
-    const [value, time, reserved] = [this.#value, this.#time, term.nextDot()];
+    const [value, time, reserved] = [this.#value, this.#time, term.nextDot(versionsPerLock)];
     this.lock = { bucketEpoch, primary, reserved, writes: undefined, attempt, time };
     return resultOf("locked", {
       state: value ? { values: [value.value], expiresAt: value.expiresAt } : absentKey,

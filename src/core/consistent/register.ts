@@ -30,7 +30,7 @@ export interface BatchOptions {
   readonly term: {
     readonly ballot: Ballot;
     readonly absentRevisions: AbsentRevisions;
-    nextDot(): Dot;
+    nextDot(count?: number): Dot;
   };
   readonly wallTime: Millis;
   readonly lateCheck: LateCheck;

@@ -86,7 +86,7 @@ const inlineCommandsMax = 64;
 const inlineArgumentsMax = 4_096;
 
 /** Whether the job has a script or a transaction that could block the event loop. */
-export function needsThread({ updates, keys }: RedisJob): boolean {
+export function needsThread({ updates, keys }: Pick<RedisJob, "updates" | "keys">): boolean {
   const bytes = keys.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
   if (bytes > valueBytesMax) return true;
   const isLong = ({ commands }: Transaction): boolean =>

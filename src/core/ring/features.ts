@@ -46,6 +46,8 @@ const protocolOfFeature = {
   /** Pings and pongs carry the sender's health verdict. */
   nodeHealth: 5,
   replicaEpochs: 5,
+  /** A lock reserves a range of versions, and a node accepts forwarded transactions. */
+  groupCommit: 5,
   /** A node offers its Redis scripts to each peer that connects. */
   scriptOffers: 5,
   /** A request is sent again only after a later marker on its lane was answered. */

@@ -1,309 +1,410 @@
 /**
- * Coordinates one transaction, and stores nothing. Each attempt has its own ID:
+ * Commits a group of transactions, its members, as one. It stores nothing. Each attempt has its own ID:
  *
  * 1. Lock the smallest key, the primary. Only after its reply, lock the others.
- * 2. Compute the new values and the result, while holding every lock.
+ * 2. Compute the new values and the results, while holding every lock.
  * 3. Commit, by storing the new values in the primary's lock. Then reply.
  * 4. Unlock each key with its new value, the primary last.
  *
- * An attempt waits for a key only while it holds no larger one, so transactions cannot deadlock. It
- * sends a lock again only after a refusal: a late copy could apply the commit again.
+ * An attempt waits for a key only while it holds no larger one, so groups cannot deadlock. It sends
+ * a lock again only after a refusal: a late copy could apply the commit again. Members can leave a
+ * group, but none joins after its start.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
+import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import { type Key, toMapKey } from "../base/key.ts";
+import type { Key } from "../base/key.ts";
 import { deadlineMsMin, transactionLimits } from "../base/limits.ts";
-import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
-import { staleLockMs } from "../consistent/lock-steps.ts";
+import { staleLockMs, versionsPerLock } from "../consistent/lock-steps.ts";
 import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import { checkValueBytes, keysOf, type TransactionInput } from "../updates/atomic.ts";
+import { checkValueBytes } from "../updates/atomic.ts";
 import type { AttemptId, KeyWrite, LockedKey } from "../updates/transaction-step.ts";
-import type { KeyState } from "../updates/update.ts";
+import { type Evaluate, type EvaluationDeps, GroupEvaluation } from "./group-evaluation.ts";
+import { LockOrder } from "./lock-order.ts";
 import { finishCommit, type StepCallback, type StepSender, unlock } from "./steps.ts";
+import { keysHeldFailure, type Transaction } from "./transaction.ts";
 
-/** What a transaction does, given the state of its keys. */
-export interface Evaluation {
-  readonly result: Result;
-  /** The new states of the changed keys, by the result of `toMapKey`. Empty after a failure. */
-  readonly written: ReadonlyMap<string, KeyState>;
-}
-
-export interface TransactionDeps extends NodeContext, StepSender {
+export interface GroupDeps extends NodeContext, StepSender {
   /** The time of the current event. */
   now(): Millis;
-  /** Calls `done` once, possibly synchronously. */
-  evaluate(command: AtomicCommand, input: TransactionInput, done: (one: Evaluation) => void): void;
-  /** Called once the transaction has replied, and has released its locks or given up on them. */
-  onEnd(transaction: Transaction): void;
+  readonly evaluate: Evaluate;
+  /** A group with these keys has met another group's lock. */
+  onContention(names: readonly string[]): void;
+}
+
+/** Keys are named by the result of `toMapKey`. */
+export interface GroupScheduler {
+  /** Takes back a member that was not applied. */
+  requeue(member: Transaction): void;
+  /** Lets other groups start on the group's keys, except on `kept`. */
+  release(group: Group, kept: readonly string[]): void;
+  setStalled(names: readonly string[], isStalled: boolean): void;
+  /** The group has no member left, and has released its locks or given up on them. */
+  onEnd(group: Group): void;
 }
 
 class Attempt {
   readonly id: AttemptId;
   readonly startedAt: Millis;
-  /** Indexed like the transaction's keys. */
-  readonly locked: LockedKey[] = [];
-  lockedCount = 0;
+  /** Sorted. The first is the primary. */
+  readonly keys: readonly Key[];
+  readonly names: readonly string[];
+  /** The arrival of the oldest member. */
+  readonly arrivedAt: Millis;
+  /** The member whose deadlines are those of the steps. */
+  readonly latest: Transaction;
+  readonly locked = new Map<string, LockedKey>();
+  requestedCount = 0;
   oldValueBytes = 0;
-  /** By this time on the coordinator's clock, a locked value has expired at its leader. */
-  expiresAt: Millis = Infinity;
   /** The duration of the latest lock without a wait or a ring change. A commit takes about as long. */
   stepMs: Millis = 0;
-  phase: "locking" | "committing" | "aborted" = "locking";
-  /** Undefined until the primary is locked, and while a renewal is running. */
-  renewAt: Millis | undefined;
+  phase: "locking" | "evaluating" | "committing" | "unlocking" | "aborted" = "locking";
+  /** Infinity until the primary is locked, and while a renewal is running. */
+  renewAt: Millis = Infinity;
+  /** When the running locks or unlocks count as stalled. Infinity once they do. */
+  stallsAt: Millis = Infinity;
+  /** The members whose writes are in the commit. */
+  writers: ReadonlySet<Transaction> | undefined;
   /** A commit has succeeded, or has failed but may have been stored. */
   mayBeCommitted = false;
 
-  constructor(id: AttemptId, startedAt: Millis) {
+  constructor(id: AttemptId, startedAt: Millis, members: readonly Transaction[]) {
+    const keys =
+      members.length === 1 ? members[0]!.keys : new Map(members.flatMap((one) => [...one.keys]));
     this.id = id;
     this.startedAt = startedAt;
+    this.names = [...keys.keys()].sort((a, b) => compare(keys.get(a)!.bytes, keys.get(b)!.bytes));
+    this.keys = this.names.map((name) => keys.get(name)!);
+    this.arrivedAt = members[0]!.arrivedAt;
+    this.latest = members.reduce((a, b) => (b.deadlineAt > a.deadlineAt ? b : a));
   }
 }
 
 const renewIntervalMs = 0.3 * staleLockMs;
 const retryMs = 25;
-/** Locking ends this long before the deadline, so that the commit or the error is in time. */
-const commitMarginMsMax = 150;
+/** After a step has taken this long, only the transactions that use its key go on waiting for it. */
+const stallMs = 1_000;
 /**
  * A lock rewrites and returns its key's value. Locks that are sent together share this size. Larger
  * values are locked one by one, which stops at the limit on old values.
  */
 const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;
 
-export class Transaction {
-  /** Sorted. The first is the primary. */
-  readonly keys: readonly Key[];
-  readonly #deps: TransactionDeps;
-  readonly #command: AtomicCommand;
-  readonly #answer: ResultCallback;
-  readonly #deadlineAt: Millis;
-  /** No lock is requested or awaited after this time. */
-  readonly lockDeadlineAt: Millis;
+export class Group {
+  readonly #deps: GroupDeps;
+  readonly #scheduler: GroupScheduler;
+  readonly #bucket: string;
+  /** Those that have no result yet, oldest first. */
+  readonly #members: Set<Transaction>;
+  readonly #lockOrder = new LockOrder();
   #attempt: Attempt | undefined;
-  /** Set after a key has refused. Each lock then waits, and follows the previous one's reply. */
-  #locksInOrder = false;
-  #hasWaited = false;
-  #hasRestartedForExpiry = false;
+  #hasMetLock = false;
   #retry: { readonly at: Millis; run(): void } | undefined;
 
-  constructor(deps: TransactionDeps, command: AtomicCommand, answer: ResultCallback) {
-    const { deadlineMs, operations } = command;
-    this.keys = keysOf(operations);
+  constructor(deps: GroupDeps, scheduler: GroupScheduler, members: readonly Transaction[]) {
+    assert(members.length <= versionsPerLock, "a lock reserves a version for each member");
     this.#deps = deps;
-    this.#command = command;
-    this.#answer = answer;
-    this.#deadlineAt = deps.now() + deadlineMs;
-    this.lockDeadlineAt = this.#deadlineAt - Math.min(commitMarginMsMax, deadlineMs / 5);
+    this.#scheduler = scheduler;
+    this.#bucket = members[0]!.command.key.bucket;
+    this.#members = new Set(members);
   }
 
   /** Starts an attempt. */
   start(): void {
     const { ring, random } = this.#deps;
-    const refusal = checkBucket(ring().state, this.#command.key.bucket);
-    if (refusal !== undefined) {
-      this.fail(refusal);
+    const refusal = checkBucket(ring().state, this.#bucket);
+    if (refusal !== undefined) for (const member of this.#members) this.#exclude(member, refusal);
+    if (this.#members.size === 0) {
+      this.#scheduler.onEnd(this);
       return;
     }
     assert((this.#attempt?.phase ?? "aborted") === "aborted", "one attempt runs at a time");
     const id = { at: random.below(2 ** 31), nonce: random.below(2 ** 32), retried: false };
-    this.#attempt = new Attempt(id, this.#deps.now());
-    this.#lock(this.#attempt, 0);
+    const attempt = new Attempt(id, this.#deps.now(), [...this.#members]);
+    if (this.#attempt !== undefined) this.#scheduler.release(this, attempt.names);
+    this.#attempt = attempt;
+    this.#lockNextKeys(attempt);
   }
 
   tick(now: Millis): void {
-    const [retry, attempt] = [this.#retry, this.#attempt];
+    const [retry, attempt] = [this.#retry, this.#attempt!];
+    const { phase } = attempt;
+    if (phase !== "evaluating") this.#checkTimeouts(now, attempt);
     if (retry !== undefined && now >= retry.at) {
       this.#retry = undefined;
       retry.run();
-    } else if (attempt?.phase === "locking" && now >= (attempt.renewAt ?? Infinity)) {
-      attempt.renewAt = undefined;
+    } else if ((phase === "locking" || phase === "unlocking") && now >= attempt.stallsAt)
+      this.#onStalled(attempt);
+    else if ((phase === "locking" || phase === "evaluating") && now >= attempt.renewAt) {
+      attempt.renewAt = Infinity;
       this.#decide(attempt, "renew", [], () => {
         attempt.renewAt = this.#deps.now() + renewIntervalMs;
       });
     }
   }
 
-  /** Call only if no attempt is running. */
-  fail(failure: Failed): void {
-    this.#answer(failure);
-    this.#deps.onEnd(this);
+  /** Fails the members whose timeouts are shorter than those of the steps. */
+  #checkTimeouts(now: Millis, attempt: Attempt): void {
+    const isCommitting = attempt.phase === "committing";
+    const isOutage = attempt.stallsAt === Infinity && !this.#hasMetLock;
+    for (const member of this.#members) {
+      if (
+        member === attempt.latest ||
+        now < (isCommitting ? member.deadlineAt : member.lockDeadlineAt)
+      )
+        continue;
+      if (isCommitting && attempt.writers?.has(member))
+        this.#exclude(member, uncertainCommit(undefined));
+      else this.#exclude(member, isOutage ? stepFailure("WRITE_TIMEOUT") : keysHeldFailure(member));
+    }
   }
 
-  #lock(attempt: Attempt, index: number): void {
-    const { keys } = this;
-    const waits = this.#locksInOrder || index === 0 || index === keys.length - 1;
+  #onStalled(attempt: Attempt): void {
+    const { names, requestedCount, locked } = attempt;
+    const pending = names.filter((name, index) => index < requestedCount && !locked.has(name));
+    attempt.stallsAt = Infinity;
+    if (this.#splitAt(pending)) this.#abort(attempt);
+  }
+
+  /** Requeues the members that use the stalled keys, and returns true, if there are other members. */
+  #splitAt(stalled: readonly string[]): boolean {
+    const users = this.#usersOf(stalled);
+    const isSplit = users.length < this.#members.size;
+    this.#scheduler.setStalled(stalled, true);
+    if (isSplit) for (const member of users) this.#exclude(member, undefined);
+    else this.#scheduler.release(this, stalled);
+    return isSplit;
+  }
+
+  #usersOf(names: readonly string[]): Transaction[] {
+    return [...this.#members].filter(({ keys }) => names.some((name) => keys.has(name)));
+  }
+
+  /** Without a failure, the member waits for another group. */
+  #exclude(member: Transaction, failure: Failed | undefined): void {
+    this.#members.delete(member);
+    if (failure === undefined) this.#scheduler.requeue(member);
+    else member.answer(failure);
+  }
+
+  #lockNextKeys(attempt: Attempt): void {
+    const from = attempt.requestedCount;
+    const last = this.#lockOrder.nextWaiting(attempt.names, from);
+    attempt.requestedCount = last + 1;
+    attempt.stallsAt = this.#deps.now() + stallMs;
+    for (let index = from; index <= last; index++) this.#lock(attempt, index, index === last);
+  }
+
+  #lock(attempt: Attempt, index: number, waits: boolean): void {
+    const { keys, names, latest } = attempt;
     const now = this.#deps.now();
-    const ageMs = Math.max(0, Math.round(now - (this.#deadlineAt - this.#command.deadlineMs)));
-    const primary = keys[0]!.bytes;
-    const valueBytesMax = Math.floor(concurrentValueBytesMax / keys.length);
     const step = {
       kind: "lock",
       attempt: attempt.id,
-      primary,
+      primary: keys[0]!.bytes,
       waits,
-      valueBytesMax,
-      ageMs,
+      valueBytesMax: Math.floor(concurrentValueBytesMax / keys.length),
+      ageMs: Math.max(0, Math.round(now - attempt.arrivedAt)),
     } as const;
-    const timeoutMs = this.lockDeadlineAt - now;
+    const timeoutMs = latest.lockDeadlineAt - now;
     const ring = this.#deps.ring();
     this.#deps.send(keys[index]!, step, timeoutMs, (result) => {
       const locked = result.kind === "step" ? result.locked : undefined;
-      if (locked !== undefined && attempt.phase === "locking") {
-        if (!locked.hasWaited && ring === this.#deps.ring())
-          attempt.stepMs = this.#deps.now() - now;
+      const isLocking = attempt.phase === "locking";
+      if (locked !== undefined && isLocking) {
+        if (locked.hasWaited) this.#onLockMet(attempt);
+        else if (ring === this.#deps.ring()) attempt.stepMs = this.#deps.now() - now;
         this.#onLocked(attempt, index, locked);
         return;
       }
       if (locked !== undefined || (result.kind === "failed" && result.applied !== "no"))
         unlock(this.#deps, keys[index]!, attempt.id, undefined);
-      if (attempt.phase !== "locking") return;
-      if (result.kind === "step" && waits && this.#hasTime(this.lockDeadlineAt)) {
-        this.#hasWaited = true;
-        this.#lock(attempt, index);
-        return;
-      }
-      this.#locksInOrder ||= result.kind === "step";
-      const isContended = result.kind === "step" || this.#hasWaitedTooLong(timeoutMs);
-      this.#abort(attempt, isContended ? undefined : result);
+      else if (result.kind === "step" && !waits)
+        this.#lockOrder.recordRefusal(names[index]!, isLocking);
+      if (!isLocking) return;
+      if (result.kind === "failed") return this.#onStepFailed(attempt, index, result, timeoutMs);
+      this.#onLockMet(attempt);
+      if (waits && this.#hasTime(latest.lockDeadlineAt)) this.#lock(attempt, index, waits);
+      else this.#abort(attempt);
     });
   }
 
-  /** A step that times out after other transactions have used up most of the time is no outage. */
-  #hasWaitedTooLong(stepTimeoutMs: Millis): boolean {
-    const isShort = stepTimeoutMs < this.#command.deadlineMs / 2;
-    return this.#hasWaited && isShort && !this.#hasTime(this.lockDeadlineAt);
+  #onLockMet({ names }: Attempt): void {
+    if (!this.#hasMetLock) this.#deps.onContention(names);
+    this.#hasMetLock = true;
   }
 
-  #onLocked(attempt: Attempt, index: number, locked: LockedKey): void {
-    const { length } = this.keys;
-    assert(attempt.locked[index] === undefined, "an attempt locks each key once");
-    assert(index === 0 || attempt.locked[0] !== undefined, "the primary is locked first");
-    attempt.locked[index] = locked;
-    attempt.lockedCount += 1;
-    this.#hasWaited ||= locked.hasWaited;
-    attempt.oldValueBytes += locked.state.values[0]?.length ?? 0;
-    const ttlMs = (locked.state.expiresAt || Infinity) - locked.lockedAt;
-    attempt.expiresAt = Math.min(attempt.expiresAt, this.#deps.now() + ttlMs);
+  /** The failure of a step concerns only the members that use its key, unless the time is over. */
+  #onStepFailed(attempt: Attempt, index: number, failure: Failed, timeoutMs: Millis): void {
+    const name = attempt.names[index]!;
+    for (const member of this.#members) {
+      const hasTime = this.#hasTime(member.lockDeadlineAt);
+      if (hasTime && (mayTryAgain(failure) || !member.keys.has(name))) continue;
+      // A step that times out after other transactions have used up most of the time is no outage.
+      const isShort = !hasTime && timeoutMs < member.command.deadlineMs / 2;
+      const isContended = failure.code === "CONFLICT" || (isShort && this.#hasWaited(member));
+      this.#exclude(member, isContended ? keysHeldFailure(member) : notApplied(failure));
+    }
+    this.#abort(attempt, this.#splitAt([name]) ? 0 : retryMs);
+  }
+
+  #hasWaited(member: Transaction): boolean {
+    return this.#hasMetLock || member.hasWaited;
+  }
+
+  #onLocked(attempt: Attempt, index: number, key: LockedKey): void {
+    const { names, locked } = attempt;
+    assert(!locked.has(names[index]!), "an attempt locks each key once");
+    assert(index === 0 || locked.has(names[0]!), "the primary is locked first");
+    locked.set(names[index]!, key);
+    attempt.oldValueBytes += key.state.values[0]?.length ?? 0;
     if (index === 0) attempt.renewAt = this.#deps.now() + renewIntervalMs;
     const refusal = checkValueBytes("old", attempt.oldValueBytes);
-    if (refusal !== undefined) this.#abort(attempt, refusal);
-    else if (attempt.lockedCount === length) this.#onAllLocked(attempt);
-    else if (this.#locksInOrder) this.#lock(attempt, index + 1);
-    else if (index === 0) for (let other = 1; other < length; other++) this.#lock(attempt, other);
+    if (refusal !== undefined) this.#onTooLarge(attempt, refusal);
+    else if (locked.size === names.length) this.#evaluate(attempt);
+    else if (locked.size === attempt.requestedCount) this.#lockNextKeys(attempt);
   }
 
-  /**
-   * If a value has expired since its lock, `timeOf` is in the past, and so may be the end of a new TTL.
-   * Starts again only once, because others may keep writing values with a short TTL.
-   */
-  #onAllLocked(attempt: Attempt): void {
-    const hasExpired = this.#deps.now() >= attempt.expiresAt;
-    if (hasExpired && !this.#hasRestartedForExpiry && this.#hasTime(this.lockDeadlineAt)) {
-      this.#hasRestartedForExpiry = true;
-      this.#abort(attempt, undefined);
-    } else this.#evaluate(attempt);
+  /** Fails the members whose own values are too large. If there is none, halves the group. */
+  #onTooLarge(attempt: Attempt, refusal: Failed): void {
+    const members = [...this.#members];
+    const bytesOf = (name: string): number =>
+      attempt.locked.get(name)?.state.values[0]?.length ?? 0;
+    const tooLarge = members.filter(
+      ({ names }) =>
+        names.reduce((sum, name) => sum + bytesOf(name), 0) > transactionLimits.valueBytes,
+    );
+    const keptCount = tooLarge.length > 0 ? members.length : Math.ceil(members.length / 2);
+    for (const member of tooLarge) this.#exclude(member, refusal);
+    for (const member of members.slice(keptCount)) {
+      member.groupSizeMax = keptCount;
+      this.#exclude(member, undefined);
+    }
+    this.#abort(attempt);
   }
 
   #evaluate(attempt: Attempt): void {
-    const { ring, evaluate } = this.#deps;
-    const keys = new Map(this.keys.map((key, index) => [toMapKey(key), attempt.locked[index]!]));
-    const bucketTtlMs = findBucket(ring().state, this.#command.key.bucket)?.ttlMs ?? 0;
-    const input = { keys, now: timeOf(attempt.locked), bucketTtlMs };
-    // Check first, because the time that a script runs does not make its transaction late.
-    const late = this.#checkLate(attempt);
-    evaluate(this.#command, input, ({ result, written }) => {
-      const writes = this.keys.map((key) => ({
-        key: key.bytes,
-        written: written.get(toMapKey(key)),
-      }));
-      const bytes = writes.reduce((sum, one) => sum + (one.written?.values[0]?.length ?? 0), 0);
-      const refusal = written.size === 0 ? undefined : late;
-      const failure = checkValueBytes("new", bytes) ?? refusal ?? this.#checkTimeToCommit(attempt);
-      if (failure === undefined) this.#commit(attempt, writes, result);
-      else this.#abort(attempt, failure);
+    const { ring, evaluate, now } = this.#deps;
+    const deps: EvaluationDeps = {
+      evaluate,
+      bucketTtlMs: findBucket(ring().state, this.#bucket)?.ttlMs ?? 0,
+      lateCheck: new LateCheck(this.#deps, now()),
+      // A commit that outlasts the timeout would leave the caller with `applied: "maybe"`.
+      checkTimeToCommit: (member) =>
+        this.#hasWaited(member) && now() + attempt.stepMs > member.deadlineAt
+          ? keysHeldFailure(member)
+          : undefined,
+      exclude: (member, failure) => this.#exclude(member, failure),
+    };
+    attempt.phase = "evaluating";
+    this.#scheduler.setStalled(attempt.names, false);
+    const evaluation = new GroupEvaluation(deps, attempt.locked, [...this.#members]);
+    evaluation.run(() => {
+      if (this.#members.size === 0) return this.#abort(attempt);
+      attempt.writers = new Set([...this.#members].filter((one) => evaluation.hasWritten(one)));
+      // The next script can lock its own primary during this commit.
+      if (attempt.latest.groupSizeMax === 1)
+        this.#scheduler.release(this, attempt.names.slice(0, 1));
+      this.#commit(attempt, evaluation);
     });
-  }
-
-  /** The caller may have given up and written one of the keys. From now on, such a write would wait. */
-  #checkLate({ locked }: Attempt): Failed | undefined {
-    const { sent } = this.#command;
-    const check = new LateCheck(this.#deps, this.#deps.now());
-    const writtenAt = Math.max(...locked.map((one) => one.writtenAt));
-    const isLate = sent && check.verdict(sent, { kind: "consistent", writtenAt }) === "refuse";
-    return isLate ? check.refusal(sent) : undefined;
-  }
-
-  /** A commit that outlasts the timeout would leave the caller with `applied: "maybe"`. */
-  #checkTimeToCommit({ stepMs }: Attempt): Failed | undefined {
-    const isTooLate = this.#hasWaited && this.#deps.now() + stepMs > this.#deadlineAt;
-    return isTooLate ? keysHeldFailure(this.#command.deadlineMs) : undefined;
   }
 
   /** Runs without writes too, because only a commit shows that no lock was released as stale. */
-  #commit(attempt: Attempt, writes: readonly KeyWrite[], result: Result): void {
-    const deps = this.#deps;
-    const hasWrites = writes.some(({ written }) => written !== undefined);
+  #commit(attempt: Attempt, evaluation: GroupEvaluation): void {
+    const { keys, names, latest } = attempt;
+    const writes = keys.map((key, i) => ({
+      key: key.bytes,
+      written: evaluation.written.get(names[i]!),
+    }));
+    const hasWrites = attempt.writers!.size > 0;
     assert(attempt.phase !== "aborted", "an aborted attempt never commits");
-    assert(attempt.lockedCount === this.keys.length, "a commit holds every lock");
+    assert(attempt.locked.size === keys.length, "a commit holds every lock");
     attempt.phase = "committing";
-    const timeoutMs = this.#deadlineAt - deps.now();
+    const timeoutMs = latest.deadlineAt - this.#deps.now();
     this.#decide(attempt, "commit", writes, (decided) => {
       const failure = decided.kind === "failed" ? decided : undefined;
       attempt.mayBeCommitted ||= hasWrites && failure !== undefined && failure.applied !== "no";
-      if (decided.kind === "step" && decided.outcome === "committed") {
-        attempt.mayBeCommitted = true;
-        this.#answer(result);
-        finishCommit(deps, this.#command.key.bucket, attempt.id, writes, () => deps.onEnd(this));
-      } else if (!attempt.mayBeCommitted)
-        this.#abort(attempt, this.#hasWaitedTooLong(timeoutMs) ? undefined : failure);
-      else if (failure !== undefined && mayRepeatCommit(failure) && this.#hasTime(this.#deadlineAt))
-        this.#retryLater(() => this.#commit(attempt, writes, result));
+      if (decided.kind === "step" && decided.outcome === "committed")
+        this.#onCommitted(attempt, evaluation, writes);
+      else if (!attempt.mayBeCommitted) {
+        if (failure === undefined) this.#abort(attempt, this.#backoffMsAfter(attempt));
+        else this.#onStepFailed(attempt, 0, failure, timeoutMs);
+      } else if (
+        failure !== undefined &&
+        mayRepeatCommit(failure) &&
+        this.#hasTime(latest.deadlineAt)
+      )
+        this.#retryLater(() => this.#commit(attempt, evaluation), retryMs);
       // Without its lock, the primary may have been aborted, or committed and finished by another node.
-      else this.fail(uncertainCommit(failure));
+      else this.#onUncertainCommit(attempt, uncertainCommit(failure));
     });
   }
 
+  /** The next group starts as the primary's unlock is sent, so that its lock shares that write. */
+  #onCommitted(attempt: Attempt, evaluation: GroupEvaluation, writes: readonly KeyWrite[]): void {
+    const scheduler = this.#scheduler;
+    attempt.mayBeCommitted = true;
+    attempt.phase = "unlocking";
+    attempt.stallsAt = this.#deps.now() + stallMs;
+    // A larger group releases its keys together, or the transactions that wait would form several groups.
+    if (this.#members.size === 1) scheduler.release(this, attempt.names.slice(0, 1));
+    for (const member of this.#members) member.answer(evaluation.resultOf(member));
+    this.#members.clear();
+    const onEnd = (): void => scheduler.onEnd(this);
+    finishCommit(this.#deps, this.#bucket, attempt.id, writes, onEnd, () =>
+      scheduler.release(this, []),
+    );
+  }
+
+  /** The result of a member without writes may depend on the uncertain ones, so it runs again. */
+  #onUncertainCommit({ writers }: Attempt, failure: Failed): void {
+    for (const member of this.#members) {
+      if (writers!.has(member)) this.#exclude(member, failure);
+      else
+        this.#exclude(
+          member,
+          this.#hasTime(member.lockDeadlineAt) ? undefined : notApplied(failure),
+        );
+    }
+    this.#scheduler.onEnd(this);
+  }
+
   #decide(
-    { id: attempt }: Attempt,
+    { id: attempt, keys, latest }: Attempt,
     decision: "commit" | "renew",
     writes: readonly KeyWrite[],
     done: StepCallback,
   ): void {
     const step = { kind: "decide", attempt, decision, writes } as const;
-    this.#deps.send(this.keys[0]!, step, this.#deadlineAt - this.#deps.now(), done);
+    this.#deps.send(keys[0]!, step, latest.deadlineAt - this.#deps.now(), done);
   }
 
-  /** Releases the locks, and starts another attempt if one can succeed. No failure means contention. */
-  #abort(attempt: Attempt, failure: Failed | undefined): void {
+  /** Releases the locks, and starts another attempt for the members that have time for one. */
+  #abort(attempt: Attempt, delayMs: Millis = 0): void {
     assert(!attempt.mayBeCommitted, "an attempt that may be committed never aborts");
-    const wasStale = attempt.phase === "committing";
     attempt.phase = "aborted";
-    attempt.locked.forEach((_, index) => {
-      unlock(this.#deps, this.keys[index]!, attempt.id, undefined);
-    });
-    if (failure !== undefined && !(mayTryAgain(failure) && this.#hasTime(this.lockDeadlineAt)))
-      this.fail(notApplied(failure, this.#command.deadlineMs));
-    else if (failure !== undefined) this.#retryLater(() => this.start());
-    else if (!this.#hasTime(this.lockDeadlineAt))
-      this.fail(keysHeldFailure(this.#command.deadlineMs));
-    else if (wasStale) this.#retryLater(() => this.start(), this.#backoffMsAfter(attempt));
+    for (const [index, key] of attempt.keys.entries())
+      if (attempt.locked.has(attempt.names[index]!)) unlock(this.#deps, key, attempt.id, undefined);
+    for (const member of this.#members)
+      if (!this.#hasTime(member.lockDeadlineAt)) this.#exclude(member, keysHeldFailure(member));
+    if (delayMs > 0 && this.#members.size > 0) this.#retryLater(() => this.start(), delayMs);
     else this.start();
   }
 
   /**
-   * While steps take longer than `staleLockMs`, competing transactions release each other's locks.
-   * A random delay lets one of them run alone. It leaves time for another attempt of the same length.
+   * While steps take longer than `staleLockMs`, competing groups release each other's locks. A random
+   * delay lets one of them run alone. It leaves time for another attempt of the same length.
    */
-  #backoffMsAfter({ startedAt }: Attempt): Millis {
+  #backoffMsAfter({ startedAt, latest }: Attempt): Millis {
     const now = this.#deps.now();
     const attemptMs = now - startedAt;
-    const limitMs = Math.min(4 * attemptMs, (this.lockDeadlineAt - now - attemptMs) / 2);
+    const limitMs = Math.min(4 * attemptMs, (latest.lockDeadlineAt - now - attemptMs) / 2);
     return this.#deps.random.below(Math.max(1, Math.floor(limitMs)));
   }
 
@@ -311,7 +412,7 @@ export class Transaction {
     return deadlineAt - this.#deps.now() > retryMs + deadlineMsMin;
   }
 
-  #retryLater(run: () => void, delayMs = retryMs): void {
+  #retryLater(run: () => void, delayMs: Millis): void {
     this.#retry = { at: this.#deps.now() + delayMs, run };
   }
 }
@@ -321,12 +422,6 @@ function checkBucket(ring: RingState, name: string): Failed | undefined {
   if (consistency !== undefined) return consistency.pending && bucketPending(name);
   const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
   return failed("INVALID_ARGUMENT", `only a consistent bucket has transactions; ${remedy}`);
-}
-
-/** The time of the last lock, unless a value that its leader found has expired by then. */
-function timeOf(keys: readonly LockedKey[]): Millis {
-  const expiries = keys.map(({ state }) => state.expiresAt || Infinity);
-  return Math.min(Math.max(...keys.map(({ lockedAt }) => lockedAt)), Math.min(...expiries) - 1);
 }
 
 /** A late transaction is repeated by its caller, if that is still waiting. */
@@ -339,12 +434,13 @@ function mayRepeatCommit({ code, retry }: Failed): boolean {
 }
 
 /** A step may have been applied, but the transaction was not. */
-function notApplied(failure: Failed, deadlineMs: Millis): Failed {
-  // The error of a lock states only the part of the timeout that was left for it.
-  if (failure.code === "CONFLICT") return keysHeldFailure(deadlineMs);
-  if (failure.applied === "no") return failure;
-  const code = failure.code === "WRITE_TIMEOUT" ? "QUORUM_UNAVAILABLE" : failure.code;
-  return failed(code, `the transaction was aborted, because a step failed with ${failure.code}`);
+function notApplied(failure: Failed): Failed {
+  return failure.applied === "no" ? failure : stepFailure(failure.code);
+}
+
+function stepFailure(cause: Failed["code"]): Failed {
+  const code = cause === "WRITE_TIMEOUT" ? "QUORUM_UNAVAILABLE" : cause;
+  return failed(code, `the transaction was aborted, because a step failed with ${cause}`);
 }
 
 function uncertainCommit(failure: Failed | undefined): Failed {
@@ -352,9 +448,4 @@ function uncertainCommit(failure: Failed | undefined): Failed {
   const problem = `the commit was not confirmed${failure ? ` (${failure.code})` : ""}`;
   const message = `${problem}; all of the transaction may be applied, or none`;
   return failed(code, message, { applied: "maybe" });
-}
-
-function keysHeldFailure(deadlineMs: Millis): Failed {
-  const problem = `other transactions held the keys for ${deadlineMs} ms`;
-  return failed("CONFLICT", `${problem}; retry, or raise the timeout`);
 }

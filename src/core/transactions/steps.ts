@@ -1,4 +1,4 @@
-/** What a transaction and a recovery share: sending steps, and releasing the locks of a commit. */
+/** What a group and a recovery share: sending steps, and releasing the locks of a commit. */
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, keyOf } from "../base/key.ts";
@@ -43,10 +43,13 @@ export function finishCommit(
   attempt: AttemptId,
   [primary, ...others]: readonly KeyWrite[],
   done: () => void,
+  onAllSent: () => void = () => {},
 ): void {
   let [pendingCount, areUnlocked] = [others.length, true];
-  const unlockPrimary = (): void =>
+  const unlockPrimary = (): void => {
     unlock(sender, keyOf(bucket, primary!.key), attempt, primary!.written, done);
+    onAllSent();
+  };
   if (pendingCount === 0) unlockPrimary();
   for (const { key, written } of others)
     unlock(sender, keyOf(bucket, key), attempt, written, (isUnlocked) => {

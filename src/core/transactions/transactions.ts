@@ -1,11 +1,10 @@
 /** Admits and runs the transactions that this node coordinates, and recovers the stale locks that it meets. */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { type Failed, failed, overloaded } from "../base/failure.ts";
-import { repliesLate } from "../base/health.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
-import { deadlineMsDefault, deadlineMsMin, requestsMax } from "../base/limits.ts";
+import { deadlineMsDefault, deadlineMsMin } from "../base/limits.ts";
 import {
   type AtomicCommand,
   type Result,
@@ -13,39 +12,37 @@ import {
   shiftSendTime,
   type UpdateCommand,
 } from "../commands.ts";
-import type { Lock } from "../consistent/lock-steps.ts";
+import { type Lock, versionsPerLock } from "../consistent/lock-steps.ts";
 import type { NodeContext } from "../node-context.ts";
+import { needsThread } from "../redis/run.ts";
 import { validateCommand } from "../requests/validate.ts";
+import { supports } from "../ring/features.ts";
 import { applyOperations } from "../updates/atomic.ts";
 import type { TransactionStep } from "../updates/transaction-step.ts";
+import type { GroupDeps } from "./group.ts";
+import type { Evaluate } from "./group-evaluation.ts";
 import { ReadTransactions } from "./read-transactions.ts";
+import { Scheduler } from "./scheduler.ts";
 import { finishCommit, type StepCallback, unlock } from "./steps.ts";
-import { Transaction, type TransactionDeps } from "./group.ts";
+import { Transaction } from "./transaction.ts";
 
 export interface TransactionsDeps extends NodeContext {
   /** The time of the current event. */
   now(): Millis;
   /** Passes a step to its key's leader. May call `answer` synchronously. */
   request(now: Millis, command: UpdateCommand, answer: ResultCallback): void;
-  readonly evaluateRedis: TransactionDeps["evaluate"];
+  readonly evaluateRedis: Evaluate;
 }
 
-/**
- * Further transactions wait for their turn. Leaders do not shed steps, so this also limits the load
- * that one node can put on them.
- */
-const runningKeysMax = 1_024;
 /** The delay before a recovery that has not freed its key is repeated. */
 const recoveryRetryMs = 200;
 
 export class Transactions {
   readonly #deps: TransactionsDeps;
-  readonly #transactionDeps: TransactionDeps;
+  readonly #transactionDeps: GroupDeps;
   readonly #reads: ReadTransactions;
-  /** Oldest first. */
-  readonly #waiting = new Set<Transaction>();
-  readonly #running = new Set<Transaction>();
-  #runningKeyCount = 0;
+  readonly #scheduler: Scheduler;
+  #lastSequence = 0;
   #runningStepCount = 0;
   /** The callbacks of steps that have ended. */
   #ended: (() => void)[] = [];
@@ -63,21 +60,17 @@ export class Transactions {
         else
           done({ result: { kind: "atomic", results: outcome.results }, written: outcome.written });
       },
-      onEnd: (transaction) => {
-        if (this.#running.delete(transaction)) this.#runningKeyCount -= transaction.keys.length;
-      },
+      onContention: () => {},
       ...deps,
     };
+    this.#scheduler = new Scheduler(this.#transactionDeps);
     this.#reads = new ReadTransactions(this.#transactionDeps, (command, answer) =>
       this.#runWithLocks(command, answer),
     );
   }
 
   get isDrained(): boolean {
-    return (
-      this.#waiting.size + this.#running.size + this.#runningStepCount === 0 &&
-      this.#reads.isDrained
-    );
+    return this.#runningStepCount === 0 && this.#scheduler.isDrained && this.#reads.isDrained;
   }
 
   /** Calls `answer` exactly once, possibly synchronously. */
@@ -91,8 +84,16 @@ export class Transactions {
   }
 
   #runWithLocks(command: AtomicCommand, answer: ResultCallback): void {
-    if (this.#waiting.size >= requestsMax) answer(this.#overloadedError());
-    else this.#waiting.add(new Transaction(this.#transactionDeps, command, answer));
+    this.#scheduler.add(this.#newTransaction(command, answer));
+  }
+
+  /** A script runs alone, because it can take seconds. */
+  #newTransaction(command: AtomicCommand, answer: ResultCallback): Transaction {
+    const transaction = new Transaction(this.#deps.now(), ++this.#lastSequence, command, answer);
+    const mayBeSlow = command.redis && needsThread({ updates: [command.redis.update], keys: [] });
+    if (!mayBeSlow && supports(this.#deps.ring().state, "groupCommit"))
+      transaction.groupSizeMax = versionsPerLock;
+    return transaction;
   }
 
   /** Asks the primary to abort, and then finishes either outcome. */
@@ -117,40 +118,14 @@ export class Transactions {
     do {
       for (const callback of this.#ended.length === 0 ? none : this.#ended.splice(0)) callback();
       this.#reads.startWaiting();
-      if (this.#waiting.size > 0) this.#startWaiting();
+      this.#scheduler.advance();
     } while (this.#ended.length > 0);
   }
 
   tick(now: Millis): void {
     this.#reads.tick(now);
-    for (const transaction of this.#running) transaction.tick(now);
-    for (const transaction of this.#waiting) {
-      if (now < transaction.lockDeadlineAt) continue;
-      this.#waiting.delete(transaction);
-      transaction.fail(this.#overloadedError());
-    }
+    this.#scheduler.tick(now);
     for (const [name, at] of this.#recoveries) if (now >= at) this.#recoveries.delete(name);
-  }
-
-  #startWaiting(): void {
-    for (const transaction of this.#waiting) {
-      if (this.#runningKeyCount + transaction.keys.length > runningKeysMax) return;
-      if (this.#mustWaitHere(transaction)) return;
-      this.#waiting.delete(transaction);
-      this.#running.add(transaction);
-      this.#runningKeyCount += transaction.keys.length;
-      transaction.start();
-    }
-  }
-
-  /**
-   * A slow node holds its locks for long. With several of its transactions in a key's queue, those of
-   * healthy nodes would time out, so it runs one at a time for each key.
-   */
-  #mustWaitHere({ keys }: Transaction): boolean {
-    if (!repliesLate(this.#deps.health, this.#deps.self, "memory")) return false;
-    const names = new Set(keys.map(toMapKey));
-    return [...this.#running].some((other) => other.keys.some((key) => names.has(toMapKey(key))));
   }
 
   #send(key: Key, update: TransactionStep, timeoutMs: Millis, done: StepCallback): void {
@@ -173,11 +148,6 @@ export class Transactions {
         done(result.kind === "step" || result.kind === "failed" ? result : unexpected(result));
       });
     });
-  }
-
-  #overloadedError(): Failed {
-    const problem = `the node has ${this.#waiting.size + this.#running.size} unfinished transactions`;
-    return overloaded(`${problem}; retry later`, 50);
   }
 }
 

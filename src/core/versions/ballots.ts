@@ -99,7 +99,19 @@ export function isRestamped(record: StampedRecord): boolean {
 
 /** Formats the version that clients see. Later versions sort after earlier ones. */
 export function formatKeyVersion({ actor, counter }: Dot): string {
-  return `${actor.slice(ballotPrefix.length)}${counter.toString(16).padStart(14, "0")}`;
+  return `${actor.slice(ballotPrefix.length)}${formatCounter(counter)}`;
+}
+
+/** Returns the version of the same ballot whose counter is lower by `distance`. */
+export function earlierKeyVersion(version: string, distance: number): string {
+  const counter = Number.parseInt(version.slice(-counterDigits), 16);
+  return `${version.slice(0, -counterDigits)}${formatCounter(counter - distance)}`;
+}
+
+const counterDigits = 14;
+
+function formatCounter(counter: number): string {
+  return counter.toString(16).padStart(counterDigits, "0");
 }
 
 function higherStamp(a: Dot | undefined, b: Dot | undefined): Dot | undefined {

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
-import { Transaction } from "../../../src/core/transactions/group.ts";
+import { Group } from "../../../src/core/transactions/group.ts";
+import { Transaction } from "../../../src/core/transactions/transaction.ts";
 
 test.each([
   [false, "unlock"],
@@ -18,15 +19,16 @@ test.each([
     random: { below: () => 1 },
     send: (_key, step, _timeoutMs, done) => sent.push({ step, done }),
     evaluate: (_command, _input, done) => done({ result: {}, written: new Map() }),
-    onEnd: () => {},
+    onContention: () => {},
   };
+  const scheduler = { release: () => {}, setStalled: () => {}, onEnd: () => {} };
   const command = { key: keys[0], operations: keys.map((key) => ({ key })), deadlineMs: 5_000 };
   const grantLock = (at, hasWaited) => {
     now = at;
     const locked = { state: { values: [], expiresAt: 0 }, lockedAt: at, writtenAt: 0, hasWaited };
     sent.at(-1).done({ kind: "step", locked });
   };
-  new Transaction(deps, command, () => {}).start();
+  new Group(deps, scheduler, [new Transaction(now, 1, command, () => {})]).start();
   grantLock(2_000, true);
   if (hasRingChanged) ring = { ...ring };
   grantLock(3_700, false);

@@ -6,6 +6,7 @@ import { atomicCommand } from "../../../src/core/commands.ts";
 import { randomFrom } from "../../support/random.ts";
 import { keyNamed } from "./recorder.ts";
 import { get, Scenario } from "./scenario.ts";
+import { outcomeOf, script } from "./transaction-load.ts";
 import { coordinator, runTransactions, steps } from "./transaction-scenario.ts";
 
 let nonce = 0;
@@ -61,12 +62,14 @@ test.each(["crash", "freeze"] as const)(
   },
 );
 
-test("transactions that wait for a key for several seconds each apply once", async () => {
+test("scripts that wait for a key for several seconds each apply once", async () => {
   const scenario = await Scenario.start({ diskMsMax: 40 });
   const { cluster } = scenario;
   const startedAt = cluster.timeline.now;
   const all = Array.from({ length: 60 }, (_, i) =>
-    increment(scenario, 1 + (i % 3), [`locks/${i}`, "locks/shared"], 60_000),
+    cluster
+      .request(1 + (i % 3), { ...script([`${i}`, "shared"]), deadlineMs: 60_000 })
+      .then(outcomeOf),
   );
   expect(new Set(await scenario.settle(Promise.all(all)))).toEqual(new Set(["ok"]));
   expect(cluster.timeline.now - startedAt).toBeGreaterThan(2_000);

@@ -1,0 +1,183 @@
+/** Evaluates the transactions of a group in order. Each sees the writes of the earlier ones. */
+
+import type { Failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { toMapKey } from "../base/key.ts";
+import { transactionLimits } from "../base/limits.ts";
+import type { AtomicCommand, Result } from "../commands.ts";
+import type { LateCheck } from "../requests/late-writes.ts";
+import { checkValueBytes, type TransactionInput } from "../updates/atomic.ts";
+import type { LockedKey } from "../updates/transaction-step.ts";
+import { absentKey, type KeyState } from "../updates/update.ts";
+import { earlierKeyVersion } from "../versions/ballots.ts";
+import type { Transaction } from "./transaction.ts";
+
+/** What a transaction does, given the state of its keys. */
+export interface Evaluation {
+  readonly result: Result;
+  /** The new states of the changed keys, by the result of `toMapKey`. Empty after a failure. */
+  readonly written: ReadonlyMap<string, KeyState>;
+}
+
+/** Calls `done` once, possibly synchronously. */
+export type Evaluate = (
+  command: AtomicCommand,
+  input: TransactionInput,
+  done: (one: Evaluation) => void,
+) => void;
+
+export interface EvaluationDeps {
+  readonly evaluate: Evaluate;
+  readonly bucketTtlMs: Millis;
+  /** As of the last lock, because the time that a script runs does not make its transaction late. */
+  readonly lateCheck: LateCheck;
+  checkTimeToCommit(member: Transaction): Failed | undefined;
+  /** Takes a member out of the group. Without a failure, it needs a later group. */
+  exclude(member: Transaction, failure: Failed | undefined): void;
+}
+
+/** Redis commands take time in proportion to their values, and a group must not block the event loop. */
+const redisWorkBytesMax = 4 << 20;
+/** Differs from every revision that `WATCH` can have seen. */
+const expiredRevision = "expired";
+
+export class GroupEvaluation {
+  /** The final states of the changed keys. */
+  readonly written = new Map<string, KeyState>();
+  readonly #deps: EvaluationDeps;
+  readonly #keys: Map<string, LockedKey>;
+  readonly #members: readonly Transaction[];
+  readonly #evaluations = new Map<Transaction, Evaluation>();
+  /** The time of the last lock, at which the whole group takes effect. */
+  readonly #now: Millis = 0;
+  #writtenBytes = 0;
+  #redisWorkBytes = 0;
+
+  /** Changes `keys` as the members write them. */
+  constructor(deps: EvaluationDeps, keys: Map<string, LockedKey>, members: readonly Transaction[]) {
+    this.#deps = deps;
+    this.#keys = keys;
+    this.#members = members;
+    for (const { lockedAt } of keys.values()) this.#now = Math.max(this.#now, lockedAt);
+    for (const [name, key] of keys) {
+      if ((key.state.expiresAt || Infinity) > this.#now) continue;
+      keys.set(name, { ...key, state: absentKey, revision: expiredRevision });
+      // The commit deletes the value, or a leader with a slower clock would return it again.
+      this.written.set(name, absentKey);
+    }
+  }
+
+  /** Calls `done` once, possibly synchronously. */
+  run(done: () => void, from = 0): void {
+    for (let index = from; index < this.#members.length; index++) {
+      let [isEvaluated, isInThread] = [false, false];
+      this.#evaluate(index, () => {
+        isEvaluated = true;
+        if (isInThread) this.run(done, index + 1);
+      });
+      isInThread = !isEvaluated;
+      if (isInThread) return;
+    }
+    done();
+  }
+
+  hasWritten(member: Transaction): boolean {
+    return this.#evaluations.get(member)!.written.size > 0;
+  }
+
+  /** A key's last write is stored under the lock's version, which replaces its member's own here. */
+  resultOf(member: Transaction): Result {
+    const { result } = this.#evaluations.get(member)!;
+    if (this.#members.length === 1) return result;
+    const withStoredVersion = (text: string, index: number): string => {
+      const name = toMapKey(member.command.operations[index]!.key);
+      const { revision, nextVersion } = this.#keys.get(name)!;
+      return this.written.has(name) ? text.replace(revision, nextVersion) : text;
+    };
+    if (result.kind === "failed" && result.index !== undefined)
+      return { ...result, message: withStoredVersion(result.message, result.index) };
+    if (result.kind !== "atomic") return result;
+    const results = result.results.map(({ value, version, count }, index) => {
+      return { value, version: version && withStoredVersion(version, index), count };
+    });
+    return { ...result, results };
+  }
+
+  #evaluate(index: number, done: () => void): void {
+    const { evaluate, bucketTtlMs, checkTimeToCommit, exclude } = this.#deps;
+    const member = this.#members[index]!;
+    const keys = this.#keysOf(index);
+    let oldBytes = 0;
+    for (const { state } of keys.values()) oldBytes += bytesOf(state);
+    const workBytes = member.command.redis ? oldBytes * member.operationCount : 0;
+    const refusal = checkValueBytes("old", oldBytes);
+    if (
+      refusal !== undefined ||
+      (index > 0 && this.#redisWorkBytes + workBytes > redisWorkBytesMax)
+    ) {
+      exclude(member, refusal);
+      done();
+      return;
+    }
+    this.#redisWorkBytes += workBytes;
+    evaluate(member.command, { keys, now: this.#now, bucketTtlMs }, (evaluation) => {
+      let [newBytes, groupBytes] = [0, this.#writtenBytes];
+      for (const [name, state] of evaluation.written) {
+        newBytes += bytesOf(state);
+        groupBytes += bytesOf(state) - bytesOf(this.written.get(name));
+      }
+      const late = evaluation.written.size === 0 ? undefined : this.#checkLate(member);
+      const failure = checkValueBytes("new", newBytes) ?? late ?? checkTimeToCommit(member);
+      if (failure !== undefined || groupBytes > transactionLimits.valueBytes)
+        exclude(member, failure);
+      else {
+        this.#writtenBytes = groupBytes;
+        this.#evaluations.set(member, evaluation);
+        for (const [name, state] of evaluation.written)
+          this.#write(name, state, keys.get(name)!.nextVersion);
+      }
+      done();
+    });
+  }
+
+  /** Each member writes under its own version, from the range that the lock has reserved. */
+  #keysOf(index: number): ReadonlyMap<string, LockedKey> {
+    const laterCount = this.#members.length - 1 - index;
+    const keys = new Map<string, LockedKey>();
+    for (const name of this.#members[index]!.names) {
+      const key = this.#keys.get(name)!;
+      keys.set(
+        name,
+        laterCount === 0
+          ? key
+          : { ...key, nextVersion: earlierKeyVersion(key.nextVersion, laterCount) },
+      );
+    }
+    return keys;
+  }
+
+  #write(name: string, state: KeyState, revision: string): void {
+    const { nextVersion, lockedAt, hasWaited } = this.#keys.get(name)!;
+    this.#keys.set(name, {
+      state,
+      revision,
+      nextVersion,
+      writtenAt: this.#now,
+      lockedAt,
+      hasWaited,
+    });
+    this.written.set(name, state);
+  }
+
+  /** The caller may have given up and written one of the keys. From now on, such a write would wait. */
+  #checkLate({ command: { sent }, names }: Transaction): Failed | undefined {
+    const { lateCheck } = this.#deps;
+    const writtenAt = Math.max(...names.map((name) => this.#keys.get(name)!.writtenAt));
+    const isLate = sent && lateCheck.verdict(sent, { kind: "consistent", writtenAt }) === "refuse";
+    return isLate ? lateCheck.refusal(sent) : undefined;
+  }
+}
+
+function bytesOf(state: KeyState | undefined): number {
+  return state?.values[0]?.length ?? 0;
+}

@@ -1,0 +1,61 @@
+/** One caller's transaction, from its arrival at the coordinator to its reply. */
+
+import { assert } from "../../../native-free-engine/base/assert.ts";
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { type Key, toMapKey } from "../base/key.ts";
+import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
+
+/** Locking ends this long before the deadline, so that the commit or the error is in time. */
+const commitMarginMsMax = 150;
+
+export class Transaction {
+  readonly command: AtomicCommand;
+  /** The order of arrival. */
+  readonly sequence: number;
+  /** By the result of `toMapKey`. */
+  readonly keys = new Map<string, Key>();
+  readonly names: readonly string[];
+  /** The number of operations or Redis commands. */
+  readonly operationCount: number;
+  readonly arrivedAt: Millis;
+  readonly deadlineAt: Millis;
+  /** No lock is requested or awaited for it after this time. */
+  readonly lockDeadlineAt: Millis;
+  /** The largest group that it may join. */
+  groupSizeMax = 1;
+  /** True once it has waited for another transaction at its coordinator. */
+  hasWaited = false;
+  #answer: ResultCallback | undefined;
+
+  constructor(now: Millis, sequence: number, command: AtomicCommand, answer: ResultCallback) {
+    const { deadlineMs, operations, redis } = command;
+    for (const { key } of operations) this.keys.set(toMapKey(key), key);
+    this.names = [...this.keys.keys()];
+    this.operationCount =
+      redis?.update.transactions.reduce((sum, { commands }) => sum + commands.length, 0) ??
+      operations.length;
+    this.command = command;
+    this.sequence = sequence;
+    this.arrivedAt = now;
+    this.deadlineAt = now + deadlineMs;
+    this.lockDeadlineAt = this.deadlineAt - Math.min(commitMarginMsMax, deadlineMs / 5);
+    this.#answer = answer;
+  }
+
+  answer(result: Result): void {
+    const answer = this.#answer;
+    assert(answer !== undefined, "a transaction has one result");
+    this.#answer = undefined;
+    answer(result);
+  }
+}
+
+export function byArrival(a: Transaction, b: Transaction): number {
+  return a.sequence - b.sequence;
+}
+
+export function keysHeldFailure({ command }: Transaction): Failed {
+  const problem = `other transactions held the keys for ${command.deadlineMs} ms`;
+  return failed("CONFLICT", `${problem}; retry, or raise the timeout`);
+}
