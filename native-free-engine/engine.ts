@@ -82,7 +82,7 @@ import {
   toDeleteOperations,
   toPutOperations,
 } from "./write/bulk.ts";
-import { spaceCheck } from "./write/space-check.ts";
+import { spaceCheck, usableSpace } from "./write/space-check.ts";
 import { type HasStallQueue, type StallQueue, stallQueue } from "./write/stall-queue.ts";
 import { type HasSyncTimes, type SyncTimes, syncTimes } from "./write/sync-latency.ts";
 import { decodeCounter, Updater, type UpdateSettings } from "./write/updater.ts";
@@ -129,6 +129,10 @@ export class LsmEngine
 
   [directGet](key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined> {
     return this.#components.reader.getDirect(key, this.#prepareRead(noOptions));
+  }
+
+  [usableSpace](): Promise<number> {
+    return this.#components.diskSpace.compactionBytesAvailable(false);
   }
 
   [spaceCheck](): void {

@@ -1,9 +1,10 @@
-/** Creates a backup by exporting all buckets from every owner of each partition. */
+/** Creates a backup by exporting a snapshot of the consistent buckets, and every owner's other keys. */
 
 import { resolve } from "node:path";
 import { runAuditedJob } from "../../src/calls/audited-job.ts";
-import type { Client } from "../../src/client/api.ts";
-import { isClusterError } from "../../src/errors.ts";
+import { retry } from "../../src/calls/retry.ts";
+import type { Client, SnapshotOptions } from "../../src/client/api.ts";
+import { ClusterError, isClusterError } from "../../src/errors.ts";
 import { CommandError } from "../cli/exit.ts";
 import { withBulkClient } from "../cluster/connection.ts";
 import { jsonLine } from "../data/export-formatter.ts";
@@ -15,6 +16,8 @@ import { waitUntilReady } from "./readiness.ts";
 
 /** Lines are batched, because each write to the compressor is a thread pool task. */
 const batchCharacters = 100 << 10;
+/** A backup that loses its snapshot starts again. The last attempt continues without one. */
+const attemptsMax = 3;
 
 type Created = Manifest & {
   readonly bytes: number;
@@ -22,15 +25,21 @@ type Created = Manifest & {
   readonly keptAs: string | undefined;
 };
 
+type Draft = { -readonly [Field in keyof Manifest]: Manifest[Field] };
+
 export function createBackup(job: BackupJob): Promise<Created> {
+  let attempts = 0;
   const create = async (client: Client): Promise<Created> => {
+    attempts += 1;
     const { path, signal, rateLimiter } = job;
     const source = await checkSource(job, client);
-    const manifest = { ...source, keys: 0, buckets: await client.buckets() };
+    const manifest: Draft = { ...source, snapshot: null, keys: 0, buckets: await client.buckets() };
+    const snapshot = snapshotOptions(job, manifest, attempts < attemptsMax);
     async function* lines(): AsyncGenerator<string> {
       const allOwners = !source.degraded;
       let batch = "";
-      for await (const entry of client.exportEntries({ allBuckets: true, allOwners, signal })) {
+      const options = { allBuckets: true, allOwners, snapshot, signal };
+      for await (const entry of client.exportEntries(options)) {
         batch += jsonLine(entry, "text");
         manifest.keys += 1;
         if (rateLimiter?.add([entry.key, ...entry.siblings.map(({ value }) => value)]))
@@ -41,7 +50,10 @@ export function createBackup(job: BackupJob): Promise<Created> {
         job.reportProgress("backed up", manifest.keys, "keys");
       }
       // The scan may have read keys of buckets that were created or dropped while it ran.
-      const buckets = [...manifest.buckets, ...(await client.buckets())];
+      const later = (await client.buckets()).filter(
+        ({ name, consistent }) => consistent || !manifest.snapshot?.buckets.includes(name),
+      );
+      const buckets = [...manifest.buckets, ...later];
       manifest.buckets = [...new Map(buckets.map((bucket) => [bucket.name, bucket])).values()];
       yield batch + manifestLine(manifest);
     }
@@ -68,10 +80,32 @@ export function createBackup(job: BackupJob): Promise<Created> {
     runAuditedJob(client, {
       name: "backup-create",
       subject: { file: resolve(job.path) },
-      run: () => create(client),
+      run: () =>
+        retry(
+          () => create(client),
+          (error) => (isClusterError(error, "SNAPSHOT_UNAVAILABLE") ? 0 : undefined),
+        ),
       summarize: ({ keys, degraded }) => ({ keys, degraded }),
     });
   return withBulkClient(job.invocation, createAudited, "any", { attemptMs });
+}
+
+function snapshotOptions(job: BackupJob, manifest: Draft, mayRestart: boolean): SnapshotOptions {
+  return {
+    onTaken: ({ time, buckets }) => {
+      manifest.snapshot = { takenAt: new Date(time).toISOString(), buckets };
+    },
+    onUnavailable: (error) => {
+      // The scan of all buckets refuses such a token too, and says so.
+      if (error.code === "FORBIDDEN") return;
+      if (manifest.snapshot !== null && mayRestart) {
+        job.warn("SNAPSHOT_LOST", `restarting the backup: ${error.message}`);
+        throw new ClusterError("SNAPSHOT_UNAVAILABLE", error.message);
+      }
+      manifest.snapshot = null;
+      job.warn("NO_SNAPSHOT", `this backup may hold parts of transactions: ${error.message}`);
+    },
+  };
 }
 
 async function checkSource(job: BackupJob, client: Client) {

@@ -43,6 +43,10 @@ const manifestSchema = z.object({
   n: unsigned,
   startedAt: z.iso.datetime(),
   degraded: z.boolean(),
+  snapshot: z
+    .object({ takenAt: z.iso.datetime(), buckets: z.array(z.string()) })
+    .nullable()
+    .default(null),
   keys: unsigned,
   buckets: z.array(
     z

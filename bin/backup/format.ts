@@ -29,6 +29,8 @@ export interface Manifest {
   readonly startedAt: string;
   /** True if only a read quorum was queried, so that acknowledged writes may be missing. */
   readonly degraded: boolean;
+  /** The consistent buckets that are as they were at `takenAt`. Null if the file has no snapshot. */
+  readonly snapshot: { readonly takenAt: string; readonly buckets: readonly string[] } | null;
   readonly keys: number;
   /** The settings of every created bucket, including empty ones. */
   readonly buckets: readonly BucketRecord[];

@@ -13,6 +13,7 @@ import { createBucketWithHint } from "../data/bucket-kinds.ts";
 import { ClusterWriter, consistentValues } from "../data/cluster-writer.ts";
 import { usableHome } from "../data/consistent-buckets.ts";
 import type { BackupReader } from "./file-reader.ts";
+import type { Manifest } from "./format.ts";
 import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
 import { verifySelection } from "./selection.ts";
@@ -48,7 +49,7 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
       },
       run: async () => {
         for (const bucket of buckets) await createBucket(job, client, bucket);
-        return writeEntries(job, reader, client, { n: status.n, isEmpty }, manifest.keys);
+        return writeEntries(job, reader, client, { n: status.n, isEmpty }, manifest);
       },
       summarize: ({ restored }) => ({ restored }),
     });
@@ -168,7 +169,7 @@ async function writeEntries(
   reader: BackupReader,
   client: Client,
   { n, isEmpty }: { readonly n: number; readonly isEmpty: boolean },
-  totalKeys: number,
+  { keys: totalKeys, buckets }: Manifest,
 ) {
   const counts = { imported: 0, expired: 0 };
   // Unless a key is absent, read all n replicas before its write. An interrupted restore may have
@@ -182,13 +183,16 @@ async function writeEntries(
     signal: job.signal,
   });
   const order = new TokenOrder();
+  // The keys of a snapshot come first, in key order.
+  const consistent = new Set(buckets.filter((one) => one.consistent).map(({ name }) => name));
   const addAll = async (): Promise<void> => {
     for await (const entries of reader.entryBatches()) {
       for (const entry of entries) {
         if (job.selectedBuckets?.has(entry.bucket ?? "") === false) continue;
         if (job.rateLimiter?.add([entry.key, entry.value, ...(entry.siblings ?? [])]))
           await job.rateLimiter.wait();
-        if (writer.add(entry, isEmpty && order.advance(entry))) await writer.waitForCapacity();
+        const isNew = isEmpty && !consistent.has(entry.bucket ?? "") && order.advance(entry);
+        if (writer.add(entry, isNew)) await writer.waitForCapacity();
       }
       job.reportProgress("restored", counts.imported, "keys", totalKeys);
     }

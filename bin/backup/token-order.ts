@@ -1,6 +1,6 @@
 /**
  * Shows in constant memory that a key has not occurred earlier in a backup. `backup create` writes
- * each key once, in token order, but a file from another program may repeat a key.
+ * each ordinary key once, in token order, but a file from another program may repeat a key.
  */
 
 import { checkedKey } from "../../src/calls/arguments.ts";

@@ -132,6 +132,19 @@ function printSummary(verb: Verb, job: BackupJob, summary: Summary, ms: number):
   const text =
     `${actions[verb].pastTense} ${job.path} in ${duration(ms)}: ${plural(keys, "key")}${expiries}, ` +
     `settings of ${plural(buckets.length, "bucket")}, ${size(bytes)}\n` +
-    `source: cluster ${clusterId.slice(0, 8)}, n=${n}, at ${startedAt}\n`;
+    `source: cluster ${clusterId.slice(0, 8)}, n=${n}, at ${startedAt}\n` +
+    describeSnapshot(summary);
   return job.invocation.output.result({ file: job.path, ...summary, ms }, text);
+}
+
+/** Says nothing about a backup without consistent buckets. */
+function describeSnapshot({ snapshot, buckets }: Manifest): string {
+  const others = buckets
+    .filter(({ name, consistent }) => consistent && !snapshot?.buckets.includes(name))
+    .map(({ name }) => quote(name));
+  const taken = snapshot
+    ? `snapshot: ${plural(snapshot.buckets.length, "consistent bucket")} at ${snapshot.takenAt}\n`
+    : "";
+  if (others.length === 0) return taken;
+  return `${taken}no snapshot: ${others.join(", ")} may hold parts of transactions\n`;
 }

@@ -1,4 +1,4 @@
-/** export: prints entries in the format that `import` reads. A cluster export is not a snapshot. */
+/** export: prints entries in the format that `import` reads. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { ResolverName } from "../../src/calls/resolvers.ts";
@@ -112,15 +112,27 @@ async function exportCluster(invocation: Invocation): Promise<void> {
     const exported = created.filter(({ name }) => allBuckets || name === bucket);
     const consistent = consistentNames(exported);
     await output.write(formatter.formatHeader(exported));
-    await printLines(output, client.exportEntries({ ...range, bucket, allBuckets }), (entry) => {
-      done += 1;
-      progress.update(() => progressLine(done, started));
-      const isConsistent = consistent.has(entry.bucket);
-      if (allBuckets || options["withSettings"]) return formatter.formatLine(entry, isConsistent);
-      const siblings = resolveForExport(entry.siblings, settings, resolvers, formatter.isTable);
-      const hasBucketTtl = (settings?.ttlMs ?? 0) > 0;
-      return formatter.formatLine({ key: entry.key, siblings, hasBucketTtl }, isConsistent);
-    })
+    const onUnavailable = (error: Error): void => {
+      // The scan of all buckets refuses such a token too, and says so.
+      if (allBuckets && isClusterError(error, "FORBIDDEN")) return;
+      const message = `this export may hold parts of transactions: ${error.message}`;
+      progress.finish();
+      warn(output, { code: "NO_SNAPSHOT", message });
+    };
+    const snapshot = consistent.size > 0 && { onUnavailable };
+    await printLines(
+      output,
+      client.exportEntries({ ...range, bucket, allBuckets, snapshot }),
+      (entry) => {
+        done += 1;
+        progress.update(() => progressLine(done, started));
+        const isConsistent = consistent.has(entry.bucket);
+        if (allBuckets || options["withSettings"]) return formatter.formatLine(entry, isConsistent);
+        const siblings = resolveForExport(entry.siblings, settings, resolvers, formatter.isTable);
+        const hasBucketTtl = (settings?.ttlMs ?? 0) > 0;
+        return formatter.formatLine({ key: entry.key, siblings, hasBucketTtl }, isConsistent);
+      },
+    )
       .catch(async (error: unknown) => {
         if (!isClusterError(error, "QUORUM_UNAVAILABLE") && !isClusterError(error, "READ_TIMEOUT"))
           throw error;

@@ -1,13 +1,20 @@
 /** Lets a node refuse a write before it changes its own state. Not part of the public API. */
 
-/** Key of the method. A symbol keeps it out of the engine's public names. */
+/** Keys of the methods. Symbols keep them out of the engine's public names. */
 export const spaceCheck = Symbol("spaceCheck");
+export const usableSpace = Symbol("usableSpace");
 
 interface HasSpaceCheck {
   [spaceCheck](): void;
+  [usableSpace](): Promise<number>;
 }
 
 /** Throws DISK_FULL if the engine would refuse a put that does not use the reserved space. */
 export function checkSpaceForPut(engine: object): void {
   (engine as HasSpaceCheck)[spaceCheck]();
+}
+
+/** Returns the free bytes beyond the reserve, or Infinity if they cannot be measured. */
+export function measureUsableSpace(engine: object): Promise<number> {
+  return (engine as HasSpaceCheck)[usableSpace]();
 }

@@ -6,6 +6,7 @@
 import type { Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { type KeyBounds, type KeyRange, rangeAfter } from "../core/base/key-range.ts";
+import type { SnapshotPlan } from "../core/base/snapshot.ts";
 import type { CommandOf } from "../core/commands.ts";
 import { supports } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
@@ -25,14 +26,18 @@ export interface PageBounds {
 }
 
 export function keyOrderCommand(
-  listing: PageContent & { readonly range: KeyRange; readonly reverse: boolean },
+  listing: PageContent & {
+    readonly range: KeyRange;
+    readonly reverse: boolean;
+    readonly snapshot?: SnapshotPlan | undefined;
+  },
   after: Key | undefined,
   bounds: PageBounds,
 ): CommandOf<"range"> {
-  const { bucket, reverse, keysOnly = false, wantsContexts } = listing;
+  const { bucket, reverse, keysOnly = false, wantsContexts, snapshot } = listing;
   const range =
     after === undefined ? listing.range : rangeAfter(listing.range, after.bytes, reverse);
-  return { kind: "range", bucket, range, reverse, keysOnly, wantsContexts, ...bounds };
+  return { kind: "range", bucket, range, reverse, keysOnly, wantsContexts, snapshot, ...bounds };
 }
 
 export function tokenOrderCommand(

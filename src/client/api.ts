@@ -6,6 +6,7 @@
  * whether a write took effect. A key or value of the wrong type causes a `TypeError` with the code
  * INVALID_ARGUMENT.
  */
+
 import type {
   DELETE,
   ModifyFunction,
@@ -23,7 +24,7 @@ import type { Context } from "../calls/context.ts";
 import type { DroppedBucket } from "../calls/drop-bucket.ts";
 import type { ResolverName } from "../calls/resolvers.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
-import type { Applied, ClusterCode } from "../errors.ts";
+import type { Applied, ClusterCode, ClusterError } from "../errors.ts";
 
 export type { DroppedBucket };
 
@@ -465,6 +466,22 @@ export interface ExportOptions extends OrderedScanOptions {
    * QUORUM_UNAVAILABLE if an owner is down or rebuilding. Default: false.
    */
   readonly allOwners?: boolean | undefined;
+  /**
+   * Reads the consistent buckets as they were at one instant, with whole transactions. They come
+   * first, each in key order. Needs cluster protocol 5, and a token that is not limited to prefixes.
+   * Finish or leave the loop to release the snapshot. Default: false.
+   */
+  readonly snapshot?: boolean | SnapshotOptions | undefined;
+}
+
+export interface SnapshotOptions {
+  /** Called before the first entry, unless no consistent bucket is exported. `time` is in Unix ms. */
+  readonly onTaken?: ((snapshot: { time: number; buckets: string[] }) => void) | undefined;
+  /**
+   * Called if no snapshot is possible, or if it is lost. Unless it throws, the export continues with
+   * current values. Default: the export fails, usually with SNAPSHOT_UNAVAILABLE.
+   */
+  readonly onUnavailable?: ((error: ClusterError) => void) | undefined;
 }
 
 export interface ExportedEntry {

@@ -222,8 +222,11 @@ export function silentNodeError(): ClusterError {
 }
 
 export function hasSideEffects({ request: { command } }: Call): boolean {
-  return command.kind === "admin" ? command.name !== "scan-buckets" : !isReadOnly(command);
+  return command.kind === "admin" ? !readingAdminCommands.test(command.name) : !isReadOnly(command);
 }
+
+/** A snapshot that was opened twice expires unused. */
+const readingAdminCommands = /^(scan-buckets$|snapshot-)/;
 
 export function connectionLostFailure(call: Call, message: string): Failed {
   const applied = hasSideEffects(call) ? "maybe" : "no";

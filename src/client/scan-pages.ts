@@ -5,6 +5,7 @@ import { retry } from "../calls/retry.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import type { KeyRange } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
+import type { SnapshotPlan } from "../core/base/snapshot.ts";
 import type { Command, PageEntry, ResultOf } from "../core/commands.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
@@ -28,6 +29,10 @@ export interface ScanSpec {
   readonly namesOnly?: boolean;
   /** If true, each page is read from every owner. Only for scans of all buckets. */
   readonly allOwners?: boolean | undefined;
+  /** Only for scans of all buckets. */
+  readonly skippedBuckets?: readonly string[];
+  /** Only for scans in key order. */
+  readonly snapshot?: SnapshotPlan;
   /** Asks the node to omit values. A protocol 1 node sends them anyway. */
   readonly keysOnly?: boolean;
   /** Asks the node for each entry's signed context. Nodes before release 0.4.0 send none. */
@@ -112,12 +117,20 @@ function prefetch(page: Promise<Page>): Promise<Page> {
 }
 
 function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: Key): Command {
-  const { bucket, prefix, namesOnly, allOwners } = scan;
+  const { bucket, prefix, namesOnly, allOwners, skippedBuckets: skipped } = scan;
   if (bucket !== undefined)
     return tokenOrderCommand({ ...scan, bucket }, { partition, after }, { limit, deadlineMs: 0 });
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
   const cursor = after && { bucket: after.bucket, key: hex(after.bytes) };
-  const args = { partition, after: cursor, limit, prefix: hex(prefix), namesOnly, allOwners };
+  const args = {
+    partition,
+    after: cursor,
+    limit,
+    prefix: hex(prefix),
+    namesOnly,
+    allOwners,
+    skipped,
+  };
   return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };
 }
 

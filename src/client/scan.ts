@@ -24,6 +24,7 @@ import type {
   OrderedScanOptions,
   ResumableScan,
   ScanOptions,
+  SnapshotOptions,
 } from "./api.ts";
 import {
   checkBucket,
@@ -44,6 +45,7 @@ import {
   type ScanSpec,
   tokenOrderPages,
 } from "./scan-pages.ts";
+import { snapshotPages } from "./snapshot.ts";
 
 /** An export cannot resume, so it requests a page that timed out again, up to this many times. */
 const exportRetries = 2;
@@ -100,14 +102,33 @@ export function exportEntries(
   if (allBuckets && spec.needsKeyOrder)
     throw invalidArgument("gt, gte, lt, lte and reverse apply to one bucket; omit allBuckets");
   const scan = { ...spec, allOwners, retries: exportRetries };
-  return toExportedEntries(
-    scan.bucket === undefined
-      ? tokenOrderPages(deps, scan)
-      : bucketPages(deps, scan, scan.bucket, { order: "key", after: undefined }),
-  );
+  const snapshot = checkedSnapshot(options.snapshot);
+  const currentPages = (one: ScanSpec): Pages =>
+    one.bucket === undefined
+      ? tokenOrderPages(deps, one)
+      : bucketPages(deps, one, one.bucket, { order: "key", after: one.after });
+  const pages =
+    snapshot && scan.limit > 0
+      ? snapshotPages(deps, scan, snapshot, currentPages)
+      : currentPages(scan);
+  return toExportedEntries(pages, scan.limit);
 }
 
-async function* toExportedEntries(pages: Pages): AsyncGenerator<ExportedEntry> {
+function checkedSnapshot(option: ExportOptions["snapshot"]): SnapshotOptions | undefined {
+  if (typeof option !== "object" || option === null)
+    return checkedFlag("snapshot", option) ? {} : undefined;
+  for (const [name, value] of Object.entries(option)) {
+    const isKnown = name === "onTaken" || name === "onUnavailable";
+    if (!isKnown || (value !== undefined && typeof value !== "function"))
+      throw invalidArgument(
+        `snapshot.${name} is invalid; pass the functions onTaken and onUnavailable`,
+      );
+  }
+  return option;
+}
+
+async function* toExportedEntries(pages: Pages, limit: number): AsyncGenerator<ExportedEntry> {
+  let count = 0;
   for await (const entries of pages) {
     for (const { key, versions } of entries) {
       const siblings = oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
@@ -117,6 +138,7 @@ async function* toExportedEntries(pages: Pages): AsyncGenerator<ExportedEntry> {
         actor: dot.actor,
       }));
       yield { bucket: key.bucket, key: copyForCaller(key.bytes), siblings };
+      if (++count === limit) return;
     }
   }
 }

@@ -5,6 +5,7 @@ import type { Failed } from "./base/failure.ts";
 import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
+import type { SnapshotPlan } from "./base/snapshot.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { KeyOperation, OperationResult } from "./updates/atomic.ts";
 import type { RedisAtomic, RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
@@ -115,6 +116,8 @@ export type Command =
   /** One page of a key range, in key order. Needs protocol 3. */
   | ({
       readonly kind: "range";
+      /** Reads this snapshot. The page then includes the locks of transactions. Needs protocol 5. */
+      readonly snapshot?: SnapshotPlan | undefined;
       readonly wantsContexts?: boolean | undefined;
       /** Makes the listing ask a majority in this data centre, and include deleted keys. */
       readonly watchDc?: string | undefined;
@@ -296,7 +299,7 @@ export const commandTraits = {
     access: "read",
     hedge: "if-silent",
     ops: ["scan"],
-    protocol: ({ watchDc }) => (watchDc === undefined ? 3 : 4),
+    protocol: ({ watchDc, snapshot }) => (snapshot ? 5 : watchDc === undefined ? 3 : 4),
   },
   // The request metrics omit polls, because their wait is not latency.
   changes: { access: "read", hedge: "never", ops: [], protocol: () => 4 },

@@ -215,9 +215,16 @@ export type StoreWork =
   | {
       readonly kind: "range";
       readonly query: RangeQuery;
+      /** The handle of the engine snapshot to read. Default: the current data. */
+      readonly snapshot?: number | undefined;
       readonly partitions: readonly Partition[];
       readonly bytes: number;
     }
+  /** Takes an engine snapshot, which has every durable write. Outcome: `snapshot`. */
+  | { readonly kind: "open-snapshot"; readonly handle: number }
+  /** Fails if the snapshot is closed, or should be to free disk space. Outcome: `durable`. */
+  | { readonly kind: "check-snapshot"; readonly handle: number }
+  | { readonly kind: "close-snapshot"; readonly handle: number }
   /** Reads the change log. The outcome, `changes`, may wait for a change or for `end-poll`. */
   | { readonly kind: "changes"; readonly poll: Poll; readonly ring: RingView }
   /** Answers the watch's waiting poll. Outcome: `durable`. */
@@ -341,6 +348,8 @@ export type StoreOutcome =
       readonly diskFull: boolean;
       readonly damagedTables?: readonly DamagedTable[] | undefined;
     }
+  /** `rounds` has the tombstone GC round of each partition. */
+  | { readonly kind: "snapshot"; readonly rounds: readonly number[] }
   | { readonly kind: "value-search"; readonly hasValue: boolean }
   | { readonly kind: "scrubbed"; readonly report: ScrubReport }
   | { readonly kind: "buckets"; readonly names: readonly string[]; readonly complete: boolean }
@@ -451,6 +460,10 @@ export type Notice =
   | { readonly kind: "condition-refused" }
   /** This node finished or aborted a transaction whose lock had become stale. */
   | { readonly kind: "transaction-recovered" }
+  /** This node withheld the acknowledgements of consistent writes for a snapshot. */
+  | { readonly kind: "snapshot-hold"; readonly ms: Millis }
+  /** This node closed a snapshot before its client did. */
+  | { readonly kind: "snapshot-dropped"; readonly why: string }
   /** The change log lacked the position of a poll. */
   | { readonly kind: "watch-gap" }
   | { readonly kind: "hedged"; readonly node: NodeId }

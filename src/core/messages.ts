@@ -88,6 +88,8 @@ type ReplicaBody =
   | {
       readonly kind: "range";
       readonly query: RangeQuery;
+      /** The handle of the engine snapshot to read. Needs protocol 5. */
+      readonly snapshot?: number | undefined;
       readonly partitions: readonly Partition[];
     }
   | {

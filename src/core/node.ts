@@ -67,6 +67,7 @@ import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
 import { unionOf } from "./ring/check-ring.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
+import type { LocalSnapshots } from "./snapshots/local-snapshots.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
 import { Transactions } from "./transactions/transactions.ts";
 import { valueEvaluator } from "./updates/evaluator.ts";
@@ -317,6 +318,7 @@ export class Node implements EffectSink {
       expectForcedGeneration: (generation) => this.#epochs.recovery.expectGeneration(generation),
       transfers: () => this.#rebalancer.transfers.report(),
       promises: this.#consistentKeys.promises,
+      snapshots: this.#consistentKeys.snapshots,
       transferLimit: this.#rebalancer.transfers,
       gcReport: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
@@ -348,6 +350,10 @@ export class Node implements EffectSink {
   /** The number of partitions whose consistent keys this node leads. */
   get leaderCount(): number {
     return this.#consistentKeys.leaderCount;
+  }
+
+  get snapshots(): Pick<LocalSnapshots, "openCount" | "heldMs"> {
+    return this.#consistentKeys.snapshots;
   }
 
   /** The number of watches that follow this node's change log. */

@@ -283,6 +283,7 @@ export class Driver {
       // A "forgotten" notice means that the node's data directory was replaced by an older copy.
       case "forgotten":
       case "moves-stuck":
+      case "snapshot-dropped":
       case "clock-stepped":
         log.warn(`node.${kind}`, fields);
         break;

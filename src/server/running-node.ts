@@ -310,6 +310,8 @@ export class NodeServer implements RunningNode {
         leaderChanges: counters.notices.get("elected") ?? 0,
         conditionsRefused: counters.notices.get("condition-refused") ?? 0,
         transactionsRecovered: counters.notices.get("transaction-recovered") ?? 0,
+        snapshotsOpen: core.snapshots.openCount,
+        snapshotHoldSeconds: core.snapshots.heldMs / 1_000,
         watches: core.watchCount,
         watchGaps: counters.notices.get("watch-gap") ?? 0,
       }),

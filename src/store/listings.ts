@@ -4,13 +4,13 @@
  */
 
 import { prefixEnd } from "../../native-free-engine/base/bytes.ts";
-import type { Scan } from "../../native-free-engine/index.ts";
+import type { Scan, Snapshot } from "../../native-free-engine/index.ts";
 import { getDirect } from "../../native-free-engine/online-repair.ts";
 import { hasOwnToken, type Key, keyOf, partitionOf } from "../core/base/key.ts";
 import { pageKeysMax } from "../core/base/limits.ts";
 import { matchesFilter, type ScanFilter } from "../core/base/scan-filter.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
-import { applyWatermark } from "../core/versions/gc-watermark.ts";
+import { applyWatermark, type GcWatermark } from "../core/versions/gc-watermark.ts";
 import { type Entry, isEmpty, isExpired } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import {
@@ -24,7 +24,15 @@ import { decodeKeyOrThrow } from "./pages.ts";
 import { withoutValues } from "./record.ts";
 import type { StoreContext } from "./store-context.ts";
 
+/** An engine snapshot, and each partition's GC watermark at that time. */
+export interface PastState {
+  readonly snapshot: Snapshot;
+  readonly watermarks: readonly GcWatermark[];
+}
+
 interface Listing {
+  /** Default: the current data. */
+  readonly past?: PastState | undefined;
   /** Yields engine keys. */
   readonly scan: Scan;
   /** Returns the header of the key's record, or no bytes if the record must be read. */
@@ -43,23 +51,29 @@ const readBytesMax = 16 << 20;
 const keysPerReadMax = 64;
 const noBytes = new Uint8Array(0);
 
-/** Reads one page of a key range from the key index. */
-export async function readRangePage(
-  context: StoreContext,
-  { query, partitions, bytes }: StoreWorkOf<"range">,
-): Promise<StoreOutcome> {
+export function checkIndexComplete(context: StoreContext): void {
   const { state } = context.index;
   if (state !== "complete") {
     const code = state === "building" ? "INDEX_BUILDING" : "NOT_READY";
     throw new ClusterError(code, `the node is ${state} its key index`);
   }
+}
+
+/** Reads one page of a key range from the key index. */
+export async function readRangePage(
+  context: StoreContext,
+  { query, partitions, bytes }: StoreWorkOf<"range">,
+  past?: PastState,
+): Promise<StoreOutcome> {
+  if (past === undefined) checkIndexComplete(context);
   const { bucket, range, reverse, keysOnly, limit } = query;
   const prefix = indexPrefixOf(bucket);
   const gte = Buffer.concat([prefix, range.gte]);
   const lt = range.lt === undefined ? prefixEnd(prefix) : Buffer.concat([prefix, range.lt]);
   const wanted = new Set(partitions);
   const page = await readPage(context, {
-    scan: context.engine.scan({ gte, lt, reverse, values: keysOnly }),
+    past,
+    scan: context.engine.scan({ gte, lt, reverse, values: keysOnly, snapshot: past?.snapshot }),
     // A quarantine of a blob file can remove a record and leave its index entry.
     headerOf: (key, header) =>
       header.length === 0
@@ -106,10 +120,12 @@ export async function readFilteredPage(
 
 async function readPage(
   { engine, decode, watermarks, partitions, clock }: StoreContext,
-  { scan, headerOf, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
+  { past, scan, headerOf, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
 ): Promise<{ entries: Entry[]; isEnd: boolean; scannedTo: Key | undefined }> {
   const entries: Entry[] = [];
   const now = clock.now();
+  const read = (engineKey: Uint8Array): ReturnType<typeof getDirect> =>
+    past ? engine.get(engineKey, { snapshot: past.snapshot }) : getDirect(engine, engineKey);
   let [liveKeys, examinedKeys, sentBytes, readBytes] = [0, 0, 0, 0];
   let scannedTo: Key | undefined;
   try {
@@ -127,11 +143,11 @@ async function readPage(
         // would add a quarter to the CPU time of small ones.
         let header = keysOnly ? headerOf(key, pairs[at]![1]) : noBytes;
         if (header instanceof Promise) header = await header;
-        let record =
-          header.length > 0 ? header : getDirect(engine, encodeRecordKey(key, selfTarget));
+        let record = header.length > 0 ? header : read(encodeRecordKey(key, selfTarget));
         if (record instanceof Promise) record = await record;
         if (record === undefined) continue;
-        const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
+        const partition = partitionOf(key, partitions);
+        const watermark = past?.watermarks[partition] ?? watermarks.effectiveAt(partition, now);
         const versions = applyWatermark(decode(record), watermark);
         // Tombstones are sent too, because another replica may still have the deleted value.
         if (isEmpty(versions)) continue;

@@ -34,6 +34,7 @@ import { PageReader } from "./pages.ts";
 import { StoreReader } from "./reads.ts";
 import { RecordStore } from "./record-store.ts";
 import { scanBatches } from "./scan-batches.ts";
+import { StoreSnapshots } from "./snapshots.ts";
 import { StartupScan } from "./startup-scan.ts";
 import { storeBytesOf } from "./store-bytes.ts";
 import type { StoreClock, StoreContext } from "./store-context.ts";
@@ -109,6 +110,7 @@ export class Store {
   readonly #writer: StoreWriter;
   readonly #reader: StoreReader;
   readonly #pageReader: PageReader;
+  readonly #snapshots: StoreSnapshots;
   /** Undefined if the store loaded the summary of a clean stop. */
   readonly #startupScan: StartupScan | undefined;
   readonly #summaryStoreBytesMin: number;
@@ -172,6 +174,7 @@ export class Store {
     this.#writer = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
     this.#reader = new StoreReader({ records, outcomes, ...context });
     this.#pageReader = new PageReader(context);
+    this.#snapshots = new StoreSnapshots(context);
     this.#startupScan = loadSummary(context)
       ? undefined
       : new StartupScan({
@@ -230,6 +233,11 @@ export class Store {
     return this.#startupScan?.hasCountedAllHints !== false && this.#context.index.isIdle;
   }
 
+  /** Call before a quarantine, which may remove overwritten values that a snapshot still reads. */
+  closeSnapshots(): Promise<void> {
+    return this.#snapshots.closeAll();
+  }
+
   /** Rejects new work and waits for pending writes and GC. The engine stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
@@ -239,6 +247,7 @@ export class Store {
     await this.#startupScan?.done;
     await this.#gc.idle();
     await this.#writer.idle();
+    await this.closeSnapshots();
   }
 
   /** Closes the store, and prepares a fast start. Close the engine next, without another write. */
@@ -353,7 +362,16 @@ export class Store {
         if (work.filter !== undefined) return readFilteredPage(this.#context, work, work.filter);
         return this.#pageReader.readPartitionPage(work);
       case "range":
+        if (work.snapshot !== undefined) return this.#snapshots.read(work.snapshot, work);
         return readRangePage(this.#context, work);
+      case "open-snapshot":
+        return this.#snapshots.open(work.handle);
+      case "check-snapshot":
+        await this.#snapshots.check(work.handle);
+        return { kind: "durable" };
+      case "close-snapshot":
+        await this.#snapshots.close(work.handle);
+        return { kind: "durable" };
       case "load-meta":
         return { kind: "meta", bytes: await this.#context.engine.get(metaKey(work.name)) };
       case "save-meta":

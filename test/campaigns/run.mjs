@@ -5,6 +5,7 @@ import { execSync } from "node:child_process";
 const usingBuild = {
   adversary: "./adversary.mjs",
   "backup-memory": "./backup-memory.mjs",
+  backups: "./transfers/backups.mjs",
   "blob-get": "./blob-get.mjs",
   "blob-threshold": "./blob-threshold.mjs",
   compression: "./compression.mjs",

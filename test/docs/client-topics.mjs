@@ -22,7 +22,7 @@ export const clientTopics = [
   [
     "Buckets and sessions",
     names(`Client BucketOptions NamedBucket Session BucketProperties NewBucketProperties BucketRecord
-      DroppedBucket ExportOptions ExportedEntry ExportedSibling`),
+      DroppedBucket ExportOptions SnapshotOptions ExportedEntry ExportedSibling`),
   ],
   ["Errors", names("ClusterError isClusterError Applied")],
   [

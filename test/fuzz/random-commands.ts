@@ -190,6 +190,9 @@ const adminSamples: readonly (readonly [names: string, valid: object])[] = [
   ["locate versions", { bucket: "locks", key: "61" }],
   [
     "scan-buckets",
+    "snapshot-open",
+    "snapshot-renew",
+    "snapshot-close",
     {
       partition: 0,
       limit: 2,

@@ -169,7 +169,7 @@ export function chooseSituation(options: RunOptions): Situation {
 
   // Most faults are in few seeds, and would otherwise never meet the rare operations.
   const usesAllOperations = focus !== undefined || planned.length > faultNames.length / 3;
-  // Transfers create a consistent bucket, and some runs must have none.
+  // Transfers and snapshots create a consistent bucket, and some runs must have none.
   const hasConsistent = buckets.includes("consistent") || buckets.includes("redis");
   const operations = override(operationNames, [
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
@@ -177,7 +177,9 @@ export function chooseSituation(options: RunOptions): Situation {
     ...subset(["increment", "drop-bucket", "atomic"], 50),
   ])
     .filter((name) =>
-      name === "transfer" ? hasConsistent : !isConsistent || !ordinaryOnly.includes(name),
+      name === "transfer" || name === "snapshot"
+        ? hasConsistent
+        : !isConsistent || !ordinaryOnly.includes(name),
     )
     // A backup would copy the large values several times a second.
     .filter((name) => !hasLoad || name !== "backup");

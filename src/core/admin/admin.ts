@@ -36,6 +36,7 @@ const passedTimeFraction = 0.75;
 export type AdminDeps = Omit<
   CommandDeps & AnswerDeps,
   | "runSurvey"
+  | "ask"
   | "collectReports"
   | "announceGeneration"
   | "waitForEpoch"
@@ -63,6 +64,7 @@ export class Admin {
       ...deps,
       now: () => this.#now,
       propose: this.#propose,
+      ask: (...args) => this.#surveys.ask(...args),
       runSurvey: this.#runSurvey,
       collectReports: this.#collectReports,
       announceGeneration: this.#announceGeneration,

@@ -7,6 +7,7 @@ import type { Member, RingState } from "../ring/ring-state.ts";
 import type { BucketDeps } from "./buckets.ts";
 import type { AdminArguments, AdminRequest } from "./handler.ts";
 import type { MembershipDeps } from "./membership.ts";
+import type { OpenSnapshotDeps } from "./open-snapshot.ts";
 import type { ScanDeps } from "./scan-buckets.ts";
 import type { StatusDeps } from "./status.ts";
 import { selectMembers } from "./storage.ts";
@@ -37,7 +38,12 @@ export interface AdminCommandEntry<Reply = object> {
 
 type Handler<Reply> = (deps: CommandDeps, request: AdminRequest<Reply>) => void;
 
-export interface CommandDeps extends MembershipDeps, BucketDeps, StatusDeps, ScanDeps {
+export interface CommandDeps
+  extends MembershipDeps,
+    BucketDeps,
+    StatusDeps,
+    ScanDeps,
+    OpenSnapshotDeps {
   shareScripts(request: AdminRequest<ScriptsAnswer>): void;
   /** Sends the question to the live `recipients` (default: all) and passes the answers to `done`. */
   runSurvey<Question extends SurveyQuestion>(

@@ -31,6 +31,7 @@ import {
   handlePlan,
   handleRingForce,
 } from "./membership.ts";
+import { openSnapshot } from "./open-snapshot.ts";
 import { transfersReply } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
 import { buildStatus } from "./status.ts";
@@ -39,6 +40,12 @@ import type { ScriptsAnswer } from "./survey-schema.ts";
 import { parseQuestion, previousStatusOf } from "./survey-schema.ts";
 
 const scrubFeature = { feature: "storageSurveys", unsupportedCode: "NOT_READY" } as const;
+/** A snapshot delays the writes of all consistent buckets, and a lock has the values of other keys. */
+const snapshotAccess = {
+  role: "read",
+  unscopedAction: "use snapshots",
+  feature: "snapshots",
+} as const;
 
 const adminCommands = {
   // The cluster's state.
@@ -133,6 +140,9 @@ const adminCommands = {
     }),
   },
   "scan-buckets": { role: "read", unscopedAction: "scan all buckets", run: scanBuckets },
+  "snapshot-open": { ...snapshotAccess, run: openSnapshot },
+  "snapshot-renew": { ...snapshotAccess, run: snapshotSurvey("renew") },
+  "snapshot-close": { ...snapshotAccess, run: snapshotSurvey("close") },
 
   // Maintenance.
   repair: {
@@ -241,6 +251,15 @@ function storageSurvey({ compact }: { compact: boolean }) {
     question: () => ({ ask: "storage", compact }),
     recipients: ({ state, args }) => selectMembers(state, args["node"]),
     reply: (reports, { recipients }) => storageReply(recipients, reports),
+  });
+}
+
+function snapshotSurvey(step: "renew" | "close") {
+  return survey({
+    question: ({ args, state }) =>
+      parseQuestion("snapshot", { step, id: args["id"], epoch: state.epoch }) ??
+      failed("INVALID_ARGUMENT", '"id" must be the number that "snapshot-open" returned'),
+    reply: () => ({}),
   });
 }
 

@@ -6,12 +6,13 @@
 
 import { failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import { bucketsMax } from "../base/limits.ts";
 import type { Result, ResultCallback } from "../commands.ts";
 import type { ScanCommand } from "../pages/scan.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
 import { type AdminRequest, isObject } from "./handler.ts";
 import { keyFromHex } from "./report.ts";
-import { isBucket, isHexKey } from "./survey-schema.ts";
+import { isBucket, isBucketList, isHexKey } from "./survey-schema.ts";
 
 export interface ScanDeps {
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
@@ -22,14 +23,16 @@ export function scanBuckets(
   deps: ScanDeps,
   { now, deadlineMs, args, answer }: AdminRequest<Result>,
 ): void {
-  const { partition, limit, after, prefix = "", namesOnly } = args;
+  const { partition, limit, after, prefix = "", namesOnly, skipped } = args;
   if (
     typeof partition !== "number" ||
     typeof limit !== "number" ||
     !(prefix === "" || isHexKey(prefix)) ||
+    !(skipped === undefined || (isBucketList(skipped) && skipped.length <= bucketsMax)) ||
     !(after === undefined || isCursor(after))
   ) {
-    const optional = "optionally prefix (hex) and after ({bucket, key in hex})";
+    const optional =
+      "optionally prefix (hex), skipped (bucket names) and after ({bucket, key in hex})";
     answer(failed("INVALID_ARGUMENT", `"scan-buckets" takes partition, limit and ${optional}`));
     return;
   }
@@ -38,6 +41,7 @@ export function scanBuckets(
     allBuckets: true,
     allOwners: args["allOwners"] === true,
     bucket: "",
+    skipped: skipped && new Set(skipped),
     partition,
     after: after === undefined ? undefined : keyFromHex(after.bucket, after.key),
     prefix: keyFromHex("", prefix).bytes,

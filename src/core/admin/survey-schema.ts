@@ -14,6 +14,12 @@ import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
 import type { WireFailure } from "../protocol/failure.ts";
 import { findBucket, validateBucketName } from "../ring/buckets.ts";
+import {
+  type LocalSnapshots,
+  type SnapshotQuestion,
+  type SnapshotReport,
+  snapshotSteps,
+} from "../snapshots/local-snapshots.ts";
 import type { GcReport } from "../tombstone-gc/collector.ts";
 import type { Ballot } from "../versions/ballots.ts";
 import type { ActivityQuestion, ActivityReport } from "./activity.ts";
@@ -64,6 +70,7 @@ export interface AnswerDeps extends ReportDeps {
    */
   expectForcedGeneration(generation: number): void;
   gcReport(): GcReport;
+  readonly snapshots: Pick<LocalSnapshots, "answer">;
   readonly promises: Pick<Promises, "highest" | "raiseAllAbove">;
   /** Runs anti-entropy on the partitions with all live replicas. */
   repair(done: (outcome: RepairTotals) => void, partitions: readonly Partition[]): void;
@@ -132,6 +139,7 @@ interface QuestionTypes {
   /** `compact` starts a full compaction before the report. */
   storage: [{ readonly compact: boolean }, StorageReport];
   scripts: [ScriptsQuestion, ScriptsAnswer];
+  snapshot: [SnapshotQuestion, SnapshotReport];
   cleanup: [object, GcReport];
   command: [PassedCommand, ResultOf<"answer"> | WireFailure];
   epoch: [{ readonly epoch: number }, { readonly epoch: number }];
@@ -347,6 +355,16 @@ export const questions: {
     }),
     answer: ({ scriptCache }, question, reply) => reply(scriptCache?.answer(question) ?? null),
     isAnswer: fields({ sources: listOf(isScript), missing: optional(listOf(isString)) }),
+  },
+  snapshot: {
+    isValid: fields({ step: oneOf(...snapshotSteps), id: isNonNegative, epoch: isNonNegative }),
+    answer: (deps, question, reply) => deps.snapshots.answer(deps.now(), question, reply),
+    isAnswer: fields({
+      id: isNonNegative,
+      refusal: optional(isString),
+      handle: isNonNegative,
+      rounds: listOf(nullable(isNonNegative)),
+    }),
   },
   cleanup: {
     answer: (deps, _, reply) => reply(deps.gcReport()),

@@ -55,6 +55,7 @@ export const clusterCodes = {
     "no",
     "key order is unavailable until upgraded nodes have indexed their keys",
   ),
+  SNAPSHOT_UNAVAILABLE: info(6, "no", "too few owners could take a snapshot, or still have it"),
   HINTS_FULL: info(6, "no", "the hint quota of an unreachable owner is full"),
   DISK_FULL: info(6, "no", "too little free space to accept writes safely"),
   WRITE_TIMEOUT: info(7, "maybe", "too few replicas acknowledged in time"),

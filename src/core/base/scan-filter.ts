@@ -7,10 +7,13 @@ export interface ScanFilter {
   /** Undefined selects all buckets. */
   readonly bucket: string | undefined;
   readonly prefix: Uint8Array;
+  /** Buckets to omit. Sent from protocol 5. */
+  readonly skipped?: ReadonlySet<string> | undefined;
   /** Replaces each value with an empty one. */
   readonly keysOnly: boolean;
 }
 
-export function matchesFilter(key: Key, { bucket, prefix }: ScanFilter): boolean {
+export function matchesFilter(key: Key, { bucket, prefix, skipped }: ScanFilter): boolean {
+  if (skipped?.has(key.bucket)) return false;
   return (bucket === undefined || key.bucket === bucket) && hasPrefix(key.bytes, prefix);
 }

@@ -3,6 +3,7 @@
  * saves a higher one before it replies. A leader that has lost its majority can therefore neither
  * write nor confirm a read.
  */
+
 import { setBounded } from "../base/bounded-map.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { unresponsiveMs } from "../base/timeouts.ts";
@@ -11,6 +12,7 @@ import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { errorCodeOf } from "../pages/page-replica.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
+import type { LocalSnapshots } from "../snapshots/local-snapshots.ts";
 import { type Ballot, fenceAbove, leaderOf, noBallot } from "../versions/ballots.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import type { Promises } from "./promises.ts";
@@ -18,6 +20,7 @@ import type { Promises } from "./promises.ts";
 export interface AcceptorDeps extends NodeContext {
   readonly promises: Promises;
   readonly probes: OwnerProbes;
+  readonly snapshots: Pick<LocalSnapshots, "withheld">;
   /** True if this node has every write and promise that it acknowledged for the partition. */
   isComplete(partition: Partition): boolean;
   /** The watermark may be outdated, because the leader compares the GC rounds of the replies. */
@@ -61,7 +64,7 @@ export class BallotAcceptor {
   }
 
   get isDrained(): boolean {
-    return this.#pendingStoreOps === 0;
+    return this.#pendingStoreOps === 0 && !this.#deps.snapshots.withheld?.length;
   }
 
   serve(now: Millis, from: NodeId, requests: readonly BallotRequest[], send: ReplySink): void {
@@ -180,7 +183,9 @@ export class BallotAcceptor {
           reason.kind === "failed" ? reason.code : reason.kind,
         );
       }
-      send(now, replies);
+      const { withheld } = this.#deps.snapshots;
+      if (withheld === undefined || outcome.rejected.length === requests.length) send(now, replies);
+      else withheld.push((later) => send(later, replies));
     });
   }
 

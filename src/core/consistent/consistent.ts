@@ -1,4 +1,5 @@
 /** Connects the state machines of consistent buckets. docs/architecture.md describes the protocol. */
+
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { frameBytesTarget } from "../base/limits.ts";
 import type { BallotReply, MessageOf } from "../messages.ts";
@@ -6,6 +7,7 @@ import type { NodeContext, ReplicaStateView, UnfencedRebuild } from "../node-con
 import type { KeyTask } from "../requests/key-queues.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
 import type { RingView } from "../ring/ring.ts";
+import { LocalSnapshots } from "../snapshots/local-snapshots.ts";
 import { BallotAcceptor } from "./acceptor.ts";
 import { Elections } from "./elections.ts";
 import { Leader, type LeaderDeps } from "./leader.ts";
@@ -28,6 +30,7 @@ export interface ConsistentDeps
 }
 
 export class ConsistentKeys {
+  readonly snapshots: LocalSnapshots;
   readonly #deps: ConsistentDeps;
   readonly #promises: Promises;
   readonly #acceptor: BallotAcceptor;
@@ -48,7 +51,12 @@ export class ConsistentKeys {
     const promises = new Promises(deps);
     this.#deps = deps;
     this.#promises = promises;
+    this.snapshots = new LocalSnapshots({
+      isComplete: (partition) => isComplete(partition) && deps.isWatermarkInstalled(partition),
+      ...deps,
+    });
     this.#acceptor = new BallotAcceptor({
+      snapshots: this.snapshots,
       promises,
       isComplete,
       stepDown: (...args) => this.#elections.stepDown(...args),
@@ -130,6 +138,7 @@ export class ConsistentKeys {
   }
 
   tick(now: Millis): void {
+    this.snapshots.tick(now);
     this.#rounds.checkAll(now);
     this.#elections.answerClaims(now);
     this.#leader.retryParked();

@@ -29,6 +29,8 @@ export interface MergePagesOptions {
   readonly keysOnly?: boolean | undefined;
   /** Also lists the keys that are deleted or have expired. Default: false. */
   readonly withDeleted?: boolean;
+  /** The pages come from snapshots of a consistent bucket. A locked entry keeps its lock. */
+  readonly isSnapshot?: boolean;
   readonly now: Millis;
 }
 
@@ -68,12 +70,16 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     }
     last = key;
     const consistency = options.consistentBuckets?.get(key.bucket);
-    const isConsistent = consistency !== undefined && !consistency.pending;
+    const isConsistent = options.isSnapshot || (consistency !== undefined && !consistency.pending);
     if (isConsistent) versions = withOneValue(versions);
     const isLocked = isConsistent && lockSiblingOf(versions) !== undefined;
     const visible = withoutHidden(versions, { now, resolver });
     const isListed = visible.siblings.length > 0 || options.withDeleted === true || isLocked;
     if (!isListed || options.isWanted?.(key) === false || !hasOwnToken(key)) continue;
+    if (isLocked && options.isSnapshot) {
+      merged.push({ key, versions });
+      continue;
+    }
     // A watcher reads every listed key itself.
     if (isLocked && !options.withDeleted) lockedAt.push(merged.length);
     merged.push({ key, versions: options.keysOnly ? noVersions : visible });

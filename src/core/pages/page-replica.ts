@@ -42,16 +42,24 @@ export function servePartitionPage(
 export function serveRangePage(
   { effects, ring, replicaState, watermarks }: ReplicaDeps,
   from: NodeId,
-  { request, query, partitions: requested }: MessageOf<"range">,
+  { request, query, partitions: requested, snapshot }: MessageOf<"range">,
 ): void {
-  const held = requested.filter((partition) => ring().holds(partition));
+  // The partitions of a snapshot were checked when it was taken.
+  const isSnapshot = snapshot !== undefined;
+  const held = requested.filter((partition) => isSnapshot || ring().holds(partition));
   // Any other partition may hold values that were deleted elsewhere and have no tombstone left.
-  const partitions = held.filter((partition) => watermarks.isCurrent(partition));
+  const partitions = held.filter((partition) => isSnapshot || watermarks.isCurrent(partition));
   const isComplete = (partition: Partition): boolean =>
-    ring().holds(partition) && replicaState.of(partition) !== "rebuilding";
+    isSnapshot || (ring().holds(partition) && replicaState.of(partition) !== "rebuilding");
   const completeBefore = new Set(partitions.filter(isComplete));
   const clamped = { ...query, limit: clampLimit(query.limit) };
-  const work = { kind: "range", query: clamped, partitions, bytes: scanPageBytesTarget } as const;
+  const work = {
+    kind: "range",
+    query: clamped,
+    partitions,
+    snapshot,
+    bytes: scanPageBytesTarget,
+  } as const;
   effects.store(work, (outcome) => {
     const page = outcome.kind === "entries" ? outcome : undefined;
     const failure = page === undefined ? errorCodeOf(outcome) : undefined;

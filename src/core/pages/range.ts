@@ -9,7 +9,8 @@ import { groupBy } from "../base/group-by.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { pageKeysMax } from "../base/limits.ts";
-import type { CommandOf } from "../commands.ts";
+import type { SnapshotPlan } from "../base/snapshot.ts";
+import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
 import { liveByLatency } from "../requests/placement.ts";
@@ -28,6 +29,7 @@ const indexWaitMsMax = 1_000;
 
 export class PendingRange extends PendingPage<CommandOf<"range">> {
   protected plan(): PagePlan {
+    if (this.command.snapshot !== undefined) return this.#planSnapshot(this.command.snapshot);
     const ring = this.deps.ring();
     const isForWatch = this.command.watchDc !== undefined;
     const r = isForWatch ? "majority" : requestDefaultsOf(this.deps, this.command.bucket).r;
@@ -38,14 +40,27 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     return { sources: nodes.map((node) => ({ node, partitions: owned.get(node)! })), quorums };
   }
 
-  protected requestFor({ partitions }: PageSource): ReplicaMessage {
+  #planSnapshot({ sources, quorums }: SnapshotPlan): PagePlan {
+    const { ring, self, liveness } = this.deps;
+    const owners = sources.map(({ node }) => node).filter((node) => ring().isMember(node));
+    return {
+      sources: liveByLatency(owners, self, liveness).map(
+        (id) => sources.find(({ node }) => node === id)!,
+      ),
+      quorums: quorums.map((size) => ({ owners, size })),
+    };
+  }
+
+  protected requestFor({ node, partitions }: PageSource): ReplicaMessage {
     const { bucket, range, reverse, keysOnly } = this.command;
     const wanted = Math.min(this.command.limit, pageKeysMax);
     // An owner has its share of the page's keys. The margin covers their uneven distribution.
     const expected = (wanted * partitions.length) / this.deps.ring().partitions;
     const limit = Math.min(wanted, Math.ceil(expected + 3 * Math.sqrt(expected) + 1));
     const query = { bucket, range, reverse, keysOnly, limit };
-    return { kind: "range", request: this.id, query, partitions };
+    const source = this.command.snapshot?.sources.find((one) => one.node === node);
+    const request = { kind: "range", request: this.id, query, partitions } as const;
+    return source === undefined ? request : { ...request, snapshot: source.handle };
   }
 
   protected replyOf(message: ReplicaMessage): PageReply | undefined {
@@ -57,7 +72,7 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
   }
 
   protected merge(pages: readonly ReplicaPage[], now: Millis): MergedPage {
-    const { bucket, limit, keysOnly, reverse } = this.command;
+    const { bucket, limit, keysOnly, reverse, snapshot } = this.command;
     const { resolver } = requestDefaultsOf(this.deps, bucket);
     const order = (a: Key, b: Key): number => compare(a.bytes, b.bytes) * (reverse ? -1 : 1);
     const consistentBuckets = consistentBucketsOf(this.deps.ring().state);
@@ -69,10 +84,19 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
       limit,
       keysOnly,
       withDeleted,
-      now,
+      now: snapshot?.time ?? now,
+      isSnapshot: snapshot !== undefined,
       resolverOf,
       consistentBuckets,
     });
+  }
+
+  /** A source that is down has probably lost its snapshot, so the client should not wait for it. */
+  protected override reply(result: Result): void {
+    if (this.command.snapshot && result.kind === "failed" && result.code === "QUORUM_UNAVAILABLE") {
+      const problem = `too few nodes still have the snapshot: ${result.message}`;
+      super.reply(failed("SNAPSHOT_UNAVAILABLE", `${problem}; start again`));
+    } else super.reply(result);
   }
 
   protected override earlyFailure(

@@ -24,6 +24,8 @@ export type ScanCommand = CommandOf<"scan"> & {
   readonly allBuckets?: true;
   /** If true, the scan needs every owner in every data centre. Never sent over the network. */
   readonly allOwners?: boolean;
+  /** Buckets that a scan of all buckets omits. Never sent over the network. */
+  readonly skipped?: ScanFilter["skipped"];
 };
 
 export class PendingScan extends PendingPage<ScanCommand> {
@@ -43,7 +45,7 @@ export class PendingScan extends PendingPage<ScanCommand> {
     const filter = this.#filter;
     const request = { kind: "list", request: this.id, partition, after } as const;
     const isSelective = filter.bucket !== undefined || filter.prefix.length > 0;
-    if (!isSelective && !filter.keysOnly) return { ...request, limit };
+    if (!isSelective && !filter.keysOnly && !filter.skipped) return { ...request, limit };
     if (supports(this.deps.ring().state, "scanFilters")) return { ...request, limit, filter };
     // Older replicas cannot filter. The coordinator may discard most keys, so request a full page.
     return { ...request, limit: filter.bucket || filter.prefix.length > 0 ? pageKeysMax : limit };
@@ -74,8 +76,13 @@ export class PendingScan extends PendingPage<ScanCommand> {
   }
 
   get #filter(): ScanFilter {
-    const { allBuckets, bucket, prefix, keysOnly = false } = this.command;
-    return { bucket: allBuckets ? undefined : bucket, prefix, keysOnly };
+    const { allBuckets, bucket, prefix, keysOnly = false, skipped } = this.command;
+    return {
+      bucket: allBuckets ? undefined : bucket,
+      prefix,
+      keysOnly,
+      ...(skipped && { skipped }),
+    };
   }
 
   /**

@@ -1,6 +1,7 @@
 /** The table of extension fields. docs/formats/protocol.md describes each tag. */
 
-import { siblingSetMax } from "../base/limits.ts";
+import { bucketsMax, siblingSetMax } from "../base/limits.ts";
+import type { ScanFilter } from "../base/scan-filter.ts";
 import {
   type Command,
   isWrite,
@@ -16,6 +17,7 @@ import { healthReport } from "./health.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";
 import type { MessageKind } from "./kinds.ts";
 import { block, list, oneOf, struct, text, varint } from "./layout.ts";
+import { snapshotPlan } from "./range.ts";
 import type { WireReader } from "./reader.ts";
 import { readRedisReplies, writeRedisReplies } from "./redis.ts";
 import {
@@ -66,6 +68,11 @@ const ring: Part<RingState> = {
   kinds: ["promise", "accept", "ring", "ring-news"],
   of: ringStateOf,
 };
+const scanFilter: Part<ScanFilter> = {
+  kinds: ["list"],
+  of: (one) => ifKind(one, ["list"])?.filter,
+};
+const bucketNames = list({ write: text.write, read: readBucket }, 1, bucketsMax);
 const put = command("put");
 const forwardedWrite = writeIn("forward");
 const sendTime = { kinds: forwardedWrite.kinds, of: (m: Message) => forwardedWrite.of(m)?.sent };
@@ -151,6 +158,12 @@ export const extensionFields: readonly Field[] = [
   field(53, ring, hasCreationEpochs, { write: writeCreationEpochs, read: readCreationEpochs }),
   property(55, result("failed"), "index", varint),
   property(57, ring, "replicaEpochs", replicaEpochs),
+  property(60, command("range"), "snapshot", snapshotPlan),
+  property(60, message("range"), "snapshot", varint),
+  property(61, scanFilter, "skipped", {
+    write: (w, names) => bucketNames.write(w, [...names]),
+    read: (r) => new Set(bucketNames.read(r)),
+  }),
   property(69, { ...put, kinds: ["forward"] }, "counterBase", counterBaseCodec),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),

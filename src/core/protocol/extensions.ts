@@ -34,6 +34,7 @@ export function versionRequiredBy(message: Message): number {
   if (message.kind === "read-batch" || message.kind === "read-batch-reply") return 2;
   if (message.kind === "handover-ask" || message.kind === "handover") return 5;
   if (message.kind === "request-batch" || isInGroup(message, "owner")) return 3;
+  if (message.kind === "range" && message.snapshot !== undefined) return 5;
   if (message.kind === "range" || message.kind === "range-reply") return 3;
   if (isInGroup(message, "pubsub")) return 4;
   if (isInGroup(message, "marker")) return 5;

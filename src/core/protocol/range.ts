@@ -1,8 +1,12 @@
 /** Encodes and decodes the parts of listings in key order. */
+
 import type { Partition } from "../base/ids.ts";
+import { membersMax } from "../base/limits.ts";
+import type { SnapshotPlan, SnapshotSource } from "../base/snapshot.ts";
 import type { RangeQuery } from "../commands.ts";
 import type { MessageOf } from "../messages.ts";
 import { readBucket, readCursor, writeCursor } from "./key.ts";
+import { list, struct, varint } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
@@ -13,6 +17,19 @@ const endFlag = 4;
 const startingFlag = 1;
 const failureFlag = 2;
 const partitionsMax = 1 << 12;
+
+const perPartition = list(varint, 1, partitionsMax);
+const snapshotSource = struct<SnapshotSource>({
+  node: varint,
+  handle: varint,
+  partitions: perPartition,
+});
+
+export const snapshotPlan = struct<SnapshotPlan>({
+  time: varint,
+  sources: list(snapshotSource, 3, membersMax),
+  quorums: perPartition,
+});
 
 export function writeRangeQuery(writer: WireWriter, query: RangeQuery): void {
   const { gte, lt } = query.range;

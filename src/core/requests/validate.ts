@@ -13,6 +13,7 @@ import {
   ttlMsMax,
   valueBytesMax,
 } from "../base/limits.ts";
+import type { SnapshotPlan } from "../base/snapshot.ts";
 import type { Command, CommandOf, ExpiringValue, UpdateCommand } from "../commands.ts";
 import { checkTransactionSize, type KeyOperation, withIndex } from "../updates/atomic.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
@@ -61,12 +62,23 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
     case "scan":
       return validateScan(command, limits.partitions);
     case "range":
-      return validateBounds(command.range) ?? validateLimit(command.limit);
+      return (
+        validateBounds(command.range) ??
+        validateLimit(command.limit) ??
+        validateSnapshot(command.snapshot, limits.partitions)
+      );
     case "changes":
       return validatePoll(command);
     default:
       return unreachable(command);
   }
+}
+
+function validateSnapshot(plan: SnapshotPlan | undefined, count: number): Failed | undefined {
+  if (plan === undefined) return undefined;
+  const isInRing = plan.sources.every(({ partitions }) => partitions.every((one) => one < count));
+  if (isInRing && plan.quorums.length === count) return undefined;
+  return failed("INVALID_ARGUMENT", 'the snapshot plan is invalid; pass one from "snapshot-open"');
 }
 
 function validateKey({ bucket, bytes }: Pick<Key, "bucket" | "bytes">): Failed | undefined {

@@ -46,6 +46,8 @@ const protocolOfFeature = {
   /** Pings and pongs carry the sender's health verdict. */
   nodeHealth: 5,
   replicaEpochs: 5,
+  /** Snapshots of consistent buckets, and scans that skip buckets. */
+  snapshots: 5,
   /** A lock reserves a range of versions, and a node accepts forwarded transactions. */
   groupCommit: 5,
   /** A node offers its Redis scripts to each peer that connects. */

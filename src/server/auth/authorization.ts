@@ -144,6 +144,8 @@ function isWithinScope(
 ): boolean {
   if (command.kind === "scan") return scopeContains(scope, command.bucket, command.prefix);
   if (command.kind !== "range") return scopeContains(scope, command.key.bucket, command.key.bytes);
+  // The locks in a snapshot have the values of other keys.
+  if (command.snapshot !== undefined) return false;
   return command.bucket === scope.bucket && isWithinPrefix(command.range, scope.prefix);
 }
 

@@ -46,6 +46,8 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "node.rival":
     "stopping: this node created a new cluster, but another cluster lists it as a member",
   "node.setting-ignored": "ignored a changed setting that applies only at the first start",
+  "node.snapshot-dropped": "closed the snapshot of a backup or an export before its client did",
+  "node.snapshot-hold": "withheld the acknowledgements of consistent writes for a snapshot",
   "node.standing": "the replica state of a partition changed",
   "node.streamed": "an inbound partition transfer completed",
   "peer.clock-skew": "a peer's clock differs by over a minute; synchronize the clocks with NTP",

@@ -31,6 +31,8 @@ interface NodeSnapshot extends LocalStatus {
   readonly leaderChanges: number;
   readonly conditionsRefused: number;
   readonly transactionsRecovered: number;
+  readonly snapshotsOpen: number;
+  readonly snapshotHoldSeconds: number;
   readonly watches: number;
   readonly watchGaps: number;
   readonly damagedTables: number;
@@ -158,6 +160,16 @@ export class NodeMonitor {
         "everwrite_read_repairs_total",
         "Read repairs that this node sent, one per stale replica.",
         () => read("readRepairs"),
+      ),
+      gauge(
+        "everwrite_snapshots_open",
+        "Snapshots that this node keeps for backups and exports. Each keeps overwritten values on disk.",
+        () => read("snapshotsOpen"),
+      ),
+      counter(
+        "everwrite_snapshot_hold_seconds_total",
+        "Time for which this node delayed consistent writes to take snapshots.",
+        () => read("snapshotHoldSeconds"),
       ),
       gauge(
         "everwrite_partitions_led",

@@ -175,6 +175,7 @@ export class Healer {
     const { engine, partitions } = options;
     try {
       await this.#quarantine(engine, async (added, losses) => {
+        await store.closeSnapshots();
         if (store.isSettled && losses.every(({ ranges }) => ranges.length === 0)) return;
         this.#queuedWork = [];
         await store.close();

@@ -146,7 +146,8 @@ export const rangeOperations: Record<string, Operation> = {
   /** Reads every owner, so it may fail while one is down or rebuilding. */
   backup: (caller, name) => {
     const attempt = caller.newAttempt(name, "admin");
-    const options = { allBuckets: true, allOwners: true, timeoutMs: attempt.timeoutMs };
+    const snapshot = caller.chance(50) && { onUnavailable: () => {} };
+    const options = { allBuckets: true, allOwners: true, snapshot, timeoutMs: attempt.timeoutMs };
     const buckets = caller.model.openBuckets;
     if (buckets.length === 0) return undefined;
     const read = async (): Promise<ExportedEntry[]> => {

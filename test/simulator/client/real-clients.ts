@@ -1,4 +1,5 @@
 /** The real clients of a random run: their loops during the faults, and their final reads. */
+
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { currentMemberIds } from "../../../src/core/ring/ring-state.ts";
 import { randomStream } from "../faults/schedule.ts";
@@ -13,7 +14,9 @@ import { keyOperations, readKeys, writeMany } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
 import { operations, weightOf } from "./operations.ts";
 import { clear, scan } from "./range-operations.ts";
-import { timeoutMs, type Workload, workloads } from "./workloads.ts";
+import { checkSnapshotsEnded } from "./snapshots.ts";
+import type { Workload } from "./workload.ts";
+import { timeoutMs, workloads } from "./workloads.ts";
 
 const pauseMsMax = 200;
 /** A caller that waited for a stuck call would leave the other nodes idle. */
@@ -197,6 +200,8 @@ export class RealClients {
     const client = await this.#network.connect({}, this.#network.cluster.serving);
     for (const workload of this.#workloads.values())
       await this.#network.settle(workload.verify(client));
+    const { conditions, violations } = this.#model;
+    violations.push(...(await checkSnapshotsEnded(this.#network.cluster, conditions)));
     const names = [...this.#workloads.values()].flatMap(({ lockedKeys = [] }) => lockedKeys);
     this.#model.violations.push(...(await awaitUnlocked(this.#network.cluster, names)));
   }

@@ -2,16 +2,16 @@
  * Workloads for the promises that concern a sequence of calls by one client, which the model of
  * single keys cannot express. Each uses its own keys.
  */
+
 import type { Bucket, Client, Session } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
-import type { Random } from "../../../src/core/base/random.ts";
 import { isClusterError, messageOf } from "../../../src/errors.ts";
 import type { SimCluster } from "../cluster.ts";
-import type { Conditions } from "../model/conditions.ts";
-import type { ClientNetwork } from "./client-network.ts";
 import { Register, unlessFailed } from "./register.ts";
+import { Snapshots } from "./snapshots.ts";
+import type { Workload, WorkloadDeps } from "./workload.ts";
 
 const lwwBucket = "lww";
 const plainBucket = "plain";
@@ -20,34 +20,13 @@ const accounts = ["a", "b", "c", "d"];
 export const timeoutMs = 2_000;
 const utf8 = { valueEncoding: "utf8" } as const;
 
-export interface WorkloadDeps {
-  readonly network: ClientNetwork;
-  readonly conditions: Conditions;
-  readonly random: Random;
-  readonly client: Client;
-  /** A second client, for concurrent calls. */
-  readonly rival: Client;
-  /** Output arrays, for ordinary and for consistent keys. */
-  readonly violations: string[];
-  readonly consistentViolations: string[];
-}
-
-export interface Workload {
-  /** The keys that its transactions use, as "bucket/key". */
-  readonly lockedKeys?: readonly string[];
-  prepare?(): Promise<void>;
-  /** Makes a few calls. Failed calls are expected under faults. */
-  step(): Promise<void>;
-  /** Checks the keys on a healthy, converged cluster, through a new client. */
-  verify(client: Client): Promise<void>;
-}
-
 export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
   "last-write": (deps) => new LastWriteWins(deps),
   "call-order": (deps) => new CallOrder(deps),
   session: (deps) => new SessionReads(deps),
   "equal-results": (deps) => new EqualResults(deps),
   transfer: (deps) => new Transfers(deps),
+  snapshot: (deps) => new Snapshots(deps),
 };
 
 /** In an `lww` bucket, the last acknowledged write wins, provided that the nodes' clocks agree. */

@@ -1,0 +1,149 @@
+/** Exports consistent buckets from a snapshot: opens it, renews its lease, reads it and closes it. */
+import {
+  clearInterval,
+  performance,
+  setInterval,
+} from "../../native-free-engine/base/real-timers.ts";
+import { keyOrderCommand } from "../calls/pages.ts";
+import { retry } from "../calls/retry.ts";
+import type { Key } from "../core/base/key.ts";
+import { keyRangeOf } from "../core/base/key-range.ts";
+import {
+  type OpenedSnapshot,
+  type SnapshotBucket,
+  type SnapshotPlan,
+  snapshotLimits,
+} from "../core/base/snapshot.ts";
+import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
+import { checkSupport } from "../core/ring/features.ts";
+import type { Entry } from "../core/versions/versions.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
+import type { SnapshotOptions } from "./api.ts";
+import { unexpectedReplyError } from "./results.ts";
+import {
+  type ClientDeps,
+  keyOrderPages,
+  type Pages,
+  requestPage,
+  type ScanSpec,
+} from "./scan-pages.ts";
+import { SnapshotLocks } from "./snapshot-locks.ts";
+
+const renewIntervalMs = snapshotLimits.leaseMs / 6;
+/** If the nodes take longer, the lease closes the snapshot. */
+const closeMs = 1_000;
+const backoffMs = { first: 50, max: 1_000 } as const;
+/** After these errors of an open or a page, the current data may still be readable. */
+const refusalCodes = new Set(["SNAPSHOT_UNAVAILABLE", "PROTOCOL_UNSUPPORTED", "FORBIDDEN"]);
+const lossCodes = new Set(["SNAPSHOT_UNAVAILABLE", "QUORUM_UNAVAILABLE", "READ_TIMEOUT"]);
+
+/**
+ * Yields the consistent buckets first, so that the snapshot closes early, and then the others through
+ * `currentPages`. The caller applies the limit, because a locked entry may resolve to nothing.
+ */
+export async function* snapshotPages(
+  deps: ClientDeps,
+  scan: ScanSpec,
+  options: SnapshotOptions,
+  currentPages: (scan: ScanSpec) => Pages,
+): Pages {
+  const giveUp = (error: unknown, codes: ReadonlySet<string>): undefined => {
+    if (!isClusterError(error) || !codes.has(error.code) || !options.onUnavailable) throw error;
+    options.onUnavailable(error);
+  };
+  const snapshot = await open(deps, scan).catch((error: unknown) => {
+    const isRefusal = isClusterError(error) && refusalCodes.has(error.code);
+    return isRefusal && isOrdinary(deps, scan) ? undefined : giveUp(error, refusalCodes);
+  });
+  if (snapshot === undefined || snapshot.buckets.length === 0) return yield* currentPages(scan);
+  const names = snapshot.buckets.map(({ name }) => name);
+  let doneCount = 0;
+  let after: Key | undefined;
+  const close = keepOpen(deps, snapshot);
+  try {
+    options.onTaken?.({ time: snapshot.plans[0]!.time, buckets: [...names] });
+    for (const bucket of snapshot.buckets) {
+      for await (const page of readBucket(deps, scan, bucket, snapshot.plans[bucket.plan]!)) {
+        after = page.at(-1)?.key ?? after;
+        yield page;
+      }
+      [doneCount, after] = [doneCount + 1, undefined];
+    }
+  } catch (error) {
+    giveUp(error, lossCodes);
+  } finally {
+    await close();
+  }
+  if (doneCount < names.length) yield* currentPages({ ...scan, bucket: names[doneCount], after });
+  if (scan.bucket === undefined)
+    yield* currentPages({ ...scan, skippedBuckets: names.slice(0, doneCount + 1) });
+}
+
+function isOrdinary(deps: ClientDeps, { bucket }: ScanSpec): boolean {
+  const ring = deps.ring();
+  if (ring === undefined) return false;
+  const consistent = consistentBucketsOf(ring);
+  return bucket === undefined ? consistent.size === 0 : !consistent.has(bucket);
+}
+
+/** Retries until the timeout, or until the snapshots of dead clients have expired. */
+async function open(deps: ClientDeps, scan: ScanSpec): Promise<OpenedSnapshot> {
+  const refusal = checkSupport(deps.ring(), "snapshots", "a snapshot");
+  if (refusal !== undefined) throw new ClusterError(refusal.code, refusal.message);
+  const waitMs = Math.min(scan.timeoutMs, snapshotLimits.leaseMs + renewIntervalMs);
+  const deadline = performance.now() + waitMs;
+  const json = await retry(
+    () => runAdmin(deps, "snapshot-open", { bucket: scan.bucket }, scan),
+    (error, attempts) =>
+      isClusterError(error, "SNAPSHOT_UNAVAILABLE") && performance.now() < deadline
+        ? Math.random() * Math.min(backoffMs.first * 2 ** attempts, backoffMs.max)
+        : undefined,
+  );
+  return JSON.parse(json);
+}
+
+/**
+ * Renews the lease on a timer, because the caller may read slowly. Returns a function that closes the
+ * snapshot. If a failure of either matters, the next page reports it.
+ */
+function keepOpen(deps: ClientDeps, { id }: OpenedSnapshot): () => Promise<unknown> {
+  const send = (name: string, timeoutMs: number): Promise<unknown> =>
+    runAdmin(deps, name, { id }, { timeoutMs, signal: undefined }).catch((error: unknown) => {
+      if (isClusterError(error, "CLOSED")) clearInterval(timer);
+    });
+  const timer = setInterval(() => send("snapshot-renew", renewIntervalMs), renewIntervalMs).unref();
+  return () => {
+    clearInterval(timer);
+    return send("snapshot-close", closeMs);
+  };
+}
+
+async function* readBucket(
+  deps: ClientDeps,
+  scan: ScanSpec,
+  { name: bucket, createdIn }: SnapshotBucket,
+  snapshot: SnapshotPlan,
+): Pages {
+  const read = async (key: Uint8Array): Promise<Entry | undefined> => {
+    const listing = { bucket, range: keyRangeOf({ gte: key, lte: key }), reverse: false, snapshot };
+    const command = keyOrderCommand(listing, undefined, { limit: 1, deadlineMs: 0 });
+    return (await requestPage(deps.calls, scan, command, undefined)).entries[0];
+  };
+  const locks = new SnapshotLocks({ ...scan, time: snapshot.time, createdIn, read });
+  const unlimited = { ...scan, snapshot, limit: Number.POSITIVE_INFINITY };
+  for await (const page of keyOrderPages(deps, unlimited, bucket)) yield await locks.resolve(page);
+  locks.checkUpTo("end");
+}
+
+async function runAdmin(
+  { calls }: ClientDeps,
+  name: string,
+  args: object,
+  { timeoutMs, signal }: Pick<ScanSpec, "timeoutMs" | "signal">,
+): Promise<string> {
+  const command = { kind: "admin", name, arguments: JSON.stringify(args), deadlineMs: 0 } as const;
+  const target = { position: undefined, signedContext: undefined, preferred: 0 };
+  const { result } = await calls.run({ command, ...target, timeoutMs, signal });
+  if (result.kind !== "answer") throw unexpectedReplyError(result);
+  return result.json;
+}

@@ -1,0 +1,168 @@
+/**
+ * An owner's side of a snapshot. From `open` to `confirm` it withholds the acknowledgements of
+ * consistent writes. So its engine snapshot has every write that it acknowledges before the last owner
+ * has taken one. A hold that times out voids the snapshot, so safety needs no clock.
+ */
+import type { Millis, Partition } from "../base/ids.ts";
+import { snapshotLimits } from "../base/snapshot.ts";
+import type { NodeContext } from "../node-context.ts";
+
+export const snapshotSteps = ["probe", "open", "confirm", "renew", "close"] as const;
+
+export interface SnapshotQuestion {
+  readonly step: (typeof snapshotSteps)[number];
+  readonly id: number;
+  /** The coordinator's epoch. A node in another epoch takes no part. */
+  readonly epoch: number;
+}
+
+export interface SnapshotReport {
+  readonly id: number;
+  /** Why the node takes no part. It completes "node N". */
+  readonly refusal?: string;
+  /** Names the engine snapshot. A repeated `open` gets another handle. */
+  readonly handle: number;
+  /** Each partition's GC round, or null without a complete replica. A probe reports round 0. */
+  readonly rounds: readonly (number | null)[];
+}
+
+export interface LocalSnapshotsDeps extends NodeContext {
+  /** True if this node has every write that it acknowledged for the partition. */
+  isComplete(partition: Partition): boolean;
+}
+
+interface LocalSnapshot {
+  readonly handle: number;
+  readonly openedAt: Millis;
+  renewedAt: Millis;
+  rounds: SnapshotReport["rounds"];
+}
+
+interface Hold {
+  readonly id: number;
+  readonly startedAt: Millis;
+  readonly withheld: ((now: Millis) => void)[];
+}
+
+/** The next hold waits for this multiple of the last one, so holds take at most a fifth of the time. */
+const restFactor = 4;
+const checkIntervalMs = 1_000;
+
+export class LocalSnapshots {
+  readonly #deps: LocalSnapshotsDeps;
+  readonly #snapshots = new Map<number, LocalSnapshot>();
+  #hold: Hold | undefined;
+  #nextHoldAt: Millis = 0;
+  #nextCheckAt: Millis = 0;
+  #heldMs: Millis = 0;
+
+  constructor(deps: LocalSnapshotsDeps) {
+    this.#deps = deps;
+  }
+
+  get openCount(): number {
+    return this.#snapshots.size;
+  }
+
+  /** The total duration of the holds that have ended. */
+  get heldMs(): Millis {
+    return this.#heldMs;
+  }
+
+  /** During a hold, the list of the acknowledgements to send when it ends. */
+  get withheld(): Hold["withheld"] | undefined {
+    return this.#hold?.withheld;
+  }
+
+  answer(now: Millis, question: SnapshotQuestion, reply: (report: SnapshotReport) => void): void {
+    const { step, id } = question;
+    const snapshot = this.#snapshots.get(id);
+    if (step === "renew" || step === "close") {
+      if (step === "close") this.#close(now, id);
+      else if (snapshot !== undefined) snapshot.renewedAt = now;
+      reply({ id, handle: 0, rounds: [] });
+      return;
+    }
+    const refusal = this.#refusalOf(now, question);
+    if (step === "confirm") this.#endHold(now, id);
+    if (refusal !== undefined) reply(refused(id, refusal));
+    else if (step === "open") this.#open(now, id, reply);
+    else reply({ id, handle: snapshot?.handle ?? 0, rounds: this.#ifComplete(snapshot?.rounds) });
+  }
+
+  tick(now: Millis): void {
+    if (this.#hold !== undefined && now - this.#hold.startedAt >= snapshotLimits.holdMs)
+      this.#close(now, this.#hold.id);
+    if (now < this.#nextCheckAt) return;
+    this.#nextCheckAt = now + checkIntervalMs;
+    for (const [id, { handle, openedAt, renewedAt }] of this.#snapshots) {
+      if (now - renewedAt >= snapshotLimits.leaseMs) this.#drop(now, id, "it was not renewed");
+      else if (now - openedAt >= snapshotLimits.ageMs) this.#drop(now, id, "it is 24 hours old");
+      else
+        this.#deps.effects.store({ kind: "check-snapshot", handle }, (outcome, later) => {
+          if (outcome.kind === "failed") this.#drop(later, id, outcome.message);
+        });
+    }
+  }
+
+  #refusalOf(now: Millis, { step, id, epoch }: SnapshotQuestion): string | undefined {
+    if (epoch !== this.#deps.ring().state.epoch) return "has another ring";
+    if (step === "confirm")
+      return this.#hold?.id === id ? undefined : `waited for over ${snapshotLimits.holdMs} ms`;
+    if (this.#hold !== undefined || now < this.#nextHoldAt || this.#snapshots.has(id))
+      return "has just taken a snapshot";
+    const { size } = this.#snapshots;
+    return size < snapshotLimits.count ? undefined : `has ${size} open snapshots`;
+  }
+
+  #open(now: Millis, id: number, reply: (report: SnapshotReport) => void): void {
+    const { effects, random } = this.#deps;
+    const handle = random.below(2 ** 32);
+    const snapshot: LocalSnapshot = { handle, openedAt: now, renewedAt: now, rounds: [] };
+    const before = this.#ifComplete(undefined);
+    this.#snapshots.set(id, snapshot);
+    this.#hold = { id, startedAt: now, withheld: [] };
+    effects.store({ kind: "open-snapshot", handle }, (outcome, later) => {
+      if (outcome.kind === "snapshot") {
+        snapshot.rounds = outcome.rounds.map((round, at) => (before[at] === null ? null : round));
+        reply({ id, handle, rounds: snapshot.rounds });
+        return;
+      }
+      this.#close(later, id);
+      reply(refused(id, `failed with ${outcome.kind === "failed" ? outcome.code : outcome.kind}`));
+    });
+  }
+
+  #ifComplete(rounds: SnapshotReport["rounds"] | undefined): SnapshotReport["rounds"] {
+    const all = rounds ?? this.#deps.ring().state.owners.map(() => 0);
+    return all.map((round, partition) => (this.#deps.isComplete(partition) ? round : null));
+  }
+
+  #endHold(now: Millis, id: number): void {
+    const hold = this.#hold;
+    if (hold?.id !== id) return;
+    const ms = now - hold.startedAt;
+    this.#hold = undefined;
+    this.#heldMs += ms;
+    this.#nextHoldAt = now + restFactor * Math.min(ms, snapshotLimits.holdMs);
+    this.#deps.effects.notice({ kind: "snapshot-hold", ms: Math.round(ms) });
+    for (const send of hold.withheld) send(now);
+  }
+
+  #drop(now: Millis, id: number, why: string): void {
+    if (this.#snapshots.has(id)) this.#deps.effects.notice({ kind: "snapshot-dropped", why });
+    this.#close(now, id);
+  }
+
+  #close(now: Millis, id: number): void {
+    const snapshot = this.#snapshots.get(id);
+    if (snapshot === undefined) return;
+    this.#snapshots.delete(id);
+    this.#endHold(now, id);
+    this.#deps.effects.store({ kind: "close-snapshot", handle: snapshot.handle }, () => {});
+  }
+}
+
+function refused(id: number, refusal: string): SnapshotReport {
+  return { id, refusal, handle: 0, rounds: [] };
+}

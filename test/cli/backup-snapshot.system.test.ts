@@ -1,0 +1,118 @@
+/** Tests how `kvctl backup` and `kvctl export` use snapshots, and what they do without one. */
+import { expect, onTestFinished, test, vi } from "vitest";
+import { ClusterError } from "../../src/errors.ts";
+import { authorizeCommand } from "../../src/server/auth/authorization.ts";
+import { StoreSnapshots } from "../../src/store/snapshots.ts";
+import { Build } from "../compat/build.mjs";
+import { releasedCheckout } from "../compat/released.mjs";
+import { AuthFixture } from "../server/auth-fixture.ts";
+import { type KvctlResult, kvctlInProcess } from "./run-kvctl.ts";
+
+const released = new Build(releasedCheckout("0.4.0"));
+
+function newWorld(): AuthFixture {
+  const world = new AuthFixture();
+  onTestFinished(() => world.close());
+  return world;
+}
+
+async function start() {
+  const world = newWorld();
+  const tokens = {
+    admin: world.token("admin", "admin"),
+    reader: world.token("reader", "read"),
+    limited: world.token("limited", "read", { prefixes: ["jobs:"] }),
+  };
+  const node = await world.start("node", { n: 1, tokenFile: world.writeTokens() });
+  const client = await world.connect(node, { token: tokens.admin });
+  for (const name of ["accounts", "jobs"]) await client.createBucket(name, { consistent: true });
+  for (const name of ["accounts", "jobs", "ordinary"]) await client.bucket(name).set("k", "v");
+  const flagsOf = (name: keyof typeof tokens) => [
+    "-e",
+    node.address,
+    "--token-file",
+    world.write(name, tokens[name]),
+  ];
+  const run = (name: keyof typeof tokens, ...args: string[]) =>
+    kvctlInProcess([...flagsOf(name), ...args, "--json"]);
+  return { client, file: world.path("backup"), flagsOf, run };
+}
+
+/** Returns the exit code, then the code of each warning and error. */
+function outcome({ code, stderr }: KvctlResult): unknown[] {
+  return [code, ...[...stderr.matchAll(/"code":"(\w+)"/g)].map(([, name]) => name)];
+}
+
+function loseSnapshots(count: number): void {
+  const read = vi.spyOn(StoreSnapshots.prototype, "read");
+  onTestFinished(() => read.mockRestore());
+  for (let i = 0; i < count; i++)
+    read.mockRejectedValueOnce(new ClusterError("SNAPSHOT_UNAVAILABLE", "closed"));
+}
+
+test("a read token creates a snapshot backup, and verify says so", async () => {
+  const { file, run } = await start();
+  expect(outcome(await run("reader", "backup", "create", file))).toEqual([0]);
+  expect(JSON.parse((await run("reader", "backup", "verify", file)).stdout)).toMatchObject({
+    keys: 3,
+    snapshot: { takenAt: expect.any(String), buckets: ["accounts", "jobs"] },
+  });
+  const { stdout } = await kvctlInProcess(["backup", "verify", file]);
+  expect(stdout).toContain("\nsnapshot: 2 consistent buckets at ");
+});
+
+test.each([
+  [1, ["SNAPSHOT_LOST"], { buckets: ["accounts", "jobs"] }],
+  [3, ["SNAPSHOT_LOST", "SNAPSHOT_LOST", "NO_SNAPSHOT"], null],
+])("a backup that loses %i snapshots warns with %j", async (count, warnings, snapshot) => {
+  const { file, run } = await start();
+  loseSnapshots(count);
+  const result = await run("reader", "backup", "create", file);
+  expect(outcome(result)).toEqual([0, ...warnings]);
+  expect(JSON.parse(result.stdout)).toMatchObject({ keys: 3, snapshot });
+});
+
+test("a token with prefixes exports without a snapshot, and is warned", async () => {
+  const { run } = await start();
+  const args = ["export", "--bucket", "jobs", "--with-settings"];
+  const [whole, limited] = [await run("reader", ...args), await run("limited", ...args)];
+  expect([whole, limited].map(outcome)).toEqual([[0], [0, "NO_SNAPSHOT"]]);
+  expect(limited.stdout).toBe(whole.stdout);
+  expect(outcome(await run("limited", "export", "--all-buckets"))).toEqual([8, "FORBIDDEN"]);
+});
+
+test("a token with prefixes may not read the pages of a snapshot", () => {
+  const [bucket, prefix] = ["jobs", new Uint8Array(0)];
+  const principal = { name: "token", role: "read", scopes: [{ bucket, prefix }] } as const;
+  const query = { bucket, range: { gte: prefix, lt: undefined }, reverse: false, keysOnly: false };
+  const page = { kind: "range", ...query, limit: 1, deadlineMs: 1_000 } as const;
+  const snapshot = { time: 0, sources: [], quorums: [] };
+  expect(authorizeCommand(principal, page)).toBeUndefined();
+  expect(authorizeCommand(principal, { ...page, snapshot })?.code).toBe("FORBIDDEN");
+});
+
+test("kvctl 0.4.0 restores a snapshot backup, and its own backup has no snapshot", async () => {
+  const { client, file, flagsOf, run } = await start();
+  await run("reader", "backup", "create", file);
+  await client.dropBucket("jobs");
+  await released.output([...flagsOf("admin"), "backup", "restore", file]);
+  await released.output([...flagsOf("reader"), "backup", "create", file]);
+  const { stdout } = await kvctlInProcess(["backup", "verify", file]);
+  expect(stdout).toMatch(/3 keys.*\nno snapshot: "accounts", "jobs" may hold parts/s);
+});
+
+test("a backup of a 0.4.0 node warns if it has a consistent bucket", async () => {
+  const world = newWorld();
+  const settings = { data: world.path("old"), listen: "127.0.0.1:0", n: 1, partitions: 4 };
+  const node = await (await released.import()).startNode(settings);
+  onTestFinished(() => node.close());
+  const create = () =>
+    kvctlInProcess(["-e", node.address, "backup", "create", world.path("backup"), "--json"]);
+  expect(outcome(await create())).toEqual([0]);
+  const client = await world.connect(node);
+  await client.createBucket("jobs", { consistent: true });
+  await client.bucket("jobs").set("k", "v");
+  const result = await create();
+  expect(outcome(result)).toEqual([0, "NO_SNAPSHOT"]);
+  expect(JSON.parse(result.stdout)).toMatchObject({ keys: 1, snapshot: null });
+});

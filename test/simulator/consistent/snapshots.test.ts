@@ -1,0 +1,202 @@
+/** One scripted case for each rule of snapshots. The random runs have a `snapshot` workload too. */
+import { expect, test } from "vitest";
+import type { Client, ExportedEntry, ExportOptions } from "../../../src/client/api.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { snapshotLimits } from "../../../src/core/base/snapshot.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import { ClientNetwork } from "../client/client-network.ts";
+import type { SimCluster } from "../cluster.ts";
+import type { SimClusterOptions } from "../cluster-options.ts";
+import { fill, Scenario, set } from "./scenario.ts";
+import { runTransactions } from "./transaction-scenario.ts";
+
+interface Setup {
+  readonly scenario: Scenario;
+  readonly cluster: SimCluster;
+  /** Uses only node 1. */
+  readonly client: Client;
+}
+
+const fromSnapshot = { bucket: "locks", snapshot: true } as const;
+/** Each fills a page. */
+const largeKeys = ["a", "b", "c", "d"];
+const oldLines = largeKeys.map((key) => `${key}=old`);
+
+async function run(body: (setup: Setup) => Promise<void>, options?: Partial<SimClusterOptions>) {
+  const scenario = await Scenario.start(options);
+  const { cluster } = scenario;
+  const network = new ClientNetwork(cluster, 1);
+  await network.run(async () =>
+    body({ scenario, cluster, client: await network.connect({ routing: "any" }, [1]) }),
+  );
+  expect(cluster.monitor.violations).toEqual([]);
+}
+
+async function linesOf(entries: AsyncIterable<ExportedEntry>, afterFirst?: () => Promise<unknown>) {
+  const lines: string[] = [];
+  for await (const { key, siblings } of entries)
+    if (lines.push(`${Buffer.from(key)}=${Buffer.from(siblings[0]!.value)}`.trim()) === 1)
+      await afterFirst?.();
+  return lines;
+}
+
+/** Starts an export of several pages, and overwrites its keys. The result reads the rest. */
+async function beginExport({ cluster, client }: Setup, options: ExportOptions = fromSnapshot) {
+  const setAll = async (value: string): Promise<void> => {
+    for (const key of largeKeys) await cluster.settle(client.bucket("locks").set(key, value));
+  };
+  await setAll("old".padEnd(1 << 20));
+  let resume: ((value?: unknown) => void) | undefined;
+  const wait = () =>
+    new Promise((resolve) => {
+      resume = resolve;
+    });
+  const lines = linesOf(client.exportEntries(options), wait);
+  await cluster.runUntil(() => resume !== undefined);
+  await setAll("new");
+  return (): Promise<string[]> => {
+    resume!();
+    return cluster.settle(lines);
+  };
+}
+
+const isStep = (step: string, message: Message): boolean =>
+  message.kind === "survey" && message.question.includes(`"step":"${step}"`);
+const openCounts = (cluster: SimCluster): number[] =>
+  cluster.live.map((id) => cluster.coreOf(id).snapshots.openCount);
+const dropReasons = ({ notices }: SimCluster): string[] =>
+  notices.flatMap(({ notice }) => (notice.kind === "snapshot-dropped" ? notice.why : []));
+
+async function restart(cluster: SimCluster, node: NodeId): Promise<void> {
+  cluster.crash(node, 1);
+  await cluster.restart(node);
+  await cluster.run(5_000);
+}
+
+test.each([
+  { nodes: 1 },
+  { nodes: 2 },
+  { nodes: 6 },
+  { nodes: 6, dcOf: (id: NodeId) => (id % 2 ? "east" : "west") },
+])("a snapshot of %o omits later writes, and closes with its export", (options) =>
+  run(async (setup) => {
+    expect(await (await beginExport(setup))()).toEqual(oldLines);
+    expect(Math.max(...openCounts(setup.cluster))).toBe(0);
+  }, options),
+);
+
+test("a snapshot works with one node down", () =>
+  run(async (setup) => {
+    setup.cluster.crash(3, 1);
+    await setup.cluster.run(3_000);
+    expect(await (await beginExport(setup))()).toEqual(oldLines);
+  }));
+
+test("a snapshot works on full disks", () =>
+  run(async ({ scenario, cluster, client }) => {
+    await scenario.call(1, set(1));
+    for (const node of cluster.ids) await fill(scenario, node);
+    const lines = linesOf(client.exportEntries(fromSnapshot), () => cluster.pause(5_000));
+    expect([await cluster.settle(lines), dropReasons(cluster)]).toEqual([["key=1"], []]);
+  }));
+
+test.each<[string, (setup: Setup) => Promise<unknown>]>([
+  ["a restart of its coordinator", ({ cluster }) => restart(cluster, 1)],
+  ["a slow reader", ({ cluster }) => cluster.run(2 * snapshotLimits.leaseMs)],
+  ["a drop of its bucket", ({ cluster, client }) => cluster.settle(client.dropBucket("locks"))],
+  [
+    "a leave",
+    async ({ cluster }) => {
+      await cluster.admin(1, "leave", { node: 4 });
+      await cluster.pollUntil(() => !cluster.ring.owners.flat().includes(4), 60_000);
+      expect(cluster.ring.owners.flat()).not.toContain(4);
+    },
+  ],
+])("a snapshot outlasts %s", (_, act) =>
+  run(
+    async (setup) => {
+      const finish = await beginExport(setup);
+      await act(setup);
+      expect(await finish()).toEqual(oldLines);
+    },
+    { nodes: 4 },
+  ),
+);
+
+test("an export fails once a majority has lost its snapshot", () =>
+  run(async (setup) => {
+    const finish = await beginExport(setup);
+    for (const node of [2, 3]) await restart(setup.cluster, node);
+    await expect(finish()).rejects.toMatchObject({ code: "SNAPSHOT_UNAVAILABLE" });
+  }));
+
+test("nodes drop a snapshot before their disks fill, and onUnavailable continues the export", () =>
+  run(async (setup) => {
+    const { cluster, client } = setup;
+    const codes: string[] = [];
+    await cluster.settle(client.set("ordinary", "1"));
+    for (const node of cluster.ids) await fill(setup, node, 200 << 20);
+    const finish = await beginExport(setup, {
+      allBuckets: true,
+      snapshot: { onUnavailable: ({ code }) => void codes.push(code) },
+    });
+    await cluster.run(2_000);
+    for (const node of cluster.ids) await fill(setup, node, 50 << 20);
+    await cluster.run(2_000);
+    expect(dropReasons(cluster)).toEqual(Array(3).fill(expect.stringContaining("disk space")));
+    expect(await finish()).toEqual(["a=old", "b=old", "c=new", "d=new", "ordinary=1"]);
+    expect(codes).toEqual(["SNAPSHOT_UNAVAILABLE"]);
+  }));
+
+test("the snapshots of dead clients are limited in number, and expire", () =>
+  run(async ({ cluster, client }) => {
+    const open = () => cluster.settle(client.admin("snapshot-open"));
+    for (let i = 0; i < snapshotLimits.count; i++) await open().then(() => cluster.run(500));
+    await expect(open()).rejects.toThrow("has 8 open snapshots");
+    await cluster.run(snapshotLimits.leaseMs + 1_000);
+    expect(openCounts(cluster)).toEqual([0, 0, 0]);
+  }));
+
+test("a write waits for a snapshot, but for under a second if its coordinator falls silent", () =>
+  run(async ({ scenario, cluster, client }) => {
+    await scenario.call(2, set(1));
+    scenario.drop((_from, _to, message) => isStep("confirm", message) || isStep("close", message));
+    const failure = client.admin("snapshot-open").catch(({ code }) => code);
+    await cluster.runUntil(() => !openCounts(cluster).includes(0));
+    const { outcome, start, end } = await scenario.call(2, set(2));
+    expect(outcome).toBe("ok");
+    expect(end - start).toBeGreaterThan(snapshotLimits.holdMs / 2);
+    expect(end - start).toBeLessThan(1_000);
+    expect(await cluster.settle(failure)).toBe("SNAPSHOT_UNAVAILABLE");
+    expect(openCounts(cluster)).toEqual([0, 0, 0]);
+    await expect(cluster.settle(client.admin("snapshot-open"))).rejects.toThrow("has just taken");
+  }));
+
+test("a snapshot is void if it is confirmed after the holds have ended", () =>
+  run(async ({ cluster, client }) => {
+    cluster.intercept = (_from, _to, message, send) => {
+      if (isStep("confirm", message)) cluster.timeline.after(800, send);
+      return isStep("confirm", message);
+    };
+    await expect(cluster.settle(client.admin("snapshot-open"))).rejects.toThrow("waited for over");
+  }));
+
+test.each([
+  ["committed", 2],
+  ["uncommitted", 1],
+] as const)("a snapshot resolves the locks of an abandoned, %s transaction", (state, value) =>
+  runTransactions(async (scenario) => {
+    const { cluster, network, names } = scenario;
+    await cluster.settle(scenario.incrementAll());
+    await cluster.run(200);
+    await scenario.abandon(state);
+    const client = await network.connect({}, [1, 2, 3]);
+    const read = (options: ExportOptions) =>
+      cluster.settle(linesOf(client.exportEntries({ ...fromSnapshot, ...options })));
+    const lines = names.map((name) => `${name.split("/")[1]}=${value}`);
+    expect(await read({})).toEqual(lines);
+    expect(await read({ reverse: true })).toEqual(lines.toReversed());
+    expect(await read({ gte: "2", limit: 1 })).toEqual([lines[1]]);
+    expect(scenario.recoveredCount).toBe(0);
+  }),
+);
