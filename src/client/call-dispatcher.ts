@@ -10,8 +10,10 @@ import {
   setInterval,
 } from "../../native-free-engine/base/real-timers.ts";
 import type { Failed } from "../core/base/failure.ts";
+import { deadlineMsMin } from "../core/base/limits.ts";
 import { silentMsMax } from "../core/base/timeouts.ts";
 import { ClusterError } from "../errors.ts";
+import { AbandonedTransactions } from "./abandoned-transactions.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {
   type AttemptObserver,
@@ -58,7 +60,12 @@ export class CallDispatcher {
   /** Calls that wait for a usable connection, oldest first. */
   readonly #waitingCalls = new Set<Call>();
   readonly #callsInBackoff = new Set<Call>();
-  readonly #abortWatch = new AbortWatch<Call>((call) => this.#fail(call, callAbortedError(call)));
+  readonly #abandoned = new AbandonedTransactions();
+  /** Writes that wait for an abandoned transaction to end, oldest first. */
+  readonly #heldCalls = new Set<Call>();
+  readonly #abortWatch = new AbortWatch<Call>((call) =>
+    this.#abandon(call, callAbortedError(call)),
+  );
   readonly #attemptObserver: AttemptObserver = {
     onReply: (call, attempt, reply) => this.#onReply(call, attempt, reply),
     onDisconnect: (call, attempt, reason) => this.#onDisconnect(call, attempt, reason),
@@ -106,8 +113,9 @@ export class CallDispatcher {
       if (signal !== undefined) this.#abortWatch.add(signal, call);
       this.#startTimer(now);
       this.#hedging.budget.recordRead();
+      if (this.#abandoned.mayUndo(call)) this.#heldCalls.add(call);
       // A new call must not overtake waiting calls.
-      if (this.#waitingCalls.size > 0) this.#waitingCalls.add(call);
+      else if (this.#waitingCalls.size > 0) this.#waitingCalls.add(call);
       else this.#tryDispatch(call, now);
     });
   }
@@ -217,6 +225,23 @@ export class CallDispatcher {
     if (this.#finish(call)) call.reject(error);
   }
 
+  /** Like `fail`, but a transaction that was sent stays pending until its node has ended it. */
+  #abandon(call: Call, error: ClusterError): void {
+    if (this.#abandoned.add(call)) {
+      // This also prevents further attempts.
+      call.mayBeApplied = true;
+      call.reject(error);
+    } else this.#fail(call, error);
+  }
+
+  #releaseHeldCalls(): void {
+    for (const call of this.#heldCalls) {
+      if (this.#abandoned.mayUndo(call)) continue;
+      this.#heldCalls.delete(call);
+      this.#waitingCalls.add(call);
+    }
+  }
+
   /** Removes the call and cancels its attempts. Returns false if the call had already finished. */
   #finish(call: Call): boolean {
     if (this.#calls[call.index] !== call) return false;
@@ -227,6 +252,8 @@ export class CallDispatcher {
     }
     if (this.#waitingCalls.size > 0) this.#waitingCalls.delete(call);
     if (this.#callsInBackoff.size > 0) this.#callsInBackoff.delete(call);
+    if (this.#heldCalls.size > 0) this.#heldCalls.delete(call);
+    if (this.#abandoned.delete(call)) this.#releaseHeldCalls();
     for (const { connection, requestId } of call.attempts) connection.cancel(requestId);
     const { signal } = call.request;
     if (signal !== undefined) this.#abortWatch.delete(signal, call);
@@ -285,16 +312,25 @@ export class CallDispatcher {
   }
 
   #onTimeout(call: Call, now: number): void {
+    if (this.#abandoned.has(call)) {
+      // A node gets at least `deadlineMsMin`, even for an attempt just before the deadline.
+      if (now >= call.deadline + deadlineMsMin) this.#finish(call);
+      return;
+    }
     const { timeoutMs } = call.request;
     for (const { connection, sentAt } of call.attempts) {
       // Report the timeout to the connection's adaptive in-flight limit only if the attempt itself
       // was slow. An attempt sent just before the deadline does not show that its node is slow.
       if (isLate(now - sentAt, timeoutMs)) connection.adjustWindow(now, now - sentAt, timeoutMs);
     }
-    this.#fail(call, this.#timeoutError(call));
+    this.#abandon(call, this.#timeoutError(call));
   }
 
   #timeoutError(call: Call): ClusterError {
+    if (this.#heldCalls.has(call)) {
+      const problem = "an aborted transaction of this client may still write the same key";
+      return new ClusterError("OVERLOADED", `${problem}; retry, or raise timeoutMs`);
+    }
     return callTimeoutError(call, this.#connections.describeFailures());
   }
 }

@@ -94,6 +94,8 @@ export type Command =
       readonly operations: readonly KeyOperation[];
       /** Runs in place of `operations`, which are then one get for each key. Not sent. */
       readonly redis?: RedisAtomic | undefined;
+      /** Whether the caller has closed its connection since it sent the command. Not sent. */
+      readonly hasCallerClosed?: (() => boolean) | undefined;
       readonly operation: Operation;
       /** As in a put. */
       readonly sent?: SendTime | undefined;

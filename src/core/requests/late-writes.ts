@@ -67,7 +67,11 @@ type CheckedWrite =
   /** An update of which an earlier attempt is stored. */
   | { readonly kind: "duplicate" }
   /** `writtenAt` is the timestamp of the key's latest write. */
-  | { readonly kind: "consistent"; readonly writtenAt: Millis };
+  | {
+      readonly kind: "consistent";
+      readonly writtenAt: Millis;
+      readonly hasCallerClosed?: boolean | undefined;
+    };
 
 type LateVerdict = "apply" | "read-first" | "refuse";
 
@@ -139,7 +143,8 @@ export class LateCheck {
       case "consistent":
         return (
           this.#isAbandoned(sent, false) ||
-          (this.#mayBeAbandoned(sent) && this.#mayFollow(write.writtenAt, sent))
+          ((write.hasCallerClosed || this.#mayBeAbandoned(sent)) &&
+            this.#mayFollow(write.writtenAt, sent))
         );
     }
   }

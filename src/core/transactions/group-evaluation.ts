@@ -170,10 +170,11 @@ export class GroupEvaluation {
   }
 
   /** The caller may have given up and written one of the keys. From now on, such a write would wait. */
-  #checkLate({ command: { sent }, names }: Transaction): Failed | undefined {
+  #checkLate({ command: { sent, hasCallerClosed }, names }: Transaction): Failed | undefined {
     const { lateCheck } = this.#deps;
     const writtenAt = Math.max(...names.map((name) => this.#keys.get(name)!.writtenAt));
-    const isLate = sent && lateCheck.verdict(sent, { kind: "consistent", writtenAt }) === "refuse";
+    const write = { kind: "consistent", writtenAt, hasCallerClosed: hasCallerClosed?.() } as const;
+    const isLate = sent && lateCheck.verdict(sent, write) === "refuse";
     return isLate ? lateCheck.refusal(sent) : undefined;
   }
 }

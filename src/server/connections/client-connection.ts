@@ -134,6 +134,10 @@ export class ClientConnection {
     this.#deps.socket.close(code, reason);
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
   /** Marks the connection as closed, so that later responses are dropped. */
   markClosed(): void {
     this.#isClosed = true;

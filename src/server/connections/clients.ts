@@ -265,7 +265,10 @@ class WebSocketRequest implements ClientRequest {
   ) {
     this.receivedAt = receivedAt;
     this.caller = caller;
-    this.command = withImpliedWatermark(command);
+    this.command =
+      command.kind === "atomic"
+        ? { ...command, hasCallerClosed: () => connection.isClosed }
+        : withImpliedWatermark(command);
     this.context = signedContext;
     this.writeAges = writeAges;
     this.knowsConsistentBuckets = protocolSupports(connection.protocolVersion, "consistentBuckets");

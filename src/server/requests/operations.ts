@@ -290,7 +290,13 @@ export class Operations {
     const command = atomicCommand(operations, newOperation(), timeoutMsOf(options));
     const target = { key: command.key, hasCallerClosed };
     const sent = this.#sendTimeOf(target, options);
-    return (await this.#executeWrite(target, { ...command, sent })).result.results;
+    // A close that came with the request may be the half-close of a caller that still waits.
+    const write = {
+      ...command,
+      sent,
+      hasCallerClosed: hasCallerClosed() ? undefined : hasCallerClosed,
+    };
+    return (await this.#executeWrite(target, write)).result.results;
   }
 
   /** Deletes the keys that `listKeys` yields, then the bucket's settings. `name` must be valid. */

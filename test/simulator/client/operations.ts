@@ -1,4 +1,5 @@
 /** Everything that the callers of a random run can do, by name. */
+import { abortedTransaction } from "./aborted-transactions.ts";
 import { adminOperations } from "./admin-operations.ts";
 import { keyOperations, type Operation } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
@@ -17,6 +18,7 @@ export const operations: Record<string, Operation> = {
   ...watchOperations,
   ...pubsubOperations,
   ...transactionOperations,
+  "aborted-atomic": abortedTransaction,
   ...redisTransactionOperations,
 };
 

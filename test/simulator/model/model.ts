@@ -106,7 +106,10 @@ export class Model {
       const { code, message, applied } = error;
       const end = this.#timeline.now;
       const isRefused = code === "PRECONDITION_FAILED";
-      Object.assign(record, { end, isOk: isRefused || answers.includes(code) });
+      Object.assign(record, {
+        end,
+        isOk: isRefused || code === "ABORTED" || answers.includes(code),
+      });
       const failure = record.isOk ? undefined : { code, message: `(${applied}) ${message}` };
       this.#finished.push({ ...attempt, start, end, error: failure });
       if (this.isFinal && failure)
