@@ -1,16 +1,18 @@
-/** Redis commands over several keys of a group: MULTI, WATCH, scripts, MSET, MSETNX and RENAME. */
+/** Redis commands over several keys of a group: transactions of every kind, and pipelines. */
 import { ClusterError } from "../../../src/errors.ts";
 import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
-import { type ModelKey, numberIn, type Observation } from "../model/history.ts";
+import { type ModelBucket, type ModelKey, numberIn, type Observation } from "../model/history.ts";
 import type { Caller } from "./caller.ts";
 import type { Operation } from "./key-operations.ts";
 import { connect, openRedis, throwIfClusterError } from "./listener-operations.ts";
 import { type Part, pickGroupKeys, transact } from "./transaction-operations.ts";
-
-type Run = ReturnType<typeof openRedis>["run"];
+import { openPipeline, type Run } from "./redis-pipeline.ts";
+import type { Attempt } from "../model/attempt.ts";
 
 interface Plan {
   readonly parts: readonly Part[];
+  /** Set for a command that must also work on full disks, where it may run key by key. */
+  readonly kind?: "get" | "delete";
   /** Returns an observation for each part that has one. */
   perform(run: Run): Promise<readonly Observation[]>;
 }
@@ -61,7 +63,30 @@ function setMany(command: "mset" | "msetnx", keys: readonly ModelKey[]): Plan {
   return { parts, perform };
 }
 
+function getMany(keys: readonly ModelKey[]): Plan {
+  const argv = ["mget", ...keys.map(({ name }) => name)];
+  return {
+    kind: "get",
+    parts: keys.map((key) => ({ key, kind: "get" })),
+    perform: async (run) => itemsOf(await run(argv)).map((item) => observe("get", item)),
+  };
+}
+
+/** The count shows the state of each key only if it includes all keys or none. */
+function countMany(command: string, keys: readonly ModelKey[]): Plan {
+  const isDelete = command === "del" || command === "unlink";
+  const perform = async (run: Run) => {
+    const { result } = observeRedis("get", await run([command, ...keys.map(({ name }) => name)]));
+    return result! % keys.length === 0 ? keys.map(() => ({ existed: result !== 0 })) : [];
+  };
+  const parts = keys.map((key): Part => ({ key, kind: isDelete ? "delete" : "check" }));
+  return { kind: isDelete ? "delete" : "get", parts, perform };
+}
+
+/** All but the last send their commands at once, and so can be part of a pipeline. */
 const plans: readonly ((keys: readonly ModelKey[], caller: Caller) => Plan)[] = [
+  getMany,
+  (keys, caller) => countMany(caller.pick(["del", "unlink", "exists", "touch"])!, keys),
   (keys) => setMany("mset", keys),
   (keys, caller) => setMany(caller.chance(50) ? "mset" : "msetnx", keys),
 
@@ -120,15 +145,71 @@ const plans: readonly ((keys: readonly ModelKey[], caller: Caller) => Plan)[] = 
   },
 ];
 
+/** Returns commands on distinct or shared keys, each of which must take effect before the next. */
+function pickPipeline(caller: Caller, group: readonly ModelKey[]): Plan[] {
+  const pipeline: Plan[] = [];
+  const oneKey = (): ModelKey[] => [caller.pick(group)!];
+  const hasAmounts = (): boolean => group.every((key) => key.hasAmountsLeft);
+  for (let left = caller.pick([1, 1, 2, 5])!; hasAmounts(); left--) {
+    if (caller.chance(70))
+      pipeline.push(caller.chance(70) ? setMany("mset", oneKey()) : getMany(oneKey()));
+    if (caller.chance(30)) pipeline.push(countMany("del", oneKey()));
+    if (left === 0 || !hasAmounts()) break;
+    const keys = [...new Set([...oneKey(), ...oneKey()])];
+    const usable = plans.filter(({ name }) =>
+      keys.length === 1 ? name === "multi" || name === "script" : name !== "watch",
+    );
+    pipeline.push(caller.pick(usable)!(keys, caller));
+  }
+  return pipeline;
+}
+
+function runPlan(
+  caller: Caller,
+  attempt: Attempt,
+  bucket: ModelBucket,
+  { parts, kind }: Plan,
+  perform: () => Promise<readonly Observation[]>,
+  pipeline?: Part["pipeline"],
+): Promise<void> {
+  const { conditions } = caller.model;
+  const mayBeSplit = (start: number, end: number): boolean =>
+    kind !== undefined &&
+    conditions.exemptions.applies("redis-key-by-key", conditions.held("full", start, end));
+  const unversioned = parts.map((part) => ({ ...part, isRedis: true, pipeline }));
+  return transact(caller, attempt, bucket, unversioned, perform, mayBeSplit);
+}
+
+async function runAlone(caller: Caller, name: string, bucket: ModelBucket, plan: Plan) {
+  const connection = connect(caller, name, plan.kind ?? "set");
+  if (connection === undefined) return;
+  await runPlan(caller, connection.attempt, bucket, plan, () =>
+    connection.send((...node) => plan.perform(openRedis(...node).run)),
+  );
+}
+
 export const redisTransactionOperations: Record<string, Operation> = {
   "redis-atomic": (caller, name) => {
     const bucket = caller.pickBucket(({ kind }) => kind === "redis");
+    if (bucket === undefined) return undefined;
+    return runAlone(caller, name, bucket, caller.pick(plans)!(pickGroupKeys(caller, bucket), caller));
+  },
+
+  /** Another connection reads the keys meanwhile, because only a reader can see a wrong order. */
+  "redis-pipeline": async (caller, name) => {
+    const bucket = caller.pickBucket(({ kind }) => kind === "redis");
     const connection = bucket && connect(caller, name, "set");
-    if (bucket === undefined || connection === undefined) return undefined;
-    const { parts, perform } = caller.pick(plans)!(pickGroupKeys(caller, bucket), caller);
-    const unversioned = parts.map((part) => ({ ...part, isRedis: true }));
-    return transact(caller, connection.attempt, bucket, unversioned, () =>
-      connection.send((...node) => perform(openRedis(...node).run)),
-    );
+    if (bucket === undefined || connection === undefined) return;
+    const [keys, id] = [caller.pickGroup(bucket), caller.model.newId()];
+    let run: Run | undefined;
+    const calls = pickPipeline(caller, keys).map((plan, index) => {
+      const perform = () =>
+        connection.send((...node) => {
+          run ??= openPipeline(...node);
+          return plan.perform(run);
+        });
+      return runPlan(caller, { ...connection.attempt, keys }, bucket, plan, perform, { id, index });
+    });
+    await Promise.all([...calls, runAlone(caller, name, bucket, getMany(keys))]);
   },
 };

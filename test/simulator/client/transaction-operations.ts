@@ -117,6 +117,7 @@ export async function transact(
   bucket: ModelBucket,
   parts: readonly Part[],
   perform: () => Promise<readonly Observation[]>,
+  mayBeSplit?: (start: number, end: number) => boolean,
 ): Promise<void> {
   const { model } = caller;
   const transaction = model.newId();
@@ -129,7 +130,7 @@ export async function transact(
       throw error;
     });
   const { result, ...settled } = await model.holding([bucket], () =>
-    model.attempt({ ...attempt, subject, bucket, keys }, run),
+    model.attempt({ ...attempt, subject, bucket, keys: attempt.keys ?? keys }, run),
   );
   // A Redis reply does not say which condition was false.
   if (
@@ -138,10 +139,11 @@ export async function transact(
     parts[refusedAt ?? -1]?.condition === undefined
   )
     model.violations.push(`${subject} was refused at operation ${refusedAt}`);
+  const isSplit = mayBeSplit?.(settled.start, settled.end);
   for (const [index, part] of parts.entries()) {
     const { key, ...request } = part;
     const { condition } = request;
-    const call = { ...settled, transaction };
+    const call = { ...settled, transaction: isSplit ? model.newId() : transaction };
     if (settled.outcome !== "refused")
       model.record(key, attempt, {
         ...request,

@@ -134,6 +134,7 @@ function successors(
   /** Keys on which a candidate action cannot apply in this state. */
   let contradicted: KeyMask = 0;
   for (const [i, action] of candidates.entries()) {
+    if (candidates.some((other) => precedesInPipeline(other, action))) continue;
     const isNext = (lowest: string | undefined, key: number): boolean =>
       (firstVersionOf(action, key) ?? lowest) === lowest;
     if (!lowestVersions.every(isNext) || overwritesUnknown(at, action, ["set"])) continue;
@@ -187,6 +188,11 @@ function apply(
     if (state !== states[key]) states = states.with(key, state);
   }
   return states;
+}
+
+function precedesInPipeline(first: Action, second: Action): boolean {
+  const [a, b] = [first.parts[0]!.call.pipeline, second.parts[0]!.call.pipeline];
+  return a !== undefined && a.id === b?.id && a.index < b.index;
 }
 
 function firstVersionOf({ parts }: Action, key: number): string | undefined {

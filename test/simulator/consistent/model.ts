@@ -18,6 +18,8 @@ export interface Call {
   readonly isRedis?: boolean | undefined;
   /** The calls of one transaction have the same number. */
   readonly transaction?: number | undefined;
+  /** The calls of one pipeline start together, and take effect in the order of `index`. */
+  readonly pipeline?: { readonly id: number; readonly index: number } | undefined;
   readonly start: number;
   readonly end: number;
   /** `refused` is a false condition, and `failed` any other error with `applied: "no"`. */

@@ -51,6 +51,10 @@ export const valueExemptions = {
     "watch.md",
     "An ordinary bucket goes back only if every owner with the newer value has become unreachable.",
   ),
+  "redis-key-by-key": permittedBy(
+    "redis.md",
+    "They run key by key only where no transaction is possible",
+  ),
   "pubsub-lost-message": permittedBy(
     "redis.md",
     "A node that missed a message disconnects its subscribers",
