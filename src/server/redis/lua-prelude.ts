@@ -83,7 +83,11 @@ unpack = to_c_function(function(...)
   from, to = to_int(from == nil and 1 or from), to_int(to == nil and #list or to)
   if not (from and to) then return ... end
   if to - from >= 8000 then error("too many results to unpack", 3) end
-  return list, from, to
+  -- The arguments and the results share 8,000 stack slots, so keep the number of arguments.
+  local count = select("#", ...)
+  if count == 1 then return list end
+  if count == 2 then return list, from end
+  return list, from, to, select(4, ...)
 end, unpack)
 
 -- A C long has 32 bits in WebAssembly, which is too few for a time in milliseconds. These
@@ -108,6 +112,12 @@ local function format_integer(number, flags, width, precision, conversion)
   return conversion == "X" and text:upper() or text
 end
 
+-- Like unpack, without its limit.
+local function spread(values, from, to)
+  if to - from < 7997 then return raw_unpack(values, from, to) end
+  return values[from], spread(values, from + 1, to)
+end
+
 string.format = to_c_function(function(...)
   local pattern = ...
   if type(pattern) ~= "string" then return ... end
@@ -121,7 +131,7 @@ string.format = to_c_function(function(...)
     values[index] = format_integer((modf(number)), flags, width, precision, conversion)
     return "%s"
   end)
-  return raw_unpack(values, 1, select("#", ...))
+  return spread(values, 1, select("#", ...))
 end, raw_format)
 
 tonumber = to_c_function(function(...)

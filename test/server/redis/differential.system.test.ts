@@ -328,6 +328,18 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
       return tostring(tonumber("-ff", 16)); return {tonumber(" 777777777777 ", 8), tonumber(11, 2), tonumber("9", 8) or 0}`);
   });
 
+  test("functions take and return as many values as in Redis", async () => {
+    for (const count of [7997, 7998, 7999, 8000]) {
+      const uses = `#{unpack(t)}; #{unpack(t, 1)}; #{unpack(t, nil, nil)}; #{unpack(t, 1, #t, 0)};
+        string.format("%d", unpack(t)); string.format("%d %s", 2^40, unpack(t)); #{pcall(unpack, t)};
+        select("#", unpack(t)); tonumber("7", 8, unpack(t)); #{("a"):rep(#t):byte(1, -1)};
+        redis.call("del", KEYS[1]) and redis.call("rpush", KEYS[1], unpack(t));
+        redis.call("del", KEYS[1]) and #redis.call("hmget", KEYS[1], unpack(t))`;
+      const start = `local t = {} for i = 1, ${count} do t[i] = i end return `;
+      await compareScripts(start + uses.split(/;\s+/).join(`; ${start}`));
+    }
+  });
+
   test("errors name the script's line and the function as in Redis", () =>
     compareScripts(`return string.sub(nil, 1); local s = string.sub(nil, 1); return ("a"):sub({}); string.byte();
       return string.format("%d", "x"); string.format("%d %d", 2^40); string.format(); string.format("%y", 1);

@@ -41,6 +41,15 @@ test.each([
 });
 
 test.each([
+  "#{unpack(t)}",
+  "redis.call('rpush', KEYS[1], unpack(t))",
+  "0 + string.format('%d', #t, unpack(t))",
+])("%s takes 7,999 elements", (use) => {
+  const script = `local t = {} for i = 1, 7999 do t[i] = i end return ${use}`;
+  expect(new RedisKeyFixture().eval(script)).toBe(":7999\r\n");
+});
+
+test.each([
   [1, 3e9],
   [1, 5e9],
   [1.7e12, 1.8e12],
