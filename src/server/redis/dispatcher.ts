@@ -6,12 +6,14 @@ import { encodeError, encodeReply, nullArray, ok, status } from "../../core/redi
 import type { Argv } from "../../core/updates/redis-update.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
 import { databaseBuckets } from "../requests/redis-databases.ts";
+import { bytesOf } from "./batches.ts";
 import { publish } from "./commands/pubsub.ts";
 import type { SessionCommand } from "./commands/session-command.ts";
 import { findCommand } from "./commands/table.ts";
 import { errorReply, failureError } from "./failures.ts";
 import {
   checkKeyCall,
+  hasFallback,
   hasManyKeys,
   type KeyCall,
   maySplit,
@@ -20,10 +22,9 @@ import {
   runKeyCalls,
   type Watch,
 } from "./key-calls.ts";
-import { bytesOf, type LockedKeys } from "./key-pipeline.ts";
 import type { Session } from "./session.ts";
 import { isFailure, withStandardError } from "./standard-errors.ts";
-import { TransactionKeys } from "./transaction-keys.ts";
+import { type LockedKeys, TransactionKeys } from "./transaction-keys.ts";
 
 export interface Task {
   /** The label in the request metrics. */
@@ -99,8 +100,7 @@ export class Dispatcher {
           : this.#checkSessionCall({ command, argv, args, bucket });
       if (name === "reset") this.#discard();
       if (this.#multi !== undefined && name !== "quit") return this.#queue(this.#multi, call);
-      const locked = "keys" in call ? call.locked : undefined;
-      if (locked !== undefined) op = "atomic";
+      if ("keys" in call && call.locked !== undefined && !hasFallback(call)) op = "atomic";
       if (missingScriptOf(this.#session, argv) !== undefined) {
         const run = () => this.#fetchScripts([call]).then(() => this.#run(call));
         return { op, isExclusive: true, run };
@@ -112,7 +112,8 @@ export class Dispatcher {
       }
       const isExclusive =
         !("keys" in call) ||
-        (locked ? !this.#session.pipeline.isFree(locked) : hasManyKeys(call)) ||
+        hasManyKeys(call) ||
+        (call.keys.length === 0 && this.#session.pipeline.hasOrdered) ||
         !this.#isOpen(call);
       return { op, isExclusive, run: (waitForEarlier) => this.#run(call, waitForEarlier) };
     } catch (error) {
@@ -154,6 +155,9 @@ export class Dispatcher {
 
   #run(call: Call, waitForEarlier?: WaitForEarlier): Promise<string> {
     if (!this.#isOpen(call)) return this.#open(call.bucket).then(() => this.#run(call));
+    const { fence } = this.#session.pipeline;
+    if (fence !== undefined && !hasKey(call))
+      return fence.then(() => this.#run(call, waitForEarlier));
     if (!("keys" in call)) return this.#runSessionCall(call);
     const reply = runKeyCall(this.#session, call);
     if (call.command.access !== "script") return reply;
@@ -217,7 +221,7 @@ export class Dispatcher {
       const revisions = new Map(this.#watch?.revisions);
       const added = [...new Set(keys)].filter((key) => !revisions.has(key));
       const reads = added.map((key) => session.pipeline.readRevision(bucket, key));
-      // No read may outlast this task, because a later transaction needs its keys to be free.
+      // Each read needs a handler, also after another has failed.
       await Promise.allSettled(reads);
       for (const [i, key] of added.entries()) revisions.set(key, await reads[i]!);
       this.#watch = { bucket, revisions };
@@ -269,12 +273,9 @@ export class Dispatcher {
       this.#isOpen(call) &&
       call.bucket === key!.bucket &&
       (locked !== undefined || call.keys.every((one) => one === key!.key));
-    const isExclusive =
-      !calls.every(isQueuedAtOnce) ||
-      (locked !== undefined && !this.#session.pipeline.isFree(locked));
     return {
       op,
-      isExclusive,
+      isExclusive: !calls.every(isQueuedAtOnce),
       run: (waitForEarlier) => this.#exec(calls, locked, watch, waitForEarlier),
     };
   }
@@ -301,12 +302,10 @@ export class Dispatcher {
       const last = calls.findIndex((call, i) => i >= from && isDatabaseCall(call));
       const segment = calls.slice(from, last === -1 ? calls.length : last + 1);
       const keyCalls = segment.filter(hasKey);
-      const keyReplies = await runKeyCalls(
-        this.#session,
-        keyCalls,
+      const keyReplies = await runKeyCalls(this.#session, keyCalls, {
         locked,
-        from === 0 ? watch : undefined,
-      ).catch((error: unknown) => {
+        watch: from === 0 ? watch : undefined,
+      }).catch((error: unknown) => {
         if (from === 0) throw error;
         return keyCalls.map(() => errorReply(error));
       });

@@ -1,5 +1,5 @@
 /** Runs commands that name keys: as one transaction, or key by key with their replies combined. */
-import { keyBytesMax } from "../../core/base/limits.ts";
+import { keyBytesMax, transactionLimits } from "../../core/base/limits.ts";
 import type { Publication } from "../../core/pubsub-messages.ts";
 import { keysOf, type RedisKeyCommand } from "../../core/redis/commands/command.ts";
 import { protocol4Names } from "../../core/redis/commands/table.ts";
@@ -17,11 +17,12 @@ import { isEncodedError } from "../../core/redis/reply.ts";
 import { isScript } from "../../core/redis/run.ts";
 import { checkSupport } from "../../core/ring/features.ts";
 import type { Argv, TransactionReplies } from "../../core/updates/redis-update.ts";
+import { bytesOf } from "./batches.ts";
 import { errorReply, failureError } from "./failures.ts";
-import { bytesOf, type LockedKeys } from "./key-pipeline.ts";
+import type { Fallback, RunRequest } from "./key-pipeline.ts";
 import { compileErrorText, sha1Of } from "./lua.ts";
 import type { Session } from "./session.ts";
-import { TransactionKeys } from "./transaction-keys.ts";
+import { type LockedKeys, supportsTransactions, TransactionKeys } from "./transaction-keys.ts";
 
 export interface KeyCall {
   readonly command: RedisKeyCommand;
@@ -52,6 +53,12 @@ interface Group {
   replies: TransactionReplies;
 }
 
+interface RunOptions {
+  readonly locked?: LockedKeys | undefined;
+  readonly watch?: Watch | undefined;
+  readonly run?: RunRequest;
+}
+
 /** Keys whose updates one command has in flight. */
 const concurrentKeysMax = 64;
 
@@ -60,8 +67,13 @@ function hasSeveralKeys({ keys }: KeyCall): boolean {
 }
 
 /** Whether later commands must wait, because not all keys of the call are queued at once. */
-export function hasManyKeys({ keys }: KeyCall): boolean {
-  return keys.length > concurrentKeysMax;
+export function hasManyKeys({ keys, locked }: KeyCall): boolean {
+  return locked === undefined && keys.length > concurrentKeysMax;
+}
+
+/** Whether the command runs key by key if it cannot be a transaction, as `MGET` and `DEL` do. */
+export function hasFallback({ command: { combine } }: KeyCall): boolean {
+  return combine === "sum" || combine === "array";
 }
 
 /** Whether the call has one key, or can run key by key. */
@@ -93,7 +105,13 @@ export function checkKeyCall(
     if (refusal) throw failureError(refusal);
     return call;
   }
-  if (command.combine === "sum" || command.combine === "array") return call;
+  if (hasFallback(call)) {
+    const { splitsMulti, requests } = session.server;
+    if (splitsMulti || !supportsTransactions(requests)) return call;
+    const distinct = new Set(keys);
+    if (distinct.size <= transactionLimits.keys) call.locked = { bucket, keys: [...distinct] };
+    return call;
+  }
   const transactionKeys = new TransactionKeys(session.server);
   transactionKeys.add(`'${name}'`, bucket, keys, maySplit(call));
   call.locked = transactionKeys.locked;
@@ -103,14 +121,23 @@ export function checkKeyCall(
 
 /** Runs a command outside `MULTI`. */
 export async function runKeyCall(session: Session, call: KeyCall): Promise<string> {
-  const { bucket, keys } = call;
-  if (hasSeveralKeys(call)) return (await runKeyCalls(session, [call], call.locked))![0]!;
+  const { bucket, keys, locked } = call;
+  if (locked === undefined && hasSeveralKeys(call))
+    return (await runKeyCalls(session, [call]))![0]!;
   const onReply = cacheScript(session, call.argv);
   const argv = withScriptSource(session, call.argv);
-  const transaction = { commands: [argv], revision: undefined };
-  const replies = await (keys[0] === undefined
-    ? session.evaluate(transaction)
-    : session.pipeline.run(bucket, keys[0], transaction, isReadOnly(session, call)));
+  const request = {
+    bucket,
+    keys: locked?.keys ?? keys.slice(0, 1),
+    commands: [argv],
+    isReadOnly: isReadOnly(session, call),
+    isOrdered: locked !== undefined || call.command.access === "script",
+  };
+  const fallback: Fallback | undefined =
+    locked && hasFallback(call) ? (run) => runKeyCalls(session, [call], { run }) : undefined;
+  const replies = await (keys.length === 0
+    ? session.evaluate({ commands: request.commands, revision: undefined })
+    : session.pipeline.run(request, fallback));
   const reply = replies![0]!;
   if (replies!.length > 1) call.publications = decodePublications(replies!, 1);
   onReply?.(reply);
@@ -125,8 +152,7 @@ export async function runKeyCall(session: Session, call: KeyCall): Promise<strin
 export async function runKeyCalls(
   session: Session,
   calls: readonly KeyCall[],
-  locked: LockedKeys | undefined,
-  watch?: Watch,
+  { locked, watch, run = session.pipeline.run }: RunOptions = {},
 ): Promise<string[] | undefined> {
   const groups = new Map<string, Group>();
   const groupOf = (bucket: string, key: string): Group => {
@@ -166,7 +192,7 @@ export async function runKeyCalls(
   const [first = undefined, ...rest] = groups.values();
   const runsAlone = first !== undefined && (watched !== undefined || rest.length === 0);
   if (runsAlone) {
-    first.replies = await runGroup(session, first, locked, watch);
+    first.replies = await runGroup(run, first, { locked, watch });
     if (first.replies === undefined) return undefined;
   }
   const others = runsAlone ? rest : [...groups.values()];
@@ -179,7 +205,7 @@ export async function runKeyCalls(
       };
       try {
         checkSize();
-        group.replies = await runGroup(session, group);
+        group.replies = await runGroup(run, group);
         replyBytes += bytesOf([group.replies!]);
         checkSize();
       } catch (error) {
@@ -197,15 +223,21 @@ export async function runKeyCalls(
   return readers.map((read) => read());
 }
 
-async function runGroup(session: Session, group: Group, locked?: LockedKeys, watch?: Watch) {
+/** Without `transaction`, the group is one of several that run concurrently. */
+async function runGroup(run: RunRequest, group: Group, transaction?: RunOptions) {
   const { bucket, key, commands, isReadOnly } = group;
   // The queue of `MULTI` has a lower limit, but EVALSHA has since been replaced by its script.
   const bytes = bytesOf(commands);
   if (bytes > replyBytesMax) throw valueTooLarge("the transaction", bytes, replyBytesMax);
-  if (locked) return session.pipeline.runAtomic(locked, commands, watch?.revisions, isReadOnly);
   if (commands.length > 0xffff) throw commandError("the command names one key too often");
-  const revision = watch?.revisions.get(key);
-  return session.pipeline.run(bucket, key, { commands, revision }, isReadOnly);
+  return run({
+    bucket,
+    keys: transaction?.locked?.keys ?? [key],
+    commands,
+    watched: transaction?.watch?.revisions,
+    isReadOnly,
+    isOrdered: transaction !== undefined,
+  });
 }
 
 /** A script of a read-only caller runs, and gets NOPERM if it tries to write. */

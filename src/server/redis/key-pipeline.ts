@@ -1,9 +1,10 @@
 /**
- * Sends the transactions of one connection to their keys' leaders. Each key has one update in
- * flight, which keeps its commands in order through retries. The commands that wait meanwhile go
- * into the next update together. They also wait for a transaction over several keys.
+ * Sends the commands of one connection to the cluster. Each queue has one request in flight, which
+ * keeps its order through retries. The commands that wait meanwhile go into the next one together.
+ *
+ * Each key has a queue, and these run concurrently. A transaction or script, and every command
+ * behind it, enters the ordered queue instead. That runs only while the keys' queues are empty.
  */
-import { assert } from "../../../native-free-engine/base/assert.ts";
 import {
   performance,
   queueMicrotask,
@@ -12,20 +13,25 @@ import {
 } from "../../../native-free-engine/base/real-timers.ts";
 import { toBytes } from "../../core/base/binary.ts";
 import { type Failed, failed, isTransient } from "../../core/base/failure.ts";
-import { type Key, keyOf } from "../../core/base/key.ts";
+import { keyOf } from "../../core/base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../../core/base/limits.ts";
-import type { Result, ResultOf } from "../../core/commands.ts";
+import type { ResultOf } from "../../core/commands.ts";
+import { keyCommands } from "../../core/redis/commands/table.ts";
 import { isScript } from "../../core/redis/run.ts";
-import type {
-  Argv,
-  RedisUpdate,
-  Transaction,
-  TransactionReplies,
-} from "../../core/updates/redis-update.ts";
+import type { RedisUpdate, TransactionReplies } from "../../core/updates/redis-update.ts";
 import type { Caller } from "../auth/authorization.ts";
-import { Operations, type RedisKeys } from "../requests/operations.ts";
+import { Operations } from "../requests/operations.ts";
 import type { RequestService } from "../requests/request-service.ts";
+import {
+  bytesOf,
+  countForBatch,
+  countForUpdate,
+  type KeyRequest,
+  type QueuedRequest,
+  requestsPerBatchMax,
+} from "./batches.ts";
 import { failureError } from "./failures.ts";
+import { supportsTransactions } from "./transaction-keys.ts";
 
 /** What an update needs to know about the connection. */
 export interface PipelineSession extends Pick<RedisUpdate, "resp" | "channelPrefixes"> {
@@ -36,38 +42,50 @@ export interface PipelineSession extends Pick<RedisUpdate, "resp" | "channelPref
   prefixesIn(bucket: string): readonly string[];
 }
 
-/** The distinct keys that one transaction locks. */
-export interface LockedKeys {
-  readonly bucket: string;
-  readonly keys: Argv;
-}
+/** Rejects with a `ReplyError` if the cluster fails. */
+export type RunRequest = (request: KeyRequest, fallback?: Fallback) => Promise<TransactionReplies>;
 
-interface Entry {
-  /** Undefined to read the key's revision. */
-  readonly transaction: Transaction | undefined;
-  readonly isReadOnly: boolean;
-  readonly bytes: number;
+/** Runs a command key by key with `run`, if its transaction is impossible. */
+export type Fallback = (run: RunRequest) => Promise<TransactionReplies>;
+
+interface Entry extends QueuedRequest {
+  readonly fallback: Fallback | undefined;
+  /** Increases with each request. */
+  readonly position: number;
+  readonly isDelete: boolean;
+  isFence: boolean;
   /** The earliest time at which the command may have reached this node's socket. */
   readonly arrivedAt: number;
-  readonly deadlineAt: number;
+  deadlineAt: number;
+  readonly replies: Promise<TransactionReplies>;
   resolve(replies: TransactionReplies): void;
   reject(error: Error): void;
 }
 
-interface PipelinedKey {
+interface Queue {
   readonly name: string;
-  readonly key: Key;
-  /** Set if the queue holds only a transaction over these keys. It is then not in the map of queues. */
-  readonly several?: RedisKeys;
   readonly entries: Entry[];
   lastFailure: Failed | undefined;
 }
 
-const transactionsPerUpdateMax = 128;
-const updateBytesTarget = 256 << 10;
+/** The leading entries of a queue, which are in flight as one update or transaction. */
+interface Batch {
+  readonly queue: Queue;
+  readonly sent: readonly Entry[];
+  readonly update: RedisUpdate;
+  /** Whether several requests share a transaction over several keys. */
+  readonly isShared: boolean;
+  /** A write is refused unless it starts by this time. */
+  readonly startBy: number;
+}
+
 const retryMs = 25;
-/** A transaction waits for the connection's earlier commands if more keys would be in flight. */
-const keysInFlightMax = 256;
+/** The errors of a transaction that its commands may avoid key by key. Contention causes none. */
+const fallbackCodes: ReadonlySet<string> = new Set([
+  "VALUE_TOO_LARGE",
+  "DISK_FULL",
+  "PROTOCOL_UNSUPPORTED",
+]);
 /**
  * A leader refuses a write that has waited longer, as for an election or in the socket of a paused
  * node. The write is then repeated only if its client is still connected.
@@ -79,80 +97,110 @@ const halfCloseMsMax = 100;
 export class KeyPipeline {
   readonly #requests: RequestService;
   readonly #session: PipelineSession;
-  readonly #queues = new Map<string, PipelinedKey>();
-  #unsent: PipelinedKey[] = [];
+  readonly #keyQueues = new Map<string, Queue>();
+  readonly #ordered: Queue = { name: "", entries: [], lastFailure: undefined };
+  #isOrderedRunning = false;
+  #unsent: Queue[] = [];
+  #lastPosition = 0;
+  /** The ordered queue times out only while no earlier command succeeds, so its depth fails none. */
+  #orderedDeadlineAt = 0;
+  /** The most requests in one transaction. Falls when one fails, or runs only some of them. */
+  #batchCountMax = requestsPerBatchMax;
+  #fence: Promise<void> | undefined;
 
   constructor(requests: RequestService, session: PipelineSession) {
     this.#requests = requests;
     this.#session = session;
   }
 
-  /** Rejects with a `ReplyError` if the cluster fails. */
-  run(bucket: string, key: string, transaction: Transaction | undefined, isReadOnly: boolean) {
-    let queue = this.#queues.get(`${bucket} ${key}`);
-    if (queue === undefined) {
-      queue = this.#addQueue(bucket, key);
-      this.#schedule(queue);
-    }
-    return this.#addEntry(queue, transaction, isReadOnly);
+  /** Whether a transaction or script is unfinished. */
+  get hasOrdered(): boolean {
+    return this.#ordered.entries.length > 0;
   }
 
-  /** Whether a transaction over the keys can start before the connection's earlier commands end. */
-  isFree({ bucket, keys }: LockedKeys): boolean {
-    const queues = this.#queues;
-    if (queues.size + keys.length > keysInFlightMax) return false;
-    return !keys.some((key) => queues.has(`${bucket} ${key}`));
+  /** Set while a failed transaction or script may still apply. Commands without a key must wait. */
+  get fence(): Promise<void> | undefined {
+    return this.#fence;
   }
 
-  /**
-   * Like `run`, over distinct keys that have no command in flight. `watched` has the revisions that
-   * some of them must still have.
-   */
-  runAtomic(
-    locked: LockedKeys,
-    commands: Transaction["commands"],
-    watched: ReadonlyMap<string, string> | undefined,
-    isReadOnly: boolean,
-  ): Promise<TransactionReplies> {
-    const { bucket, keys } = locked;
-    assert(this.isFree(locked), "a transaction starts after the earlier commands on its keys");
-    const held = keys.map((key) => this.#addQueue(bucket, key));
-    const revisions = keys.map((key) => watched?.get(key));
-    const several = { keys: held.map(({ key }) => key), revisions };
-    const queue: PipelinedKey = { ...held[0]!, name: "", several, entries: [] };
-    this.#schedule(queue);
-    return this.#addEntry(queue, { commands, revision: undefined }, isReadOnly).finally(() => {
-      for (const one of held) {
-        // If the client has given up on the transaction, it has given up on these commands too.
-        one.lastFailure = queue.lastFailure;
-        this.#continue(one);
-      }
-    });
-  }
-
-  #addQueue(bucket: string, key: string): PipelinedKey {
-    const name = `${bucket} ${key}`;
-    const queue = { name, key: keyOf(bucket, toBytes(key)), entries: [], lastFailure: undefined };
-    this.#queues.set(name, queue);
-    return queue;
-  }
-
-  #addEntry({ entries }: PipelinedKey, transaction: Transaction | undefined, isReadOnly: boolean) {
-    const bytes = transaction === undefined ? 0 : bytesOf(transaction.commands);
-    const now = performance.now();
-    const [arrivedAt, deadlineAt] = [now - this.#requests.backlogAgeMs(), now + deadlineMsDefault];
-    return new Promise<TransactionReplies>((resolve, reject) => {
-      entries.push({ transaction, isReadOnly, bytes, arrivedAt, deadlineAt, resolve, reject });
-    });
-  }
+  readonly run: RunRequest = (request, fallback) => {
+    const entry = this.#newEntry(request, fallback);
+    if (!request.isOrdered && !this.hasOrdered) return this.#addToKeyQueue(entry);
+    this.#ordered.entries.push(entry);
+    this.#advanceOrdered();
+    return entry.replies;
+  };
 
   /** Returns the token with which a later transaction can require that the key is unchanged. */
   async readRevision(bucket: string, key: string): Promise<string> {
-    return (await this.run(bucket, key, undefined, true))![0]!;
+    const request = {
+      bucket,
+      keys: [key],
+      commands: undefined,
+      isReadOnly: true,
+      isOrdered: false,
+    };
+    return (await this.run(request))![0]!;
+  }
+
+  #newEntry(request: KeyRequest, fallback?: Fallback): Entry {
+    const { commands = [], isReadOnly } = request;
+    const now = performance.now();
+    let resolve!: Entry["resolve"];
+    let reject!: Entry["reject"];
+    const replies = new Promise<TransactionReplies>((onReplies, onError) => {
+      resolve = onReplies;
+      reject = onError;
+    });
+    return {
+      request,
+      fallback,
+      bytes: bytesOf(commands),
+      position: ++this.#lastPosition,
+      isDelete: !isReadOnly && keyCommands.get(commands.at(-1)![0]!)?.op === "delete",
+      isFence: false,
+      runsAlone: false,
+      arrivedAt: now - this.#requests.backlogAgeMs(),
+      deadlineAt: now + deadlineMsDefault,
+      replies,
+      resolve,
+      reject,
+    };
+  }
+
+  #addToKeyQueue(entry: Entry): Promise<TransactionReplies> {
+    const name = `${entry.request.bucket} ${entry.request.keys[0]}`;
+    let queue = this.#keyQueues.get(name);
+    if (queue === undefined) {
+      queue = { name, entries: [], lastFailure: undefined };
+      this.#keyQueues.set(name, queue);
+      this.#schedule(queue);
+    }
+    queue.entries.push(entry);
+    return entry.replies;
+  }
+
+  /** Starts the commands before the next transaction or script, and that one once they have ended. */
+  #advanceOrdered(): void {
+    if (this.#isOrderedRunning) return;
+    const { entries } = this.#ordered;
+    while (entries[0]?.request.isOrdered === false) {
+      entries[0].deadlineAt = this.#deadlineOf(this.#ordered);
+      void this.#addToKeyQueue(entries.shift()!);
+    }
+    if (entries.length === 0 || this.#keyQueues.size > 0) return;
+    this.#isOrderedRunning = true;
+    this.#schedule(this.#ordered);
+  }
+
+  /** The deadline of the queue's first entry. */
+  #deadlineOf(queue: Queue): number {
+    const { deadlineAt } = queue.entries[0]!;
+    return queue === this.#ordered ? Math.max(deadlineAt, this.#orderedDeadlineAt) : deadlineAt;
   }
 
   /** Waits for the rest of the input that has arrived, which may have more commands for the key. */
-  #schedule(queue: PipelinedKey): void {
+  #schedule(queue: Queue): void {
     if (this.#unsent.push(queue) > 1) return;
     const sendAll = (): void => {
       const queues = this.#unsent;
@@ -164,70 +212,177 @@ export class KeyPipeline {
     else queueMicrotask(sendAll);
   }
 
-  #send(queue: PipelinedKey): void {
-    const { key, entries } = queue;
+  #send(queue: Queue): void {
+    const { entries, lastFailure } = queue;
     const now = performance.now();
-    if (queue.lastFailure !== undefined && this.#hasGivenUp(entries[0]!, queue.lastFailure)) {
+    if (lastFailure !== undefined && this.#hasGivenUp(entries[0]!, lastFailure)) {
       this.#session.isEnding = true;
-      for (const entry of entries.splice(0)) entry.reject(failureError(queue.lastFailure));
+      const later = this.#isOrderedRunning ? [] : this.#ordered.entries.splice(0);
+      for (const entry of [...entries.splice(0), ...later]) entry.reject(failureError(lastFailure));
     }
-    while (entries.length > 0 && entries[0]!.deadlineAt - now < 2 * deadlineMsMin)
-      entries.shift()!.reject(failureError(queue.lastFailure ?? queueTimeout));
+    while (entries.length > 0 && this.#deadlineOf(queue) - now < 2 * deadlineMsMin)
+      entries.shift()!.reject(failureError(lastFailure ?? queueTimeout));
     if (entries.length === 0) {
-      this.#queues.delete(queue.name);
+      this.#continue(queue);
       return;
     }
-    const sent = entries.slice(0, countForUpdate(entries));
+    const count = queue === this.#ordered ? this.#countOrdered() : this.#countOrWait(queue);
+    if (count > 0) this.#submit(queue, entries.slice(0, count), now);
+  }
+
+  #countOrdered(): number {
+    const { entries } = this.#ordered;
+    if (entries[0]!.isFence) return 1;
+    return countForBatch(entries, supportsTransactions(this.#requests) ? this.#batchCountMax : 1);
+  }
+
+  /**
+   * A delete may release a lock, so an update that ends with one waits for the earlier commands of
+   * other keys, except deletes. Returns 0 after arranging to send the queue later.
+   */
+  #countOrWait(queue: Queue): number {
+    for (let count = countForUpdate(queue.entries); ; ) {
+      const at = queue.entries.findLastIndex((one, i) => i < count && !one.request.isReadOnly);
+      const last = at === -1 ? undefined : queue.entries[at];
+      const earlier = last?.isDelete ? this.#latestBefore(last, queue) : undefined;
+      if (earlier === undefined) return count;
+      count = at;
+      if (count > 0) continue;
+      const resume = (): void => this.#schedule(queue);
+      earlier.replies.then(resume, resume);
+      return 0;
+    }
+  }
+
+  #latestBefore({ position }: Entry, own: Queue): Entry | undefined {
+    let latest: Entry | undefined;
+    for (const queue of this.#keyQueues.values()) {
+      if (queue === own) continue;
+      for (const one of queue.entries)
+        if (!one.isDelete && one.position < position && one.position > (latest?.position ?? 0))
+          latest = one;
+    }
+    return latest;
+  }
+
+  #submit(queue: Queue, sent: readonly Entry[], now: number): void {
     const { caller, resp, closedAt } = this.#session;
-    const hasScript = sent.some(({ transaction }) => transaction?.commands.some(isScript));
+    const { request: first, isFence } = sent[0]!;
+    const { bucket, watched } = first;
+    const names =
+      queue === this.#ordered
+        ? [...new Set(sent.flatMap(({ request }) => request.keys))]
+        : first.keys;
+    const keys = names.map((name) => keyOf(bucket, toBytes(name)));
+    const isAtomic = keys.length > 1 || (isFence && supportsTransactions(this.#requests));
+    const transactions = (first.commands ? sent : []).map(({ request }) => ({
+      commands: request.commands!,
+      revision: isAtomic ? undefined : request.watched?.get(names[0]!),
+    }));
+    const hasScript = transactions.some(({ commands }) => commands.some(isScript));
     const update: RedisUpdate = {
       kind: "redis",
-      transactions: sent[0]!.transaction ? sent.map(({ transaction }) => transaction!) : [],
+      transactions,
       resp,
-      isReadOnly: sent.every(({ isReadOnly }) => isReadOnly),
-      prefixes: this.#session.prefixesIn(key.bucket),
+      isReadOnly: sent.every(({ request }) => request.isReadOnly),
+      prefixes: this.#session.prefixesIn(bucket),
       channelPrefixes: hasScript ? this.#session.channelPrefixes : undefined,
     };
-    const timeoutMs = sent[0]!.deadlineAt - now;
+    const isShared = isAtomic && sent.length > 1;
+    // A shared transaction leaves time to run its requests one by one.
+    const timeoutMs = (this.#deadlineOf(queue) - now) / (isShared ? 2 : 1);
     // A repeat has no such limit, so that a write on a busy key does not starve.
     const isRepeat = queue.lastFailure?.retry === "repeat";
+    const startWithinMs = isRepeat ? timeoutMs : Math.min(timeoutMs, startWithinMsMax);
     new Operations(this.#requests, caller).runRedis(
-      queue.several ?? key,
+      isAtomic ? { keys, revisions: names.map((name) => watched?.get(name)) } : keys[0]!,
       update,
-      {
-        timeoutMs,
-        startWithinMs: isRepeat ? timeoutMs : startWithinMsMax,
-        hasCallerClosed: closedAt !== undefined,
+      { timeoutMs, startWithinMs, hasCallerClosed: closedAt !== undefined },
+      (result) => {
+        const batch = { queue, sent, update, isShared, startBy: now + startWithinMs };
+        if (result.kind === "failed") this.#onFailed(batch, result);
+        else this.#onReplies(batch, result as ResultOf<"stored">);
       },
-      (result) => this.#onResult(queue, sent, update, result),
     );
   }
 
-  #onResult(
-    queue: PipelinedKey,
-    sent: readonly Entry[],
-    update: RedisUpdate,
-    result: Result,
-  ): void {
-    if (result.kind === "failed" && this.#mayRetry(update, result)) {
-      queue.lastFailure = { ...result, applied: "no" };
-      setTimeout(() => this.#send(queue), Math.max(retryMs, result.retryAfterMs));
-      return;
-    }
-    queue.lastFailure = undefined;
-    if (result.kind === "failed")
-      for (const entry of queue.entries.splice(0, sent.length)) entry.reject(failureError(result));
-    else {
-      const { replies = [], version = "" } = result as ResultOf<"stored">;
-      const all = update.transactions.length === 0 ? [[version]] : replies;
-      for (const [i, entry] of queue.entries.splice(0, all.length).entries()) entry.resolve(all[i]);
-    }
+  #onReplies({ queue, sent, update, isShared }: Batch, result: ResultOf<"stored">): void {
+    const { replies = [], version = "" } = result;
+    const all = update.transactions.length === 0 ? [[version]] : replies;
+    for (const [i, entry] of queue.entries.splice(0, all.length).entries()) entry.resolve(all[i]);
+    if (isShared && all.length < sent.length) this.#batchCountMax = all.length;
+    else if (queue === this.#ordered && !sent[0]!.runsAlone)
+      this.#batchCountMax = Math.min(requestsPerBatchMax, this.#batchCountMax + 1);
+    if (this.hasOrdered) this.#orderedDeadlineAt = performance.now() + deadlineMsDefault;
     this.#continue(queue);
   }
 
-  #continue(queue: PipelinedKey): void {
-    if (queue.entries.length === 0) this.#queues.delete(queue.name);
+  #onFailed({ queue, sent, update, isShared, startBy }: Batch, failure: Failed): void {
+    const first = sent[0]!;
+    const mayBeApplied = !update.isReadOnly && failure.applied !== "no";
+    const notApplied: Failed = { ...failure, applied: "no" };
+    // The keys or values of one request must not fail the others.
+    const mustSplit = isShared && !mayBeApplied;
+    if (mustSplit) {
+      for (const entry of sent) entry.runsAlone = true;
+      this.#batchCountMax = sent.length >> 1;
+    }
+    const isImpossible = !mayBeApplied && fallbackCodes.has(failure.code);
+    if (isImpossible && mustSplit) this.#schedule(queue);
+    else if (isImpossible && first.fallback) this.#runKeyByKey(first, first.fallback);
+    else if (mustSplit || this.#mayRetry(update, failure)) {
+      queue.lastFailure = notApplied;
+      setTimeout(() => this.#send(queue), Math.max(retryMs, failure.retryAfterMs));
+    } else {
+      for (const entry of queue.entries.splice(0, sent.length))
+        entry.reject(failureError(entry.request.isReadOnly ? notApplied : failure));
+      if (mayBeApplied && queue === this.#ordered && !first.isFence) {
+        queue.lastFailure = notApplied;
+        this.#startFence(first.request, startBy);
+      } else this.#continue(queue);
+    }
+  }
+
+  /** The entry stays first in the ordered queue meanwhile, so later commands wait. */
+  #runKeyByKey(entry: Entry, fallback: Fallback): void {
+    void fallback((request) => this.#addToKeyQueue(this.#newEntry(request)))
+      .then(entry.resolve, entry.reject)
+      .then(() => {
+        this.#ordered.entries.shift();
+        this.#continue(this.#ordered);
+      });
+  }
+
+  /**
+   * Keeps a request with an unknown outcome from applying after later commands. No node starts it
+   * after `startBy`. By then it holds all of its locks, or its only key has a write that may be on a
+   * minority. Locking that key completes or supersedes the write; reading an absent key would not.
+   */
+  #startFence({ bucket, keys: [key] }: KeyRequest, startBy: number): void {
+    const request = {
+      bucket,
+      keys: [key!],
+      commands: [["exists", key!]],
+      isReadOnly: false,
+      isOrdered: true,
+    };
+    const entry = { ...this.#newEntry(request), isFence: true };
+    const waitMs = Math.max(0, startBy - performance.now()) + retryMs;
+    entry.deadlineAt += waitMs;
+    const clear = (): void => {
+      this.#fence = undefined;
+    };
+    this.#fence = entry.replies.then(clear, clear);
+    this.#ordered.entries.unshift(entry);
+    setTimeout(() => this.#send(this.#ordered), waitMs);
+  }
+
+  #continue(queue: Queue): void {
+    queue.lastFailure = undefined;
+    if (queue === this.#ordered) this.#isOrderedRunning = false;
+    else if (queue.entries.length === 0) this.#keyQueues.delete(queue.name);
     else this.#schedule(queue);
+    if (this.hasOrdered) this.#advanceOrdered();
   }
 
   /** A client that has timed out closes its connection, and sends the command again on a new one. */
@@ -249,23 +404,5 @@ export class KeyPipeline {
 
 const queueTimeout = failed(
   "OVERLOADED",
-  `the command waited ${deadlineMsDefault} ms for earlier commands on its key`,
+  `the command waited ${deadlineMsDefault} ms for earlier commands of its connection`,
 );
-
-export function bytesOf(commands: Transaction["commands"]): number {
-  let bytes = 0;
-  for (const argv of commands) for (const { length } of argv) bytes += length + 16;
-  return bytes;
-}
-
-/** A request for the revision has an update of its own. */
-function countForUpdate(entries: readonly Entry[]): number {
-  let [count, bytes] = [0, 0];
-  for (const entry of entries) {
-    bytes += entry.bytes;
-    if (!entry.transaction || bytes > updateBytesTarget || count === transactionsPerUpdateMax)
-      break;
-    count += 1;
-  }
-  return Math.max(1, count);
-}

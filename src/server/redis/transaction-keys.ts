@@ -1,11 +1,22 @@
 /** Collects the keys of a command, a `WATCH` or a `MULTI`, and decides whether they need a transaction. */
 import { transactionLimits } from "../../core/base/limits.ts";
 import { commandError, severalDatabasesError } from "../../core/redis/errors.ts";
-import { checkSupport } from "../../core/ring/features.ts";
+import { checkSupport, supports } from "../../core/ring/features.ts";
 import type { Argv } from "../../core/updates/redis-update.ts";
+import type { RequestService } from "../requests/request-service.ts";
 import { failureError } from "./failures.ts";
-import type { LockedKeys } from "./key-pipeline.ts";
 import type { RedisServer } from "./session.ts";
+
+/** The distinct keys of one transaction. */
+export interface LockedKeys {
+  readonly bucket: string;
+  readonly keys: Argv;
+}
+
+/** A node that has no ring yet assumes so. */
+export function supportsTransactions(requests: RequestService): boolean {
+  return !requests.isReady || supports(requests.node.ring(), "transactions");
+}
 
 export class TransactionKeys {
   first: { readonly bucket: string; readonly key: string } | undefined;

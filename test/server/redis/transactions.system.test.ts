@@ -92,7 +92,7 @@ test("a transaction takes 100 keys, and the error for more names the flag", asyn
   expect(await c.call("EXISTS", ...keys)).toBe(100);
 });
 
-test("a transaction with over 4 MiB of new or old values writes nothing", async () => {
+test("a transaction with over 4 MiB of new or old values writes nothing, but MGET and DEL work", async () => {
   // One node, because each step of these transactions copies 1 MiB to every replica.
   const single = new RedisFixture();
   onTestFinished(() => single.close());
@@ -104,8 +104,12 @@ test("a transaction with over 4 MiB of new or old values writes nothing", async 
   expect(await client.call("EXISTS", ...keys)).toBe(0);
   for (const key of keys) await client.call("SETRANGE", key, 2 ** 20 - 1, "x");
   expect(await client.call("MSET", ...pairs(keys))).toEqual(tooLarge("old"));
+  const values = await client.call("MGET", ...keys);
+  expect(values.map(({ length }) => length)).toEqual(keys.map(() => 2 ** 20));
   expect(await client.call("RENAME", "large0", "large1")).toEqual(ok);
   expect(await client.call("STRLEN", "large1")).toBe(2 ** 20);
+  const lines = `SET large0 x; EXISTS ${keys.join(" ")}; DEL ${keys.join(" ")}; GET large0`;
+  expect(await calls(client, lines)).toEqual([ok, 5, 5, null]);
 });
 
 test("a transaction covers one database, and no command on all of it", async () => {
@@ -124,6 +128,8 @@ test("a transaction covers one database, and no command on all of it", async () 
 test.each([
   ["MSET s1 1 s2 1", false],
   ["WATCH s1; MULTI; SET s2 1; DEL s3 s4; EXEC", false],
+  ["MGET s1 s2", false],
+  ["DEL s1 s2", false],
   ["MSETNX s1 1 s2 1", true],
   ["WATCH s1 s2; MULTI; SET s1 1; EXEC", true],
   ["MULTI; MSET s1 1 s3 1; RENAME s1 s2; EXEC", true],
@@ -157,7 +163,9 @@ test("a transaction is repeated after applied=no, but not after applied=maybe", 
     );
   const replies = await calls(a, "MULTI; INCR once1; INCR once2; EXEC; GET once2");
   expect(replies.slice(-2)).toEqual([error(/^ERR QUORUM_UNAVAILABLE applied=maybe/), null]);
-  expect(spy.mock.calls.filter(([target]) => "keys" in target)).toHaveLength(2);
+  expect(spy.mock.calls.filter(([, update]) => /incr/.test(JSON.stringify(update)))).toHaveLength(
+    2,
+  );
 });
 
 test("a late transaction and the commands behind it apply only if their client is still connected", async () => {

@@ -1,13 +1,13 @@
 /** Redis commands over several keys of a group: transactions of every kind, and pipelines. */
 import { ClusterError } from "../../../src/errors.ts";
 import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
+import type { Attempt } from "../model/attempt.ts";
 import { type ModelBucket, type ModelKey, numberIn, type Observation } from "../model/history.ts";
 import type { Caller } from "./caller.ts";
 import type { Operation } from "./key-operations.ts";
 import { connect, openRedis, throwIfClusterError } from "./listener-operations.ts";
-import { type Part, pickGroupKeys, transact } from "./transaction-operations.ts";
 import { openPipeline, type Run } from "./redis-pipeline.ts";
-import type { Attempt } from "../model/attempt.ts";
+import { type Part, pickGroupKeys, transact } from "./transaction-operations.ts";
 
 interface Plan {
   readonly parts: readonly Part[];
@@ -192,7 +192,12 @@ export const redisTransactionOperations: Record<string, Operation> = {
   "redis-atomic": (caller, name) => {
     const bucket = caller.pickBucket(({ kind }) => kind === "redis");
     if (bucket === undefined) return undefined;
-    return runAlone(caller, name, bucket, caller.pick(plans)!(pickGroupKeys(caller, bucket), caller));
+    return runAlone(
+      caller,
+      name,
+      bucket,
+      caller.pick(plans)!(pickGroupKeys(caller, bucket), caller),
+    );
   },
 
   /** Another connection reads the keys meanwhile, because only a reader can see a wrong order. */

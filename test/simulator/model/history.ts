@@ -14,7 +14,8 @@ export type BucketKind = (typeof bucketKinds)[number];
 /** A decimal integer, the same with spaces up to the blob threshold, or a JSON array of amounts. */
 export type Encoding = "decimal" | "padded" | "array";
 
-export interface KeyRequest extends Pick<Call, "ttlMs" | "setsExpiry" | "condition" | "isRedis" | "pipeline"> {
+export interface KeyRequest
+  extends Pick<Call, "ttlMs" | "setsExpiry" | "condition" | "isRedis" | "pipeline"> {
   /** `put` has no context. `list` and `clear` stand for one key of a call on a range. */
   readonly kind:
     | "get"
