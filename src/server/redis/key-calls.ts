@@ -22,7 +22,7 @@ import { errorReply, failureError } from "./failures.ts";
 import type { Fallback, RunRequest } from "./key-pipeline.ts";
 import { compileErrorText, sha1Of } from "./lua.ts";
 import type { Session } from "./session.ts";
-import { type LockedKeys, supportsTransactions, TransactionKeys } from "./transaction-keys.ts";
+import { type LockedKeys, mayUseTransaction, TransactionKeys } from "./transaction-keys.ts";
 
 export interface KeyCall {
   readonly command: RedisKeyCommand;
@@ -107,7 +107,7 @@ export function checkKeyCall(
   }
   if (hasFallback(call)) {
     const { splitsMulti, requests } = session.server;
-    if (splitsMulti || !supportsTransactions(requests)) return call;
+    if (splitsMulti || !mayUseTransaction(requests, command.access === "read")) return call;
     const distinct = new Set(keys);
     if (distinct.size <= transactionLimits.keys) call.locked = { bucket, keys: [...distinct] };
     return call;

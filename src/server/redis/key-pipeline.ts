@@ -31,7 +31,7 @@ import {
   requestsPerBatchMax,
 } from "./batches.ts";
 import { failureError } from "./failures.ts";
-import { supportsTransactions } from "./transaction-keys.ts";
+import { mayUseTransaction } from "./transaction-keys.ts";
 
 /** What an update needs to know about the connection. */
 export interface PipelineSession extends Pick<RedisUpdate, "resp" | "channelPrefixes"> {
@@ -233,7 +233,8 @@ export class KeyPipeline {
   #countOrdered(): number {
     const { entries } = this.#ordered;
     if (entries[0]!.isFence) return 1;
-    return countForBatch(entries, supportsTransactions(this.#requests) ? this.#batchCountMax : 1);
+    const mayShare = mayUseTransaction(this.#requests, entries[0]!.request.isReadOnly);
+    return countForBatch(entries, mayShare ? this.#batchCountMax : 1);
   }
 
   /**
@@ -274,7 +275,7 @@ export class KeyPipeline {
         ? [...new Set(sent.flatMap(({ request }) => request.keys))]
         : first.keys;
     const keys = names.map((name) => keyOf(bucket, toBytes(name)));
-    const isAtomic = keys.length > 1 || (isFence && supportsTransactions(this.#requests));
+    const isAtomic = keys.length > 1 || (isFence && mayUseTransaction(this.#requests, false));
     const transactions = (first.commands ? sent : []).map(({ request }) => ({
       commands: request.commands!,
       revision: isAtomic ? undefined : request.watched?.get(names[0]!),

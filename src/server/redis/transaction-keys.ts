@@ -13,9 +13,13 @@ export interface LockedKeys {
   readonly keys: Argv;
 }
 
-/** A node that has no ring yet assumes so. */
-export function supportsTransactions(requests: RequestService): boolean {
-  return !requests.isReady || supports(requests.node.ring(), "transactions");
+/**
+ * Whether commands that could run without a transaction may use one. Reads may not while they would
+ * always lock, which would multiply the writes during an upgrade. A starting node assumes support.
+ */
+export function mayUseTransaction(requests: RequestService, isReadOnly: boolean): boolean {
+  const feature = isReadOnly ? "lockFreeReads" : "transactions";
+  return !requests.isReady || supports(requests.node.ring(), feature);
 }
 
 export class TransactionKeys {

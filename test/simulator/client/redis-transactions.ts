@@ -11,7 +11,7 @@ import { type Part, pickGroupKeys, transact } from "./transaction-operations.ts"
 
 interface Plan {
   readonly parts: readonly Part[];
-  /** Set for a command that must also work on full disks, where it may run key by key. */
+  /** Set for a command that must also work on full disks, where a delete may run key by key. */
   readonly kind?: "get" | "delete";
   /** Returns an observation for each part that has one. */
   perform(run: Run): Promise<readonly Observation[]>;
@@ -174,7 +174,7 @@ function runPlan(
 ): Promise<void> {
   const { conditions } = caller.model;
   const mayBeSplit = (start: number, end: number): boolean =>
-    kind !== undefined &&
+    kind === "delete" &&
     conditions.exemptions.applies("redis-key-by-key", conditions.held("full", start, end));
   const unversioned = parts.map((part) => ({ ...part, isRedis: true, pipeline }));
   return transact(caller, attempt, bucket, unversioned, perform, mayBeSplit);
