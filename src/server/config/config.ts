@@ -115,7 +115,7 @@ export interface NodeConfig {
    */
   readonly redis?: string | undefined;
   /**
-   * Runs a Redis `MSET` or `MULTI` over several keys key by key, instead of as a transaction. That
+   * Runs a Redis `MSET`, `MGET`, `DEL` or `MULTI` key by key, instead of as a transaction. That
    * is not atomic, but is cheaper and has no limit of 100 keys. Default: false.
    */
   readonly redisSplitMulti?: boolean | undefined;

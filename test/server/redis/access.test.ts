@@ -82,6 +82,7 @@ test("a read token creates a database and runs scripts that only read", async ()
   const call = "return redis.call(ARGV[1], KEYS[1], KEYS[2])";
   expect(await client.call("EVAL", call, 2, "a", "b", "mget")).toEqual([null, null]);
   expect(await client.call("EVAL", call, 2, "a", "b", "set")).toEqual(noPermission);
+  expect(await client.call("MGET", "a", "b")).toEqual([null, null]);
   expect(await client.call("MSETNX", "a", 1, "b", 2)).toEqual(noPermission);
   expect(await client.call("DBSIZE")).toBe(0);
 });
@@ -106,6 +107,8 @@ test("a token with key prefixes is checked for all keys before anything is writt
   ])
     expect(await client.call(...argv), argv.join(" ")).toEqual(noPermission);
   expect(await client.call("COPY", "mine/a", "mine/copy")).toBe(1);
+  expect(await client.call("EXISTS", "mine/a", "mine/copy")).toBe(2);
+  expect(await client.call("DEL", "mine/x", "mine/y")).toBe(0);
   expect(await client.call("GET", "mine/a")).toBe("1");
   await client.call("SELECT", 1);
   expect(await client.call("GET", "mine/a")).toEqual(noPermission);

@@ -53,9 +53,10 @@ export async function runInBucket(
 ): Promise<void> {
   const scenario = new BucketScenario(kind, options);
   const { cluster, network } = scenario;
-  // Without surveys, the cluster keeps the protocol that it starts with.
+  // Without surveys of the nodes' state, the cluster keeps the protocol that it starts with.
   if (options.protocol !== undefined)
-    cluster.intercept = (_from, _to, { kind }) => kind === "survey";
+    cluster.intercept = (_from, _to, message) =>
+      message.kind === "survey" && JSON.parse(message.question).ask === "state";
   await cluster.start();
   await cluster.admin(1, "bucket-create", { name: kind, ...bucketSettings[kind] });
   await cluster.run(2_000);
