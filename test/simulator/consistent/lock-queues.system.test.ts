@@ -78,17 +78,23 @@ test("scripts that wait for a key for several seconds each apply once", async ()
 });
 
 test("a read-only commit that times out after a long wait for a lock fails with CONFLICT", () =>
-  runTransactions(async (scenario) => {
-    const { cluster, recorder, names } = scenario;
-    await scenario.getEach();
-    const release = scenario.hold(steps("unlock"));
-    await cluster.settle(scenario.incrementAll());
-    const read = recorder.transact(coordinator, names, get, 1_000);
-    await cluster.run(600);
-    release();
-    cluster.intercept = steps("commit");
-    expect(await cluster.settle(read)).toMatchObject({ code: "CONFLICT", applied: "no" });
-  }));
+  runTransactions(
+    async (scenario) => {
+      const { cluster, recorder, names } = scenario;
+      await scenario.getEach();
+      // Without surveys, the cluster stays at protocol 4, in which reads take locks.
+      const release = scenario.hold(
+        (...sent) => steps("unlock")(...sent) || sent[2].kind === "survey",
+      );
+      await cluster.settle(scenario.incrementAll());
+      const read = recorder.transact(coordinator, names, get, 1_000);
+      await cluster.run(600);
+      release();
+      cluster.intercept = steps("commit");
+      expect(await cluster.settle(read)).toMatchObject({ code: "CONFLICT", applied: "no" });
+    },
+    { protocol: 4 },
+  ));
 
 test("the transactions of a slow coordinator do not keep those of a healthy one from a key", async () => {
   const scenario = await Scenario.start();
