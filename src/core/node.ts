@@ -285,6 +285,10 @@ export class Node implements EffectSink {
       checkForward: (command) => this.#checkUnsavedRing(command),
       probes,
       peerClocks: this.#gossip.peerClocks,
+      onForwardedTransaction: (command, answer) => {
+        if (!this.#rebalancer.isRetiring) this.#transactions.onForward(command, answer);
+        else answer(failed("NOT_READY", `node ${this.#self} is leaving; retry on another node`));
+      },
       leader: this.#consistentKeys,
       scheduleFlush,
       replicaState,
@@ -296,6 +300,9 @@ export class Node implements EffectSink {
     });
     this.#transactions = new Transactions({
       now: () => this.#lastEventAt,
+      probes,
+      peerClocks: this.#gossip.peerClocks,
+      nextRequestId: () => this.#coordinator.nextRequestId(),
       evaluateRedis: redisTransactionEvaluator(random, runInThread),
       request: (now, command, answer) => this.#coordinator.request(now, command, answer),
       ...context,
@@ -587,8 +594,11 @@ export class Node implements EffectSink {
       case "write-batch-reply":
         this.#onReplicaReplies(now, from, message.stored.map(storedReply), epoch);
         return;
-      case "forward":
       case "forward-reply":
+        if (!this.#transactions.onForwardReply(now, from, message.request, message.result))
+          this.#coordinator.receive(now, from, message);
+        return;
+      case "forward":
       case "list-reply":
       case "range-reply":
         this.#coordinator.receive(now, from, message);

@@ -51,6 +51,8 @@ export class SimCluster {
   readonly connections: DroppedConnections = new DroppedConnections(this);
   readonly exemptions: Exemptions = new Exemptions();
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
+  /** Whether some scripts outlast a leader's term, or the deadline of their request. */
+  hasSlowScripts = true;
   readonly scriptRuns: { readonly at: number; readonly ms: number }[] = [];
   readonly monitor: InvariantMonitor;
   readonly checkpoints: CheckpointFiles[] = [];
@@ -116,7 +118,11 @@ export class SimCluster {
         this.onEffect(node, effect);
         this.beforeEffect(node, effect);
       },
-      onScript: (ms) => this.scriptRuns.push({ at: this.timeline.now, ms }),
+      onScript: (seed) => {
+        const ms = this.hasSlowScripts && seed % 16 === 0 ? seed % 997 : seed % 3;
+        this.scriptRuns.push({ at: this.timeline.now, ms });
+        return ms;
+      },
       onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
       post: (from, to, message) => {
         const send = (): void => this.#post(from, to, message);

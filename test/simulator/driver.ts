@@ -27,7 +27,8 @@ export interface SimDriverDeps {
    */
   beforeEffect(node: NodeId, effect: Effect): void;
   onNotice(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
-  onScript(ms: number): void;
+  /** Returns the time that the script takes. */
+  onScript(seed: number): number;
   onDownChanged(incarnation: SimIncarnation): void;
   /** Sends a message to another node. */
   post(from: NodeId, to: NodeId, message: Message): void;
@@ -84,9 +85,7 @@ export class SimDriver {
       },
       evaluate: (job) => {
         const outcome = runJob(job, lua);
-        // Some scripts outlast a leader's term, or the deadline of their request.
-        const delayMs = job.seed % 16 === 0 ? job.seed % 997 : job.seed % 3;
-        this.#deps.onScript(delayMs);
+        const delayMs = this.#deps.onScript(job.seed);
         return new Promise((resolve) => after(delayMs, () => resolve(outcome)));
       },
       send: (to, message) => this.#deps.post(host.id, to, message),

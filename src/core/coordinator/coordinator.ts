@@ -139,7 +139,7 @@ export class Coordinator {
         request: (now, command, answer) => this.request(now, command, answer),
       },
     };
-    this.watches = new WatchRequests(deps, () => ++this.#lastRequestId);
+    this.watches = new WatchRequests(deps, () => this.nextRequestId());
     this.#ordinaryUpdates = new OrdinaryUpdates({
       now: () => this.#now,
       run: (command, answer) => this.#coordinate(this.#now, command, answer),
@@ -150,6 +150,7 @@ export class Coordinator {
         ? failed("NOT_READY", `node ${deps.self} is shutting down; retry`)
         : deps.checkForward?.(command);
       if (refusal !== undefined) answer(refusal);
+      else if (command.kind === "atomic") deps.onForwardedTransaction(command, answer);
       else this.#admitRequest(now, command, answer, false, path);
     });
   }
@@ -157,6 +158,11 @@ export class Coordinator {
   /** Runs a client command. Calls `answer` exactly once, possibly synchronously. */
   request(now: Millis, command: CoordinatedCommand, answer: ResultCallback): void {
     this.#admitRequest(now, shiftSendTime(command, now, now), answer, true);
+  }
+
+  /** Returns an ID for a forwarded request that this class does not track. */
+  nextRequestId(): RequestId {
+    return ++this.#lastRequestId;
   }
 
   /** Starts the queued gets and puts. */

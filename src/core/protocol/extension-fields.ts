@@ -19,7 +19,7 @@ import type { MessageKind } from "./kinds.ts";
 import { block, list, oneOf, struct, text, varint } from "./layout.ts";
 import { snapshotPlan } from "./range.ts";
 import type { WireReader } from "./reader.ts";
-import { readRedisReplies, writeRedisReplies } from "./redis.ts";
+import { readRedisReplies, redisAtomic, writeRedisReplies } from "./redis.ts";
 import {
   hasCreationEpochs,
   readConsistency,
@@ -138,7 +138,10 @@ export const extensionFields: readonly Field[] = [
   }),
   property(29, result("found", "stored"), "version", text),
   property(31, result("stored"), "count", { write: writeInteger, read: readInteger }),
-  property(33, result("stored"), "replies", { write: writeRedisReplies, read: readRedisReplies }),
+  property(33, result("stored", "atomic"), "replies", {
+    write: writeRedisReplies,
+    read: readRedisReplies,
+  }),
   property(35, message("forward", "probe", "pong", "watch-ring"), "clock", time),
   property(35, writeIn("request"), "clientClock", time),
   property(37, sendTime, "caller", oneOf(writeCallers, "caller")),
@@ -167,6 +170,7 @@ export const extensionFields: readonly Field[] = [
   property(69, { ...put, kinds: ["forward"] }, "counterBase", counterBaseCodec),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),
+  property(84, { ...command("atomic"), kinds: ["forward"] }, "redis", redisAtomic),
 ];
 
 function field<T>(

@@ -1,8 +1,14 @@
 /** Encodes and decodes Redis updates, their replies, and the fields of pub/sub messages. */
 import { toBinary, toBytes } from "../base/binary.ts";
+import { transactionLimits } from "../base/limits.ts";
 import type { Publication } from "../pubsub-messages.ts";
-import type { RedisUpdate, Transaction, TransactionReplies } from "../updates/redis-update.ts";
-import type { Codec } from "./layout.ts";
+import type {
+  RedisAtomic,
+  RedisUpdate,
+  Transaction,
+  TransactionReplies,
+} from "../updates/redis-update.ts";
+import { type Codec, list, optional, struct, text } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import type { WireWriter } from "./writer.ts";
 
@@ -37,6 +43,11 @@ export const publications: Codec<readonly Publication[]> = {
     }));
   },
 };
+
+export const redisAtomic = struct<RedisAtomic>({
+  update: { write: writeRedisUpdate, read: readRedisUpdate },
+  revisions: list(optional(text, "revision flag"), 1, transactionLimits.keys),
+});
 
 export function writeRedisUpdate(writer: WireWriter, update: RedisUpdate): void {
   const { channelPrefixes } = update;

@@ -25,7 +25,7 @@ import {
 } from "../requests/pending-request.ts";
 import { readCandidatesOf } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
-import type { CoordinatedCommand } from "../requests/validate.ts";
+import type { DataCommand } from "../requests/validate.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 
 /** Forwards a client's write to one owner after another, until one of them coordinates it. */
@@ -150,7 +150,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
 
 type CoordinateFunction = (
   now: Millis,
-  command: CoordinatedCommand,
+  command: DataCommand,
   answer: ResultCallback,
   path: ForwardPath | undefined,
 ) => void;
@@ -196,11 +196,7 @@ export class ForwardReceiver {
         ? validateForward(command, senderStarted)
         : wrongIncarnationError(receiver));
     if (rejection !== undefined) answer(rejection);
-    else if (
-      command.kind !== "admin" &&
-      command.kind !== "atomic" &&
-      !this.#isDuplicateUpdate(cacheKey, command)
-    ) {
+    else if (command.kind !== "admin" && !this.#isDuplicateUpdate(cacheKey, command)) {
       if (!this.#isExpiredLock(now, from, message))
         this.#coordinate(now, command, answer, message.path);
       else answer(failed("NOT_READY", "the lock request arrived after its deadline; retry"));
@@ -235,7 +231,7 @@ function wrongIncarnationError(receiver: Millis): Failed {
 }
 
 function validateForward(command: Command, senderStarted: Millis | undefined): Failed | undefined {
-  if (command.kind === "admin" || command.kind === "atomic") {
+  if (command.kind === "admin") {
     return failed("INVALID_ARGUMENT", `${command.kind} commands cannot be forwarded`);
   }
   // Accept the write only if the sender's start time is known from gossip. Without that time, this

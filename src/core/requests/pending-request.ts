@@ -4,7 +4,7 @@ import type { Failed } from "../base/failure.ts";
 import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
-import type { Command, CommandOf, Result, ResultCallback } from "../commands.ts";
+import type { AtomicCommand, Command, CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { PeerClocks } from "../failure-detector/peer-clocks.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
@@ -64,6 +64,8 @@ export interface CoordinatorDeps extends NodeContext {
   readonly peerClocks: PeerClocks;
   /** Requests a call of `Coordinator.flush` at the end of this event-loop turn. */
   scheduleFlush(): void;
+  /** Runs a transaction that another node has forwarded. */
+  onForwardedTransaction(command: AtomicCommand, answer: ResultCallback): void;
   /** Serves the keys of consistent buckets. */
   readonly leader: { submit(task: KeyTask): void };
 }

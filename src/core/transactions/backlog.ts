@@ -41,6 +41,11 @@ export class Backlog {
     return this.#shares.keys();
   }
 
+  /** True if the transaction can run in the next turn. */
+  isDue(transaction: Transaction): boolean {
+    return this.#turnCount <= 1 || this.first === transaction;
+  }
+
   has(transaction: Transaction): boolean {
     return this.#shares.has(transaction);
   }
@@ -69,8 +74,7 @@ export class Backlog {
     if (this.#samples.length < sampleCountMin) return;
     const sorted = this.#samples.toSorted((a, b) => a - b);
     [this.#shortTurnMs, this.#longTurnMs] = [sorted[1]!, sorted.at(-2)!];
-    this.#meanTurnMs =
-      sorted.reduce((sum, one) => sum + Math.min(one, this.#longTurnMs), 0) / sorted.length;
+    this.#meanTurnMs = sorted.reduce((sum, one) => sum + one, 0) / sorted.length;
   }
 
   /** True if a new transaction would time out here. Until one has, this assumes short turns. */

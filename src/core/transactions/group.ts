@@ -53,13 +53,15 @@ class Attempt {
   readonly id: AttemptId;
   readonly startedAt: Millis;
   /** Sorted. The first is the primary. */
-  readonly keys: readonly Key[];
-  readonly names: readonly string[];
+  keys: readonly Key[];
+  names: readonly string[];
   /** The arrival of the oldest member. */
   readonly arrivedAt: Millis;
   /** The member whose deadlines are those of the steps. */
   readonly latest: Transaction;
   readonly locked = new Map<string, LockedKey>();
+  /** The keys that have refused their locks, and that the attempt continues without. */
+  readonly skipped: string[] = [];
   requestedCount = 0;
   oldValueBytes = 0;
   /** The duration of the latest lock without a wait or a ring change. A commit takes about as long. */
@@ -88,6 +90,8 @@ class Attempt {
 
 const renewIntervalMs = 0.3 * staleLockMs;
 const retryMs = 25;
+/** A transaction that this many groups have left out runs alone, and so waits for its keys. */
+const skipsMax = 3;
 /** After a step has taken this long, only the transactions that use its key go on waiting for it. */
 const stallMs = 1_000;
 /**
@@ -134,8 +138,13 @@ export class Group {
 
   tick(now: Millis): void {
     const [retry, attempt] = [this.#retry, this.#attempt!];
-    const { phase } = attempt;
+    const { phase, latest } = attempt;
     if (phase !== "evaluating") this.#checkTimeouts(now, attempt);
+    else if (now > latest.deadlineAt && this.#hasWaited(latest)) {
+      // The script's result can no longer be committed.
+      this.#abort(attempt);
+      return;
+    }
     if (retry !== undefined && now >= retry.at) {
       this.#retry = undefined;
       retry.run();
@@ -166,8 +175,10 @@ export class Group {
   }
 
   #onStalled(attempt: Attempt): void {
-    const { names, requestedCount, locked } = attempt;
-    const pending = names.filter((name, index) => index < requestedCount && !locked.has(name));
+    const { names, requestedCount, locked, skipped } = attempt;
+    const pending = names.filter(
+      (name, index) => index < requestedCount && !locked.has(name) && !skipped.includes(name),
+    );
     attempt.stallsAt = Infinity;
     if (this.#splitAt(pending)) this.#abort(attempt);
   }
@@ -188,7 +199,7 @@ export class Group {
 
   /** Without a failure, the member waits for another group. */
   #exclude(member: Transaction, failure: Failed | undefined): void {
-    this.#members.delete(member);
+    if (!this.#members.delete(member)) return;
     if (failure === undefined) this.#scheduler.requeue(member);
     else member.answer(failure);
   }
@@ -225,14 +236,43 @@ export class Group {
       }
       if (locked !== undefined || (result.kind === "failed" && result.applied !== "no"))
         unlock(this.#deps, keys[index]!, attempt.id, undefined);
-      else if (result.kind === "step" && !waits)
-        this.#lockOrder.recordRefusal(names[index]!, isLocking);
+      else if (result.kind === "step" && !waits) this.#lockOrder.recordRefusal(names[index]!);
       if (!isLocking) return;
       if (result.kind === "failed") return this.#onStepFailed(attempt, index, result, timeoutMs);
       this.#onLockMet(attempt);
-      if (waits && this.#hasTime(latest.lockDeadlineAt)) this.#lock(attempt, index, waits);
+      if (!waits) this.#onRefused(attempt, index);
+      else if (this.#hasTime(latest.lockDeadlineAt)) this.#lock(attempt, index, waits);
       else this.#abort(attempt);
     });
+  }
+
+  /** Most members can commit without the key. Among many keys, some would refuse every attempt. */
+  #onRefused(attempt: Attempt, index: number): void {
+    attempt.skipped.push(attempt.names[index]!);
+    if (2 * this.#usersOf(attempt.skipped).length <= this.#members.size)
+      this.#continueLocking(attempt);
+    else {
+      this.#lockOrder.recordRefusedAttempt();
+      this.#abort(attempt);
+    }
+  }
+
+  #continueLocking(attempt: Attempt): void {
+    const { keys, names, locked, skipped, requestedCount } = attempt;
+    if (locked.size + skipped.length < requestedCount) return;
+    if (requestedCount < names.length) {
+      this.#lockNextKeys(attempt);
+      return;
+    }
+    if (skipped.length > 0) {
+      attempt.keys = keys.filter((_, index) => locked.has(names[index]!));
+      attempt.names = names.filter((name) => locked.has(name));
+      for (const member of this.#usersOf(skipped)) {
+        if (++member.skippedCount >= skipsMax) member.groupSizeMax = 1;
+        this.#exclude(member, undefined);
+      }
+    }
+    this.#evaluate(attempt);
   }
 
   #onLockMet({ names }: Attempt): void {
@@ -267,8 +307,7 @@ export class Group {
     if (index === 0) attempt.renewAt = this.#deps.now() + renewIntervalMs;
     const refusal = checkValueBytes("old", attempt.oldValueBytes);
     if (refusal !== undefined) this.#onTooLarge(attempt, refusal);
-    else if (locked.size === names.length) this.#evaluate(attempt);
-    else if (locked.size === attempt.requestedCount) this.#lockNextKeys(attempt);
+    else this.#continueLocking(attempt);
   }
 
   /** Fails the members whose own values are too large. If there is none, halves the group. */
@@ -306,6 +345,7 @@ export class Group {
     this.#scheduler.setStalled(attempt.names, false);
     const evaluation = new GroupEvaluation(deps, attempt.locked, [...this.#members]);
     evaluation.run(() => {
+      if (attempt.phase === "aborted") return;
       if (this.#members.size === 0) return this.#abort(attempt);
       attempt.writers = new Set([...this.#members].filter((one) => evaluation.hasWritten(one)));
       // The next script can lock its own primary during this commit.

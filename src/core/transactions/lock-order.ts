@@ -11,10 +11,12 @@ export class LockOrder {
   readonly #refused = new Set<string>();
   #refusedAttemptCount = 0;
 
-  /** `endsAttempt` is true for an attempt's first refusal. */
-  recordRefusal(name: string, endsAttempt: boolean): void {
+  recordRefusal(name: string): void {
     this.#refused.add(name);
-    if (endsAttempt) this.#refusedAttemptCount += 1;
+  }
+
+  recordRefusedAttempt(): void {
+    this.#refusedAttemptCount += 1;
   }
 
   /** Returns the index of the first lock at or after `from` that waits. `names` are in key order. */

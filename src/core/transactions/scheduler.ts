@@ -51,6 +51,11 @@ export class Scheduler implements GroupScheduler {
     return this.#waiting.size + this.#running.size === 0;
   }
 
+  /** True while transactions wait for the limit on running keys. */
+  get isSaturated(): boolean {
+    return this.#ready.size > 0;
+  }
+
   add(transaction: Transaction): void {
     const isReady = this.#mayTakeKeys(transaction, transaction);
     if (isReady && this.#ready.size === 0 && this.#hasRoomFor(transaction)) {
@@ -192,9 +197,9 @@ export class Scheduler implements GroupScheduler {
   }
 
   /**
-   * Whether the group that `first` starts may take the member's keys. It may pass older transactions,
-   * but none that is the oldest for all of its keys. So none starves, and the backlog of a hot key does
-   * not block the other keys of its transactions.
+   * Whether the group that `first` starts may take the member's keys. It passes no older transaction
+   * that is due for all of its keys, so none starves, and small groups merge. It passes the others, so
+   * the backlog of a hot key does not block the other keys of its transactions.
    */
   #mayTakeKeys(member: Transaction, first: Transaction): boolean {
     return this.#namesToReserve(member).every((name) => {
@@ -204,7 +209,7 @@ export class Scheduler implements GroupScheduler {
         return true;
       const needed = this.#namesToReserve(oldest);
       return !(
-        needed.includes(name) && needed.every((one) => this.#backlogs.get(one)!.first === oldest)
+        needed.includes(name) && needed.every((one) => this.#backlogs.get(one)!.isDue(oldest))
       );
     });
   }

@@ -24,6 +24,8 @@ export class Transaction {
   readonly lockDeadlineAt: Millis;
   /** The largest group that it may join. */
   groupSizeMax = 1;
+  /** The number of groups that have left it out, because one of its keys refused. */
+  skippedCount = 0;
   /** True once it has waited for another transaction at its coordinator. */
   hasWaited = false;
   #answer: ResultCallback | undefined;

@@ -2,7 +2,7 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis } from "../base/ids.ts";
+import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../base/limits.ts";
 import {
@@ -13,12 +13,12 @@ import {
   type UpdateCommand,
 } from "../commands.ts";
 import { type Lock, versionsPerLock } from "../consistent/lock-steps.ts";
-import type { NodeContext } from "../node-context.ts";
 import { needsThread } from "../redis/run.ts";
 import { validateCommand } from "../requests/validate.ts";
 import { supports } from "../ring/features.ts";
 import { applyOperations } from "../updates/atomic.ts";
 import type { TransactionStep } from "../updates/transaction-step.ts";
+import { Forwarding, type ForwardingDeps } from "./forwarding.ts";
 import type { GroupDeps } from "./group.ts";
 import type { Evaluate } from "./group-evaluation.ts";
 import { ReadTransactions } from "./read-transactions.ts";
@@ -26,7 +26,7 @@ import { Scheduler } from "./scheduler.ts";
 import { finishCommit, type StepCallback, unlock } from "./steps.ts";
 import { Transaction } from "./transaction.ts";
 
-export interface TransactionsDeps extends NodeContext {
+export interface TransactionsDeps extends ForwardingDeps {
   /** The time of the current event. */
   now(): Millis;
   /** Passes a step to its key's leader. May call `answer` synchronously. */
@@ -42,6 +42,7 @@ export class Transactions {
   readonly #transactionDeps: GroupDeps;
   readonly #reads: ReadTransactions;
   readonly #scheduler: Scheduler;
+  readonly #forwarding: Forwarding;
   #lastSequence = 0;
   #runningStepCount = 0;
   /** The callbacks of steps that have ended. */
@@ -60,31 +61,55 @@ export class Transactions {
         else
           done({ result: { kind: "atomic", results: outcome.results }, written: outcome.written });
       },
-      onContention: () => {},
+      onContention: (names) => this.#forwarding.onContention(deps.now(), names),
       ...deps,
     };
     this.#scheduler = new Scheduler(this.#transactionDeps);
+    this.#forwarding = new Forwarding(deps, (transaction) => this.#scheduler.add(transaction));
     this.#reads = new ReadTransactions(this.#transactionDeps, (command, answer) =>
       this.#runWithLocks(command, answer),
     );
   }
 
   get isDrained(): boolean {
-    return this.#runningStepCount === 0 && this.#scheduler.isDrained && this.#reads.isDrained;
+    return (
+      this.#runningStepCount === 0 &&
+      this.#scheduler.isDrained &&
+      this.#forwarding.isDrained &&
+      this.#reads.isDrained
+    );
   }
 
   /** Calls `answer` exactly once, possibly synchronously. */
   request(now: Millis, given: AtomicCommand, answer: ResultCallback): void {
-    const { state, partitions } = this.#deps.ring();
     const command = shiftSendTime(given, now, now);
-    const refusal = validateCommand(command, { n: state.n, partitions });
+    const refusal = this.#validate(command);
     if (refusal !== undefined) answer(refusal);
     else if (this.#reads.accepts(command)) this.#reads.request(command, answer);
     else this.#runWithLocks(command, answer);
   }
 
+  /** Runs a transaction that another node has forwarded. */
+  onForward(command: AtomicCommand, answer: ResultCallback): void {
+    const refusal = this.#validate(command);
+    if (refusal !== undefined) answer(refusal);
+    else if (this.#scheduler.isSaturated)
+      answer(failed("OVERLOADED", "the node runs too many transactions"));
+    else this.#scheduler.add(this.#newTransaction(command, answer));
+  }
+
+  onForwardReply(now: Millis, from: NodeId, request: RequestId, result: Result): boolean {
+    return this.#forwarding.onReply(now, from, request, result);
+  }
+
+  #validate(command: AtomicCommand): Failed | undefined {
+    const { state, partitions } = this.#deps.ring();
+    return validateCommand(command, { n: state.n, partitions });
+  }
+
   #runWithLocks(command: AtomicCommand, answer: ResultCallback): void {
-    this.#scheduler.add(this.#newTransaction(command, answer));
+    const transaction = this.#newTransaction(command, answer);
+    if (!this.#forwarding.forward(this.#deps.now(), transaction)) this.#scheduler.add(transaction);
   }
 
   /** A script runs alone, because it can take seconds. */
@@ -125,6 +150,7 @@ export class Transactions {
   tick(now: Millis): void {
     this.#reads.tick(now);
     this.#scheduler.tick(now);
+    this.#forwarding.tick(now);
     for (const [name, at] of this.#recoveries) if (now >= at) this.#recoveries.delete(name);
   }
 

@@ -20,7 +20,7 @@ export interface RedisUpdate {
   readonly channelPrefixes?: readonly string[] | undefined;
 }
 
-/** Redis commands over several keys. The node that has the connection coordinates their transaction. */
+/** Redis commands over several keys. */
 export interface RedisAtomic {
   /** Has one transaction, without a revision. */
   readonly update: RedisUpdate;

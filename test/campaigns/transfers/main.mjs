@@ -8,8 +8,6 @@
  * - Porcupine rejects the history of a group of keys
  *
  * The time for which a kill blocks keys depends on the machine's load, so it is only printed.
- * The 50 clients queue for the same keys, for up to 5 s on two cores. Their timeout is therefore 20 s,
- * so that a failure shows a fault. `--timeout-ms` changes it.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, writeFileSync } from "node:fs";
@@ -58,7 +56,7 @@ function parseFlags() {
   try {
     const options = {
       minutes: { type: "string", default: "10" },
-      "timeout-ms": { type: "string", default: "20000" },
+      "timeout-ms": { type: "string", default: "5000" },
     };
     const { values } = parseArgs({ options });
     for (const [name, text] of Object.entries(values))

@@ -1,0 +1,142 @@
+/**
+ * Groups form on one node, and the groups of several nodes refuse each other's locks. So transactions
+ * on contended keys all go to one node for each bucket: the leader of its empty key. The leaders of
+ * their primaries would differ. Other transactions stay, because a forwarded one has an unknown outcome
+ * if that node fails.
+ */
+
+import { setBounded } from "../base/bounded-map.ts";
+import { allowsTakeover, failed } from "../base/failure.ts";
+import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import { keyOf } from "../base/key.ts";
+import { requestsMax } from "../base/limits.ts";
+import { silentMsMax } from "../base/timeouts.ts";
+import { isReadOnly, type Result } from "../commands.ts";
+import type { NodeContext } from "../node-context.ts";
+import { LateCheck } from "../requests/late-writes.ts";
+import type { CoordinatorDeps } from "../requests/pending-request.ts";
+import { consistentBucketsOf, homeOwnersOf } from "../ring/consistent-buckets.ts";
+import type { Transaction } from "./transaction.ts";
+
+export interface ForwardingDeps
+  extends NodeContext,
+    Pick<CoordinatorDeps, "probes" | "peerClocks"> {
+  nextRequestId(): RequestId;
+}
+
+interface Contention {
+  endsAt: Millis;
+  /** The last forwarded transaction with the key. */
+  request: RequestId;
+}
+
+/** A key stays contended for this long after its last two transactions that overlapped. */
+const contendedMs = 5_000;
+const contendedKeysMax = 4_096;
+/** The leader's timeout is shorter by this, so that its error arrives in time. */
+const replyMs = 200;
+/** With a shorter timeout, the reply could come too late to say that nothing was applied. */
+const forwardedTimeoutMsMin = 1_000;
+const emptyKey = new Uint8Array(0);
+
+export class Forwarding {
+  readonly #deps: ForwardingDeps;
+  readonly #runLocally: (transaction: Transaction) => void;
+  /** By the result of `toMapKey`. */
+  readonly #contended = new Map<string, Contention>();
+  readonly #pending = new Map<RequestId, { transaction: Transaction; leader: NodeId }>();
+
+  constructor(deps: ForwardingDeps, runLocally: (transaction: Transaction) => void) {
+    this.#deps = deps;
+    this.#runLocally = runLocally;
+  }
+
+  get isDrained(): boolean {
+    return this.#pending.size === 0;
+  }
+
+  onContention(now: Millis, names: readonly string[]): void {
+    for (const name of names)
+      setBounded(
+        this.#contended,
+        name,
+        { endsAt: now + contendedMs, request: 0 },
+        contendedKeysMax,
+      );
+  }
+
+  /** Call as the transaction arrives. Returns false if this node must run it. */
+  forward(now: Millis, transaction: Transaction): boolean {
+    const leader = this.#shouldForward(transaction) ? this.#otherLeaderOf(transaction) : undefined;
+    if (leader === undefined) return false;
+    const { probes, peerClocks, effects, started } = this.#deps;
+    // Without a recent reply, the leader may be frozen.
+    const receiver = probes.startedOf(now, leader);
+    if (receiver === undefined) {
+      probes.probe(now, leader, () => {});
+      probes.watch(now, leader);
+      return false;
+    }
+    const request = this.#deps.nextRequestId();
+    for (const name of transaction.names) {
+      const contention = this.#contended.get(name);
+      if (contention === undefined) continue;
+      if (this.#pending.has(contention.request)) contention.endsAt = now + contendedMs;
+      contention.request = request;
+    }
+    this.#pending.set(request, { transaction, leader });
+    const deadlineMs = transaction.command.deadlineMs - replyMs;
+    const command = new LateCheck(this.#deps, now).withoutWait({
+      ...transaction.command,
+      deadlineMs,
+    });
+    const fields = peerClocks.toForward(now, leader, command);
+    effects.send(leader, { kind: "forward", request, started, receiver, ...fields });
+    return true;
+  }
+
+  /** Returns false if the reply is for another kind of request. */
+  onReply(now: Millis, from: NodeId, request: RequestId, result: Result): boolean {
+    const pending = this.#pending.get(request);
+    if (pending?.leader !== from) return false;
+    const { transaction } = pending;
+    this.#pending.delete(request);
+    this.#deps.probes.recordReply(now, from);
+    const isRefused = result.kind === "failed" && result.applied === "no" && allowsTakeover(result);
+    if (isRefused && now < transaction.lockDeadlineAt) this.#runLocally(transaction);
+    else transaction.answer(result);
+    return true;
+  }
+
+  tick(now: Millis): void {
+    const { liveness, probes } = this.#deps;
+    for (const [name, { endsAt }] of this.#contended)
+      if (now >= endsAt) this.#contended.delete(name);
+    for (const [request, { transaction, leader }] of this.#pending) {
+      const isSilent = !liveness.isLive(leader) || probes.watch(now, leader) >= silentMsMax;
+      if (!isSilent && now < transaction.deadlineAt) continue;
+      this.#pending.delete(request);
+      const message = `no answer from node ${leader}; all of the transaction may be applied, or none`;
+      transaction.answer(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
+    }
+  }
+
+  #shouldForward({ names, groupSizeMax, command }: Transaction): boolean {
+    if (groupSizeMax === 1 || !names.some((name) => this.#contended.has(name))) return false;
+    return (
+      !isReadOnly(command) &&
+      command.deadlineMs >= forwardedTimeoutMsMin &&
+      this.#pending.size < requestsMax
+    );
+  }
+
+  #otherLeaderOf({ command: { key } }: Transaction): NodeId | undefined {
+    const { self, probes, health } = this.#deps;
+    const ring = this.#deps.ring();
+    const home = consistentBucketsOf(ring.state).get(key.bucket)?.home;
+    if (home === undefined) return undefined;
+    const partition = ring.partitionOf(keyOf(key.bucket, emptyKey));
+    const leader = probes.firstUsable(homeOwnersOf(ring, partition, home)) ?? self;
+    return leader !== self && health.isResponsive(leader) ? leader : undefined;
+  }
+}
