@@ -92,7 +92,7 @@ export type Command =
       /** The smallest of the keys. Its leader coordinates with the fewest messages. */
       readonly key: Key;
       readonly operations: readonly KeyOperation[];
-      /** Runs in place of `operations`, which are then one get for each key. Not sent. */
+      /** Runs in place of `operations`, which are then one get for each key. Sent only between nodes. */
       readonly redis?: RedisAtomic | undefined;
       /** Whether the caller has closed its connection since it sent the command. Not sent. */
       readonly hasCallerClosed?: (() => boolean) | undefined;
@@ -235,7 +235,7 @@ export type Result =
   | {
       readonly kind: "atomic";
       readonly results: readonly OperationResult[];
-      /** For the `redis` part of the command. Not sent. */
+      /** For the `redis` part of the command. */
       readonly replies?: readonly TransactionReplies[] | undefined;
     }
   | ({ readonly kind: "step" } & StepResult)

@@ -20,6 +20,14 @@ export const operations: Record<string, Operation> = {
   ...transactionOperations,
   "aborted-atomic": abortedTransaction,
   ...redisTransactionOperations,
+  /** Concurrent transactions on the same keys, which nodes forward and commit in groups. */
+  "atomic-burst": (caller, name) => {
+    const kind = caller.pick(["atomic", "http-atomic", "redis-atomic"])!;
+    const calls = Array.from({ length: 3 + caller.random.below(3) }, () =>
+      operations[kind]!(caller, name),
+    );
+    return calls[0] && Promise.all(calls);
+  },
 };
 
 /** `contexts` stands for the clients of ../workload.ts, which send single attempts to any node. */
@@ -28,6 +36,7 @@ export const operationNames = [...Object.keys(operations), ...Object.keys(worklo
 /** How often an operation is chosen. The others leave time for the calls that observe their effect. */
 export function weightOf(name: string): number {
   if (name in adminOperations || name === "clear" || name === "backup") return 1;
+  if (name === "atomic-burst") return 4;
   if (name.endsWith("atomic")) return name === "atomic" ? 16 : 8;
   return name in rangeOperations || name === "watch" || name.startsWith("redis-") ? 4 : 16;
 }
