@@ -39,14 +39,6 @@ function rivalsOf({
   );
 }
 
-/** Counts the whole group of keys, because a rival can wait for a key that this call does not use. */
-function rivalTransactionCountOf({ call }: Circumstances): number {
-  const group = call.bucket?.groups.find((keys) => keys.some((key) => call.keys?.includes(key)));
-  if (group === undefined || call.kind !== undefined) return 0;
-  const rivals = rivalsOf({ call: { ...call, keys: group, start: call.start - unlockMs } });
-  return new Set(rivals.flatMap(({ transaction }) => transaction ?? [])).size - 1;
-}
-
 /** Whether an ordinary write waits for the others at the key's first owner. */
 function isQueued({ kind, operation }: KeyCall): boolean {
   return kind !== "set" && kind !== "put" && operation !== "update";
@@ -213,17 +205,6 @@ export const failureExemptions = {
         unhealthyIn(at).some(({ node, peer }) => node === id || peer === id);
       return at.mayHaveCode(/^NOT_FOUND/) && at.call.scriptHolders?.every(isUnhealthy) === true;
     },
-  },
-  "lock-queue": {
-    page: "transactions.md",
-    sentence: "many callers on few keys can queue for seconds, and fail with `CONFLICT`",
-    // During a move between data centres, each step needs a majority in both. An earlier
-    // transaction then holds its primary for up to eight round trips, which is 1.7 s.
-    applies: (at) =>
-      at.mayHaveCode(/^CONFLICT/) &&
-      at.spansOf("moving").length > 0 &&
-      at.spansOf("several-dcs").length > 0 &&
-      rivalTransactionCountOf(at) >= 3,
   },
 } satisfies Entries;
 
