@@ -228,7 +228,7 @@ test("on full disks, no transaction of a group is applied", async () => {
   expect(replies.map(outcomeOf)).toEqual(Array(3).fill("DISK_FULL applied=no"));
 });
 
-test.each([0, 30])(
+test.each([0, 100])(
   "a transaction sees both keys of one expiry or neither, with %i ms of clock skew",
   (skewMs) =>
     runTransactions(async ({ cluster, names }) => {
@@ -240,7 +240,7 @@ test.each([0, 30])(
         return isDelayed;
       };
       const counts = new Set<number>();
-      for (let waitMs = 100; waitMs < 230; waitMs += 5) {
+      for (let waitMs = 100; waitMs < 330; waitMs += 5) {
         await cluster.runRequest(
           coordinator,
           atomic(keys.map((key) => write(key, "1", { ttlMs: 200 }))),
