@@ -35,7 +35,25 @@ export const transactionWorkloads: readonly CpuWorkload[] = [
     const [reply] = await redis[caller]!.run(["DEL", ...keys]);
     if (reply !== ":3") throw new Error(`DEL of 3 keys returned ${reply}`);
   }),
+  pipeline("set", (key) => [["SET", key(), redisValue]]),
+  pipeline("mset", (key) => [["MSET", key(), redisValue, key(), redisValue]]),
+  pipeline("mget", () => [["MGET", ...times(10, randomRedisKey)]]),
+  pipeline("multi", (key) => [["MULTI"], ["SET", key(), redisValue], ["EXEC"]]),
+  pipeline("script", (key) => [
+    ["EVAL", "return redis.call('set', KEYS[1], ARGV[1])", 1, key(), redisValue],
+  ]),
 ];
+
+/** One connection sends the commands 64 times before it waits for the replies. */
+function pipeline(
+  name: string,
+  commandsOf: (key: () => string) => (string | number)[][],
+): CpuWorkload {
+  const depth = 64;
+  const operate: CpuWorkload["operate"] = ({ redis }) =>
+    redis[0]!.run(...times(depth, () => commandsOf(randomRedisKey)).flat());
+  return { ...workload(`redis-pipeline-${name}`, operate), callers: 1, keysPerCall: depth };
+}
 
 function workload(name: string, operate: CpuWorkload["operate"]): CpuWorkload {
   return { name, callers, keysPerCall: 1, countsWrites: true, operate };

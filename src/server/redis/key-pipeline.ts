@@ -325,7 +325,8 @@ export class KeyPipeline {
     // The keys or values of one request must not fail the others.
     const mustSplit = isShared && !mayBeApplied;
     if (mustSplit) {
-      for (const entry of sent) entry.runsAlone = true;
+      // A late transaction got all of its keys, so it only needs to be smaller.
+      if (failure.retry !== "repeat") for (const entry of sent) entry.runsAlone = true;
       this.#batchCountMax = sent.length >> 1;
     }
     const isImpossible = !mayBeApplied && fallbackCodes.has(failure.code);
