@@ -216,8 +216,8 @@ test("reads and deletes work on full disks, also beside a refused write", () =>
   runRedis(async (s) => {
     await s.call("MSET a 1 b 2 c 3 d 4");
     for (const node of s.cluster.ids) await fill(s, node);
-    const replies = await s.call("MGET a b; DEL a b a; MSET e 1 f 1; UNLINK b c; EXISTS a b c d");
-    expect(replies).toEqual(["1 2", "2", "DISK_FULL no", "1", "1"]);
+    const replies = await s.call("MSET e 1 f 1; MGET a b; DEL a b a; UNLINK b c; EXISTS a b c d");
+    expect(replies).toEqual(["DISK_FULL no", "1 2", "2", "1", "1"]);
   }));
 
 test.each([
