@@ -1,5 +1,5 @@
 /**
- * `npm run campaign -- backup-memory [KEYS...]` measures kvctl's peak RSS in backup create, verify
+ * `npm run campaign -- backup-memory [--consistent] [KEYS...]` measures kvctl's peak RSS in backup create, verify
  * and restore, by default for 100,000 and 1,000,000 keys with 100-byte values. The source and the
  * target are single nodes. Exits 1 if a command needs over 1.25 times its memory at the first key
  * count.
@@ -10,7 +10,7 @@ import { randomBytes } from "node:crypto";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { promisify } from "node:util";
+import { parseArgs, promisify } from "node:util";
 import { connect, startNode } from "../../dist/src/index.js";
 
 const growthMax = 1.25;
@@ -23,7 +23,9 @@ const rssReporter = `data:text/javascript,${encodeURIComponent(String.raw`
     : String(process.resourceUsage().maxRSS)));
 `)}`;
 
-const keyCounts = process.argv.length > 2 ? process.argv.slice(2).map(Number) : [1e5, 1e6];
+const options = { consistent: { type: "boolean", default: false } };
+const { values, positionals } = parseArgs({ options, allowPositionals: true });
+const keyCounts = positionals.length > 0 ? positionals.map(Number) : [1e5, 1e6];
 assert(
   keyCounts.every((keys) => Number.isInteger(keys) && keys > 0),
   "KEYS must be positive integers",
@@ -54,9 +56,11 @@ for (const keys of keyCounts) {
 
 async function load({ address }, keys) {
   const client = await connect(address, { timeoutMs: 30_000 });
+  if (values.consistent) await client.createBucket("data", { consistent: true });
+  const bucket = values.consistent ? client.bucket("data") : client;
   let next = 0;
   const write = async () => {
-    while (next < keys) await client.put(`key:${next++}`, randomBytes(50).toString("hex"));
+    while (next < keys) await bucket.put(`key:${next++}`, randomBytes(50).toString("hex"));
   };
   await Promise.all(Array.from({ length: 256 }, write));
   await client.close();

@@ -122,7 +122,18 @@ export function randomDataCommand(random: Random, now: number): Command {
       after: maybe(key),
       prefix: toBytes(""),
     },
-    { kind: "range", ...listing, range, reverse: random() < 0.5, watchDc: maybe("dc1") },
+    {
+      kind: "range",
+      ...listing,
+      range,
+      reverse: random() < 0.5,
+      watchDc: maybe("dc1"),
+      snapshot: maybe({
+        time: 1,
+        sources: [{ node: 1, handle: 1, partitions: [0, 1] }],
+        quorums: [1, 1],
+      }),
+    },
     {
       kind: "changes",
       ...poll,

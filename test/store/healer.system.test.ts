@@ -454,6 +454,7 @@ test.each([
   const { context } = await writeDurably(store, keys[0]!, change("old".repeat(1_000)));
   await writeDurably(store, keys[1]!, change("small"));
   await engine.flush();
+  await runWork(store, { kind: "open-snapshot", handle: 1 });
   if (reopens === 0) await writeDurably(store, keys[0]!, change("new"), { context });
   const [path] = filesIn(disk, /\.blob$/);
   disk.replace(path!, flip(disk.bytesOf(path!), 100));
@@ -467,8 +468,11 @@ test.each([
   expect(written).not.toContainEqual(metaKey("key-index"));
   const query = { bucket: "", range: keyRangeOf({}), reverse: false, keysOnly: true, limit: 10 };
   const all = Array.from({ length: partitions }, (_, i) => i);
-  const page = await runWork(store, { kind: "range", query, partitions: all, bytes: 1 << 20 });
-  expect(page).toMatchObject({ entries: { length: listed } });
+  const work = { kind: "range", query, partitions: all, bytes: 1 << 20 } as const;
+  expect(await runWork(store, work)).toMatchObject({ entries: { length: listed } });
+  // The snapshot needed the damaged value.
+  const past = await runWork(store, { ...work, snapshot: 1 });
+  expect(past).toMatchObject({ code: "SNAPSHOT_UNAVAILABLE" });
   openStore.mockRestore();
   await healer.close();
   await engine.close();

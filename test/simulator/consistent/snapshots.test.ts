@@ -81,7 +81,8 @@ test.each([
 ])("a snapshot of %o omits later writes, and closes with its export", (options) =>
   run(async (setup) => {
     expect(await (await beginExport(setup))()).toEqual(oldLines);
-    expect(Math.max(...openCounts(setup.cluster))).toBe(0);
+    for (const id of setup.cluster.ids)
+      expect(setup.cluster.hostOf(id)!.incarnation!.engine.stats().openSnapshots).toBe(0);
   }, options),
 );
 
@@ -91,6 +92,23 @@ test("a snapshot works with one node down", () =>
     await setup.cluster.run(3_000);
     expect(await (await beginExport(setup))()).toEqual(oldLines);
   }));
+
+test.each<[string, (cluster: SimCluster) => unknown]>([
+  ["is paused", (cluster) => cluster.freeze(3)],
+  ["is slow", (cluster) => cluster.network.nodeDelays.set(3, 300)],
+  [
+    "has a stalled disk",
+    (cluster) => Object.assign(cluster.hostOf(3)!.diskState, { syncDelayMs: 60_000 }),
+  ],
+])("a snapshot works, with a short hold, when a node %s", (_, inject) =>
+  run(async ({ scenario, cluster, client }) => {
+    await scenario.call(1, set(1));
+    inject(cluster);
+    await cluster.settle(client.put("ordinary", "1"));
+    expect(await cluster.settle(linesOf(client.exportEntries(fromSnapshot)))).toEqual(["key=1"]);
+    expect(cluster.coreOf(2).snapshots.heldMs).toBeLessThan(snapshotLimits.holdMs);
+  }),
+);
 
 test("a snapshot works on full disks", () =>
   run(async ({ scenario, cluster, client }) => {
@@ -171,6 +189,24 @@ test("a write waits for a snapshot, but for under a second if its coordinator fa
     expect(openCounts(cluster)).toEqual([0, 0, 0]);
     await expect(cluster.settle(client.admin("snapshot-open"))).rejects.toThrow("has just taken");
   }));
+
+test("a transaction is whole although the owners take their snapshots at different times", () =>
+  runTransactions(
+    async (scenario) => {
+      const { cluster, network } = scenario;
+      await cluster.settle(scenario.incrementAll());
+      const client = await network.connect({ routing: "any" }, [4]);
+      const release = scenario.hold((_from, to, message) => to === 3 && isStep("open", message));
+      const lines = linesOf(client.exportEntries(fromSnapshot));
+      await cluster.runUntil(() => openCounts(cluster).filter(Boolean).length === 3);
+      const transaction = scenario.incrementAll();
+      await cluster.run(80);
+      release();
+      expect((await cluster.settle(lines)).map((line) => line.at(-1))).toEqual(["1", "1", "1"]);
+      expect(await cluster.settle(transaction)).toMatchObject({ kind: "atomic" });
+    },
+    { n: 1, r: 1, w: 1 },
+  ));
 
 test("a snapshot is void if it is confirmed after the holds have ended", () =>
   run(async ({ cluster, client }) => {
