@@ -162,12 +162,13 @@ export async function transact(
 
 const isConsistent = (bucket: ModelBucket): boolean => bucket.isConsistent;
 
-/** A transaction that only reads still stores locks, so each counts as a write. */
 export const transactionOperations: Record<string, Operation> = {
   atomic: (caller, name) => {
     const bucket = caller.pickBucket(isConsistent);
     if (bucket === undefined) return undefined;
-    const [attempt, parts] = [caller.newAttempt(name, "write"), pickParts(caller, bucket)];
+    const parts = pickParts(caller, bucket);
+    const isReadOnly = parts.every(({ kind }) => kind === "get" || kind === "check");
+    const attempt = caller.newAttempt(name, isReadOnly ? "read" : "write");
     const { timeoutMs } = attempt;
     return transact(caller, attempt, bucket, parts, async () => {
       const results = await caller
