@@ -75,6 +75,8 @@ type ReplicaBody =
       readonly path?: ForwardPath | undefined;
     }
   | { readonly kind: "forward-reply"; readonly result: Result }
+  /** The caller of a forwarded transaction has closed its connection. Needs protocol 5. */
+  | { readonly kind: "caller-closed" }
   /** Requests one page of a partition in token order. */
   | {
       readonly kind: "list";

@@ -599,6 +599,7 @@ export class Node implements EffectSink {
           this.#coordinator.receive(now, from, message);
         return;
       case "forward":
+      case "caller-closed":
       case "list-reply":
       case "range-reply":
         this.#coordinator.receive(now, from, message);

@@ -228,6 +228,10 @@ export class Coordinator {
       this.#forwardReceiver.receive(now, from, message);
       return;
     }
+    if (message.kind === "caller-closed") {
+      this.#forwardReceiver.onCallerClosed(from, message.request);
+      return;
+    }
     if (message.kind === "write") {
       if (message.deadlineMs > 0) this.#relay(now, from, message);
       return;

@@ -37,7 +37,7 @@ export function versionRequiredBy(message: Message): number {
   if (message.kind === "range" && message.snapshot !== undefined) return 5;
   if (message.kind === "range" || message.kind === "range-reply") return 3;
   if (isInGroup(message, "pubsub")) return 4;
-  if (isInGroup(message, "marker")) return 5;
+  if (isInGroup(message, "marker") || message.kind === "caller-closed") return 5;
   const command = commandOf(message);
   if (command !== undefined) return versionRequiredByCommand(command);
   const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);

@@ -17,6 +17,7 @@ export const kinds = {
   "list-reply": 0x08,
   range: 0x09,
   "range-reply": 0x0a,
+  "caller-closed": 0x0b,
   hints: 0x10,
   "hints-reply": 0x11,
   "no-hints": 0x12,

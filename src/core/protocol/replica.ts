@@ -50,6 +50,8 @@ export function writeReplicaMessage(writer: WireWriter, message: ReplicaMessage)
       writer.varint(message.receiver);
       writeCommand(writer, message.command);
       break;
+    case "caller-closed":
+      break;
     case "forward-reply":
       writeResult(writer, message.result);
       break;
@@ -111,6 +113,8 @@ export function readReplicaMessage(
       const receiver = reader.varint();
       return { kind, request, started, receiver, command: readCommand(reader) };
     }
+    case "caller-closed":
+      return { kind, request };
     case "forward-reply":
       return { kind, request, result: readResult(reader) };
     case "list": {

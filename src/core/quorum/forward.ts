@@ -6,7 +6,7 @@
 
 import { setBounded } from "../base/bounded-map.ts";
 import { asUncertain, type Failed, failed } from "../base/failure.ts";
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import {
   type Command,
@@ -171,6 +171,8 @@ export class ForwardReceiver {
   readonly #rejections = new Map<string, Failed>();
   /** Recent updates. The store cannot recognize a duplicate of their messages, as it can for a put. */
   readonly #acceptedUpdates = new Map<string, true>();
+  /** Recent transactions whose callers have closed their connections. */
+  readonly #closedCallers = new Map<string, true>();
 
   constructor(context: CoordinatorDeps, coordinate: CoordinateFunction) {
     this.#context = context;
@@ -197,10 +199,18 @@ export class ForwardReceiver {
         : wrongIncarnationError(receiver));
     if (rejection !== undefined) answer(rejection);
     else if (command.kind !== "admin" && !this.#isDuplicateUpdate(cacheKey, command)) {
-      if (!this.#isExpiredLock(now, from, message))
+      if (command.kind === "atomic") {
+        const hasCallerClosed = (): boolean => this.#closedCallers.has(cacheKey);
+        this.#coordinate(now, { ...command, hasCallerClosed }, answer, message.path);
+      } else if (!this.#isExpiredLock(now, from, message))
         this.#coordinate(now, command, answer, message.path);
       else answer(failed("NOT_READY", "the lock request arrived after its deadline; retry"));
     }
+  }
+
+  onCallerClosed(from: NodeId, request: RequestId): void {
+    const cacheKey = `${from} ${this.#context.startedOf(from)} ${request}`;
+    setBounded(this.#closedCallers, cacheKey, true, acceptedUpdatesMax);
   }
 
   /** Its transaction has given up, so the lock would block the key until lock recovery removes it. */

@@ -37,6 +37,7 @@ const contendedKeysMax = 4_096;
 const replyMs = 200;
 /** With a shorter timeout, the reply could come too late to say that nothing was applied. */
 const forwardedTimeoutMsMin = 1_000;
+const closeCheckIntervalMs = 1;
 const emptyKey = new Uint8Array(0);
 
 export class Forwarding {
@@ -44,7 +45,11 @@ export class Forwarding {
   readonly #runLocally: (transaction: Transaction) => void;
   /** By the result of `toMapKey`. */
   readonly #contended = new Map<string, Contention>();
-  readonly #pending = new Map<RequestId, { transaction: Transaction; leader: NodeId }>();
+  readonly #pending = new Map<
+    RequestId,
+    { transaction: Transaction; leader: NodeId; isCloseReported?: true }
+  >();
+  #nextCloseCheckAt: Millis = 0;
 
   constructor(deps: ForwardingDeps, runLocally: (transaction: Transaction) => void) {
     this.#deps = deps;
@@ -106,6 +111,17 @@ export class Forwarding {
     if (isRefused && now < transaction.lockDeadlineAt) this.#runLocally(transaction);
     else transaction.answer(result);
     return true;
+  }
+
+  /** Call at the end of each event, so that a leader learns of a close before the caller's next write ends. */
+  reportClosedCallers(now: Millis): void {
+    if (this.#pending.size === 0 || now < this.#nextCloseCheckAt) return;
+    this.#nextCloseCheckAt = now + closeCheckIntervalMs;
+    for (const [request, pending] of this.#pending) {
+      if (pending.isCloseReported || !pending.transaction.command.hasCallerClosed?.()) continue;
+      pending.isCloseReported = true;
+      this.#deps.effects.send(pending.leader, { kind: "caller-closed", request });
+    }
   }
 
   tick(now: Millis): void {

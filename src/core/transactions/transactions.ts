@@ -140,6 +140,7 @@ export class Transactions {
 
   /** Handles the results of steps, and starts transactions. Call at the end of each event. */
   advance(): void {
+    this.#forwarding.reportClosedCallers(this.#deps.now());
     do {
       for (const callback of this.#ended.length === 0 ? none : this.#ended.splice(0)) callback();
       this.#reads.startWaiting();

@@ -1,4 +1,5 @@
 /** Transactions that share one commit: their cost, and the outcome of each. */
+
 import { expect, test } from "vitest";
 import type { AtomicCommand } from "../../../src/core/commands.ts";
 import type { Message } from "../../../src/core/messages.ts";
@@ -6,7 +7,7 @@ import { randomFrom } from "../../support/random.ts";
 import { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../cluster.ts";
 import { textOf } from "../workload.ts";
-import { commandFor } from "./recorder.ts";
+import { commandFor, Recorder } from "./recorder.ts";
 import { fill, get, Scenario } from "./scenario.ts";
 import {
   atomic,
@@ -298,6 +299,38 @@ test("a node forwards transactions only while their keys are contended, and a du
     expect(forwardedCount).toBe(1);
     await cluster.run(5_100);
   }
+});
+
+test("a forwarded transaction whose caller has closed does not undo a later write", async () => {
+  const { cluster, leader, origin } = await startContended();
+  await cluster.run(100);
+  const held: (() => void)[] = [];
+  let forwardedCount = 0;
+  cluster.intercept = (_from, _to, message, deliver) => {
+    forwardedCount += Number(isForwarded(message));
+    const writesPrimary =
+      message.kind === "ballot-requests" &&
+      message.requests.some((one) => one.kind === "write" && one.key.bytes[0] === 0x61);
+    return writesPrimary && held.push(deliver) > 0;
+  };
+  let isClosed = false;
+  const sent = {
+    at: 0,
+    deadlineAt: 5_000,
+    arrivedAt: 0,
+    caller: "waiting",
+    isAwaited: true,
+  } as const;
+  const reply = cluster.request(origin, { ...transfer(), sent, hasCallerClosed: () => isClosed });
+  await cluster.run(20);
+  isClosed = true;
+  await cluster.settle(new Recorder(cluster).send(leader, "locks/b", { kind: "set", value: 0 }));
+  await cluster.run(20);
+  cluster.intercept = () => false;
+  for (const deliver of held) deliver();
+  expect(await cluster.settle(reply)).toMatchObject({ applied: "no" });
+  expect(forwardedCount).toBe(1);
+  expect(await stateOf(cluster, "b", origin)).toMatchObject({ value: "0" });
 });
 
 test("a forwarded transaction is not repeated after its leader has failed", async () => {
