@@ -29,7 +29,8 @@ import {
 } from "./scan-pages.ts";
 import { SnapshotLocks } from "./snapshot-locks.ts";
 
-const renewIntervalMs = snapshotLimits.leaseMs / 6;
+const renewIntervalMs = snapshotLimits.idleMs / 3;
+const openMsMax = 30_000;
 /** If the nodes take longer, the lease closes the snapshot. */
 const closeMs = 1_000;
 const backoffMs = { first: 50, max: 1_000 } as const;
@@ -86,11 +87,10 @@ function isOrdinary(deps: ClientDeps, { bucket }: ScanSpec): boolean {
   return bucket === undefined ? consistent.size === 0 : !consistent.has(bucket);
 }
 
-/** Retries until the timeout, or until the snapshots of dead clients have expired. */
 async function open(deps: ClientDeps, scan: ScanSpec): Promise<OpenedSnapshot> {
   const refusal = checkSupport(deps.ring(), "snapshots", "a snapshot");
   if (refusal !== undefined) throw new ClusterError(refusal.code, refusal.message);
-  const waitMs = Math.min(scan.timeoutMs, snapshotLimits.leaseMs + renewIntervalMs);
+  const waitMs = Math.min(scan.timeoutMs, openMsMax);
   const deadline = performance.now() + waitMs;
   const json = await retry(
     () => runAdmin(deps, "snapshot-open", { bucket: scan.bucket }, scan),

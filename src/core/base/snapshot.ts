@@ -6,6 +6,8 @@ export const snapshotLimits = {
   holdMs: 500,
   /** A node closes a snapshot that was not renewed for this long. */
   leaseMs: 30_000,
+  /** At the limit on open snapshots, a new one replaces one that was not renewed for this long. */
+  idleMs: 6_000,
   ageMs: 24 * 3_600_000,
   /** Open snapshots per node. */
   count: 8,

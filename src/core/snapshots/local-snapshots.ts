@@ -83,6 +83,7 @@ export class LocalSnapshots {
       reply({ id, handle: 0, rounds: [] });
       return;
     }
+    if (step === "probe") this.#evictIdle(now);
     const refusal = this.#refusalOf(now, question);
     if (step === "confirm") this.#endHold(now, id);
     if (refusal !== undefined) reply(refused(id, refusal));
@@ -103,6 +104,13 @@ export class LocalSnapshots {
           if (outcome.kind === "failed") this.#drop(later, id, outcome.message);
         });
     }
+  }
+
+  /** Otherwise dead clients and lost `close` messages would block new snapshots for a whole lease. */
+  #evictIdle(now: Millis): void {
+    for (const [id, { renewedAt }] of this.#snapshots)
+      if (this.openCount >= snapshotLimits.count && now - renewedAt >= snapshotLimits.idleMs)
+        this.#drop(now, id, "it was idle, and a new snapshot replaced it");
   }
 
   #refusalOf(now: Millis, { step, id, epoch }: SnapshotQuestion): string | undefined {

@@ -171,6 +171,9 @@ test("the snapshots of dead clients are limited in number, and expire", () =>
     const open = () => cluster.settle(client.admin("snapshot-open"));
     for (let i = 0; i < snapshotLimits.count; i++) await open().then(() => cluster.run(500));
     await expect(open()).rejects.toThrow("has 8 open snapshots");
+    await cluster.run(snapshotLimits.idleMs);
+    await open();
+    expect(openCounts(cluster)).toEqual([8, 8, 8]);
     await cluster.run(snapshotLimits.leaseMs + 1_000);
     expect(openCounts(cluster)).toEqual([0, 0, 0]);
   }));
