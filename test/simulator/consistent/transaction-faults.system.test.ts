@@ -6,6 +6,7 @@ import { HoldDown } from "../../../src/core/health/hold-down.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
+import { randomFrom } from "../../support/random.ts";
 import { versionsAt } from "../inspect.ts";
 import { lockHoldersOf } from "../lock-checker.ts";
 import { catchUpMs } from "../model/conditions.ts";
@@ -259,3 +260,39 @@ test("a graceful restart of each node fails no transaction", () =>
     };
     expect(await transferWhile(scenario, 8, restartEach)).toEqual([]);
   }, slowDisks));
+
+test("50 callers that read and transfer among 20 accounts get no error in a rolling restart", () =>
+  runTransactions(
+    async (scenario) => {
+      const { cluster, network } = scenario;
+      const bucket = await scenario.connect();
+      const accounts = Array.from({ length: 20 }, (_, i) => `account-${i}`);
+      const random = randomFrom(1);
+      const errors: unknown[] = [];
+      let isDone = false;
+      const read = (keys: string[]) => bucket.atomic(keys.map((key) => ({ type: "get", key })));
+      const audit = async (): Promise<void> => {
+        const balances = await read(accounts);
+        expect(balances.reduce((sum, { value }) => sum + Number(value ?? 0), 0)).toBe(0);
+      };
+      const transfer = async (): Promise<void> => {
+        const pair = [0, 1].map(() => accounts[Math.floor(random() * accounts.length)]!);
+        if (random() < 0.5) await read(pair);
+        await bucket.atomic(pair.map((key, i) => ({ type: "increment", key, by: 2 * i - 1 })));
+      };
+      const loops = Array.from({ length: 50 }, async (_, i) => {
+        while (!isDone) await (i === 0 ? audit() : transfer()).catch((error) => errors.push(error));
+      });
+      for (const node of cluster.ids) {
+        await cluster.run(1_000);
+        await network.drain(node);
+        await cluster.stop(node);
+        await cluster.restart(node);
+        await cluster.run(catchUpMs);
+      }
+      isDone = true;
+      await cluster.settle(Promise.all(loops));
+      expect(errors.map(String)).toEqual([]);
+    },
+    { diskMsMax: 40 },
+  ));

@@ -39,6 +39,28 @@ function rivalsOf({
   );
 }
 
+/**
+ * Counts the whole group of keys, because a rival can wait for a key that this call does not use.
+ * Clients send transactions with the same primary to one node, where they need at most two commits.
+ */
+function rivalCommitCountOf({ call }: Circumstances): number {
+  const group = call.bucket?.groups.find((keys) => keys.some((key) => call.keys?.includes(key)));
+  if (group === undefined || call.kind !== undefined) return 0;
+  const seen = new Set<KeyCall["transaction"]>([undefined]);
+  let count = 0;
+  for (const key of group.toSorted((a, b) => (a.name < b.name ? -1 : 1))) {
+    let groupedCount = 0;
+    for (const rival of rivalsOf({
+      call: { ...call, keys: [key], start: call.start - unlockMs },
+    })) {
+      if (seen.has(rival.transaction)) continue;
+      seen.add(rival.transaction);
+      if (rival.operation !== "atomic" || ++groupedCount <= 2) count += 1;
+    }
+  }
+  return count;
+}
+
 /** Whether an ordinary write waits for the others at the key's first owner. */
 function isQueued({ kind, operation }: KeyCall): boolean {
   return kind !== "set" && kind !== "put" && operation !== "update";
@@ -205,6 +227,17 @@ export const failureExemptions = {
         unhealthyIn(at).some(({ node, peer }) => node === id || peer === id);
       return at.mayHaveCode(/^NOT_FOUND/) && at.call.scriptHolders?.every(isUnhealthy) === true;
     },
+  },
+  "lock-queue": {
+    page: "transactions.md",
+    sentence: "Four transactions that do not share a group can then exceed the default timeout",
+    // During a move between data centres, each step needs a majority in both. An earlier
+    // group then holds its primary for up to eight round trips, which is 1.7 s.
+    applies: (at) =>
+      at.mayHaveCode(/^CONFLICT/) &&
+      at.spansOf("moving").length > 0 &&
+      at.spansOf("several-dcs").length > 0 &&
+      rivalCommitCountOf(at) >= 4,
   },
 } satisfies Entries;
 
