@@ -203,6 +203,7 @@ export class Admin {
           ({ severity }) => severity === "fault",
         );
         const details = [...faults.map(({ message }) => message), diagnosis ?? []].flat();
+        if (details.length === 0) details.push("a majority is live now, so try again");
         done({ ...outcome, message: [outcome.message, ...details].join("; ") });
       });
     };

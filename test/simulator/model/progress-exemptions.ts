@@ -210,6 +210,14 @@ export const failureExemptions = {
     applies: (at) => {
       const { error, end } = at.call;
       const [, nodes] = /nodes in vote recovery: ([\d, ]+)/.exec(error?.message ?? "") ?? [];
+      // The error names no node if the voter that the recovery waited for has just returned.
+      if (/a majority is live now/.test(error?.message ?? "")) {
+        const faults = unhealthyIn(at);
+        const waiting = at.conditions
+          .during(["data-loss"], 0, end)
+          .filter((loss) => faults.some((one) => one.node !== loss.node && one.from <= loss.from));
+        return !at.hasVoterMajority([...faults, ...waiting]);
+      }
       const loss = at.conditions
         .during(["disturbed"], 0, end)
         .find(({ fault }) => fault === "lost-disk");
