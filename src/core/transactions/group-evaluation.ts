@@ -10,7 +10,7 @@ import { checkValueBytes, type TransactionInput } from "../updates/atomic.ts";
 import type { LockedKey } from "../updates/transaction-step.ts";
 import { absentKey, type KeyState } from "../updates/update.ts";
 import { earlierKeyVersion } from "../versions/ballots.ts";
-import type { Transaction } from "./transaction.ts";
+import { expirySkewMsMax, type Transaction } from "./transaction.ts";
 
 /** What a transaction does, given the state of its keys. */
 export interface Evaluation {
@@ -31,6 +31,8 @@ export interface EvaluationDeps {
   readonly bucketTtlMs: Millis;
   /** As of the last lock, because the time that a script runs does not make its transaction late. */
   readonly lateCheck: LateCheck;
+  /** The time from the request of the first lock to the reply of the last. */
+  readonly lockingMs: Millis;
   checkTimeToCommit(member: Transaction): Failed | undefined;
   /** Takes a member out of the group. Without a failure, it needs a later group. */
   exclude(member: Transaction, failure: Failed | undefined): void;
@@ -48,8 +50,8 @@ export class GroupEvaluation {
   readonly #keys: Map<string, LockedKey>;
   readonly #members: readonly Transaction[];
   readonly #evaluations = new Map<Transaction, Evaluation>();
-  /** The time of the last lock, at which the whole group takes effect. */
-  readonly #now: Millis = 0;
+  /** The time at which the whole group takes effect. */
+  readonly #now: Millis;
   #writtenBytes = 0;
   #redisWorkBytes = 0;
 
@@ -58,7 +60,7 @@ export class GroupEvaluation {
     this.#deps = deps;
     this.#keys = keys;
     this.#members = members;
-    for (const { lockedAt } of keys.values()) this.#now = Math.max(this.#now, lockedAt);
+    this.#now = timeOf([...keys.values()], deps.lockingMs);
     for (const [name, key] of keys) {
       if ((key.state.expiresAt || Infinity) > this.#now) continue;
       keys.set(name, { ...key, state: absentKey, revision: expiredRevision });
@@ -170,13 +172,30 @@ export class GroupEvaluation {
   }
 
   /** The caller may have given up and written one of the keys. From now on, such a write would wait. */
-  #checkLate({ command: { sent, hasCallerClosed }, names }: Transaction): Failed | undefined {
+  #checkLate({
+    command: { sent, redis, hasCallerClosed },
+    names,
+  }: Transaction): Failed | undefined {
     const { lateCheck } = this.#deps;
     const writtenAt = Math.max(...names.map((name) => this.#keys.get(name)!.writtenAt));
     const write = { kind: "consistent", writtenAt, hasCallerClosed: hasCallerClosed?.() } as const;
-    const isLate = sent && lateCheck.verdict(sent, write) === "refuse";
+    // A Redis client sends the transaction again on a new connection.
+    const mayBeResent = redis !== undefined && write.hasCallerClosed;
+    const isLate = sent && (mayBeResent || lateCheck.verdict(sent, write) === "refuse");
     return isLate ? lateCheck.refusal(sent) : undefined;
   }
+}
+
+/**
+ * Returns the time of the last lock, but stays before each expiry that is still far off at the key's
+ * own leader. Otherwise one wrong clock would delete the values of other leaders.
+ */
+function timeOf(keys: readonly LockedKey[], lockingMs: Millis): Millis {
+  let time = Math.max(...keys.map(({ lockedAt }) => lockedAt));
+  for (const { state, lockedAt } of keys)
+    if (state.expiresAt > lockedAt + lockingMs + expirySkewMsMax)
+      time = Math.min(time, state.expiresAt - 1);
+  return time;
 }
 
 function bytesOf(state: KeyState | undefined): number {

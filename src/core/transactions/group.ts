@@ -334,6 +334,7 @@ export class Group {
       evaluate,
       bucketTtlMs: findBucket(ring().state, this.#bucket)?.ttlMs ?? 0,
       lateCheck: new LateCheck(this.#deps, now()),
+      lockingMs: now() - attempt.startedAt,
       // A commit that outlasts the timeout would leave the caller with `applied: "maybe"`.
       checkTimeToCommit: (member) =>
         this.#hasWaited(member) && now() + attempt.stepMs > member.deadlineAt

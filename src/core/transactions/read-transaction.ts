@@ -13,6 +13,7 @@ import { findBucket } from "../ring/buckets.ts";
 import { checkValueBytes, keysOf, type TransactionInput } from "../updates/atomic.ts";
 import type { LockedKey } from "../updates/transaction-step.ts";
 import type { StepSender } from "./steps.ts";
+import { expirySkewMsMax } from "./transaction.ts";
 
 export interface ReadTransactionDeps extends Pick<NodeContext, "ring">, StepSender {
   /** The time of the current event. */
@@ -33,8 +34,6 @@ const changedPassesMax = 3;
 /** Reads that are sent together share this size. Larger values are read one by one. */
 const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;
 const retryMs = 25;
-/** The largest difference between leaders' clocks for which keys still expire together. */
-const expiryWaitMsMax = 1_000;
 
 export class ReadTransaction {
   readonly keys: readonly Key[];
@@ -130,7 +129,7 @@ export class ReadTransaction {
 
   #onValidated(found: readonly LockedKey[]): void {
     const waitMs = this.#hasWaitedForExpiry ? 0 : expiryLagMsOf(found);
-    if (waitMs > 0 && waitMs <= Math.min(expiryWaitMsMax, this.#remainingMs / 2)) {
+    if (waitMs > 0 && waitMs <= Math.min(expirySkewMsMax, this.#remainingMs / 2)) {
       this.#hasWaitedForExpiry = true;
       this.#changedPassCount = 1;
       this.#nextPassAt = this.#deps.now() + waitMs;

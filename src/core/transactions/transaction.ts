@@ -8,6 +8,8 @@ import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
 
 /** Locking ends this long before the deadline, so that the commit or the error is in time. */
 const commitMarginMsMax = 150;
+/** The largest difference between leaders' clocks for which keys still expire together. */
+export const expirySkewMsMax = 1_000;
 
 export class Transaction {
   readonly command: AtomicCommand;

@@ -332,10 +332,16 @@ export class Operations {
   runRedis(
     target: Key | RedisKeys,
     update: RedisUpdate,
-    options: { timeoutMs: number; startWithinMs: number; hasCallerClosed: boolean },
+    options: {
+      timeoutMs: number;
+      startWithinMs: number;
+      hasCallerClosed: boolean;
+      /** A transaction that writes is refused if this returns true at its last lock. */
+      hasGivenUp?: () => boolean;
+    },
     answer: ResultCallback,
   ): void {
-    const { timeoutMs, startWithinMs, hasCallerClosed } = options;
+    const { timeoutMs, startWithinMs, hasCallerClosed, hasGivenUp } = options;
     const deadlineMs = Math.floor(timeoutMs);
     let sent = update.isReadOnly
       ? undefined
@@ -344,7 +350,7 @@ export class Operations {
       sent = { ...sent, deadlineAt: startWithinMs };
     const command =
       "revisions" in target
-        ? redisAtomicCommand(target, update, deadlineMs, sent)
+        ? { ...redisAtomicCommand(target, update, deadlineMs, sent), hasCallerClosed: hasGivenUp }
         : updateCommand(target, update, {}, deadlineMs, sent);
     this.#run(command, undefined, answer);
   }

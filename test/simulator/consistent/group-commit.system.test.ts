@@ -262,6 +262,17 @@ test.each([0, 100])(
     }),
 );
 
+test("a clock that is an hour ahead deletes no value of another leader", () =>
+  runTransactions(async ({ cluster, names }) => {
+    await cluster.runRequest(coordinator, atomic([write(names[0], "1", { ttlMs: 60_000 })]));
+    for (const offsetMs of [3_600_000, 0]) {
+      cluster.clockOf(2).setOffset(offsetMs);
+      await cluster.run(2_000);
+      const command = atomic([read(names[0]), write(names[1], "1")]);
+      expect((await cluster.runRequest(coordinator, command)).results[0]!.value).toBeDefined();
+    }
+  }));
+
 const transfer = () =>
   multi(
     ["a", "b"],
