@@ -29,10 +29,13 @@ type Draft = { -readonly [Field in keyof Manifest]: Manifest[Field] };
 
 export function createBackup(job: BackupJob): Promise<Created> {
   let attempts = 0;
+  let checked: Awaited<ReturnType<typeof checkSource>> | undefined;
   const create = async (client: Client): Promise<Created> => {
     attempts += 1;
     const { path, signal, rateLimiter } = job;
-    const source = await checkSource(job, client);
+    // The restart or the move that ended a snapshot would fail a second check.
+    checked ??= await checkSource(job, client);
+    const source = checked;
     const manifest: Draft = { ...source, snapshot: null, keys: 0, buckets: await client.buckets() };
     const snapshot = snapshotOptions(job, manifest, attempts < attemptsMax);
     async function* lines(): AsyncGenerator<string> {
@@ -50,8 +53,10 @@ export function createBackup(job: BackupJob): Promise<Created> {
         job.reportProgress("backed up", manifest.keys, "keys");
       }
       // The scan may have read keys of buckets that were created or dropped while it ran.
+      // With a snapshot, it has read exactly the consistent buckets that are in it.
       const later = (await client.buckets()).filter(
-        ({ name, consistent }) => consistent || !manifest.snapshot?.buckets.includes(name),
+        ({ name, consistent }) =>
+          !manifest.snapshot || manifest.snapshot.buckets.includes(name) === Boolean(consistent),
       );
       const buckets = [...manifest.buckets, ...later];
       manifest.buckets = [...new Map(buckets.map((bucket) => [bucket.name, bucket])).values()];

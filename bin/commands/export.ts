@@ -119,7 +119,7 @@ async function exportCluster(invocation: Invocation): Promise<void> {
       progress.finish();
       warn(output, { code: "NO_SNAPSHOT", message });
     };
-    const snapshot = consistent.size > 0 && { onUnavailable };
+    const snapshot = (allBuckets || consistent.size > 0) && { onUnavailable };
     await printLines(
       output,
       client.exportEntries({ ...range, bucket, allBuckets, snapshot }),

@@ -31,6 +31,8 @@ export interface ScanSpec {
   readonly allOwners?: boolean | undefined;
   /** Only for scans of all buckets. */
   readonly skippedBuckets?: readonly string[];
+  /** Omits the consistent buckets. Only for scans of all buckets. */
+  readonly ordinaryOnly?: boolean;
   /** Only for scans in key order. */
   readonly snapshot?: SnapshotPlan;
   /** Asks the node to omit values. A protocol 1 node sends them anyway. */
@@ -117,7 +119,7 @@ function prefetch(page: Promise<Page>): Promise<Page> {
 }
 
 function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: Key): Command {
-  const { bucket, prefix, namesOnly, allOwners, skippedBuckets: skipped } = scan;
+  const { bucket, prefix, namesOnly, allOwners, ordinaryOnly, skippedBuckets: skipped } = scan;
   if (bucket !== undefined)
     return tokenOrderCommand({ ...scan, bucket }, { partition, after }, { limit, deadlineMs: 0 });
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
@@ -129,6 +131,7 @@ function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: K
     prefix: hex(prefix),
     namesOnly,
     allOwners,
+    ordinaryOnly,
     skipped,
   };
   return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };

@@ -36,7 +36,7 @@ const closeMs = 1_000;
 const backoffMs = { first: 50, max: 1_000 } as const;
 /** After these errors of an open or a page, the current data may still be readable. */
 const refusalCodes = new Set(["SNAPSHOT_UNAVAILABLE", "PROTOCOL_UNSUPPORTED", "FORBIDDEN"]);
-const lossCodes = new Set(["SNAPSHOT_UNAVAILABLE", "QUORUM_UNAVAILABLE", "READ_TIMEOUT"]);
+const lossCodes = new Set(["SNAPSHOT_UNAVAILABLE", "READ_TIMEOUT"]);
 
 /**
  * Yields the consistent buckets first, so that the snapshot closes early, and then the others through
@@ -56,11 +56,12 @@ export async function* snapshotPages(
     const isRefusal = isClusterError(error) && refusalCodes.has(error.code);
     return isRefusal && isOrdinary(deps, scan) ? undefined : giveUp(error, refusalCodes);
   });
-  if (snapshot === undefined || snapshot.buckets.length === 0) return yield* currentPages(scan);
+  if (snapshot === undefined) return yield* currentPages(scan);
+  if (snapshot.buckets.length === 0) return yield* currentPages({ ...scan, ordinaryOnly: true });
   const names = snapshot.buckets.map(({ name }) => name);
   let doneCount = 0;
   let after: Key | undefined;
-  const close = keepOpen(deps, snapshot);
+  const close = keepOpen(deps, snapshot, scan);
   try {
     options.onTaken?.({ time: snapshot.plans[0]!.time, buckets: [...names] });
     for (const bucket of snapshot.buckets) {
@@ -75,9 +76,12 @@ export async function* snapshotPages(
   } finally {
     await close();
   }
-  if (doneCount < names.length) yield* currentPages({ ...scan, bucket: names[doneCount], after });
-  if (scan.bucket === undefined)
-    yield* currentPages({ ...scan, skippedBuckets: names.slice(0, doneCount + 1) });
+  const isLost = doneCount < names.length;
+  if (isLost) yield* currentPages({ ...scan, bucket: names[doneCount], after });
+  if (scan.bucket !== undefined) return;
+  const skippedBuckets = names.slice(0, doneCount + 1);
+  // A consistent bucket that is newer than the snapshot could hold parts of transactions.
+  yield* currentPages({ ...scan, skippedBuckets, ordinaryOnly: !isLost });
 }
 
 function isOrdinary(deps: ClientDeps, { bucket }: ScanSpec): boolean {
@@ -106,16 +110,22 @@ async function open(deps: ClientDeps, scan: ScanSpec): Promise<OpenedSnapshot> {
  * Renews the lease on a timer, because the caller may read slowly. Returns a function that closes the
  * snapshot. If a failure of either matters, the next page reports it.
  */
-function keepOpen(deps: ClientDeps, { id }: OpenedSnapshot): () => Promise<unknown> {
+function keepOpen(
+  deps: ClientDeps,
+  { id }: OpenedSnapshot,
+  { signal }: ScanSpec,
+): () => Promise<unknown> {
   const send = (name: string, timeoutMs: number): Promise<unknown> =>
     runAdmin(deps, name, { id }, { timeoutMs, signal: undefined }).catch((error: unknown) => {
       if (isClusterError(error, "CLOSED")) clearInterval(timer);
     });
-  const timer = setInterval(() => send("snapshot-renew", renewIntervalMs), renewIntervalMs).unref();
-  return () => {
+  const close = (): Promise<unknown> => {
     clearInterval(timer);
     return send("snapshot-close", closeMs);
   };
+  const renew = () => (signal?.aborted ? close() : send("snapshot-renew", renewIntervalMs));
+  const timer = setInterval(renew, renewIntervalMs).unref();
+  return close;
 }
 
 async function* readBucket(

@@ -1,5 +1,6 @@
 /** Tests how `kvctl backup` and `kvctl export` use snapshots, and what they do without one. */
 import { expect, onTestFinished, test, vi } from "vitest";
+import { Admin } from "../../src/core/admin/admin.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { authorizeCommand } from "../../src/server/auth/authorization.ts";
 import { StoreSnapshots } from "../../src/store/snapshots.ts";
@@ -70,6 +71,32 @@ test.each([
   const result = await run("reader", "backup", "create", file);
   expect(outcome(result)).toEqual([0, ...warnings]);
   expect(JSON.parse(result.stdout)).toMatchObject({ keys: 3, snapshot });
+});
+
+test("a backup that starts again does not wait for the cluster again", async () => {
+  const { file, run } = await start();
+  const requests = vi.spyOn(Admin.prototype, "request");
+  onTestFinished(() => requests.mockRestore());
+  loseSnapshots(1);
+  expect(outcome(await run("reader", "backup", "create", file))).toEqual([0, "SNAPSHOT_LOST"]);
+  // The restart or the move that ended the snapshot would fail a second check.
+  const names = requests.mock.calls.map(([, { name }]) => name);
+  expect(names.slice(names.indexOf("snapshot-open"))).not.toContain("status");
+});
+
+test("a backup omits a consistent bucket that was created after its snapshot", async () => {
+  const { client, file, run } = await start();
+  const read = vi.spyOn(StoreSnapshots.prototype, "read");
+  onTestFinished(() => read.mockRestore());
+  read.mockImplementationOnce(async function (this: StoreSnapshots, ...args) {
+    await client.createBucket("later", { consistent: true });
+    await client.bucket("later").set("k", "v");
+    return this.read(...args);
+  });
+  expect(JSON.parse((await run("reader", "backup", "create", file)).stdout)).toMatchObject({
+    keys: 3,
+    buckets: [{ name: "accounts" }, { name: "jobs" }],
+  });
 });
 
 test("a token with prefixes exports without a snapshot, and is warned", async () => {

@@ -40,6 +40,7 @@ export function scanBuckets(
     kind: "scan",
     allBuckets: true,
     allOwners: args["allOwners"] === true,
+    ordinaryOnly: args["ordinaryOnly"] === true,
     bucket: "",
     skipped: skipped && new Set(skipped),
     partition,

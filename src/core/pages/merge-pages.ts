@@ -25,6 +25,8 @@ export interface MergePagesOptions {
   readonly consistentBuckets?: ReadonlyMap<string, Consistency>;
   /** Default: every key is wanted. */
   isWanted?(key: Key): boolean;
+  /** Omits the keys of `consistentBuckets`. */
+  readonly ordinaryOnly?: boolean | undefined;
   readonly limit: number;
   readonly keysOnly?: boolean | undefined;
   /** Also lists the keys that are deleted or have expired. Default: false. */
@@ -70,6 +72,8 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     }
     last = key;
     const consistency = options.consistentBuckets?.get(key.bucket);
+    // A pending bucket may stay ordinary, or already be consistent in a later ring.
+    if (options.ordinaryOnly && consistency && withOneValue(versions).siblings.length > 0) continue;
     const isConsistent = options.isSnapshot || (consistency !== undefined && !consistency.pending);
     if (isConsistent) versions = withOneValue(versions);
     const isLocked = isConsistent && lockSiblingOf(versions) !== undefined;

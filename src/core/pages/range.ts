@@ -30,6 +30,10 @@ const indexWaitMsMax = 1_000;
 export class PendingRange extends PendingPage<CommandOf<"range">> {
   protected plan(): PagePlan {
     if (this.command.snapshot !== undefined) return this.#planSnapshot(this.command.snapshot);
+    return this.#planCurrent();
+  }
+
+  #planCurrent(): PagePlan {
     const ring = this.deps.ring();
     const isForWatch = this.command.watchDc !== undefined;
     const r = isForWatch ? "majority" : requestDefaultsOf(this.deps, this.command.bucket).r;
@@ -91,12 +95,22 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     });
   }
 
-  /** A source that is down has probably lost its snapshot, so the client should not wait for it. */
+  /**
+   * A source that is down has probably lost its snapshot, so the client should not wait for it. But if
+   * this node cannot read the current data either, the client retries, as after any quorum failure.
+   */
   protected override reply(result: Result): void {
-    if (this.command.snapshot && result.kind === "failed" && result.code === "QUORUM_UNAVAILABLE") {
+    const lacksQuorum = result.kind === "failed" && result.code === "QUORUM_UNAVAILABLE";
+    if (lacksQuorum && this.command.snapshot && this.#reachesCurrentOwners()) {
       const problem = `too few nodes still have the snapshot: ${result.message}`;
       super.reply(failed("SNAPSHOT_UNAVAILABLE", `${problem}; start again`));
     } else super.reply(result);
+  }
+
+  #reachesCurrentOwners(): boolean {
+    return this.#planCurrent().quorums.every(
+      ({ owners, size }) => owners.filter((node) => this.deps.liveness.isLive(node)).length >= size,
+    );
   }
 
   protected override earlyFailure(

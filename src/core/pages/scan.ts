@@ -24,6 +24,8 @@ export type ScanCommand = CommandOf<"scan"> & {
   readonly allBuckets?: true;
   /** If true, the scan needs every owner in every data centre. Never sent over the network. */
   readonly allOwners?: boolean;
+  /** If true, the scan omits the consistent buckets. Never sent over the network. */
+  readonly ordinaryOnly?: boolean;
   /** Buckets that a scan of all buckets omits. Never sent over the network. */
   readonly skipped?: ScanFilter["skipped"];
 };
@@ -69,6 +71,7 @@ export class PendingScan extends PendingPage<ScanCommand> {
       resolverOf: (bucket) => requestDefaultsOf(this.deps, bucket).resolver,
       consistentBuckets: consistentBucketsOf(this.deps.ring().state),
       isWanted: (key) => matchesFilter(key, filter),
+      ordinaryOnly: this.command.ordinaryOnly,
       limit: this.command.limit,
       keysOnly: filter.keysOnly,
       now,

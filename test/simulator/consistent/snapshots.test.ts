@@ -141,6 +141,35 @@ test.each<[string, (setup: Setup) => Promise<unknown>]>([
   ),
 );
 
+test("a node that reaches no majority reports an outage, which kvctl retries, and not a lost snapshot", () =>
+  run(async (setup) => {
+    const onUnavailable = () => expect.unreachable("the nodes still have the snapshot");
+    const finish = await beginExport(setup, { bucket: "locks", snapshot: { onUnavailable } });
+    setup.cluster.network.partition([1], [2, 3]);
+    await setup.cluster.run(10_000);
+    await expect(finish()).rejects.toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+  }));
+
+test("an export from a snapshot omits a consistent bucket that was created later", () =>
+  run(async (setup) => {
+    const { cluster, client } = setup;
+    const finish = await beginExport(setup, { allBuckets: true, snapshot: true });
+    await cluster.settle(client.createBucket("later", { consistent: true }));
+    for (const name of ["later", "ordinary"])
+      await cluster.settle(client.bucket(name).set(name, "1"));
+    expect(await finish()).toEqual([...oldLines, "ordinary=1"]);
+  }));
+
+test("an abort closes the snapshot of an export that is not being read", () =>
+  run(async (setup) => {
+    const controller = new AbortController();
+    const finish = await beginExport(setup, { ...fromSnapshot, signal: controller.signal });
+    controller.abort();
+    await setup.cluster.run(snapshotLimits.idleMs);
+    expect(openCounts(setup.cluster)).toEqual([0, 0, 0]);
+    await expect(finish()).rejects.toMatchObject({ code: "ABORTED" });
+  }));
+
 test("an export fails once a majority has lost its snapshot", () =>
   run(async (setup) => {
     const finish = await beginExport(setup);
