@@ -151,6 +151,14 @@ export class Elections {
     const isRefusable =
       isFirst() && others.length === 0 && !state.wasRefused && supports(ring().state, "nodeHealth");
     const isNeedless = (): boolean => isRefusable && !isFirst();
+    // If only the epoch has ended this node's term, and a majority still has its ballot, no other node
+    // leads. Waiting for the remaining owners would let one with a backlog stall the partition.
+    // This node's own reply shows that its writes have finished.
+    const lastBallot =
+      state.term?.isEnded === false && others.length === 0 ? state.term.ballot : undefined;
+    const hasNoRival = (at: Millis, round: Round): boolean =>
+      (promisedIn(round) === lastBallot && round.replyOf(ring(), self) !== undefined) ||
+      hasAllReplies(at, round, health);
     rounds.start(now, {
       request: {
         kind: "claim",
@@ -160,8 +168,7 @@ export class Elections {
       },
       others,
       deadlineAt,
-      isDone: (at, round) =>
-        isNeedless() || (round.hasMajority(ring()) && hasAllReplies(at, round, health)),
+      isDone: (at, round) => isNeedless() || (round.hasMajority(ring()) && hasNoRival(at, round)),
       onEnd: (at, round, isMet) => {
         state.wasRefused = !isMet && round.votes.some(({ reply }) => reply?.failure === hasLeader);
         if (!isMet || isNeedless() || state.election !== election) return lose(at);

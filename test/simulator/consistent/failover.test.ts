@@ -161,3 +161,13 @@ test("a rebuilding node sends updates to the same owner as its peers do", async 
   const totals = (await scenario.settle(Promise.all(sent))).map(({ result }) => result);
   expect(totals.sort()).toEqual([1, 2, 3]);
 });
+
+test("a leader's election in a new epoch does not wait for a lagging owner", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  const [leader, , lagging] = scenario.owners;
+  await scenario.call(leader, set(1));
+  scenario.drop((_from, to, { kind }) => to === lagging && kind === "ballot-requests");
+  await cluster.admin(leader, "bucket-create", { name: "other", consistent: true });
+  expect(await scenario.call(leader, set(2), 300)).toMatchObject({ outcome: "ok" });
+});
