@@ -240,9 +240,10 @@ export const failureExemptions = {
     page: "transactions.md",
     sentence: "Four transactions that do not share a group can then exceed the default timeout",
     // During a move between data centres, each step needs a majority in both. An earlier
-    // group then holds its primary for up to eight round trips, which is 1.7 s.
+    // group then holds its primary for up to eight round trips, which is 1.7 s. The other commands
+    // of a Redis pipeline wait in the same queue, or behind a command that does.
     applies: (at) =>
-      at.mayHaveCode(/^CONFLICT/) &&
+      at.mayHaveCode(/^CONFLICT|did not release the key|earlier commands of its connection/) &&
       at.spansOf("moving").length > 0 &&
       at.spansOf("several-dcs").length > 0 &&
       rivalCommitCountOf(at) >= 4,
