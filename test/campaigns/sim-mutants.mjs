@@ -29,6 +29,7 @@ const defaultMutants = [
   "cut-link-has-no-relay",
   "skipped-epochs-rebuild-all",
   "replaced-counts-added",
+  "snapshot-without-hold",
 ];
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const args = process.argv.slice(2);

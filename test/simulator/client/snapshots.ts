@@ -15,6 +15,8 @@ const places = ["new", "old"];
 const counters = ["counter-1", "counter-2"];
 const utf8 = { valueEncoding: "utf8" } as const;
 const writerDelayMsMax = 1_000;
+/** Below the 100 ms that a coordinator adds to its timeout for `open`. */
+const openDelayMsMax = 70;
 const leaseMs = 30_000;
 
 type Values = ReadonlyMap<string, number>;
@@ -37,6 +39,23 @@ export class Snapshots implements Workload {
     const home = network.cluster.ring.members[0]?.dc;
     await client.createBucket(bucketName, { consistent: true, home });
     for (const record of records) await client.bucket(bucketName, utf8).set(`new-${record}`, "1");
+    this.#delayOpens();
+  }
+
+  /** Otherwise the owners take their snapshots within 2 ms, and no write fits between them. */
+  #delayOpens(): void {
+    const { network, random } = this.#deps;
+    const { cluster } = network;
+    const { intercept } = cluster;
+    cluster.intercept = (from, to, message, send) => {
+      const isOpen = message.kind === "survey" && message.question.includes('"step":"open"');
+      if (!isOpen || random.below(2) === 0) return intercept(from, to, message, send);
+      const sender = cluster.hostOf(from)?.incarnation;
+      cluster.timeline.after(random.below(openDelayMsMax), () => {
+        if (cluster.hostOf(from)?.incarnation === sender) cluster.connections.send(from, to, send);
+      });
+      return true;
+    };
   }
 
   async step(): Promise<void> {
@@ -46,7 +65,7 @@ export class Snapshots implements Workload {
       for (let left = 4; left > 0 && isExporting; left--) await unlessFailed(write());
     };
     const exportLater = async (one: Client): Promise<void> => {
-      await network.cluster.pause(random.below(100));
+      await network.cluster.pause(random.below(30));
       await this.#exportUnderFaults(one);
       isExporting = false;
     };
