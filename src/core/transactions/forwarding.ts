@@ -6,7 +6,7 @@
  */
 
 import { setBounded } from "../base/bounded-map.ts";
-import { allowsTakeover, failed } from "../base/failure.ts";
+import { allowsTakeover, type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { keyOf } from "../base/key.ts";
 import { requestsMax } from "../base/limits.ts";
@@ -16,7 +16,7 @@ import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import type { CoordinatorDeps } from "../requests/pending-request.ts";
 import { consistentBucketsOf, homeOwnersOf } from "../ring/consistent-buckets.ts";
-import type { Transaction } from "./transaction.ts";
+import { keysHeldFailure, type Transaction } from "./transaction.ts";
 
 export interface ForwardingDeps
   extends NodeContext,
@@ -70,9 +70,11 @@ export class Forwarding {
       );
   }
 
-  /** Call as the transaction arrives. Returns false if this node must run it. */
+  /** Call as the transaction arrives, and before each attempt. Returns false if this node must run it. */
   forward(now: Millis, transaction: Transaction): boolean {
-    const leader = this.#shouldForward(transaction) ? this.#otherLeaderOf(transaction) : undefined;
+    const leader = this.#shouldForward(now, transaction)
+      ? this.#otherLeaderOf(transaction)
+      : undefined;
     if (leader === undefined) return false;
     const { probes, peerClocks, effects, started } = this.#deps;
     // Without a recent reply, the leader may be frozen.
@@ -90,7 +92,8 @@ export class Forwarding {
       contention.request = request;
     }
     this.#pending.set(request, { transaction, leader });
-    const deadlineMs = transaction.command.deadlineMs - replyMs;
+    transaction.isForwarded = true;
+    const deadlineMs = Math.round(transaction.deadlineAt - now) - replyMs;
     const command = new LateCheck(this.#deps, now).withoutWait({
       ...transaction.command,
       deadlineMs,
@@ -107,10 +110,17 @@ export class Forwarding {
     const { transaction } = pending;
     this.#pending.delete(request);
     this.#deps.probes.recordReply(now, from);
-    const isRefused = result.kind === "failed" && result.applied === "no" && allowsTakeover(result);
-    if (isRefused && now < transaction.lockDeadlineAt) this.#runLocally(transaction);
+    if (result.kind === "failed") this.#onFailed(now, transaction, result);
     else transaction.answer(result);
     return true;
+  }
+
+  #onFailed(now: Millis, transaction: Transaction, failure: Failed): void {
+    const mayRepeat =
+      failure.applied === "no" ? allowsTakeover(failure) : isReadOnly(transaction.command);
+    if (!mayRepeat) transaction.answer(failure);
+    else if (now < transaction.lockDeadlineAt) this.#runLocally(transaction);
+    else transaction.answer(failure.applied === "no" ? failure : keysHeldFailure(transaction));
   }
 
   /** Call at the end of each event, so that a leader learns of a close before the caller's next write ends. */
@@ -133,15 +143,19 @@ export class Forwarding {
       if (!isSilent && now < transaction.deadlineAt) continue;
       this.#pending.delete(request);
       const message = `no answer from node ${leader}; all of the transaction may be applied, or none`;
-      transaction.answer(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
+      this.#onFailed(now, transaction, failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
     }
   }
 
-  #shouldForward({ names, groupSizeMax, command }: Transaction): boolean {
-    if (groupSizeMax === 1 || !names.some((name) => this.#contended.has(name))) return false;
+  #shouldForward(now: Millis, transaction: Transaction): boolean {
+    const { names, groupSizeMax, command, isForwarded, arrivedAt } = transaction;
+    if (isForwarded || groupSizeMax === 1 || !names.some((name) => this.#contended.has(name)))
+      return false;
+    // Other writes are checked against their send time, and would count as late after a wait here.
+    const mayHaveWaited = command.redis !== undefined || isReadOnly(command);
     return (
-      !isReadOnly(command) &&
-      command.deadlineMs >= forwardedTimeoutMsMin &&
+      (mayHaveWaited || now === arrivedAt) &&
+      command.deadlineMs - (now - arrivedAt) >= forwardedTimeoutMsMin &&
       this.#pending.size < requestsMax
     );
   }

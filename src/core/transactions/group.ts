@@ -36,6 +36,8 @@ export interface GroupDeps extends NodeContext, StepSender {
   readonly evaluate: Evaluate;
   /** A group with these keys has met another group's lock. */
   onContention(names: readonly string[]): void;
+  /** Returns true if another node now runs the member. */
+  forward(member: Transaction): boolean;
 }
 
 /** Keys are named by the result of `toMapKey`. */
@@ -124,6 +126,8 @@ export class Group {
     const { ring, random } = this.#deps;
     const refusal = checkBucket(ring().state, this.#bucket);
     if (refusal !== undefined) for (const member of this.#members) this.#exclude(member, refusal);
+    for (const member of this.#members)
+      if (this.#deps.forward(member)) this.#members.delete(member);
     if (this.#members.size === 0) {
       this.#scheduler.onEnd(this);
       return;

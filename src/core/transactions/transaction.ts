@@ -30,6 +30,8 @@ export class Transaction {
   skippedCount = 0;
   /** True once it has waited for another transaction at its coordinator. */
   hasWaited = false;
+  /** True on both nodes once it has been forwarded, which happens at most once. */
+  isForwarded = false;
   #answer: ResultCallback | undefined;
 
   constructor(now: Millis, sequence: number, command: AtomicCommand, answer: ResultCallback) {

@@ -62,6 +62,7 @@ export class Transactions {
           done({ result: { kind: "atomic", results: outcome.results }, written: outcome.written });
       },
       onContention: (names) => this.#forwarding.onContention(deps.now(), names),
+      forward: (member) => this.#forwarding.forward(deps.now(), member),
       ...deps,
     };
     this.#scheduler = new Scheduler(this.#transactionDeps);
@@ -95,7 +96,11 @@ export class Transactions {
     if (refusal !== undefined) answer(refusal);
     else if (this.#scheduler.isSaturated)
       answer(failed("OVERLOADED", "the node runs too many transactions"));
-    else this.#scheduler.add(this.#newTransaction(command, answer));
+    else {
+      const transaction = this.#newTransaction(command, answer);
+      transaction.isForwarded = true;
+      this.#scheduler.add(transaction);
+    }
   }
 
   onForwardReply(now: Millis, from: NodeId, request: RequestId, result: Result): boolean {

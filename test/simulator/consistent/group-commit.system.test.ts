@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { AtomicCommand } from "../../../src/core/commands.ts";
+import { isReadOnly } from "../../../src/core/commands.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { randomFrom } from "../../support/random.ts";
 import { ClientNetwork } from "../client/client-network.ts";
@@ -354,6 +355,22 @@ test("a forwarded transaction is not repeated after its leader has failed", asyn
   expect(outcome).toBe("WRITE_TIMEOUT applied=maybe");
   expect(end - start).toBeLessThan(2_500);
   expect(await stateOf(cluster, "b", origin)).toMatchObject({ value: "13" });
+});
+
+test("a forwarded read-only transaction runs again after its leader has failed", async () => {
+  const { cluster, leader, origin } = await startContended();
+  let hasCrashed = false;
+  cluster.intercept = (_from, _to, message) => {
+    if (hasCrashed || message.kind !== "forward") return false;
+    hasCrashed = isForwarded(message) && isReadOnly(message.command);
+    if (hasCrashed) cluster.timeline.after(0, () => cluster.crash(leader));
+    return hasCrashed;
+  };
+  const writes = runCallers(cluster, { callers: 4, count: 100, nodes: [origin] }, transfer);
+  const reply = send(cluster, origin, atomic(["a", "b"].map(read)));
+  await writes;
+  expect(await cluster.settle(reply)).toMatchObject({ outcome: "ok" });
+  expect(hasCrashed).toBe(true);
 });
 
 test("a graceful stop of the leader fails no forwarded transaction", async () => {
