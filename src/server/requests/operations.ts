@@ -5,9 +5,11 @@
  */
 
 import {
+  clearTimeout,
   dateNow,
   performance,
   queueMicrotask,
+  setTimeout,
   sleep,
 } from "../../../native-free-engine/base/real-timers.ts";
 import { checkedKey, toWireTtl } from "../../calls/arguments.ts";
@@ -122,6 +124,9 @@ interface SuccessKinds {
 
 const deletesPerBatch = 128;
 const overloadRetryMs = 50;
+
+/** A caller that closes this soon after its request has not timed out. It may still read the reply. */
+export const halfCloseMsMax = 100;
 
 /** The operations of one authenticated caller. */
 export class Operations {
@@ -290,13 +295,16 @@ export class Operations {
     const command = atomicCommand(operations, newOperation(), timeoutMsOf(options));
     const target = { key: command.key, hasCallerClosed };
     const sent = this.#sendTimeOf(target, options);
-    // A close that came with the request may be the half-close of a caller that still waits.
-    const write = {
-      ...command,
-      sent,
-      hasCallerClosed: hasCallerClosed() ? undefined : hasCallerClosed,
-    };
-    return (await this.#executeWrite(target, write)).result.results;
+    let wasOpen = false;
+    const timer = setTimeout(() => {
+      wasOpen = !hasCallerClosed();
+    }, halfCloseMsMax);
+    const write = { ...command, sent, hasCallerClosed: () => wasOpen && hasCallerClosed() };
+    try {
+      return (await this.#executeWrite(target, write)).result.results;
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   /** Deletes the keys that `listKeys` yields, then the bucket's settings. `name` must be valid. */

@@ -93,6 +93,7 @@ test.each([
   { closes: "later", isWritten: true, value: "new" },
   { closes: "later", isWritten: false, value: "old" },
   { closes: "with its request", isWritten: true, value: "old" },
+  { closes: "soon", isWritten: true, value: "old" },
   { closes: "never", isWritten: true, value: "old" },
 ])(
   "an HTTP caller that closes $closes leaves the $value value (key written: $isWritten)",
@@ -115,7 +116,7 @@ test.each([
           () => "yes",
           (error) => error.applied,
         );
-      await s.cluster.run(20);
+      await s.cluster.run(closes === "soon" ? 5 : 120);
       isClosed = closes !== "never";
       if (isWritten) await s.cluster.settle(bucket.set("user", "new"));
       expect(await finalValue(s)).toBe(value);
