@@ -20,7 +20,7 @@ import { keyCommands } from "../../core/redis/commands/table.ts";
 import { isScript } from "../../core/redis/run.ts";
 import type { RedisUpdate, TransactionReplies } from "../../core/updates/redis-update.ts";
 import type { Caller } from "../auth/authorization.ts";
-import { Operations } from "../requests/operations.ts";
+import { halfCloseMsMax, Operations } from "../requests/operations.ts";
 import type { RequestService } from "../requests/request-service.ts";
 import {
   bytesOf,
@@ -91,8 +91,6 @@ const fallbackCodes: ReadonlySet<string> = new Set([
  * node. The write is then repeated only if its client is still connected.
  */
 const startWithinMsMax = 500;
-/** A client that closes this soon after a command has not timed out. It may still read the reply. */
-const halfCloseMsMax = 100;
 
 export class KeyPipeline {
   readonly #requests: RequestService;
@@ -292,13 +290,16 @@ export class KeyPipeline {
     const isShared = isAtomic && sent.length > 1;
     // A shared transaction leaves time to run its requests one by one.
     const timeoutMs = (this.#deadlineOf(queue) - now) / (isShared ? 2 : 1);
-    // A repeat has no such limit, so that a write on a busy key does not starve.
+    // A repeat has no such limit, so that a write on a busy key does not starve. A transaction checks
+    // its connection instead, because a refusal would waste its wait and its locks.
     const isRepeat = queue.lastFailure?.retry === "repeat";
-    const startWithinMs = isRepeat ? timeoutMs : Math.min(timeoutMs, startWithinMsMax);
+    const startWithinMs = isRepeat || isAtomic ? timeoutMs : Math.min(timeoutMs, startWithinMsMax);
+    const hasGivenUp = (): boolean =>
+      this.#hasTimedOut(sent[0]!) && performance.now() - now > startWithinMsMax;
     new Operations(this.#requests, caller).runRedis(
       isAtomic ? { keys, revisions: names.map((name) => watched?.get(name)) } : keys[0]!,
       update,
-      { timeoutMs, startWithinMs, hasCallerClosed: closedAt !== undefined },
+      { timeoutMs, startWithinMs, hasCallerClosed: closedAt !== undefined, hasGivenUp },
       (result) => {
         const batch = { queue, sent, update, isShared, startBy: now + startWithinMs };
         if (result.kind === "failed") this.#onFailed(batch, result);
@@ -387,11 +388,14 @@ export class KeyPipeline {
     if (this.hasOrdered) this.#advanceOrdered();
   }
 
+  #hasGivenUp(entry: Entry, { retry }: Failed): boolean {
+    return retry === "repeat" ? this.#hasTimedOut(entry) : this.#session.closedAt !== undefined;
+  }
+
   /** A client that has timed out closes its connection, and sends the command again on a new one. */
-  #hasGivenUp({ arrivedAt }: Entry, failure: Failed): boolean {
+  #hasTimedOut({ arrivedAt }: Entry): boolean {
     const { closedAt } = this.#session;
-    if (closedAt === undefined) return false;
-    return failure.retry !== "repeat" || closedAt - arrivedAt > halfCloseMsMax;
+    return closedAt !== undefined && closedAt - arrivedAt > halfCloseMsMax;
   }
 
   /** A command waits for a new leader until its deadline, but a write is never sent twice. */
