@@ -37,6 +37,7 @@ import {
 } from "./call.ts";
 import type { NodeReply } from "./connection.ts";
 import { Hedging } from "./hedging.ts";
+import { HotKeyLimit } from "./hot-key-limit.ts";
 import type { OutageRetries } from "./outage-retries.ts";
 import { isLate } from "./request-window.ts";
 
@@ -63,6 +64,9 @@ export class CallDispatcher {
   readonly #abandoned = new AbandonedTransactions();
   /** Writes that wait for an abandoned transaction to end, oldest first. */
   readonly #heldCalls = new Set<Call>();
+  readonly #hotKeys = new HotKeyLimit((call) =>
+    (this.#abandoned.mayUndo(call) ? this.#heldCalls : this.#waitingCalls).add(call),
+  );
   readonly #abortWatch = new AbortWatch<Call>((call) =>
     this.#abandon(call, callAbortedError(call)),
   );
@@ -113,6 +117,7 @@ export class CallDispatcher {
       if (signal !== undefined) this.#abortWatch.add(signal, call);
       this.#startTimer(now);
       this.#hedging.budget.recordRead();
+      if (!this.#hotKeys.admit(call)) return;
       if (this.#abandoned.mayUndo(call)) this.#heldCalls.add(call);
       // A new call must not overtake waiting calls.
       else if (this.#waitingCalls.size > 0) this.#waitingCalls.add(call);
@@ -166,7 +171,10 @@ export class CallDispatcher {
     const { result } = reply;
     if (result.kind === "failed") this.#onFailure(call, attempt, result, now);
     else {
-      attempt.connection.adjustWindow(now, waitedMs, call.request.timeoutMs);
+      const { command, timeoutMs } = call.request;
+      // A late transaction may have waited for its keys, which says nothing about its node.
+      if (command.kind !== "atomic" || !isLate(waitedMs, timeoutMs))
+        attempt.connection.adjustWindow(now, waitedMs, timeoutMs);
       if (this.#finish(call)) call.resolve(reply);
     }
     if (this.#waitingCalls.size > 0) this.dispatchWaiting();
@@ -254,6 +262,7 @@ export class CallDispatcher {
     if (this.#callsInBackoff.size > 0) this.#callsInBackoff.delete(call);
     if (this.#heldCalls.size > 0) this.#heldCalls.delete(call);
     if (this.#abandoned.delete(call)) this.#releaseHeldCalls();
+    this.#hotKeys.delete(call);
     for (const { connection, requestId } of call.attempts) connection.cancel(requestId);
     const { signal } = call.request;
     if (signal !== undefined) this.#abortWatch.delete(signal, call);
@@ -283,7 +292,7 @@ export class CallDispatcher {
     for (const call of [...this.#calls]) {
       if (this.#calls[call.index] !== call) continue;
       if (now >= call.deadline) this.#onTimeout(call, now);
-      else if (allConnectionsBusy && shouldShed(call, now))
+      else if ((allConnectionsBusy || this.#hotKeys.isWaiting(call)) && shouldShed(call, now))
         this.#fail(call, this.#timeoutError(call));
       else if (this.#checkSilence(call, now)) this.#fail(call, silentNodeError());
       else {
@@ -331,7 +340,12 @@ export class CallDispatcher {
       const problem = "an aborted transaction of this client may still write the same key";
       return new ClusterError("OVERLOADED", `${problem}; retry, or raise timeoutMs`);
     }
-    return callTimeoutError(call, this.#connections.describeFailures());
+    const connectFailure = this.#connections.describeFailures();
+    if (connectFailure === undefined && this.#hotKeys.isWaiting(call)) {
+      const problem = "too many transactions of this client are waiting for the same key";
+      return new ClusterError("OVERLOADED", `${problem}; retry later, or raise timeoutMs`);
+    }
+    return callTimeoutError(call, connectFailure);
   }
 }
 
