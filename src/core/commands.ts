@@ -238,7 +238,11 @@ export type Result =
       /** For the `redis` part of the command. */
       readonly replies?: readonly TransactionReplies[] | undefined;
     }
-  | ({ readonly kind: "step" } & StepResult)
+  | ({
+      readonly kind: "step";
+      /** The size of the value, if that alone has refused a lock or a read. Absent from 0.4.0. */
+      readonly valueBytes?: number | undefined;
+    } & StepResult)
   | { readonly kind: "answer"; readonly json: string }
   | Failed;
 

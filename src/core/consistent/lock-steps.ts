@@ -115,7 +115,9 @@ export function applySteps(
     run(next.index, () => key.acquire(next.step, tasks[next.index]!.hasMetLock));
   steps.forEach((step, index) => {
     if (step?.kind !== "lock" || index === next?.index) return;
-    if (mustRefuse(step, tasks[index]!)) run(index, () => resultOf("refused"));
+    if (!mustRefuse(step, tasks[index]!)) return;
+    const size = !step.waits && key.lock === undefined ? { valueBytes: key.valueBytes } : {};
+    run(index, () => ({ ...resultOf("refused"), ...size }));
   });
   // A decision is revealed only after this leader has written it, as a value is.
   const mustRestamp = !isEmpty(stored) && !isSettled(stored, options.term.ballot);
@@ -174,7 +176,7 @@ class LockableKey {
   }
 
   get valueBytes(): number {
-    return this.#value?.value.length ?? 0;
+    return this.#value && !isExpired(this.#value, this.#time) ? this.#value.value.length : 0;
   }
 
   acquire({ attempt, primary }: StepOf<"lock">, hasWaited: boolean): StepResult {

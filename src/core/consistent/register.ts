@@ -229,7 +229,7 @@ function readResult(
   const fingerprint = revision || `${term.ballot} ${gcRound}`;
   if (fingerprint === step.fingerprint) return unchangedResult;
   if ((value?.value.length ?? 0) > step.valueBytesMax)
-    return { ...unchangedResult, outcome: "refused" };
+    return { ...unchangedResult, outcome: "refused", valueBytes: value!.value.length };
   const state = value ? { values: [value.value], expiresAt: value.expiresAt } : absentKey;
   const lockedAt = Math.floor(wallTime);
   const locked = { state, revision, nextVersion: "", writtenAt: 0, lockedAt, hasWaited };

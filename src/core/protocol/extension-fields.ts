@@ -171,6 +171,7 @@ export const extensionFields: readonly Field[] = [
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),
   property(84, { ...command("atomic"), kinds: ["forward"] }, "redis", redisAtomic),
+  property(85, { ...result("step"), kinds: ["forward-reply"] }, "valueBytes", varint),
 ];
 
 function field<T>(

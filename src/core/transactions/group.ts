@@ -64,6 +64,8 @@ class Attempt {
   readonly locked = new Map<string, LockedKey>();
   /** The keys that have refused their locks, and that the attempt continues without. */
   readonly skipped: string[] = [];
+  /** The sizes of the values that were too large for their locks. */
+  readonly large = new Map<string, number>();
   requestedCount = 0;
   oldValueBytes = 0;
   /** The duration of the latest lock without a wait or a ring change. A commit takes about as long. */
@@ -88,6 +90,14 @@ class Attempt {
     this.arrivedAt = members[0]!.arrivedAt;
     this.latest = members.reduce((a, b) => (b.deadlineAt > a.deadlineAt ? b : a));
   }
+
+  /** The total size of those of the keys' values that are known. */
+  valueBytesOf(names: readonly string[]): number {
+    let bytes = 0;
+    for (const name of names)
+      bytes += this.large.get(name) ?? this.locked.get(name)?.state.values[0]?.length ?? 0;
+    return bytes;
+  }
 }
 
 const renewIntervalMs = 0.3 * staleLockMs;
@@ -98,7 +108,7 @@ const skipsMax = 3;
 const stallMs = 1_000;
 /**
  * A lock rewrites and returns its key's value. Locks that are sent together share this size. Larger
- * values are locked one by one, which stops at the limit on old values.
+ * values follow, if their total is within the limit on old values.
  */
 const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;
 
@@ -179,9 +189,10 @@ export class Group {
   }
 
   #onStalled(attempt: Attempt): void {
-    const { names, requestedCount, locked, skipped } = attempt;
+    const { names, requestedCount, locked, skipped, large } = attempt;
     const pending = names.filter(
-      (name, index) => index < requestedCount && !locked.has(name) && !skipped.includes(name),
+      (name, index) =>
+        index < requestedCount && !locked.has(name) && !large.has(name) && !skipped.includes(name),
     );
     attempt.stallsAt = Infinity;
     if (this.#splitAt(pending)) this.#abort(attempt);
@@ -216,7 +227,12 @@ export class Group {
     for (let index = from; index <= last; index++) this.#lock(attempt, index, index === last);
   }
 
-  #lock(attempt: Attempt, index: number, waits: boolean): void {
+  #lock(
+    attempt: Attempt,
+    index: number,
+    waits: boolean,
+    valueBytesMax = Math.floor(concurrentValueBytesMax / attempt.keys.length),
+  ): void {
     const { keys, names, latest } = attempt;
     const now = this.#deps.now();
     const step = {
@@ -224,7 +240,7 @@ export class Group {
       attempt: attempt.id,
       primary: keys[0]!.bytes,
       waits,
-      valueBytesMax: Math.floor(concurrentValueBytesMax / keys.length),
+      valueBytesMax,
       ageMs: Math.max(0, Math.round(now - attempt.arrivedAt)),
     } as const;
     const timeoutMs = latest.lockDeadlineAt - now;
@@ -236,6 +252,11 @@ export class Group {
         if (locked.hasWaited) this.#onLockMet(attempt);
         else if (ring === this.#deps.ring()) attempt.stepMs = this.#deps.now() - now;
         this.#onLocked(attempt, index, locked);
+        return;
+      }
+      if (result.kind === "step" && result.valueBytes !== undefined) {
+        attempt.large.set(names[index]!, result.valueBytes);
+        if (isLocking) this.#continueLocking(attempt);
         return;
       }
       if (locked !== undefined || (result.kind === "failed" && result.applied !== "no"))
@@ -262,8 +283,12 @@ export class Group {
   }
 
   #continueLocking(attempt: Attempt): void {
-    const { keys, names, locked, skipped, requestedCount } = attempt;
-    if (locked.size + skipped.length < requestedCount) return;
+    const { keys, names, locked, skipped, large, requestedCount } = attempt;
+    if (locked.size + skipped.length + large.size < requestedCount) return;
+    if (large.size > 0) {
+      this.#lockLargeValues(attempt);
+      return;
+    }
     if (requestedCount < names.length) {
       this.#lockNextKeys(attempt);
       return;
@@ -277,6 +302,33 @@ export class Group {
       }
     }
     this.#evaluate(attempt);
+  }
+
+  /** Keeps the oldest members whose values fit in one group, and requests their locks again. */
+  #lockLargeValues(attempt: Attempt): void {
+    const { large, names, skipped } = attempt;
+    const needed = new Set<string>();
+    let freeBytes = transactionLimits.valueBytes - attempt.oldValueBytes;
+    for (const member of this.#members) {
+      const added = member.names.filter((name) => large.has(name) && !needed.has(name));
+      const addedBytes = attempt.valueBytesOf(added);
+      const refusal = checkValueBytes("old", attempt.valueBytesOf(member.names));
+      if (refusal !== undefined) this.#exclude(member, refusal);
+      else if (added.length > 0 && needed.size > 0 && addedBytes > freeBytes) {
+        member.groupSizeMax = Math.ceil(transactionLimits.valueBytes / addedBytes);
+        this.#exclude(member, undefined);
+      } else {
+        freeBytes -= addedBytes;
+        for (const name of added) needed.add(name);
+      }
+    }
+    attempt.stallsAt = this.#deps.now() + stallMs;
+    for (const [name, bytes] of large) {
+      if (needed.has(name)) this.#lock(attempt, names.indexOf(name), false, 2 * bytes);
+      else skipped.push(name);
+    }
+    large.clear();
+    this.#continueLocking(attempt);
   }
 
   #onLockMet({ names }: Attempt): void {
@@ -317,11 +369,8 @@ export class Group {
   /** Fails the members whose own values are too large. If there is none, halves the group. */
   #onTooLarge(attempt: Attempt, refusal: Failed): void {
     const members = [...this.#members];
-    const bytesOf = (name: string): number =>
-      attempt.locked.get(name)?.state.values[0]?.length ?? 0;
     const tooLarge = members.filter(
-      ({ names }) =>
-        names.reduce((sum, name) => sum + bytesOf(name), 0) > transactionLimits.valueBytes,
+      ({ names }) => attempt.valueBytesOf(names) > transactionLimits.valueBytes,
     );
     const keptCount = tooLarge.length > 0 ? members.length : Math.ceil(members.length / 2);
     for (const member of tooLarge) this.#exclude(member, refusal);

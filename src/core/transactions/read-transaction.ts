@@ -31,7 +31,7 @@ export type ReadCallback = (result: Result | undefined) => void;
 
 /** The first pass counts too. */
 const changedPassesMax = 3;
-/** Reads that are sent together share this size. Larger values are read one by one. */
+/** Reads that are sent together share this size. Larger values follow, if their total is within the limit. */
 const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;
 const retryMs = 25;
 
@@ -52,7 +52,8 @@ export class ReadTransaction {
 
   // The state of the current pass.
   #pendingCount = 0;
-  #largeIndices: number[] = [];
+  /** The values that were too large for their reads. */
+  #large: { readonly index: number; readonly bytes: number }[] = [];
   #hasChanged = false;
   #isContended = false;
   #failure: Failed | undefined;
@@ -74,7 +75,7 @@ export class ReadTransaction {
   startPass(): void {
     const { length } = this.keys;
     this.#nextPassAt = Infinity;
-    this.#largeIndices = [];
+    this.#large = [];
     this.#hasChanged = false;
     this.#isContended = false;
     this.#failure = undefined;
@@ -112,14 +113,17 @@ export class ReadTransaction {
     this.#valueBytes += valueBytesOf(found) - valueBytesOf(old);
     this.#hasChanged ||= old !== found;
     this.#isContended ||= old !== undefined && found?.hasWaited === true;
-    if (found === undefined) this.#largeIndices.push(index);
+    if (found === undefined) this.#large.push({ index, bytes: result.valueBytes! });
   }
 
   #onAllReplied(): void {
-    const tooLarge = checkValueBytes("old", this.#valueBytes);
+    const tooLarge = checkValueBytes(
+      "old",
+      this.#large.reduce((sum, { bytes }) => sum + bytes, this.#valueBytes),
+    );
     if (this.#failure !== undefined) this.#onFailure(this.#failure);
-    else if (this.#largeIndices.length > 0 && tooLarge === undefined)
-      this.#read(this.#largeIndices.pop()!, concurrentValueBytesMax);
+    else if (this.#large.length > 0 && tooLarge === undefined)
+      for (const { index, bytes } of this.#large.splice(0)) this.#read(index, 2 * bytes);
     else if (this.#hasChanged && this.keys.length > 1) {
       if (this.#isContended || ++this.#changedPassCount >= changedPassesMax) this.#done(undefined);
       else this.startPass();

@@ -25,6 +25,9 @@ const groupOperationsMax = 4_096;
 const passedMax = 64;
 /** Beyond `requestsMax`, a transaction may still join backlogs of this size, as those of other keys. */
 const shortBacklogMax = 64;
+/** Beyond this size of waiting values, only transactions with small values may wait. */
+const waitingBytesMax = 128 << 20;
+const smallValueBytesMax = 4 << 10;
 
 export class Scheduler implements GroupScheduler {
   readonly #deps: GroupDeps;
@@ -39,6 +42,7 @@ export class Scheduler implements GroupScheduler {
   readonly #changed = new Set<string>();
   /** The transactions that wait only for `runningKeysMax`. */
   #ready = new Backlog();
+  #waitingBytes = 0;
   #runningKeyCount = 0;
   /** The keys of the groups that have ended in the current turn of `#ready`. */
   #endedKeyCount = 0;
@@ -138,7 +142,9 @@ export class Scheduler implements GroupScheduler {
       if (backlog?.isTooLongFor(now, transaction)) return backlogFailure(backlog, transaction);
       longest = Math.max(longest, backlog?.size ?? 0);
     }
-    const isFull = this.#waiting.size >= (longest > shortBacklogMax ? 1 : 2) * requestsMax;
+    const isFull =
+      (this.#waitingBytes >= waitingBytesMax && transaction.valueBytes > smallValueBytesMax) ||
+      this.#waiting.size >= (longest > shortBacklogMax ? 1 : 2) * requestsMax;
     return isFull || this.#ready.isTooLongFor(now, transaction)
       ? this.#overloadedError()
       : undefined;
@@ -155,11 +161,13 @@ export class Scheduler implements GroupScheduler {
     for (const name of newNames) this.#backlogs.set(name, new Backlog());
     for (const name of names) this.#backlogs.get(name)!.add(transaction, share);
     this.#waiting.add(transaction);
+    this.#waitingBytes += transaction.valueBytes;
     transaction.hasWaited = true;
   }
 
   #dequeue(transaction: Transaction): void {
     this.#waiting.delete(transaction);
+    this.#waitingBytes -= transaction.valueBytes;
     this.#ready.delete(transaction);
     for (const name of transaction.names) this.#backlogs.get(name)!.delete(transaction);
     this.#markChanged(transaction.names);

@@ -5,6 +5,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
+import { valueBytesIn } from "../updates/atomic.ts";
 
 /** Locking ends this long before the deadline, so that the commit or the error is in time. */
 const commitMarginMsMax = 150;
@@ -20,6 +21,8 @@ export class Transaction {
   readonly names: readonly string[];
   /** The number of operations or Redis commands. */
   readonly operationCount: number;
+  /** The size of the values that its operations carry. The Redis listener limits its own memory. */
+  readonly valueBytes: number;
   readonly arrivedAt: Millis;
   readonly deadlineAt: Millis;
   /** No lock is requested or awaited for it after this time. */
@@ -41,6 +44,7 @@ export class Transaction {
     this.operationCount =
       redis?.update.transactions.reduce((sum, { commands }) => sum + commands.length, 0) ??
       operations.length;
+    this.valueBytes = valueBytesIn(operations);
     this.command = command;
     this.sequence = sequence;
     this.arrivedAt = now;

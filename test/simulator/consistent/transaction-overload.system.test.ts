@@ -1,13 +1,16 @@
 /** Transactions beyond capacity: the excess fails early, and the rest commits. */
 import { expect, test } from "vitest";
 import { randomFrom } from "../../support/random.ts";
+import { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../cluster.ts";
 import { Scenario } from "./scenario.ts";
 import {
+  atomic,
   distinctOutcomes,
   increments,
   multi,
   offer,
+  operation,
   runCallers,
   script,
   send,
@@ -144,4 +147,77 @@ test("a full queue of one key delays no transaction on other keys", async () => 
     increments(["other/a", "other/b"], 500),
   );
   expect(distinctOutcomes(all)).toEqual(["ok"]);
+});
+
+const oneNode = { nodes: 1, n: 1, r: 1, w: 1 };
+
+test("a client's transactions on a hot key do not delay its other keys", async () => {
+  const cluster = await start(40, oneNode);
+  const network = new ClientNetwork(cluster, 1);
+  await network.run(async () => {
+    const bucket = (await network.connect({}, [1])).bucket("locks");
+    const increment = (keys: string[]) =>
+      bucket.atomic(keys.map((key) => ({ type: "increment", key })));
+    const burst = (count: number) =>
+      Promise.allSettled(Array.from({ length: count }, (_, i) => increment(["hot", `new-${i}`])));
+    const overload = burst(3_000);
+    for (let round = 0; round < 4; round++) {
+      const start = cluster.timeline.now;
+      await cluster.settle(increment(["x", "y"]));
+      expect(cluster.timeline.now - start).toBeLessThan(400);
+      await cluster.run(1_000);
+    }
+    for (const one of await cluster.settle(overload))
+      if (one.status === "rejected") expect(one.reason.applied).toBe("no");
+    for (const { status } of await cluster.settle(burst(500))) expect(status).toBe("fulfilled");
+  });
+});
+
+test("waiting transactions hold at most 128 MiB of large values", async () => {
+  const cluster = await start(8, oneNode);
+  const set = operation("hot", { type: "set", value: Buffer.alloc(1 << 20) });
+  const large = Array.from({ length: 140 }, () => send(cluster, 1, atomic([set])));
+  const small = send(cluster, 1, atomic([operation("hot", { type: "delete" })]));
+  const all = await cluster.settle(Promise.all([...large, small]));
+  const refused = all.filter(({ outcome }) => outcome !== "ok");
+  expect(refused.map(({ outcome }) => outcome)).toEqual(Array(11).fill("OVERLOADED applied=no"));
+  expect(
+    distinctOutcomes(await runCallers(cluster, { callers: 3, count: 3 }, () => atomic([set]))),
+  ).toEqual(["ok"]);
+});
+
+/** Gives the first `count` of 99 keys a value that is too large to be locked with the others. */
+async function startWithLargeValues(count: number) {
+  const [cluster, keys] = [await start(0, { ...oneNode, nodes: 2 }), newKeys(0, 99)];
+  const value = Buffer.alloc(90_000);
+  await runCallers(cluster, { callers: count, count }, (i) =>
+    atomic([operation(keys[i]!, { type: "set", value })]),
+  );
+  await cluster.run(1_000);
+  cluster.intercept = (_from, _to, { kind }, deliver) => {
+    if (kind === "forward") cluster.timeline.after(80, deliver);
+    return kind === "forward";
+  };
+  return { cluster, keys };
+}
+
+const deletes = (keys: string[]) => atomic(keys.map((key) => operation(key, { type: "delete" })));
+
+test("transactions on a hot key and large values commit in groups", async () => {
+  const { cluster, keys } = await startWithLargeValues(99);
+  const all = await runCallers(cluster, { callers: 99, count: 99, nodes: [2] }, (i) =>
+    deletes(["hot", keys[i]!]),
+  );
+  expect(distinctOutcomes(all)).toEqual(["ok"]);
+  for (const { start, end } of all) expect(end - start).toBeLessThan(2_000);
+});
+
+test.each([
+  [30, "ok"],
+  [50, "VALUE_TOO_LARGE applied=no"],
+])("a transaction does not lock %i large values one by one", async (count, expected) => {
+  const { cluster, keys } = await startWithLargeValues(count);
+  const { outcome, start, end } = await cluster.settle(send(cluster, 2, deletes(keys)));
+  expect(outcome).toBe(expected);
+  expect(end - start).toBeLessThan(500);
 });
