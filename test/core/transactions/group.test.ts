@@ -20,6 +20,7 @@ test.each([
     send: (_key, step, _timeoutMs, done) => sent.push({ step, done }),
     evaluate: (_command, _input, done) => done({ result: {}, written: new Map() }),
     onContention: () => {},
+    forward: () => false,
   };
   const scheduler = { release: () => {}, setStalled: () => {}, onEnd: () => {} };
   const command = { key: keys[0], operations: keys.map((key) => ({ key })), deadlineMs: 5_000 };
