@@ -22,6 +22,10 @@ async function collect(items) {
   return all;
 }
 
+function expectStored(results: readonly { readonly ok: boolean }[]): void {
+  expect(results.filter(({ ok }) => !ok)).toEqual([]);
+}
+
 beforeAll(async () => {
   nodes = await startCluster(fixture, 4);
   client = await fixture.connect(nodes[0]);
@@ -63,7 +67,10 @@ test("any bounds select the same keys as in the engine", async () => {
 test("a scan spans pages, and its cursor resumes it in both directions", async () => {
   const bucket = client.bucket("pages", { valueEncoding: "utf8" });
   const keys = Array.from({ length: 1_500 }, (_, i) => `k${10_000 + i}`);
-  await bucket.putMany(keys.map((key) => [key, key.repeat(150)]));
+  for (let at = 0; at < keys.length; at += 50)
+    expectStored(
+      await bucket.putMany(keys.slice(at, at + 50).map((key) => [key, key.repeat(150)])),
+    );
   const entries = await collect(bucket.scan(utf8));
   expect(entries.map(([key, { value }]) => value === key.repeat(150) && key)).toEqual(keys);
   const exported = await collect(client.exportEntries({ bucket: "pages", gt: "k11497" }));
@@ -87,7 +94,7 @@ test("a scan spans pages, and its cursor resumes it in both directions", async (
 
 test("a cursor of release 0.2.0 resumes in token order", async () => {
   const keys = Array.from({ length: 30 }, (_, i) => `old${i}`);
-  await client.putMany(keys.map((key) => [key, "v"]));
+  expectStored(await client.putMany(keys.map((key) => [key, "v"])));
   const token = (key) => createHash("md5").update(key).digest("hex");
   keys.sort((a, b) => (token(a) < token(b) ? -1 : 1));
   const checksum = createHash("sha256").update(`\0${3}\0old${keys[9]}`).digest().subarray(0, 6);
@@ -124,7 +131,7 @@ test.each([
 test("a scan is complete while a node is down", async () => {
   const bucket = client.bucket("down");
   const keys = Array.from({ length: 100 }, (_, i) => `k${100 + i}`);
-  await bucket.putMany(keys.map((key) => [key, "v"]));
+  expectStored(await bucket.putMany(keys.map((key) => [key, "v"])));
   await nodes[1].close();
   expect(await collect(bucket.keys(utf8))).toEqual(keys);
 });
