@@ -12,7 +12,7 @@ import { reasonToKeep } from "./existing-file.ts";
 import { writeBackupFile } from "./file-writer.ts";
 import { type Manifest, manifestLine } from "./format.ts";
 import { attemptMs, type BackupJob } from "./job.ts";
-import { waitUntilReady } from "./readiness.ts";
+import { hasOnlyConsistentData, waitUntilReady } from "./readiness.ts";
 
 /** Lines are batched, because each write to the compressor is a thread pool task. */
 const batchCharacters = 100 << 10;
@@ -35,11 +35,10 @@ export function createBackup(job: BackupJob): Promise<Created> {
     const { path, signal, rateLimiter } = job;
     // The restart or the move that ended a snapshot would fail a second check.
     checked ??= await checkSource(job, client);
-    const source = checked;
+    const { allOwners, ...source } = checked;
     const manifest: Draft = { ...source, snapshot: null, keys: 0, buckets: await client.buckets() };
     const snapshot = snapshotOptions(job, manifest, attempts < attemptsMax);
     async function* lines(): AsyncGenerator<string> {
-      const allOwners = !source.degraded;
       let batch = "";
       const options = { allBuckets: true, allOwners, snapshot, signal };
       for await (const entry of client.exportEntries(options)) {
@@ -70,8 +69,8 @@ export function createBackup(job: BackupJob): Promise<Created> {
     const written = await writeBackupFile(path, lines(), keepsOld, signal).catch(
       (error: unknown) => {
         if (!isClusterError(error, "QUORUM_UNAVAILABLE")) throw error;
-        const hint = source.degraded
-          ? 'a degraded backup uses the largest r of any bucket; start more nodes, or lower r with "kvctl bucket set"'
+        const hint = !allOwners
+          ? 'this backup uses the largest r of any bucket; start more nodes, or lower r with "kvctl bucket set"'
           : "a backup reads every owner; run it again with --wait 10m";
         throw Object.assign(error, { hint });
       },
@@ -115,11 +114,26 @@ function snapshotOptions(job: BackupJob, manifest: Draft, mayRestart: boolean): 
 
 async function checkSource(job: BackupJob, client: Client) {
   const startedAt = new Date(Date.now()).toISOString();
-  const { status, problem } = await waitUntilReady(job, client);
-  const degraded = problem !== undefined;
+  const { status, problem, needsAllOwners } = await waitUntilReady(
+    job,
+    client,
+    hasOnlyConsistentData,
+  );
+  const degraded = problem !== undefined && needsAllOwners;
+  if (problem !== undefined && !degraded)
+    job.warn(
+      "NODE_DOWN",
+      `${problem}; the other nodes have only consistent data, so a majority suffices`,
+    );
   if (degraded && job.invocation.options["allowDegraded"] !== true) {
-    const message = `a backup could miss acknowledged writes: ${problem}`;
+    const message = `a backup could miss acknowledged writes of ordinary buckets: ${problem}; consistent buckets are complete with a majority`;
     throw new CommandError("CLUSTER_DEGRADED", message);
   }
-  return { clusterId: status.clusterId, n: status.n, startedAt, degraded };
+  return {
+    clusterId: status.clusterId,
+    n: status.n,
+    startedAt,
+    degraded,
+    allOwners: needsAllOwners && !degraded,
+  };
 }

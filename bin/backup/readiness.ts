@@ -15,12 +15,22 @@ import type { BackupJob } from "./job.ts";
 const pollIntervalMs = 250;
 const defaultWaitMs = 60_000;
 
-/** Returns the last status and, if the cluster did not become ready in time, the reason. */
-export async function waitUntilReady(job: BackupJob, client: Client) {
+/**
+ * Returns the last status and, if the cluster did not become ready in time, the reason. Without --wait,
+ * it also returns once `majoritySuffices`.
+ */
+export async function waitUntilReady(
+  job: BackupJob,
+  client: Client,
+  majoritySuffices?: typeof hasOnlyConsistentData,
+) {
   const deadline = performance.now() + (job.waitMs ?? defaultWaitMs);
   for (let isFirst = true; ; isFirst = false) {
     const status = await sendAdminRequest(job.invocation, client, "status");
     const problem = findProblem(status);
+    const needsAllOwners = !(await majoritySuffices?.(job, client, status));
+    const result = { status, problem, needsAllOwners };
+    if (!needsAllOwners && job.waitMs === undefined) return result;
     // A node that is down from the start may stay down, so wait for it only with --wait.
     const down = membersOf(status).find(({ live }) => !live);
     const failsFast =
@@ -28,11 +38,33 @@ export async function waitUntilReady(job: BackupJob, client: Client) {
       down !== undefined &&
       job.waitMs === undefined &&
       !(await resumes(job, down.address));
-    if (problem === undefined || failsFast || performance.now() >= deadline) {
-      return { status, problem };
-    }
+    if (problem === undefined || failsFast || performance.now() >= deadline) return result;
     job.progress.update(() => `waiting for the cluster: ${problem}`);
     await setTimeout(pollIntervalMs, undefined, { signal: job.signal });
+  }
+}
+
+/** True if every key is in a consistent bucket, and the only problem, if any, is a silent minority. */
+export async function hasOnlyConsistentData(
+  { invocation }: BackupJob,
+  client: Client,
+  status: Status,
+): Promise<boolean> {
+  try {
+    const { coversAllData, silent } = await sendAdminRequest(
+      invocation,
+      client,
+      "snapshot-coverage",
+    );
+    if (!coversAllData) return false;
+    const nodes = status.nodes.filter(({ id }) => !silent.includes(id));
+    // A node that answered only one of the two requests is unaccounted for.
+    const isReported = silent.length === 0 || findProblem(status) !== undefined;
+    return isReported && findProblem({ ...status, nodes }) === undefined;
+  } catch (error) {
+    // Older nodes refuse the command.
+    if (!isClusterError(error)) throw error;
+    return false;
   }
 }
 

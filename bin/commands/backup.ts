@@ -126,7 +126,13 @@ async function runAction(verb: Verb, job: BackupJob): Promise<Summary | undefine
 function printSummary(verb: Verb, job: BackupJob, summary: Summary, ms: number): Promise<void> {
   const { keys, expired, buckets, bytes, clusterId, n, startedAt, degraded } = summary;
   if (degraded) {
-    job.warn("BACKUP_DEGRADED", "this backup of a degraded cluster may lack acknowledged writes");
+    const scope = summary.snapshot
+      ? " of ordinary buckets; its consistent buckets are complete"
+      : "";
+    job.warn(
+      "BACKUP_DEGRADED",
+      `this backup of a degraded cluster may lack acknowledged writes${scope}`,
+    );
   }
   const expiries = expired ? ` (${count(expired)} already expired)` : "";
   const text =

@@ -352,7 +352,12 @@ export type StoreOutcome =
   | { readonly kind: "snapshot"; readonly rounds: readonly number[] }
   | { readonly kind: "value-search"; readonly hasValue: boolean }
   | { readonly kind: "scrubbed"; readonly report: ScrubReport }
-  | { readonly kind: "buckets"; readonly names: readonly string[]; readonly complete: boolean }
+  | {
+      readonly kind: "buckets";
+      readonly names: readonly string[];
+      readonly hasDefault: boolean;
+      readonly complete: boolean;
+    }
   | ({ readonly kind: "key-counts" } & KeyCounts)
   | { readonly kind: "storage"; readonly report: StorageReport }
   | {

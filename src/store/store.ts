@@ -407,7 +407,8 @@ export class Store {
     const { gcStats, trees } = this.#context;
     const complete =
       !gcStats.buckets.hasOverflowed && partitions.every((one) => trees.isComplete(one));
-    return { kind: "buckets", names: gcStats.buckets.names(partitions, now), complete };
+    const hasDefault = gcStats.buckets.totals(partitions, now).some(({ name }) => name === "");
+    return { kind: "buckets", names: gcStats.buckets.names(partitions, now), hasDefault, complete };
   }
 
   /** Creates a checkpoint that includes every write acknowledged before this call. */

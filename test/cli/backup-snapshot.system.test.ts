@@ -7,6 +7,7 @@ import { StoreSnapshots } from "../../src/store/snapshots.ts";
 import { Build } from "../compat/build.mjs";
 import { releasedCheckout } from "../compat/released.mjs";
 import { AuthFixture } from "../server/auth-fixture.ts";
+import { startCluster } from "../server/cluster-fixture.ts";
 import { type KvctlResult, kvctlInProcess } from "./run-kvctl.ts";
 
 const released = new Build(releasedCheckout("0.4.0"));
@@ -97,6 +98,47 @@ test("a backup omits a consistent bucket that was created after its snapshot", a
     keys: 3,
     buckets: [{ name: "accounts" }, { name: "jobs" }],
   });
+});
+
+test("a backup of only consistent data needs no flag if a node stops during or before it", async () => {
+  const world = newWorld();
+  const nodes = await startCluster(world, 3);
+  const client = await world.connect(nodes[0]!);
+  await client.createBucket("jobs", { consistent: true });
+  await client.bucket("jobs").set("k", "v");
+  const read = vi.spyOn(StoreSnapshots.prototype, "read");
+  onTestFinished(() => read.mockRestore());
+  const stopped = new Promise((resolve) =>
+    read.mockImplementation(async function (this: StoreSnapshots, ...args) {
+      read.mockRestore();
+      resolve(nodes[2]!.close());
+      await stopped;
+      return this.read(...args);
+    }),
+  );
+  const create = (...flags: string[]) =>
+    kvctlInProcess([
+      "-e",
+      nodes[0]!.address,
+      "backup",
+      "create",
+      world.path("backup"),
+      "--json",
+      ...flags,
+    ]);
+  expect((await create()).code).toBe(0);
+  await stopped;
+  const result = await create();
+  expect(outcome(result)).toEqual([0, "NODE_DOWN"]);
+  expect(result.stderr).toContain(nodes[2]!.address);
+  expect(JSON.parse(result.stdout)).toMatchObject({
+    keys: 1,
+    degraded: false,
+    snapshot: { buckets: ["jobs"] },
+  });
+  await client.set("ordinary", "v");
+  expect(outcome(await create())).toEqual([6, "CLUSTER_DEGRADED"]);
+  expect((await create("--allow-degraded")).stderr).toContain("consistent buckets are complete");
 });
 
 test("a token with prefixes exports without a snapshot, and is warned", async () => {

@@ -202,6 +202,7 @@ const adminSamples: readonly (readonly [names: string, valid: object])[] = [
   [
     "scan-buckets",
     "snapshot-open",
+    "snapshot-coverage",
     "snapshot-renew",
     "snapshot-close",
     {

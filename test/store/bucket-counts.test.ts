@@ -81,6 +81,11 @@ test("a longer TTL that is set ahead of the startup scan keeps the bucket listed
   await store.ready();
   const all = Array.from({ length: partitions }, (_, i) => i);
   const listed = await runWork(store, { kind: "list-buckets", partitions: all, now: 2.5e12 });
-  expect(listed).toEqual({ kind: "buckets", names: ["sessions"], complete: true });
+  expect(listed).toEqual({
+    kind: "buckets",
+    names: ["sessions"],
+    hasDefault: false,
+    complete: true,
+  });
   await closeStore({ ...first, engine, store });
 });

@@ -197,7 +197,7 @@ function fenceFor(ring: RingView, bucket: string, answers: Answers): Ballot | un
 }
 
 /** Returns a data centre whose silent members can acknowledge a write among themselves. */
-function findSilentDataCentre(
+export function findSilentDataCentre(
   ring: RingView,
   silent: readonly NodeId[],
   w: number,

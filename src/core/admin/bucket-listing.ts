@@ -25,6 +25,8 @@ export interface BucketsQuestion {
 export interface BucketsReport {
   readonly names: readonly string[];
   readonly complete: boolean;
+  /** True if the default bucket may have data. Absent before release 0.5.0. */
+  readonly hasDefault?: boolean;
   readonly keyCounts?: KeyCountReport;
 }
 
@@ -54,7 +56,10 @@ export function reportBuckets(
   effects.store({ kind: "list-buckets", partitions, now: wallTime(now) }, (outcome) => {
     const report =
       outcome.kind === "buckets"
-        ? truncate(selectListed(outcome.names, only), outcome.complete)
+        ? {
+            ...truncate(selectListed(outcome.names, only), outcome.complete),
+            hasDefault: outcome.hasDefault,
+          }
         : { names: [], complete: false };
     if (withUsage) reportKeyCounts(deps, now, (keyCounts) => reply({ ...report, keyCounts }));
     else reply(report);

@@ -34,6 +34,7 @@ import {
 import { openSnapshot } from "./open-snapshot.ts";
 import { transfersReply } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
+import { snapshotCoverageOf } from "./snapshot-coverage.ts";
 import { buildStatus } from "./status.ts";
 import { membersSince, selectMembers, storageReply } from "./storage.ts";
 import type { ScriptsAnswer } from "./survey-schema.ts";
@@ -140,6 +141,13 @@ const adminCommands = {
     }),
   },
   "scan-buckets": { role: "read", unscopedAction: "scan all buckets", run: scanBuckets },
+  "snapshot-coverage": {
+    ...snapshotAccess,
+    run: survey({
+      question: () => ({ ask: "buckets" }),
+      reply: (reports, { deps }) => snapshotCoverageOf(deps.ring(), deps.w, reports),
+    }),
+  },
   "snapshot-open": { ...snapshotAccess, run: openSnapshot },
   "snapshot-renew": { ...snapshotAccess, run: snapshotSurvey("renew") },
   "snapshot-close": { ...snapshotAccess, run: snapshotSurvey("close") },

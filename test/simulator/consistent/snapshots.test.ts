@@ -110,6 +110,23 @@ test.each<[string, (cluster: SimCluster) => unknown]>([
   }),
 );
 
+test.each<[string, boolean, Partial<SimClusterOptions>, ((client: Client) => Promise<unknown>)?]>([
+  ["only consistent keys", true, {}],
+  ["a key in the default bucket", false, {}, (client) => client.set("k", "v")],
+  ["a key in a named bucket", false, {}, (client) => client.bucket("other").set("k", "v")],
+  ["a bucket with w=1", false, {}, (client) => client.createBucket("other", { w: 1 })],
+  ["no majority", false, { nodes: 2 }],
+  ["its own data centre", false, { nodes: 4, dcOf: (id) => (id === 2 ? "west" : "east") }],
+])("with a node down and %s, coversAllData is %s", (_, coversAllData, options, prepare) =>
+  run(async ({ scenario, cluster, client }) => {
+    await scenario.call(1, set(1));
+    if (prepare) await cluster.settle(prepare(client));
+    cluster.crash(2, 1);
+    await cluster.run(3_000);
+    expect(await cluster.admin(1, "snapshot-coverage", {})).toEqual({ coversAllData, silent: [2] });
+  }, options),
+);
+
 test("a snapshot works on full disks", () =>
   run(async ({ scenario, cluster, client }) => {
     await scenario.call(1, set(1));
