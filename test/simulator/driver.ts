@@ -7,7 +7,7 @@ import { unreachable } from "../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Effect } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
-import { runJob } from "../../src/core/redis/run.ts";
+import { RedisRun, runJob, sharesLocks } from "../../src/core/redis/run.ts";
 import { type Core, Driver } from "../../src/server/driver.ts";
 import { silentLog } from "../../src/server/logging/log.ts";
 import { NodeCounters } from "../../src/server/metrics/counters.ts";
@@ -84,8 +84,11 @@ export class SimDriver {
         deliverOutcomes: () => store.deliverOutcomes(),
       },
       evaluate: (job) => {
-        const outcome = runJob(job, lua);
-        const delayMs = this.#deps.onScript(job.seed);
+        const runMs = this.#deps.onScript(job.seed);
+        // As in `ScriptThreads`, such a job gets only a first attempt of 10 ms.
+        const isInterrupted = sharesLocks(job) && runMs > 10;
+        const outcome = isInterrupted ? new RedisRun(job).outcome() : runJob(job, lua);
+        const delayMs = isInterrupted ? 10 : runMs;
         return new Promise((resolve) => after(delayMs, () => resolve(outcome)));
       },
       send: (to, message) => this.#deps.post(host.id, to, message),

@@ -45,6 +45,8 @@ export const ballotRequestsMax = 256;
 export const conditionVersionsMax = 64;
 /** `valueBytes` limits the old values of a transaction's keys, and separately the new ones. */
 export const transactionLimits = { operations: 1_000, keys: 100, valueBytes: 4 << 20 } as const;
+/** Maximum keys of the transactions that commit as one group. */
+export const groupKeysMax = 512;
 /** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
 export const skewMsMax = 60_000;
 export const membersMax = 1000;

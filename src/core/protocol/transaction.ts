@@ -1,5 +1,5 @@
 /** Encodes and decodes the steps of transactions, their results, and the content of a lock. */
-import { transactionLimits } from "../base/limits.ts";
+import { groupKeysMax } from "../base/limits.ts";
 import {
   type AttemptId,
   type KeyWrite,
@@ -39,7 +39,7 @@ export interface LockContent {
 
 const keyState = struct<KeyState>({ values: list(block, 1, 1), expiresAt: varint });
 const written = optional(keyState, "write flag");
-const keyWrites = list(struct<KeyWrite>({ key: block, written }), 2, transactionLimits.keys);
+const keyWrites = list(struct<KeyWrite>({ key: block, written }), 2, groupKeysMax);
 const waits = flag("wait flag");
 const decision = oneOf(["commit", "renew", "abort"], "decision");
 const actor: Codec<string> = { write: (w, hex) => w.hex(hex, 8), read: (r) => r.actor() };

@@ -56,7 +56,7 @@ export function redisTransactionEvaluator(random: Random, runInThread: RunInThre
     const finish = (outcome: RedisOutcome): void => {
       for (const [i, state] of outcome.written.entries())
         if (state !== undefined) written.set(mapKeys[i]!, toKeyState(state));
-      reply(outcome.results[0]!.replies);
+      reply(outcome.results[0]?.replies ?? []);
     };
     const job: RedisJob = {
       keys: command.operations.map(({ key }, i) => jobKeyOf(key, locked[i]!.state)),

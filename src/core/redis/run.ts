@@ -96,6 +96,14 @@ export function needsThread({ updates, keys }: Pick<RedisJob, "updates" | "keys"
   return updates.some(({ transactions }) => transactions.some(isLong));
 }
 
+/**
+ * Whether several transactions of a pipeline share the job's locks. Such a job ends before a slow
+ * transaction, even its first, so that this one does not hold the keys of the others.
+ */
+export function sharesLocks({ keys, updates }: RedisJob): boolean {
+  return keys.length > 1 && updates[0]!.transactions.length > 1;
+}
+
 function mayTakeLong(argv: Argv): boolean {
   if (isScript(argv) || argv.length > inlineArgumentsMax) return true;
   const [name = ""] = argv;
@@ -121,8 +129,8 @@ export class RedisRun {
   readonly #steps: Step[] = [];
   /** One push finishes a step, so a thread can interrupt `step` at any point. */
   readonly #finished: FinishedStep[] = [];
-  /** The keys, replies and publications of the running transaction. */
-  #keys: readonly RedisKey[] = [];
+  /** The keys that the running transaction has used, by their index in the job. */
+  #keys = new Map<number, RedisKey>();
   #output: Output = { replies: [], publications: [], bytes: 0 };
 
   constructor(job: RedisJob, engine?: ScriptEngine) {
@@ -158,7 +166,7 @@ export class RedisRun {
     }
     const update = this.#job.updates[index]!;
     const output: Output = { replies: [], publications: [], bytes: 0 };
-    const keys = before.map((state) => new RedisKey(state, this.#environment));
+    const keys = new Map<number, RedisKey>();
     this.#keys = keys;
     this.#output = output;
     let { workBytes } = this;
@@ -172,8 +180,8 @@ export class RedisRun {
       }
       const { replies, publications } = output;
       for (const publication of publications) replies.push(...encodePublication(publication));
-      const isChanged = keys.some(({ state }, i) => state !== before[i]);
-      const states = isChanged ? keys.map(({ state }) => state) : before;
+      const isChanged = [...keys].some(([i, { state }]) => state !== before[i]);
+      const states = isChanged ? before.map((state, i) => keys.get(i)?.state ?? state) : before;
       this.#finished.push({ replies, states, workBytes: workBytes + output.bytes });
     } catch (error) {
       if (!(error instanceof LimitError)) throw error;
@@ -214,7 +222,7 @@ export class RedisRun {
 
   /** A command that fails changes nothing. Throws a `LimitError` to fail the whole transaction. */
   #reply(update: RedisUpdate, argv: Argv, caller: Caller, declared?: Argv): Reply {
-    const states = this.#keys.map(({ state }) => state);
+    const states = [...this.#keys.values()].map(({ state }) => state);
     const { publications } = this.#output;
     const publicationCount = publications.length;
     try {
@@ -223,7 +231,7 @@ export class RedisRun {
       if (!(error instanceof ReplyError) || error instanceof LimitError) throw error;
       // A script may catch such a refusal. Otherwise the command has failed where Redis would succeed.
       if (caller === "client" && isUnsupported(error.message)) throw new LimitError(error.message);
-      for (const [i, key] of this.#keys.entries()) key.state = states[i]!;
+      for (const [i, key] of this.#keys) key.state = states.shift() ?? this.#states[i]!;
       publications.length = publicationCount;
       return { type: "error", text: error.message };
     }
@@ -264,7 +272,9 @@ export class RedisRun {
     const { keys } = this.#job;
     if (keys.length > 1 && declared?.includes(name) === false) return undefined;
     const at = keys.findIndex((key) => key.name === name);
-    return at === -1 ? undefined : this.#keys[at];
+    if (at !== -1 && !this.#keys.has(at))
+      this.#keys.set(at, new RedisKey(this.#states[at]!, this.#environment));
+    return this.#keys.get(at);
   }
 
   /** The caller's node publishes once the writes have succeeded, so the count is not known yet. */
@@ -317,8 +327,8 @@ function encode({ value, expiresAt }: RedisState): StoredState {
   return { value: plain === undefined ? undefined : toBytes(encodeValue(plain)), expiresAt };
 }
 
-function bytesIn(keys: readonly RedisKey[]): number {
-  return keys.reduce((sum, { state }) => sum + state.bytes, 0);
+function bytesIn(keys: ReadonlyMap<number, RedisKey>): number {
+  return [...keys.values()].reduce((sum, { state }) => sum + state.bytes, 0);
 }
 
 function undeclaredKeyError(keys: Argv, { prefixes }: RedisUpdate): ReplyError {

@@ -1,5 +1,6 @@
 /** Evaluates the transactions of a group in order. Each sees the writes of the earlier ones. */
 
+import { toBinary } from "../base/binary.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { toMapKey } from "../base/key.ts";
@@ -28,6 +29,7 @@ export type Evaluate = (
 
 export interface EvaluationDeps {
   readonly evaluate: Evaluate;
+  now(): Millis;
   readonly bucketTtlMs: Millis;
   /** As of the last lock, because the time that a script runs does not make its transaction late. */
   readonly lateCheck: LateCheck;
@@ -40,6 +42,8 @@ export interface EvaluationDeps {
 
 /** Redis commands take time in proportion to their values, and a group must not block the event loop. */
 const redisWorkBytesMax = 4 << 20;
+/** After threads have taken this long, the remaining members wait for another group. */
+const evaluationMsMax = 250;
 /** Differs from every revision that `WATCH` can have seen. */
 const expiredRevision = "expired";
 
@@ -52,12 +56,14 @@ export class GroupEvaluation {
   readonly #evaluations = new Map<Transaction, Evaluation>();
   /** The time at which the whole group takes effect. */
   readonly #now: Millis;
+  readonly #endsAt: Millis;
   #writtenBytes = 0;
   #redisWorkBytes = 0;
 
   /** Changes `keys` as the members write them. */
   constructor(deps: EvaluationDeps, keys: Map<string, LockedKey>, members: readonly Transaction[]) {
     this.#deps = deps;
+    this.#endsAt = deps.now() + evaluationMsMax;
     this.#keys = keys;
     this.#members = members;
     this.#now = timeOf([...keys.values()], deps.lockingMs);
@@ -111,12 +117,11 @@ export class GroupEvaluation {
     const keys = this.#keysOf(index);
     let oldBytes = 0;
     for (const { state } of keys.values()) oldBytes += bytesOf(state);
-    const workBytes = member.command.redis ? oldBytes * member.operationCount : 0;
+    const workBytes = redisWorkBytesOf(member, keys);
     const refusal = checkValueBytes("old", oldBytes);
-    if (
-      refusal !== undefined ||
-      (index > 0 && this.#redisWorkBytes + workBytes > redisWorkBytesMax)
-    ) {
+    const isFull =
+      this.#redisWorkBytes + workBytes > redisWorkBytesMax || this.#deps.now() > this.#endsAt;
+    if (refusal !== undefined || (index > 0 && isFull)) {
       exclude(member, refusal);
       done();
       return;
@@ -196,6 +201,21 @@ function timeOf(keys: readonly LockedKey[], lockingMs: Millis): Millis {
     if (state.expiresAt > lockedAt + lockingMs + expirySkewMsMax)
       time = Math.min(time, state.expiresAt - 1);
   return time;
+}
+
+/** Counts a key's value once for each argument that may name it. */
+function redisWorkBytesOf({ command }: Transaction, keys: ReadonlyMap<string, LockedKey>): number {
+  if (command.redis === undefined) return 0;
+  const sizes = new Map(
+    command.operations.map(({ key }) => [
+      toBinary(key.bytes),
+      bytesOf(keys.get(toMapKey(key))!.state),
+    ]),
+  );
+  let bytes = 0;
+  for (const { commands } of command.redis.update.transactions)
+    for (const argv of commands) for (const argument of argv) bytes += sizes.get(argument) ?? 0;
+  return bytes;
 }
 
 function bytesOf(state: KeyState | undefined): number {

@@ -385,6 +385,7 @@ export class Group {
     const { ring, evaluate, now } = this.#deps;
     const deps: EvaluationDeps = {
       evaluate,
+      now,
       bucketTtlMs: findBucket(ring().state, this.#bucket)?.ttlMs ?? 0,
       lateCheck: new LateCheck(this.#deps, now()),
       lockingMs: now() - attempt.startedAt,

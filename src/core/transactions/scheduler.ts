@@ -6,7 +6,7 @@
 
 import { type Failed, failed, overloaded } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import { requestsMax, transactionLimits } from "../base/limits.ts";
+import { groupKeysMax, requestsMax, transactionLimits } from "../base/limits.ts";
 import { Backlog } from "./backlog.ts";
 import { Group, type GroupDeps, type GroupScheduler } from "./group.ts";
 import { byArrival, keysHeldFailure, type Transaction } from "./transaction.ts";
@@ -156,7 +156,7 @@ export class Scheduler implements GroupScheduler {
     const share = Math.max(
       1 / groupSizeMax,
       Math.min(1, operationCount / groupOperationsMax),
-      newNames.length / transactionLimits.keys,
+      newNames.length / groupKeysMaxOf(transaction),
     );
     for (const name of newNames) this.#backlogs.set(name, new Backlog());
     for (const name of names) this.#backlogs.get(name)!.add(transaction, share);
@@ -251,7 +251,7 @@ export class Scheduler implements GroupScheduler {
   #startGroupOf(first: Transaction): void {
     const [members, names] = [[first], new Set(first.names)];
     const stalled = this.#stalledNamesOf(first);
-    const keysMax = Math.min(transactionLimits.keys, runningKeysMax - this.#runningKeyCount);
+    const keysMax = Math.min(groupKeysMaxOf(first), runningKeysMax - this.#runningKeyCount);
     let { groupSizeMax, operationCount } = first;
     const fits = (other: Transaction): boolean =>
       members.length < other.groupSizeMax &&
@@ -300,6 +300,11 @@ export class Scheduler implements GroupScheduler {
 }
 
 const noNames: readonly string[] = [];
+
+/** A group has room for eight such transactions. Otherwise large ones that overlap would each run alone. */
+function groupKeysMaxOf({ names }: Transaction): number {
+  return Math.min(groupKeysMax, Math.max(transactionLimits.keys, 8 * names.length));
+}
 
 function backlogFailure({ size }: Backlog, { command }: Transaction): Failed {
   const problem = `${size} transactions are waiting for one of the keys, and need over ${command.deadlineMs} ms`;

@@ -117,10 +117,12 @@ export class Transactions {
     if (!this.#forwarding.forward(this.#deps.now(), transaction)) this.#scheduler.add(transaction);
   }
 
-  /** A script runs alone, because it can take seconds. */
+  /** A script runs alone, because it can take seconds. Those that share locks cannot: see `sharesLocks`. */
   #newTransaction(command: AtomicCommand, answer: ResultCallback): Transaction {
     const transaction = new Transaction(this.#deps.now(), ++this.#lastSequence, command, answer);
-    const mayBeSlow = command.redis && needsThread({ updates: [command.redis.update], keys: [] });
+    const update = command.redis?.update;
+    const mayBeSlow =
+      update?.transactions.length === 1 && needsThread({ updates: [update], keys: [] });
     if (!mayBeSlow && supports(this.#deps.ring().state, "groupCommit"))
       transaction.groupSizeMax = versionsPerLock;
     return transaction;

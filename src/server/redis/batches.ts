@@ -13,7 +13,7 @@ export interface KeyRequest {
   /** The revisions that some keys must still have. */
   readonly watched?: ReadonlyMap<string, string> | undefined;
   readonly isReadOnly: boolean;
-  /** Set for a transaction or script, which keeps its position among the commands of all keys. */
+  /** Set for a transaction or script, which no later command of any key may overtake. */
   readonly isOrdered: boolean;
 }
 
@@ -26,8 +26,11 @@ export interface QueuedRequest {
 
 export const requestsPerBatchMax = 128;
 const batchBytesTarget = 256 << 10;
-/** Locking takes about four rounds, so fewer transactions or scripts are faster one by one. */
-const orderedToLockMin = 4;
+/**
+ * An update of one key takes one round. A transaction on shared keys takes four, and waits four for the
+ * previous group. So short pipelines are faster without locks.
+ */
+const roundsPerTransaction = 8;
 
 export function bytesOf(commands: Transaction["commands"]): number {
   let bytes = 0;
@@ -48,28 +51,69 @@ export function countForUpdate(queue: readonly QueuedRequest[]): number {
 }
 
 /**
- * Returns how many leading requests of any keys run together, in order and at one instant. If they
+ * Returns the first request and those that run with it, in order and at one instant. If they
  * have several keys, that is a transaction, of at most `countMax` requests.
  */
-export function countForBatch(queue: readonly QueuedRequest[], countMax: number): number {
+export function selectBatch<T extends QueuedRequest>(queue: readonly T[], countMax: number): T[] {
+  const batch = selectLeading(queue, countMax);
+  if (!queue[0]!.request.isReadOnly) return batch;
+  const reads = selectLeading(independentReads(queue), countMax);
+  return reads.length > batch.length ? reads : batch;
+}
+
+/** Returns the reads that need not wait, because only plain writes of other keys precede them. */
+function independentReads<T extends QueuedRequest>(queue: readonly T[]): T[] {
+  const reads: T[] = [];
+  const written = new Set<string>();
+  for (const queued of queue) {
+    const { keys, isReadOnly, isOrdered } = queued.request;
+    if (isReadOnly && !keys.some((key) => written.has(key))) reads.push(queued);
+    else if (isOrdered) break;
+    else written.add(keys[0]!);
+  }
+  return reads;
+}
+
+/** A plain read stays queued unless the batch needs its key anyway, because a lock costs two writes. */
+function selectLeading<T extends QueuedRequest>(queue: readonly T[], countMax: number): T[] {
+  const leading = queue.slice(0, countForBatch(queue, countMax));
+  const keys = new Set(
+    leading.flatMap(({ request }, i) => (i > 0 && isPlainRead(request) ? [] : request.keys)),
+  );
+  return leading.filter(({ request }) => keys.has(request.keys[0]!));
+}
+
+function countForBatch(queue: readonly QueuedRequest[], countMax: number): number {
   const first = queue[0]!.request;
   const keys = new Set<string>();
-  let [count, orderedCount, isReadOnly, mayShare] = [1, 0, true, true];
+  let [count, isReadOnly, mayShare] = [1, true, true];
+  /** The rounds that the ordered writes, and the plain commands between them, would take without sharing. */
+  let rounds = 0;
+  let previousKey: string | undefined;
   for (let i = 0, end = countForUpdate(queue); i < end; i++) {
     const { request, runsAlone } = queue[i]!;
-    for (const key of request.keys) keys.add(key);
+    if (i === 0 || !isPlainRead(request)) for (const key of request.keys) keys.add(key);
     if (request.bucket !== first.bucket || keys.size > transactionLimits.keys) break;
     mayShare &&= i < countMax && !runsAlone && mayShareKeys(request);
     if (keys.size > 1 && !mayShare) break;
     isReadOnly &&= request.isReadOnly;
-    if (request.isOrdered) orderedCount += 1;
+    const onlyKey = request.keys.length === 1 ? request.keys[0] : undefined;
+    if (request.isOrdered && !request.isReadOnly) {
+      if (onlyKey === undefined) rounds += roundsPerTransaction;
+      else if (onlyKey !== previousKey) rounds += queue[i - 1]?.request.isOrdered === false ? 2 : 1;
+    }
+    if (!isPlainRead(request)) previousKey = onlyKey;
     const addsNoCost =
       keys.size === first.keys.length && (keys.size === 1 || isReadOnly === first.isReadOnly);
     // The commands after the last ordered request can run concurrently, which costs less.
-    const savesRounds = request.isOrdered && (isReadOnly || orderedCount >= orderedToLockMin);
+    const savesRounds = request.isOrdered && (isReadOnly || rounds > roundsPerTransaction);
     if (addsNoCost || savesRounds) count = i + 1;
   }
   return count;
+}
+
+function isPlainRead({ isReadOnly, isOrdered }: KeyRequest): boolean {
+  return isReadOnly && !isOrdered;
 }
 
 /** A changed watch would abort the others too. A script may use an undeclared key if it is the only one. */

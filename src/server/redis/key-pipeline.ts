@@ -24,11 +24,11 @@ import { halfCloseMsMax, Operations } from "../requests/operations.ts";
 import type { RequestService } from "../requests/request-service.ts";
 import {
   bytesOf,
-  countForBatch,
   countForUpdate,
   type KeyRequest,
   type QueuedRequest,
   requestsPerBatchMax,
+  selectBatch,
 } from "./batches.ts";
 import { failureError } from "./failures.ts";
 import { mayUseTransaction } from "./transaction-keys.ts";
@@ -68,7 +68,7 @@ interface Queue {
   lastFailure: Failed | undefined;
 }
 
-/** The leading entries of a queue, which are in flight as one update or transaction. */
+/** The entries of a queue that are in flight as one update or transaction. */
 interface Batch {
   readonly queue: Queue;
   readonly sent: readonly Entry[];
@@ -80,6 +80,8 @@ interface Batch {
 }
 
 const retryMs = 25;
+/** A command can outlast one earlier command's timeout, so a busy key does not fail other keys. */
+const withoutSuccessMsMax = 2 * deadlineMsDefault;
 /** The errors of a transaction that its commands may avoid key by key. Contention causes none. */
 const fallbackCodes: ReadonlySet<string> = new Set([
   "VALUE_TOO_LARGE",
@@ -100,9 +102,8 @@ export class KeyPipeline {
   #isOrderedRunning = false;
   #unsent: Queue[] = [];
   #lastPosition = 0;
-  /** The ordered queue times out only while no earlier command succeeds, so its depth fails none. */
-  #orderedDeadlineAt = 0;
-  /** The most requests in one transaction. Falls when one fails, or runs only some of them. */
+  #lastSuccessAt = 0;
+  /** The most requests in one transaction. Halves when one fails, or runs only some of them. */
   #batchCountMax = requestsPerBatchMax;
   #fence: Promise<void> | undefined;
 
@@ -183,18 +184,20 @@ export class KeyPipeline {
     if (this.#isOrderedRunning) return;
     const { entries } = this.#ordered;
     while (entries[0]?.request.isOrdered === false) {
-      entries[0].deadlineAt = this.#deadlineOf(this.#ordered);
+      this.#restartTimeout(entries[0]);
       void this.#addToKeyQueue(entries.shift()!);
     }
     if (entries.length === 0 || this.#keyQueues.size > 0) return;
     this.#isOrderedRunning = true;
+    this.#restartTimeout(entries[0]!);
     this.#schedule(this.#ordered);
   }
 
-  /** The deadline of the queue's first entry. */
-  #deadlineOf(queue: Queue): number {
-    const { deadlineAt } = queue.entries[0]!;
-    return queue === this.#ordered ? Math.max(deadlineAt, this.#orderedDeadlineAt) : deadlineAt;
+  /** Call when the entry has waited for other keys, so that the depth of a pipeline fails no command. */
+  #restartTimeout(entry: Entry): void {
+    const limit = Math.max(entry.arrivedAt, this.#lastSuccessAt) + withoutSuccessMsMax;
+    const restarted = Math.min(performance.now() + deadlineMsDefault, limit);
+    entry.deadlineAt = Math.max(entry.deadlineAt, restarted);
   }
 
   /** Waits for the rest of the input that has arrived, which may have more commands for the key. */
@@ -218,21 +221,24 @@ export class KeyPipeline {
       const later = this.#isOrderedRunning ? [] : this.#ordered.entries.splice(0);
       for (const entry of [...entries.splice(0), ...later]) entry.reject(failureError(lastFailure));
     }
-    while (entries.length > 0 && this.#deadlineOf(queue) - now < 2 * deadlineMsMin)
+    while (entries.length > 0 && entries[0]!.deadlineAt - now < 2 * deadlineMsMin) {
       entries.shift()!.reject(failureError(lastFailure ?? queueTimeout));
+      if (queue === this.#ordered && entries.length > 0) this.#restartTimeout(entries[0]!);
+    }
     if (entries.length === 0) {
       this.#continue(queue);
       return;
     }
-    const count = queue === this.#ordered ? this.#countOrdered() : this.#countOrWait(queue);
-    if (count > 0) this.#submit(queue, entries.slice(0, count), now);
+    const sent =
+      queue === this.#ordered ? this.#selectOrdered() : entries.slice(0, this.#countOrWait(queue));
+    if (sent.length > 0) this.#submit(queue, sent, now);
   }
 
-  #countOrdered(): number {
+  #selectOrdered(): Entry[] {
     const { entries } = this.#ordered;
-    if (entries[0]!.isFence) return 1;
+    if (entries[0]!.isFence) return entries.slice(0, 1);
     const mayShare = mayUseTransaction(this.#requests, entries[0]!.request.isReadOnly);
-    return countForBatch(entries, mayShare ? this.#batchCountMax : 1);
+    return selectBatch(entries, mayShare ? this.#batchCountMax : 1);
   }
 
   /**
@@ -247,7 +253,10 @@ export class KeyPipeline {
       if (earlier === undefined) return count;
       count = at;
       if (count > 0) continue;
-      const resume = (): void => this.#schedule(queue);
+      const resume = (): void => {
+        for (const entry of queue.entries) this.#restartTimeout(entry);
+        this.#schedule(queue);
+      };
       earlier.replies.then(resume, resume);
       return 0;
     }
@@ -266,7 +275,7 @@ export class KeyPipeline {
 
   #submit(queue: Queue, sent: readonly Entry[], now: number): void {
     const { caller, resp, closedAt } = this.#session;
-    const { request: first, isFence } = sent[0]!;
+    const { request: first, isFence, deadlineAt } = sent[0]!;
     const { bucket, watched } = first;
     const names =
       queue === this.#ordered
@@ -289,7 +298,7 @@ export class KeyPipeline {
     };
     const isShared = isAtomic && sent.length > 1;
     // A shared transaction leaves time to run its requests one by one.
-    const timeoutMs = (this.#deadlineOf(queue) - now) / (isShared ? 2 : 1);
+    const timeoutMs = (deadlineAt - now) / (isShared ? 2 : 1);
     // A repeat has no such limit, so that a write on a busy key does not starve. A transaction checks
     // its connection instead, because a refusal would waste its wait and its locks.
     const isRepeat = queue.lastFailure?.retry === "repeat";
@@ -311,11 +320,19 @@ export class KeyPipeline {
   #onReplies({ queue, sent, update, isShared }: Batch, result: ResultOf<"stored">): void {
     const { replies = [], version = "" } = result;
     const all = update.transactions.length === 0 ? [[version]] : replies;
-    for (const [i, entry] of queue.entries.splice(0, all.length).entries()) entry.resolve(all[i]);
-    if (isShared && all.length < sent.length) this.#batchCountMax = all.length;
-    else if (queue === this.#ordered && !sent[0]!.runsAlone)
-      this.#batchCountMax = Math.min(requestsPerBatchMax, this.#batchCountMax + 1);
-    if (this.hasOrdered) this.#orderedDeadlineAt = performance.now() + deadlineMsDefault;
+    const answered = sent.slice(0, all.length);
+    remove(queue, answered);
+    for (const [i, entry] of answered.entries()) entry.resolve(all[i]);
+    if (isShared && all.length < sent.length) {
+      // The next request may be a slow script, which a shared transaction does not run.
+      sent[all.length]!.runsAlone = true;
+      this.#batchCountMax = sent.length >> 1;
+    } else if (queue === this.#ordered && !sent[0]!.runsAlone)
+      this.#batchCountMax = Math.min(
+        requestsPerBatchMax,
+        Math.floor(1.25 * this.#batchCountMax) + 1,
+      );
+    this.#lastSuccessAt = performance.now();
     this.#continue(queue);
   }
 
@@ -337,7 +354,8 @@ export class KeyPipeline {
       queue.lastFailure = notApplied;
       setTimeout(() => this.#send(queue), Math.max(retryMs, failure.retryAfterMs));
     } else {
-      for (const entry of queue.entries.splice(0, sent.length))
+      remove(queue, sent);
+      for (const entry of sent)
         entry.reject(failureError(entry.request.isReadOnly ? notApplied : failure));
       if (mayBeApplied && queue === this.#ordered && !first.isFence) {
         queue.lastFailure = notApplied;
@@ -408,7 +426,17 @@ export class KeyPipeline {
   }
 }
 
+/** `removed` must be in the order of the queue. */
+function remove({ entries }: Queue, removed: readonly Entry[]): void {
+  let [keptCount, removedCount] = [0, 0];
+  for (const entry of entries) {
+    if (entry === removed[removedCount]) removedCount += 1;
+    else entries[keptCount++] = entry;
+  }
+  entries.length = keptCount;
+}
+
 const queueTimeout = failed(
   "OVERLOADED",
-  `the command waited ${deadlineMsDefault} ms for earlier commands of its connection`,
+  `the command waited ${deadlineMsDefault} ms or more for earlier commands of its connection`,
 );

@@ -12,7 +12,7 @@ import {
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
 import { utf8 } from "../../core/base/binary.ts";
-import { type RedisJob, type RedisOutcome, RedisRun } from "../../core/redis/run.ts";
+import { type RedisJob, type RedisOutcome, RedisRun, sharesLocks } from "../../core/redis/run.ts";
 import { messageOf } from "../../errors.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import type { ScriptRequest } from "./script-jobs.ts";
@@ -50,13 +50,13 @@ export class ScriptThreads {
     this.#slow = new Lane(slowLane, onError);
   }
 
-  /** Resolves with a result for at least the first transaction. Never rejects. */
+  /** Resolves with a result for at least the first transaction, unless the job shares locks. Never rejects. */
   async evaluate(job: RedisJob): Promise<RedisOutcome> {
     // A view would send its whole buffer to the thread.
     const keys = job.keys.map((key) => ({ ...key, value: key.value && new Uint8Array(key.value) }));
     const compact = { ...job, keys };
     const outcome = await this.#quick.run(compact);
-    return outcome.results.length > 0 ? outcome : this.#slow.run(compact);
+    return outcome.results.length > 0 || sharesLocks(job) ? outcome : this.#slow.run(compact);
   }
 
   async close(): Promise<void> {

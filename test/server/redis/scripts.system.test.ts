@@ -120,3 +120,21 @@ test("the script cache evicts the least recently used script", () => {
   }
   expect([cache.get(used), cache.get(unused)]).toEqual(["used", undefined]);
 });
+
+test("a slow script of a pipeline neither locks the keys of the others nor fails them", async () => {
+  const held = holdLastAttempt();
+  const sources = [
+    "while true do end",
+    "error('boom')",
+    ...Array(10).fill(`${writeFirst} return 1`),
+  ];
+  const replies = sources.map((source, i) => client.call("EVAL", source, 1, `neighbour${i}`));
+  const release = await held;
+  expect(await (await fixture.redis(1)).call("INCR", "neighbour5")).toBe(1);
+  release();
+  expect(await Promise.all(replies)).toEqual([
+    error(/time limit/),
+    error(/boom/),
+    ...Array(10).fill(1),
+  ]);
+});

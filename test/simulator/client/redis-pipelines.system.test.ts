@@ -1,13 +1,15 @@
 /** The order of one Redis connection's commands, and the commands that can run key by key. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { failed } from "../../../src/core/base/failure.ts";
+import { failed, overloaded } from "../../../src/core/base/failure.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
+import { randomFrom } from "../../support/random.ts";
 import type { SimClusterOptions } from "../cluster-options.ts";
 import { carriesRecords, fill } from "../consistent/scenario.ts";
+import { countReplicatedWrites } from "../consistent/transaction-load.ts";
 import { openPipeline } from "./redis-pipeline.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
@@ -31,20 +33,25 @@ class RedisScenario {
   }
 
   /** Sends a pipeline on a new connection. Each result is a reply without its framing, or an error's code. */
-  send(lines: string, node = this.owners[1]!): Promise<string>[] {
+  send(lines: string, node?: NodeId): Promise<string>[] {
+    return this.connect(node)(lines);
+  }
+
+  connect(node = this.owners[1]!): (lines: string) => Promise<string>[] {
     const { scriptCache } = this.cluster.hostOf(node)!.incarnation!;
     const run = openPipeline(this.#scenario.network.requestServiceOf(node)!, scriptCache);
-    return lines.split("; ").map((line) =>
-      run(line.split(" ")).then(
-        (reply) =>
-          reply
-            .replace(/^[*$]\d+\r\n|^[:+]/gm, "")
-            .replaceAll("$-1", "nil")
-            .replaceAll("\r\n", " ")
-            .trim(),
-        ({ code, applied }) => `${code} ${applied}`,
-      ),
-    );
+    return (lines) =>
+      lines.split("; ").map((line) =>
+        run(line.split(" ")).then(
+          (reply) =>
+            reply
+              .replace(/^[*$]\d+\r\n|^[:+]/gm, "")
+              .replaceAll("$-1", "nil")
+              .replaceAll("\r\n", " ")
+              .trim(),
+          ({ code, applied }) => `${code} ${applied}`,
+        ),
+      );
   }
 
   settle(replies: Promise<string>[]): Promise<string[]> {
@@ -164,7 +171,7 @@ test.each([
   ["MSET a# 1 b# 1", "OK"],
   ["MGET a# b#", "nil nil"],
   ["MULTI; INCR a#; EXEC", "OK,QUEUED,1"],
-  [`${increment} a#; GET b#`, "1,nil"],
+  [`${increment} a#; GET a#`, "1,1"],
 ])("a pipeline of 300 times %s shares its transactions", (lines, expected) =>
   runRedis(async (s) => {
     const spy = spyOnRequests();
@@ -241,3 +248,98 @@ test.each([
     ]);
   }, options),
 );
+
+const workloads = {
+  MULTI: (key) => `MULTI; INCR ${key()}; EXEC`,
+  scripts: (key) => `${increment} ${key()}`,
+  "a script in ten GETs": (key, i) => `${i % 10 === 0 ? increment : "GET"} ${key()}`,
+  "a SET in ten MGETs": (key, i) => (i % 10 === 0 ? `SET ${key()} 1` : `MGET ${key()} ${key()}`),
+  "2 KiB sessions": (key) => `MULTI; SET ${key()} ${"x".repeat(2_048)}; EXEC`,
+} satisfies Record<string, (key: () => string, index: number) => string>;
+
+test.each([
+  ["MULTI", 1, 100_000, 2.1, 2_000],
+  ["MULTI", 6, 1_000, 3, 2_400],
+  ["MULTI", 6, 20, 0.25, 6_000],
+  ["scripts", 6, 1_000, 3, 1_800],
+  ["scripts", 6, 20, 0.4, 3_000],
+  ["scripts", 1, 1, 0.05, 3_000],
+  ["a script in ten GETs", 1, 100_000, 0.3, 1_200],
+  ["a SET in ten MGETs", 1, 100_000, 0.15, 1_200],
+  ["2 KiB sessions", 6, 200, 1.6, 3_500],
+] as const)(
+  "%s from %i connections on %i keys: at most %f writes for each call, and %i calls a simulated second",
+  (name, connections, keyCount, writesMax, rateMin) =>
+    runRedis(
+      async (s) => {
+        const { cluster } = s;
+        const random = randomFrom(1);
+        const key = () => `k${Math.floor(random() * keyCount)}`;
+        await s.call(times(100, (i) => `SET k${i} 0`).join("; "));
+        cluster.hasSlowScripts = false;
+        for (const node of cluster.ids) cluster.setSyncDelay(node, 2);
+        const writeCount = countReplicatedWrites(cluster);
+        const startedAt = cluster.timeline.now;
+        let [count, endedAt] = [0, 0];
+        const callers = times(connections, (i) => s.connect(s.owners[(i + 1) % 3])).flatMap(
+          (send) =>
+            times(64, async () => {
+              while (count < 640 * connections)
+                expect(await send(workloads[name](key, count++)).at(-1)).toMatch(/^(\d|OK|nil)/);
+              endedAt = cluster.timeline.now;
+              return "";
+            }),
+        );
+        await s.settle(callers);
+        expect(writeCount() / count).toBeLessThan(writesMax);
+        expect((1_000 * count) / (endedAt - startedAt)).toBeGreaterThan(rateMin);
+      },
+      { diskMsMax: 0.1 },
+    ),
+);
+
+test.each([
+  [`${increment} busy`, "SET a 1", "OK"],
+  ["SET busy 1", `${increment} a`, "1"],
+  ["SET busy 1", "DEL a", "0"],
+])("a timeout of %s does not fail a later %s", (first, second, expected) =>
+  runRedis(async (s) => {
+    spyOnRequests().mockImplementationOnce((_target, _update, { timeoutMs }, answer) => {
+      s.cluster.timeline.after(timeoutMs, () => answer(overloaded("the key is locked", 25)));
+    });
+    expect(await s.call(`${first}; ${second}`)).toEqual(["OVERLOADED no", expected]);
+  }),
+);
+
+test("reads between the scripts of one commit see only the earlier scripts", () =>
+  runRedis(async (s) => {
+    const lines = times(30, (i) => `${increment} k${i}; GET k${i}; GET k${i + 1}; GET other`);
+    expect((await s.call(lines.join("; "))).join()).toBe(times(30, () => "1,1,nil,nil").join());
+  }));
+
+test("MGET sees the earlier writes of its keys, and no later one", () =>
+  runRedis(async (s) => {
+    const replies = await s.call("MGET a b; SET a 1; GET a; MGET b c; SET c 2; MGET a c; SET a 3");
+    expect(replies.join()).toBe("nil nil,OK,1,nil nil,OK,1 2,OK");
+  }));
+
+test("a script that is too slow to share a commit runs alone, and the later ones share another", () =>
+  runRedis(async (s) => {
+    s.cluster.hasSlowScripts = false;
+    const send = s.connect();
+    // A new connection runs few commands at once.
+    await s.settle(send(times(50, () => "GET a").join("; ")));
+    const spy = spyOnRequests().mockImplementationOnce((_target, _update, _options, answer) =>
+      answer({ kind: "atomic", results: [], replies: [] }),
+    );
+    const replies = await s.settle(send(times(20, (i) => `${increment} k${i}`).join("; ")));
+    expect(replies).toEqual(times(20, () => "1"));
+    expect(spy.mock.calls.map(([, update]) => update.transactions.length)).toEqual([20, 1, 10, 9]);
+  }));
+
+test("a pipeline of eight scripts on single keys takes no locks", () =>
+  runRedis(async (s) => {
+    const writeCount = countReplicatedWrites(s.cluster);
+    await s.call(times(8, (i) => `${increment} k${i}`).join("; "));
+    expect(writeCount()).toBe(8);
+  }));

@@ -13,6 +13,8 @@ interface Plan {
   readonly parts: readonly Part[];
   /** Set for a command that must also work on full disks, where a delete may run key by key. */
   readonly kind?: "get" | "delete";
+  /** Set for a pipelined command on one key that is no `MULTI` or script. */
+  readonly isPlain?: true;
   /** Returns an observation for each part that has one. */
   perform(run: Run): Promise<readonly Observation[]>;
 }
@@ -145,15 +147,16 @@ const plans: readonly ((keys: readonly ModelKey[], caller: Caller) => Plan)[] = 
   },
 ];
 
-/** Returns commands on distinct or shared keys, each of which must take effect before the next. */
+/** Returns commands on distinct or shared keys. */
 function pickPipeline(caller: Caller, group: readonly ModelKey[]): Plan[] {
   const pipeline: Plan[] = [];
+  const addPlain = (plan: Plan) => pipeline.push({ ...plan, isPlain: true });
   const oneKey = (): ModelKey[] => [caller.pick(group)!];
   const hasAmounts = (): boolean => group.every((key) => key.hasAmountsLeft);
   for (let left = caller.pick([1, 1, 2, 5])!; hasAmounts(); left--) {
     if (caller.chance(70))
-      pipeline.push(caller.chance(70) ? setMany("mset", oneKey()) : getMany(oneKey()));
-    if (caller.chance(30)) pipeline.push(countMany("del", oneKey()));
+      addPlain(caller.chance(70) ? setMany("mset", oneKey()) : getMany(oneKey()));
+    if (caller.chance(30)) addPlain(countMany("del", oneKey()));
     if (left === 0 || !hasAmounts()) break;
     const keys = [...new Set([...oneKey(), ...oneKey()])];
     const usable = plans.filter(({ name }) =>
@@ -162,6 +165,17 @@ function pickPipeline(caller: Caller, group: readonly ModelKey[]): Plan[] {
     pipeline.push(caller.pick(usable)!(keys, caller));
   }
   return pipeline;
+}
+
+/** Other keys need not wait for a plain read, nor a read-only transaction for a plain write. */
+function precedesFrom(pipeline: readonly Plan[], index: number): number {
+  const isRead = ({ parts }: Plan) => parts.every(({ kind }) => kind === "get" || kind === "check");
+  if (!pipeline[index]!.isPlain) return index + 1;
+  if (isRead(pipeline[index]!)) return pipeline.length;
+  const later = pipeline.filter(({ isPlain }, i) => i > index && !isPlain);
+  const write = later.find((plan) => !isRead(plan));
+  if (write === later[0]) return index + 1;
+  return write === undefined ? pipeline.length : pipeline.indexOf(write);
 }
 
 function runPlan(
@@ -207,13 +221,14 @@ export const redisTransactionOperations: Record<string, Operation> = {
     if (bucket === undefined || connection === undefined) return;
     const [keys, id] = [caller.pickGroup(bucket), caller.model.newId()];
     let run: Run | undefined;
-    const calls = pickPipeline(caller, keys).map((plan, index) => {
+    const calls = pickPipeline(caller, keys).map((plan, index, pipeline) => {
       const perform = () =>
         connection.send((...node) => {
           run ??= openPipeline(...node);
           return plan.perform(run);
         });
-      return runPlan(caller, { ...connection.attempt, keys }, bucket, plan, perform, { id, index });
+      const position = { id, index, precedesFrom: precedesFrom(pipeline, index) };
+      return runPlan(caller, { ...connection.attempt, keys }, bucket, plan, perform, position);
     });
     await Promise.all([...calls, runAlone(caller, name, bucket, getMany(keys))]);
   },

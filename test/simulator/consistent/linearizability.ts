@@ -192,7 +192,10 @@ function apply(
 
 function precedesInPipeline(first: Action, second: Action): boolean {
   const [a, b] = [first.parts[0]!.call.pipeline, second.parts[0]!.call.pipeline];
-  return a !== undefined && a.id === b?.id && a.index < b.index;
+  if (a === undefined || a.id !== b?.id || a.index >= b.index) return false;
+  return (
+    b.index >= (a.precedesFrom ?? 0) || second.parts.some(({ key }) => key === first.parts[0]!.key)
+  );
 }
 
 function firstVersionOf({ parts }: Action, key: number): string | undefined {

@@ -18,8 +18,13 @@ export interface Call {
   readonly isRedis?: boolean | undefined;
   /** The calls of one transaction have the same number. */
   readonly transaction?: number | undefined;
-  /** The calls of one pipeline start together, and take effect in the order of `index`. */
-  readonly pipeline?: { readonly id: number; readonly index: number } | undefined;
+  /**
+   * The calls of one pipeline start together, and each precedes the later ones on its keys. It
+   * precedes those on other keys from the index `precedesFrom`.
+   */
+  readonly pipeline?:
+    | { readonly id: number; readonly index: number; readonly precedesFrom?: number }
+    | undefined;
   readonly start: number;
   readonly end: number;
   /** `refused` is a false condition, and `failed` any other error with `applied: "no"`. */
