@@ -1,7 +1,9 @@
 /** Competing Redis connections, through the listener and its retries. */
 import { expect, test } from "vitest";
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { randomFrom } from "../../support/random.ts";
 import { distinctOutcomes, type Outcome } from "../consistent/transaction-load.ts";
+import { openRedis } from "./listener-operations.ts";
 import { openPipeline, type Run } from "./redis-pipeline.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
@@ -107,3 +109,23 @@ test("MGET through three nodes succeeds while other connections keep setting its
     const writers = times(20, (i) => load.connect(i)).map((run) => () => run(["SET", key(), "1"]));
     await load.runCallers([...readers, ...writers], 3_000, () => [["MGET", ...times(30, key)]]);
   }));
+
+test.each([
+  [20, ":2\r\n"],
+  [200, ":0\r\n"],
+])("a slow transaction applies only after a half-close: closed after %i ms", (ms, expected) =>
+  runInBucket("consistent", {}, async (scenario) => {
+    const { cluster, network } = scenario;
+    const { scriptCache } = cluster.hostOf(1)!.incarnation!;
+    const open = () => openRedis(network.requestServiceOf(1)!, scriptCache);
+    const { run, session } = open();
+    await scenario.settle(run(["EXISTS", "a", "b"]));
+    await cluster.run(3_000);
+    for (const node of cluster.ids) cluster.setSyncDelay(node, 300);
+    const reply = run(["MSET", "a", "1", "b", "1"]).catch(() => {});
+    await cluster.run(ms);
+    session.closedAt = performance.now();
+    await scenario.settle(reply);
+    expect(await scenario.settle(open().run(["EXISTS", "a", "b"]))).toBe(expected);
+  }),
+);
