@@ -16,6 +16,7 @@ import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import type { CoordinatorDeps } from "../requests/pending-request.ts";
 import { consistentBucketsOf, homeOwnersOf } from "../ring/consistent-buckets.ts";
+import { supports } from "../ring/features.ts";
 import { keysHeldFailure, type Transaction } from "./transaction.ts";
 
 export interface ForwardingDeps
@@ -148,9 +149,9 @@ export class Forwarding {
   }
 
   #shouldForward(now: Millis, transaction: Transaction): boolean {
-    const { names, groupSizeMax, command, isForwarded, arrivedAt } = transaction;
-    if (isForwarded || groupSizeMax === 1 || !names.some((name) => this.#contended.has(name)))
-      return false;
+    const { names, command, isForwarded, arrivedAt } = transaction;
+    if (isForwarded || !names.some((name) => this.#contended.has(name))) return false;
+    if (!supports(this.#deps.ring().state, "groupCommit")) return false;
     // Other writes are checked against their send time, and would count as late after a wait here.
     const mayHaveWaited = command.redis !== undefined || isReadOnly(command);
     return (

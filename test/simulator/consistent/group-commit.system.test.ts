@@ -19,6 +19,7 @@ import {
   operation,
   outcomeOf,
   runCallers,
+  script,
   send,
 } from "./transaction-load.ts";
 import {
@@ -413,4 +414,15 @@ test("below protocol 5, transactions are neither grouped nor forwarded", async (
   );
   expect(cluster.ring.protocol).toBe(4);
   expect(writeCount()).toBeGreaterThan(3 * 24);
+});
+
+test("a script on contended keys is forwarded, so that one queue predicts its wait", async () => {
+  const { cluster, origin } = await startContended();
+  let forwardedCount = 0;
+  cluster.intercept = (_from, _to, message) => {
+    forwardedCount += Number(isForwarded(message));
+    return false;
+  };
+  expect((await cluster.settle(send(cluster, origin, script(["a", "b"])))).outcome).toBe("ok");
+  expect(forwardedCount).toBe(1);
 });
