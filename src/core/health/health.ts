@@ -382,9 +382,11 @@ export class Health implements HealthView {
     const cutOff = this.unreachablePeers().filter(
       (node) => now - this.#peers.get(node)!.relayedSince >= tuning.connectMs,
     );
-    // A leader with a full disk needs both other owners for a majority.
-    const cutOffMax = now < this.#fullUntil ? 0 : 1;
-    if (cutOff.filter((node) => this.#isLocal(node)).length > cutOffMax) return "poorly-connected";
+    if (cutOff.filter((node) => this.#isLocal(node)).length > 1) return "poorly-connected";
+    // A leader with a full disk needs both other owners for a majority, so it cannot wait for a link.
+    const isNeeded = (node: NodeId): boolean =>
+      this.#isLocal(node) && this.causeOf(node) !== "stalled-disk";
+    if (now < this.#fullUntil && this.unreachablePeers().some(isNeeded)) return "poorly-connected";
     if (this.#hasLostMostLinks(now)) return "poorly-connected";
     if (now < this.#flappingUntil) return "flapping";
     if (now < this.#heldUntil || this.#holdDown.remainingMs(now) > 0) return "recovering";

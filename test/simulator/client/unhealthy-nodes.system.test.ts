@@ -149,7 +149,7 @@ test("a client reaches a majority of owners that most other nodes report as down
     expect(await s.settle(increment(bucket))).toBe(2);
   }));
 
-test("a leader with a full disk and a cut link is passed over", () =>
+test("a leader with a full disk and a cut link is passed over within 2 s", () =>
   runInBucket("consistent", options, async (s) => {
     const owners = s.ownersOf("k");
     const bucket = await s.via([owners[2]]);
@@ -158,7 +158,7 @@ test("a leader with a full disk and a cut link is passed over", () =>
     cutLinks([0, 1], [1, 0])(s, owners);
     const stop = startLoad(s, [bucket], increment);
     await s.cluster.run(10_000);
-    expect((await stop()).filter(({ atMs, error }) => atMs >= 5_000 && error)).toEqual([]);
+    expect((await stop()).filter(({ atMs, error }) => atMs >= 2_000 && error)).toEqual([]);
     expect(causesOf(s, owners[0])).toEqual(Array(3).fill("poorly-connected"));
   }));
 
