@@ -729,8 +729,9 @@ export class Node implements EffectSink {
   }
 
   #publishLocalRebuildStatus(): void {
-    if (this.#updateRebuildCount(this.#self, this.#replicaState.rebuildingCount()))
-      this.#onLivenessChange();
+    if (!this.#updateRebuildCount(this.#self, this.#replicaState.rebuildingCount())) return;
+    this.#onLivenessChange();
+    this.#gossip.notifyOwners();
   }
 
   /** Records how many partitions `node` is rebuilding. Returns true if its routing rank changed. */

@@ -151,6 +151,19 @@ export class Gossip {
     for (let i = 0; i < 3 && live.length > 0; i++) this.#sendGossip(this.#takeRandom(live));
   }
 
+  /**
+   * Sends this node's heartbeat to the other owners of its partitions. Call after `gossipNow` if its
+   * rank as a first owner has changed: an owner with the old rank would run for leader against it.
+   */
+  notifyOwners(): void {
+    const { self, effects, liveness } = this.#deps;
+    const [ring, own] = [this.#deps.ring(), this.#publishableHeartbeat()];
+    if (own === undefined) return;
+    for (const peer of new Set(ring.heldPartitions().flatMap((one) => ring.localOwners(one))))
+      if (peer !== self && liveness.isLive(peer))
+        effects.send(peer, { kind: "gossip-reply", heartbeats: [own] });
+  }
+
   #incrementHeartbeat(): void {
     this.#heartbeatCounter = Math.min(this.#heartbeatCounter + 1, this.#deps.heartbeatMax());
   }

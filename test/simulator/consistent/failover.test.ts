@@ -171,3 +171,24 @@ test("a leader's election in a new epoch does not wait for a lagging owner", asy
   await cluster.admin(leader, "bucket-create", { name: "other", consistent: true });
   expect(await scenario.call(leader, set(2), 300)).toMatchObject({ outcome: "ok" });
 });
+
+test("every other owner learns at once that a node has rebuilt, and may lead again", async () => {
+  const scenario = await Scenario.start({ nodes: 7, n: 7, r: 4, w: 4, partitions: 2 });
+  const { cluster } = scenario;
+  const isRebuilding = (node: NodeId): boolean => cluster.monitor.rebuildingAt(node).length > 0;
+  scenario.drop((_from, _to, { kind }) => /^(transfer|tree)/.test(kind));
+  cluster.destroy(7);
+  await cluster.run(6_000);
+  const node = await cluster.join(1, { address: "n7:7400" });
+  await cluster.run(3_000);
+  expect(isRebuilding(node)).toBe(true);
+  const informed = new Set<NodeId>();
+  scenario.drop((_from, to, message) => {
+    const heartbeats = "heartbeats" in message ? message.heartbeats : [];
+    if (heartbeats.some((one) => one.node === node && one.rebuilding === 0)) informed.add(to);
+    return false;
+  });
+  await cluster.runUntil(() => informed.size > 0);
+  await cluster.run(100);
+  expect([...informed]).toEqual(expect.arrayContaining([1, 2, 3, 4, 5, 6]));
+});
