@@ -309,6 +309,21 @@ describe("the reply checker", () => {
     expect(monitor.violations.join()).toMatch(/does not cover its value milk/);
   });
 
+  test("accepts a context that covers only the attempt below the GC watermark", () => {
+    const monitor = createMonitor();
+    const first = reportWrite(monitor, 1, "milk");
+    reportWrite(monitor, 2, "milk", 2);
+    const watermark = { round: 1, expiredBefore: 0, events: [first.siblings[0]!.dot] };
+    const work = {
+      kind: "install-watermark",
+      partition: partitionOf(cart, 16),
+      watermark,
+    } as const;
+    monitor.onStoreResult(1, work, { kind: "durable" });
+    reportReply(monitor, get, foundWith(first, ["milk"]));
+    expect(monitor.violations).toEqual([]);
+  });
+
   test("accepts a consistent value that equals one of a dropped ordinary bucket", () => {
     const monitor = createMonitor();
     reportWrite(monitor, 1, "milk");

@@ -24,6 +24,8 @@ export interface TrackedWrite {
   readonly partition: Partition;
   readonly dot: Dot;
   readonly value: string;
+  /** The dots of the value's other attempts that are below the GC watermark. */
+  readonly untrackedDots: Dot[];
   /**
    * Where each node stores this write: in its replica, in hints, or both. A newer write that
    * supersedes this write also counts as a copy.
@@ -213,7 +215,8 @@ export class DurabilityChecker {
 
   /** The dots of all attempts to write the value. */
   dotsOf(key: Key, value: string): readonly Dot[] {
-    return (this.#byKey.get(toMapKey(key))?.attemptsOf(value) ?? []).map(({ dot }) => dot);
+    const attempts = this.#byKey.get(toMapKey(key))?.attemptsOf(value) ?? [];
+    return attempts.flatMap(({ dot, untrackedDots }) => [dot, ...untrackedDots]);
   }
 
   #track(key: Key, versions: Versions): void {
@@ -224,7 +227,7 @@ export class DurabilityChecker {
       const text = Buffer.from(value).toString();
       if (history.attemptsOf(text).some((one) => isSameDot(one.dot, dot))) continue;
       const partition = partitionOf(key, this.#partitions);
-      const common = { key: name, partition, dot, value: text };
+      const common = { key: name, partition, dot, value: text, untrackedDots: [] };
       history.add({ locations: new Map(), requiredCopies: 0, lost: 0, delivered: 0, ...common });
     }
   }
@@ -297,7 +300,11 @@ export class DurabilityChecker {
       events.some(({ actor, counter }) => actor === dot.actor && counter >= dot.counter);
     for (const [key, { all }] of this.#byKey) {
       if (all[0]?.partition !== partition) continue;
-      this.#byKey.set(key, new TrackedKey(all.filter((one) => !isBelow(one))));
+      const kept = new TrackedKey(all.filter((one) => !isBelow(one)));
+      // An attempt that a power cut has lost never falls below the watermark.
+      for (const { dot, value } of all.filter(isBelow))
+        for (const { untrackedDots } of kept.attemptsOf(value)) untrackedDots.push(dot);
+      this.#byKey.set(key, kept);
     }
   }
 
