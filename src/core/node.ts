@@ -663,6 +663,7 @@ export class Node implements EffectSink {
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
     if (isLast) this.#health.delays.onStoreOutcome(now, ticket, outcome);
     if (outcome.kind === "replicated") this.#health.onWritesRejected(outcome.rejected);
+    else if (outcome.kind === "read-results") this.#health.onReadResults(outcome.results);
     callback?.(outcome, now);
   }
 

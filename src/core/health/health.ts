@@ -15,7 +15,7 @@ import {
 } from "../base/health.ts";
 import type { Millis, NodeId, Ticket } from "../base/ids.ts";
 import { unresponsiveMs } from "../base/timeouts.ts";
-import type { RejectedWrite } from "../events.ts";
+import type { RejectedWrite, StoreOutcome } from "../events.ts";
 import type { Message } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { supports } from "../ring/features.ts";
@@ -43,6 +43,10 @@ const tuning = {
   connectMs: 2_000,
   /** A disk counts as full for this long after it has refused a write. */
   fullMs: 60_000,
+  /** Damage that outlasts this time has not been quarantined, as on a full disk. */
+  quarantineMs: 1_000,
+  /** The hold-down after each further request that meets such damage. */
+  damageMs: 10_000,
 } as const;
 
 export class Health implements HealthView {
@@ -62,10 +66,12 @@ export class Health implements HealthView {
   #sequence = 0;
   #cause: HealthCause | undefined;
   #rankChangedAt: Millis = Number.NEGATIVE_INFINITY;
-  /** The hold-down that peers have asked for. */
+  /** The hold-down that peers have asked for, or that damage has caused. */
   #heldUntil: Millis = 0;
   #flappingUntil: Millis = 0;
   #fullUntil: Millis = 0;
+  #damagedSince: Millis = 0;
+  #damagedUntil: Millis = 0;
   #sendsSlowly = false;
   #hasFreeLink = false;
 
@@ -179,10 +185,25 @@ export class Health implements HealthView {
 
   onWritesRejected(writes: readonly RejectedWrite[]): void {
     for (const { reason } of writes) {
+      if (isCorruption(reason)) this.#onDamage();
       if (reason.kind !== "failed" || reason.code !== "DISK_FULL") continue;
       this.#isOutdated ||= this.#now >= this.#fullUntil;
       this.#fullUntil = this.#now + tuning.fullMs;
     }
+  }
+
+  onReadResults(results: readonly StoreOutcome[]): void {
+    if (results.some(isCorruption)) this.#onDamage();
+  }
+
+  /** The next owner serves the damaged keys. If this one stayed first, they would depose each other. */
+  #onDamage(): void {
+    const now = this.#now;
+    if (now >= this.#damagedUntil) this.#damagedSince = now;
+    this.#damagedUntil = now + tuning.damageMs;
+    if (now - this.#damagedSince < tuning.quarantineMs) return;
+    this.#isOutdated ||= now >= this.#heldUntil;
+    this.#heldUntil = Math.max(this.#heldUntil, this.#damagedUntil);
   }
 
   onLinkChanged(node: NodeId, isUp: boolean): void {
@@ -457,6 +478,10 @@ export class Health implements HealthView {
     const ring = this.#deps.ring();
     return ring.dcOf(node) === ring.dcOf(ring.self);
   }
+}
+
+function isCorruption(result: StoreOutcome | RejectedWrite["reason"]): boolean {
+  return result.kind === "failed" && result.code === "CORRUPTION";
 }
 
 /** Only a working peer is a standard for this node, so some node always counts as fast enough. */

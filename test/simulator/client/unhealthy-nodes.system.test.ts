@@ -380,3 +380,24 @@ test("the next first owner waits for the updates that a stopping one has begun",
     s.cluster.inject(first, { kind: "drain", role: "coordinator" });
     expect(await s.settle(Promise.all([earlier, later]))).toEqual([2, 3]);
   }));
+
+test("a leader with a damaged table that is not quarantined is passed over", () =>
+  runInBucket("consistent", options, async (s) => {
+    const { cluster } = s;
+    const [leader, , third] = s.ownersOf("k");
+    const bucket = await s.via([third]);
+    await s.settle(bucket.set("k", 0));
+    await cluster.flush(leader);
+    const disk = cluster.diskOf(leader);
+    for (const path of disk.files().filter((one) => one.endsWith(".sst")))
+      disk.replace(path, new Uint8Array(disk.bytesOf(path).length));
+    const stop = startLoad(s, [bucket], increment);
+    await cluster.run(3_000);
+    const { length } = cluster.notices;
+    await cluster.run(12_000);
+    expect((await stop()).filter(({ error }) => error)).toEqual([]);
+    expect(cluster.notices.slice(length).filter(({ notice }) => notice.kind === "elected")).toEqual(
+      [],
+    );
+    expect(causesOf(s, leader)).toEqual(Array(3).fill("recovering"));
+  }));
