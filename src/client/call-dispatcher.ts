@@ -200,7 +200,13 @@ export class CallDispatcher {
         ? undefined
         : this.#connections.choose(call.request, call.triedConnections, now);
     const isUntried = connection !== undefined && !call.triedConnections.includes(connection);
-    if (policy === "elsewhere" && isUntried && call.failoverCount < failoversMax) {
+    // Another node needs the same owners. A silent one would turn DISK_FULL into an unknown outcome.
+    const isFutile =
+      isUntried &&
+      failed.code === "DISK_FULL" &&
+      call.request.bucket?.home !== undefined &&
+      this.#connections.isSuspect?.(connection);
+    if (policy === "elsewhere" && isUntried && !isFutile && call.failoverCount < failoversMax) {
       call.failoverCount += 1;
       this.#send(call, connection, now);
     } else if (

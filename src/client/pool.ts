@@ -164,12 +164,16 @@ export class ConnectionPool implements ConnectionSource {
     return this.#pickLiveFirst([...liveOwners, ...downOwners, ...nonOwners], tried, now);
   }
 
+  isSuspect(connection: Connection): boolean {
+    return connection.isUnresponsive || this.#isDown(connection);
+  }
+
   #pickLiveFirst(
     all: readonly Connection[],
     tried: readonly NodeConnection[],
     now: number,
   ): Connection | undefined {
-    const down = all.filter((one) => one.isUnresponsive || this.#isDown(one));
+    const down = all.filter((one) => this.isSuspect(one));
     const live = all.filter((one) => !down.includes(one));
     return pickPreferringLive(live, down, tried, now);
   }

@@ -1,6 +1,7 @@
 /** Tests the availability promise, with a lasting fault at the first owner of every key. */
 import { describe, expect, test } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
+import { fill } from "../consistent/scenario.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 /** Starts the fault, and returns a function that ends it. */
@@ -400,4 +401,16 @@ test("a leader with a damaged table that is not quarantined is passed over", () 
       [],
     );
     expect(causesOf(s, leader)).toEqual(Array(3).fill("recovering"));
+  }));
+
+test("a transaction that a full disk refuses is not repeated on a paused node", () =>
+  runInBucket("consistent", options, async (s) => {
+    const owners = s.ownersOf("k");
+    const bucket = (await s.network.connect({}, owners)).bucket("consistent");
+    await s.settle(bucket.get("k"));
+    await fill(s, owners[1]);
+    s.cluster.freeze(owners[2]);
+    await s.cluster.run(4_000);
+    const result = s.settle(bucket.atomic([{ type: "increment", key: "k" }]));
+    await expect(result).rejects.toMatchObject({ code: "DISK_FULL", applied: "no" });
   }));
