@@ -5,7 +5,11 @@ import { checkSupport, supports } from "../../core/ring/features.ts";
 import type { Argv } from "../../core/updates/redis-update.ts";
 import type { RequestService } from "../requests/request-service.ts";
 import { failureError } from "./failures.ts";
-import type { RedisServer } from "./session.ts";
+
+interface TransactionSettings {
+  readonly requests: RequestService;
+  readonly splitsMulti: boolean;
+}
 
 /** The distinct keys of one transaction. */
 export interface LockedKeys {
@@ -24,7 +28,7 @@ export function mayUseTransaction(requests: RequestService, isReadOnly: boolean)
 
 export class TransactionKeys {
   first: { readonly bucket: string; readonly key: string } | undefined;
-  readonly #server: RedisServer;
+  readonly #server: TransactionSettings;
   /** The keys in the first key's database. */
   readonly #keys = new Set<string>();
   #hasOtherDatabase = false;
@@ -32,7 +36,7 @@ export class TransactionKeys {
   /** Whether `--redis-split-multi` is set, and everything so far can run key by key. */
   #isSplit: boolean;
 
-  constructor(server: RedisServer) {
+  constructor(server: TransactionSettings) {
     this.#server = server;
     this.#isSplit = server.splitsMulti;
   }
