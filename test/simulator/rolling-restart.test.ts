@@ -66,6 +66,8 @@ test("status does not converge until the ring lists a new address", async () => 
 test("a restarted node is connecting until its peers see it as live", async () => {
   cluster.crash(3);
   cluster.network.cut(3, 2);
+  // A process takes longer than this to start. Meanwhile the peers gossip that it is down.
+  await cluster.run(100);
   await cluster.restart(3);
   await cluster.run(2_000);
   expect(cluster.coreOf(3).isConnecting).toBe(true);
