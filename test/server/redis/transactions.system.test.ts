@@ -2,7 +2,6 @@
 import { setTimeout } from "node:timers/promises";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { failed } from "../../../src/core/base/failure.ts";
-import { shiftSendTime } from "../../../src/core/commands.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
 import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { error, ok, queued, RedisFixture } from "./redis-fixture.ts";
@@ -175,7 +174,7 @@ test("a late transaction and the commands behind it apply only if their client i
   onTestFinished(() => spy.mockRestore());
   const held: (() => void)[] = [];
   spy.mockImplementation(function (this: RequestService, command, by, target) {
-    held.push(() => submit.call(this, shiftSendTime(command, -1_000, 0), by, target));
+    held.push(() => submit.call(this, command, by, target));
   });
   const replies = Promise.all([
     calls(staying, "MSET late1 1 late2 1; INCR late2"),
@@ -183,8 +182,8 @@ test("a late transaction and the commands behind it apply only if their client i
   ]);
   await expect.poll(() => held.length).toBe(2);
   spy.mockRestore();
-  // An earlier close would count as the half-close of a client that still waits.
-  await setTimeout(150);
+  // A transaction is late after 500 ms.
+  await setTimeout(600);
   await new Promise<void>((resolve) => leaving.socket.end(resolve));
   await a.call("PING");
   for (const release of held) release();
