@@ -38,6 +38,8 @@ function countRecords(cluster: SimCluster, matches: (from: NodeId, to: NodeId) =
 
 async function startCluster(options = {}): Promise<SimCluster> {
   const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 4, diskMsMax: 2, ...options });
+  // A constant delay keeps frames in order, as TCP does. A reply behind its marker counts as lost.
+  cluster.network.conditions = { ...cluster.network.conditions, delayMsMin: 1, delayMsMax: 1 };
   await cluster.start();
   return cluster;
 }
