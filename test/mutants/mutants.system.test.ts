@@ -24,6 +24,7 @@ const sets = [
   "health",
   "consistent",
   "transactions",
+  "snapshots",
   "access",
   "client",
 ];
