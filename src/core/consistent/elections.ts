@@ -39,6 +39,8 @@ const tuning = {
   claimMs: 1_000,
   /** How long a leader may delay its reply to a claim. */
   stepDownMs: 600,
+  /** The least time that its writes then get to finish, if a new term has used up `stepDownMs`. */
+  drainMs: 200,
   /**
    * A new leader ignores claims for this long, or for two of its round trips, so that rivals
    * each serve some requests.
@@ -91,6 +93,8 @@ interface Claim {
   readonly state: Leadership;
   readonly claimant: NodeId;
   readonly deadlineAt: Millis;
+  /** When this node stopped starting writes for the claim. */
+  steppedDownAt?: Millis;
   done(now: Millis): void;
 }
 
@@ -224,7 +228,8 @@ export class Elections {
       if (!this.#tryAnswer(now, claim)) this.#claims.push(claim);
   }
 
-  #tryAnswer(now: Millis, { state, claimant, deadlineAt, done }: Claim): boolean {
+  #tryAnswer(now: Millis, claim: Claim): boolean {
+    const { state, claimant, deadlineAt, done } = claim;
     const { term, election } = state;
     const isOwnClaim = claimant === this.#deps.self;
     const isOverdue = now >= deadlineAt;
@@ -232,7 +237,9 @@ export class Elections {
     if (isNew && !isOwnClaim && !isOverdue) return false;
     if (term !== undefined) term.isEnded = true;
     if (!isOwnClaim) this.#backOff(now, state);
-    if (state.writesInFlight > 0 && !isOverdue) return false;
+    claim.steppedDownAt ??= now;
+    const mayWait = !isOverdue || now < claim.steppedDownAt + tuning.drainMs;
+    if (state.writesInFlight > 0 && mayWait) return false;
     done(now);
     return true;
   }
