@@ -199,12 +199,10 @@ const adminSamples: readonly (readonly [names: string, valid: object])[] = [
   ["ring sizes hints transfers cleanup abort scrub-progress", {}],
   ["status activity", { epoch: 5, differing: [0], withUsage: true, lastMs: 10, withEvents: true }],
   ["locate versions", { bucket: "locks", key: "61" }],
+  ["snapshot-open snapshot-coverage", { bucket: "locks" }],
+  ["snapshot-renew snapshot-close", { id: 1 }],
   [
     "scan-buckets",
-    "snapshot-open",
-    "snapshot-coverage",
-    "snapshot-renew",
-    "snapshot-close",
     {
       partition: 0,
       limit: 2,
