@@ -1,4 +1,5 @@
 /** Redis commands over several keys of a group: transactions of every kind, and pipelines. */
+import { keyOf } from "../../../src/core/base/key.ts";
 import { ClusterError } from "../../../src/errors.ts";
 import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
 import type { Attempt } from "../model/attempt.ts";
@@ -187,9 +188,14 @@ function runPlan(
   pipeline?: Part["pipeline"],
 ): Promise<void> {
   const { conditions } = caller.model;
-  const mayBeSplit = (start: number, end: number): boolean =>
-    kind === "delete" &&
-    conditions.exemptions.applies("redis-key-by-key", conditions.held("full", start, end));
+  const mayBeSplit = (start: number, end: number): boolean => {
+    if (kind !== "delete") return false;
+    const owners = parts.flatMap(({ key }) =>
+      conditions.ownersOf(keyOf(bucket.name, Buffer.from(key.name)), start, end),
+    );
+    const hadFullOwner = conditions.heldAt(owners, ["full"], start, end);
+    return conditions.exemptions.applies("redis-key-by-key", hadFullOwner);
+  };
   const unversioned = parts.map((part) => ({ ...part, isRedis: true, pipeline }));
   return transact(caller, attempt, bucket, unversioned, perform, mayBeSplit);
 }

@@ -106,10 +106,8 @@ export class Model {
       const { code, message, applied } = error;
       const end = this.#timeline.now;
       const isRefused = code === "PRECONDITION_FAILED";
-      Object.assign(record, {
-        end,
-        isOk: isRefused || code === "ABORTED" || answers.includes(code),
-      });
+      const isAborted = code === "ABORTED" && attempt.operation === "aborted-atomic";
+      Object.assign(record, { end, isOk: isRefused || isAborted || answers.includes(code) });
       const failure = record.isOk ? undefined : { code, message: `(${applied}) ${message}` };
       this.#finished.push({ ...attempt, start, end, error: failure });
       if (this.isFinal && failure)
