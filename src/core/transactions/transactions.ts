@@ -117,7 +117,7 @@ export class Transactions {
     if (!this.#forwarding.forward(this.#deps.now(), transaction)) this.#scheduler.add(transaction);
   }
 
-  /** A script runs alone, because it can take seconds. Those that share locks cannot: see `sharesLocks`. */
+  /** A script runs alone, because it can take seconds. A pipeline's batch of scripts stops at a slow one. */
   #newTransaction(command: AtomicCommand, answer: ResultCallback): Transaction {
     const transaction = new Transaction(this.#deps.now(), ++this.#lastSequence, command, answer);
     const update = command.redis?.update;
