@@ -4,12 +4,9 @@
  *
  * These runs share one file, because a new process spends several seconds optimising the simulator.
  */
-import { describe, expect, test, vi } from "vitest";
-import { PendingGet } from "../../src/core/quorum/get.ts";
-import { PendingPut } from "../../src/core/quorum/put.ts";
+import { describe, test } from "vitest";
 import { sized } from "../support/test-size.ts";
 import { expectRunToPass } from "./expect-run.ts";
-import { runSeed } from "./run.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
 const count = Number(process.env["SEEDS"] ?? sized({ short: 4, long: 300 }));
@@ -17,27 +14,4 @@ const count = Number(process.env["SEEDS"] ?? sized({ short: 4, long: 300 }));
 describe("the guarantees hold in the situation of a seed", () => {
   for (let seed = first; seed < first + count; seed++)
     test(`seed ${seed}`, () => expectRunToPass({ seed }));
-});
-
-test("a seed gives the same trace twice", async () => {
-  const run = { seed: first, seconds: 4, with: ["crash", "join", "http", "drop-bucket"] };
-  const [one, other] = [await runSeed(run), await runSeed(run)];
-  expect(other.cluster.trace.digest()).toBe(one.cluster.trace.digest());
-});
-
-test("random runs send batches of several keys, and split both kinds", async () => {
-  const splits = [PendingGet, PendingPut].map(({ prototype }) =>
-    vi.spyOn(prototype as never, "splitOff"),
-  );
-  const run = { nodes: 4, consistent: false, seconds: 4, with: ["contexts", "loss", "crash"] };
-  const sent = { reads: 0, writes: 0 };
-  const hasSplitBoth = () => splits.every(({ mock }) => mock.calls.length > 0);
-  for (let seed = 1; seed <= 12 && !hasSplitBoth(); seed++) {
-    const { reads, writes } = (await runSeed({ seed, ...run })).cluster.monitor.multiKeyBatches;
-    sent.reads += reads;
-    sent.writes += writes;
-  }
-  expect(hasSplitBoth()).toBe(true);
-  expect(Math.min(sent.reads, sent.writes)).toBeGreaterThan(0);
-  vi.restoreAllMocks();
 });

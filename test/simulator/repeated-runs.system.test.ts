@@ -1,0 +1,30 @@
+/** Properties of the simulator that take several random runs to check. */
+import { expect, test, vi } from "vitest";
+import { PendingGet } from "../../src/core/quorum/get.ts";
+import { PendingPut } from "../../src/core/quorum/put.ts";
+import { runSeed } from "./run.ts";
+
+const first = Number(process.env["SEED"] ?? 1);
+
+test("a seed gives the same trace twice", async () => {
+  const run = { seed: first, seconds: 4, with: ["crash", "join", "http", "drop-bucket"] };
+  const [one, other] = [await runSeed(run), await runSeed(run)];
+  expect(other.cluster.trace.digest()).toBe(one.cluster.trace.digest());
+});
+
+test("random runs send batches of several keys, and split both kinds", async () => {
+  const splits = [PendingGet, PendingPut].map(({ prototype }) =>
+    vi.spyOn(prototype as never, "splitOff"),
+  );
+  const run = { nodes: 4, consistent: false, seconds: 4, with: ["contexts", "loss", "crash"] };
+  const sent = { reads: 0, writes: 0 };
+  const hasSplitBoth = () => splits.every(({ mock }) => mock.calls.length > 0);
+  for (let seed = 1; seed <= 12 && !hasSplitBoth(); seed++) {
+    const { reads, writes } = (await runSeed({ seed, ...run })).cluster.monitor.multiKeyBatches;
+    sent.reads += reads;
+    sent.writes += writes;
+  }
+  expect(hasSplitBoth()).toBe(true);
+  expect(Math.min(sent.reads, sent.writes)).toBeGreaterThan(0);
+  vi.restoreAllMocks();
+});
