@@ -1,12 +1,14 @@
 /**
  * Groups form on one node, and the groups of several nodes refuse each other's locks. So transactions
  * on contended keys all go to one node for each bucket: the leader of its empty key. The leaders of
- * their primaries would differ. Other transactions stay, because a forwarded one has an unknown outcome
- * if that node fails.
+ * their primaries would differ. A slow or remote node forwards every transaction, because it would hold
+ * the locks for several long round trips. Other transactions stay, because a forwarded one has an
+ * unknown outcome if that node fails.
  */
 
 import { setBounded } from "../base/bounded-map.ts";
 import { allowsTakeover, type Failed, failed } from "../base/failure.ts";
+import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { keyOf } from "../base/key.ts";
 import { requestsMax } from "../base/limits.ts";
@@ -15,7 +17,7 @@ import { isReadOnly, type Result } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import type { CoordinatorDeps } from "../requests/pending-request.ts";
-import { consistentBucketsOf, homeOwnersOf } from "../ring/consistent-buckets.ts";
+import { consistentBucketsOf, homeOwnersOf, servingDcOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import { keysHeldFailure, type Transaction } from "./transaction.ts";
 
@@ -50,6 +52,8 @@ export class Forwarding {
     RequestId,
     { transaction: Transaction; leader: NodeId; isCloseReported?: true }
   >();
+  /** The transactions that wait for the reply to a probe of their leader. */
+  readonly #probing = new Map<Transaction, NodeId>();
   #nextCloseCheckAt: Millis = 0;
 
   constructor(deps: ForwardingDeps, runLocally: (transaction: Transaction) => void) {
@@ -58,7 +62,7 @@ export class Forwarding {
   }
 
   get isDrained(): boolean {
-    return this.#pending.size === 0;
+    return this.#pending.size + this.#probing.size === 0;
   }
 
   onContention(now: Millis, names: readonly string[]): void {
@@ -77,14 +81,25 @@ export class Forwarding {
       ? this.#otherLeaderOf(transaction)
       : undefined;
     if (leader === undefined) return false;
+    if (this.#send(now, transaction, leader)) return true;
+    const { probes } = this.#deps;
+    const waits = this.#isSlowOrRemote(transaction);
+    if (waits) this.#probing.set(transaction, leader);
+    transaction.isForwarded = waits;
+    probes.probe(now, leader, (later) => {
+      if (!waits || !this.#probing.delete(transaction)) return;
+      if (!probes.isUsable(leader) || !this.#send(later, transaction, leader))
+        this.#runLocally(transaction);
+    });
+    probes.watch(now, leader);
+    return waits;
+  }
+
+  #send(now: Millis, transaction: Transaction, leader: NodeId): boolean {
     const { probes, peerClocks, effects, started } = this.#deps;
     // Without a recent reply, the leader may be frozen.
     const receiver = probes.startedOf(now, leader);
-    if (receiver === undefined) {
-      probes.probe(now, leader, () => {});
-      probes.watch(now, leader);
-      return false;
-    }
+    if (receiver === undefined || !hasTimeToForward(now, transaction)) return false;
     const request = this.#deps.nextRequestId();
     for (const name of transaction.names) {
       const contention = this.#contended.get(name);
@@ -136,7 +151,13 @@ export class Forwarding {
   }
 
   tick(now: Millis): void {
-    const { liveness, probes } = this.#deps;
+    const { liveness, probes, health } = this.#deps;
+    for (const [transaction, leader] of this.#probing) {
+      probes.watch(now, leader);
+      if (health.isResponsive(leader) && hasTimeToForward(now, transaction)) continue;
+      this.#probing.delete(transaction);
+      this.#runLocally(transaction);
+    }
     for (const [name, { endsAt }] of this.#contended)
       if (now >= endsAt) this.#contended.delete(name);
     for (const [request, { transaction, leader }] of this.#pending) {
@@ -150,15 +171,26 @@ export class Forwarding {
 
   #shouldForward(now: Millis, transaction: Transaction): boolean {
     const { names, command, isForwarded, arrivedAt } = transaction;
-    if (isForwarded || !names.some((name) => this.#contended.has(name))) return false;
+    const isContended = names.some((name) => this.#contended.has(name));
+    if (isForwarded || !(isContended || this.#isSlowOrRemote(transaction))) return false;
     if (!supports(this.#deps.ring().state, "groupCommit")) return false;
     // Other writes are checked against their send time, and would count as late after a wait here.
     const mayHaveWaited = command.redis !== undefined || isReadOnly(command);
     return (
       (mayHaveWaited || now === arrivedAt) &&
-      command.deadlineMs - (now - arrivedAt) >= forwardedTimeoutMsMin &&
-      this.#pending.size < requestsMax
+      hasTimeToForward(now, transaction) &&
+      this.#pending.size + this.#probing.size < requestsMax
     );
+  }
+
+  #isSlowOrRemote({ command: { key } }: Transaction): boolean {
+    const { self, health } = this.#deps;
+    const ring = this.#deps.ring();
+    const home = consistentBucketsOf(ring.state).get(key.bucket)?.home;
+    if (home === undefined) return false;
+    if (repliesLate(health, self, "memory")) return true;
+    const dc = ring.dcOf(self);
+    return dc !== home && dc !== servingDcOf(ring, ring.owners(ring.partitionOf(key)), home);
   }
 
   #otherLeaderOf({ command: { key } }: Transaction): NodeId | undefined {
@@ -170,4 +202,8 @@ export class Forwarding {
     const leader = probes.firstUsable(homeOwnersOf(ring, partition, home)) ?? self;
     return leader !== self && health.isResponsive(leader) ? leader : undefined;
   }
+}
+
+function hasTimeToForward(now: Millis, { command, arrivedAt }: Transaction): boolean {
+  return command.deadlineMs - (now - arrivedAt) >= forwardedTimeoutMsMin;
 }

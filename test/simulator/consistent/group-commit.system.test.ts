@@ -426,3 +426,28 @@ test("a script on contended keys is forwarded, so that one queue predicts its wa
   expect((await cluster.settle(send(cluster, origin, script(["a", "b"])))).outcome).toBe("ok");
   expect(forwardedCount).toBe(1);
 });
+
+async function startWithRemoteNode() {
+  const scenario = await Scenario.start({ nodes: 4, dcOf: (id) => (id === 4 ? "far" : "dc1") });
+  scenario.name = "locks/";
+  await scenario.cluster.run(2_000);
+  return { cluster: scenario.cluster, leader: scenario.owners[0] };
+}
+
+test("a remote node takes no lock itself, even for its first transaction", async () => {
+  const { cluster } = await startWithRemoteNode();
+  const kinds: string[] = [];
+  cluster.intercept = (from, _to, message) => {
+    if (from === 4 && message.kind === "forward") kinds.push(message.command.kind);
+    return false;
+  };
+  expect((await cluster.settle(send(cluster, 4, increments(["a", "b"])))).outcome).toBe("ok");
+  expect(kinds).toEqual(["atomic"]);
+});
+
+test("a remote node's transaction commits although the leader has just become silent", async () => {
+  const { cluster, leader } = await startWithRemoteNode();
+  cluster.intercept = (from, to) => from === leader || to === leader;
+  expect((await cluster.settle(send(cluster, 4, increments(["a", "b"])))).outcome).toBe("ok");
+  expect(await stateOf(cluster, "b", 4)).toMatchObject({ value: "1" });
+});
