@@ -92,3 +92,9 @@ assert(
   siblingsMax * (valueBytesMax + 256) + keyBytesMax < frameBytesMax,
   "one key with all its siblings must fit in one frame",
 );
+
+/**
+ * A transaction's locks or reads that are sent together share this size of values. Larger values
+ * follow, if their total is within the limit on old values.
+ */
+export const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;

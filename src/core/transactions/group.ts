@@ -16,7 +16,7 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import { deadlineMsMin, transactionLimits } from "../base/limits.ts";
+import { concurrentValueBytesMax, deadlineMsMin, transactionLimits } from "../base/limits.ts";
 import { staleLockMs, versionsPerLock } from "../consistent/lock-steps.ts";
 import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
@@ -106,11 +106,6 @@ const retryMs = 25;
 const skipsMax = 3;
 /** After a step has taken this long, only the transactions that use its key go on waiting for it. */
 const stallMs = 1_000;
-/**
- * A lock rewrites and returns its key's value. Locks that are sent together share this size. Larger
- * values follow, if their total is within the limit on old values.
- */
-const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;
 
 export class Group {
   readonly #deps: GroupDeps;

@@ -6,7 +6,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
-import { deadlineMsMin, transactionLimits } from "../base/limits.ts";
+import { concurrentValueBytesMax, deadlineMsMin } from "../base/limits.ts";
 import type { AtomicCommand, Result, ResultOf } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
@@ -31,8 +31,6 @@ export type ReadCallback = (result: Result | undefined) => void;
 
 /** The first pass counts too. */
 const changedPassesMax = 3;
-/** Reads that are sent together share this size. Larger values follow, if their total is within the limit. */
-const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;
 const retryMs = 25;
 
 export class ReadTransaction {
