@@ -348,7 +348,7 @@ export class CallDispatcher {
     }
     const connectFailure = this.#connections.describeFailures();
     if (connectFailure === undefined && this.#hotKeys.isWaiting(call)) {
-      const problem = "too many transactions of this client are waiting for the same key";
+      const problem = "too many transactions of this client use the same key or have large values";
       return new ClusterError("OVERLOADED", `${problem}; retry later, or raise timeoutMs`);
     }
     return callTimeoutError(call, connectFailure);

@@ -1,12 +1,18 @@
 /**
  * Limits the transactions of one client that are in flight on each key. They can wait at their node for
- * seconds, and would otherwise fill the connections and delay the calls on all other keys.
+ * seconds, and would otherwise fill the connections and delay the calls on all other keys. Those with large
+ * values also count against one common key, by their size.
  */
 import { toMapKey } from "../core/base/key.ts";
+import { valueBytesIn } from "../core/updates/atomic.ts";
 import type { Call } from "./call.ts";
 import { inFlightMax } from "./request-window.ts";
 
 const transactionsPerKeyMax = 0.4 * inFlightMax;
+/** Values of this size count as one transaction, which allows about 6 MiB. */
+const bytesPerTransaction = 16 << 10;
+/** No key has this name. */
+const largeValuesName = "";
 
 interface KeyUse {
   admittedCount: number;
@@ -18,7 +24,8 @@ export class HotKeyLimit {
   readonly #start: (call: Call) => void;
   /** By the result of `toMapKey`. */
   readonly #keys = new Map<string, KeyUse>();
-  readonly #admitted = new Map<Call, ReadonlySet<string>>();
+  /** What each call has added to `admittedCount`, by key. */
+  readonly #admitted = new Map<Call, ReadonlyMap<string, number>>();
   readonly #waiting = new Map<Call, Set<Call>>();
 
   /** `start` gets each call that is admitted after a wait. */
@@ -34,33 +41,36 @@ export class HotKeyLimit {
   admit(call: Call): boolean {
     const { command } = call.request;
     if (command.kind !== "atomic") return true;
-    const names = new Set(command.operations.map(({ key }) => toMapKey(key)));
-    for (const name of names) {
+    const counts = new Map<string, number>();
+    for (const { key } of command.operations) counts.set(toMapKey(key), 1);
+    const size = Math.floor(valueBytesIn(command.operations) / bytesPerTransaction);
+    if (size > 0) counts.set(largeValuesName, size);
+    for (const name of counts.keys()) {
       const use = this.#keys.get(name);
-      if (use?.admittedCount !== transactionsPerKeyMax) continue;
+      if (use === undefined || use.admittedCount < transactionsPerKeyMax) continue;
       use.waiting ??= new Set();
       this.#waiting.set(call, use.waiting.add(call));
       return false;
     }
-    for (const name of names) {
+    for (const [name, count] of counts) {
       const use = this.#keys.get(name);
-      if (use === undefined) this.#keys.set(name, { admittedCount: 1, waiting: undefined });
-      else use.admittedCount += 1;
+      if (use === undefined) this.#keys.set(name, { admittedCount: count, waiting: undefined });
+      else use.admittedCount += count;
     }
-    this.#admitted.set(call, names);
+    this.#admitted.set(call, counts);
     return true;
   }
 
   delete(call: Call): void {
     if (call.request.command.kind !== "atomic") return;
-    const names = this.#admitted.get(call) ?? [];
+    const counts = this.#admitted.get(call) ?? [];
     this.#admitted.delete(call);
     this.#stopWaiting(call);
-    for (const name of names) this.#keys.get(name)!.admittedCount -= 1;
-    for (const name of names) {
+    for (const [name, count] of counts) this.#keys.get(name)!.admittedCount -= count;
+    for (const [name] of counts) {
       const use = this.#keys.get(name)!;
       for (const next of use.waiting ?? []) {
-        if (use.admittedCount === transactionsPerKeyMax) break;
+        if (use.admittedCount >= transactionsPerKeyMax) break;
         this.#stopWaiting(next);
         if (this.admit(next)) this.#start(next);
       }

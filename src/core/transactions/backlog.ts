@@ -1,5 +1,5 @@
 /**
- * The transactions that wait for one key, or for the node's limit on running keys. It predicts their
+ * The transactions that wait for one key, or for a `RunningLimit`. It predicts their
  * waits from the recent turns. A turn is one group of the key, or one pass through the limit.
  */
 

@@ -9,16 +9,16 @@ import type { Millis } from "../base/ids.ts";
 import { groupKeysMax, requestsMax, transactionLimits } from "../base/limits.ts";
 import { Backlog } from "./backlog.ts";
 import { Group, type GroupDeps, type GroupScheduler } from "./group.ts";
+import { costOf, hasLargeValues, RunningLimit } from "./running-limit.ts";
 import { byArrival, keysHeldFailure, type Transaction } from "./transaction.ts";
 
 interface Running {
   readonly startedAt: Millis;
-  readonly keyCount: number;
+  readonly limit: RunningLimit;
+  readonly cost: number;
   reserved: readonly string[];
 }
 
-/** Leaders do not shed steps, so this limits the load that one node can put on them. */
-const runningKeysMax = 1_024;
 /** Limits the time for which a group's evaluation blocks the event loop. */
 const groupOperationsMax = 4_096;
 /** A search of a key's backlog ends after this many transactions that cannot run. */
@@ -40,12 +40,9 @@ export class Scheduler implements GroupScheduler {
   readonly #stalled = new Set<string>();
   /** The keys for which a transaction may have become able to start. */
   readonly #changed = new Set<string>();
-  /** The transactions that wait only for `runningKeysMax`. */
-  #ready = new Backlog();
+  /** Transactions with large values have their own limit, so that the others never queue behind them. */
+  readonly #limits = [new RunningLimit(), new RunningLimit()] as const;
   #waitingBytes = 0;
-  #runningKeyCount = 0;
-  /** The keys of the groups that have ended in the current turn of `#ready`. */
-  #endedKeyCount = 0;
 
   constructor(deps: GroupDeps) {
     this.#deps = deps;
@@ -55,22 +52,22 @@ export class Scheduler implements GroupScheduler {
     return this.#waiting.size + this.#running.size === 0;
   }
 
-  /** True while transactions wait for the limit on running keys. */
-  get isSaturated(): boolean {
-    return this.#ready.size > 0;
+  /** True while transactions of this size wait for their limit. */
+  isSaturatedFor(transaction: Transaction): boolean {
+    return this.#limitOf(transaction).ready.size > 0;
   }
 
   add(transaction: Transaction): void {
     const isReady = this.#mayTakeKeys(transaction, transaction);
-    if (isReady && this.#ready.size === 0 && this.#hasRoomFor(transaction)) {
-      this.#start([transaction], transaction.names.length);
+    if (isReady && !this.isSaturatedFor(transaction) && this.#hasRoomFor(transaction)) {
+      this.#start(transaction, [transaction], transaction.names.length);
       return;
     }
     const refusal = this.#checkWait(transaction, isReady);
     if (refusal !== undefined) transaction.answer(refusal);
     else {
       this.#enqueue(transaction);
-      if (isReady) this.#markReady(transaction);
+      if (isReady) this.#limitOf(transaction).markReady(transaction);
     }
   }
 
@@ -78,22 +75,25 @@ export class Scheduler implements GroupScheduler {
   advance(): void {
     do {
       if (this.#changed.size > 0) this.#findReady();
-      while (this.#ready.size > 0) {
-        const first = this.#ready.first!;
-        if (!this.#hasRoomFor(first)) break;
-        if (!this.#mayTakeKeys(first, first)) {
-          this.#ready.delete(first);
-          this.#markChanged(first.names);
-        } else if (!this.#failIfOutOfTime(first)) this.#startGroupOf(first);
-      }
+      for (const { ready } of this.#limits) this.#startReady(ready);
     } while (this.#changed.size > 0);
+  }
+
+  #startReady(ready: Backlog): void {
+    while (ready.size > 0) {
+      const first = ready.first!;
+      if (!this.#hasRoomFor(first)) return;
+      if (!this.#mayTakeKeys(first, first)) {
+        ready.delete(first);
+        this.#markChanged(first.names);
+      } else if (!this.#failIfOutOfTime(first)) this.#startGroupOf(first);
+    }
   }
 
   tick(now: Millis): void {
     for (const group of this.#running.keys()) group.tick(now);
     for (const one of this.#waiting) if (now >= one.lockDeadlineAt) this.#failIfOutOfTime(one);
-    if (this.#endedKeyCount > 0 && this.#waiting.size === 0)
-      [this.#ready, this.#endedKeyCount] = [new Backlog(), 0];
+    if (this.#waiting.size === 0) for (const limit of this.#limits) limit.forgetTurns();
   }
 
   requeue(member: Transaction): void {
@@ -124,19 +124,16 @@ export class Scheduler implements GroupScheduler {
   }
 
   onEnd(group: Group): void {
-    const { keyCount, startedAt } = this.#running.get(group)!;
+    const { limit, cost, startedAt } = this.#running.get(group)!;
     this.release(group, []);
     this.#running.delete(group);
-    this.#runningKeyCount -= keyCount;
-    if (this.#ready.size > 0) this.#endedKeyCount += keyCount;
-    if (this.#endedKeyCount <= runningKeysMax) return;
-    this.#endedKeyCount -= runningKeysMax;
-    this.#ready.recordTurn(this.#deps.now() - startedAt);
+    limit.onEnd(cost, this.#deps.now() - startedAt);
   }
 
   #checkWait(transaction: Transaction, isReady: boolean): Failed | undefined {
     const now = this.#deps.now();
-    let longest = this.#ready.size;
+    const { ready } = this.#limitOf(transaction);
+    let longest = ready.size;
     for (const name of isReady ? [] : transaction.names) {
       const backlog = this.#backlogs.get(name);
       if (backlog?.isTooLongFor(now, transaction)) return backlogFailure(backlog, transaction);
@@ -145,9 +142,7 @@ export class Scheduler implements GroupScheduler {
     const isFull =
       (this.#waitingBytes >= waitingBytesMax && transaction.valueBytes > smallValueBytesMax) ||
       this.#waiting.size >= (longest > shortBacklogMax ? 1 : 2) * requestsMax;
-    return isFull || this.#ready.isTooLongFor(now, transaction)
-      ? this.#overloadedError()
-      : undefined;
+    return isFull || ready.isTooLongFor(now, transaction) ? this.#overloadedError() : undefined;
   }
 
   #enqueue(transaction: Transaction): void {
@@ -168,7 +163,7 @@ export class Scheduler implements GroupScheduler {
   #dequeue(transaction: Transaction): void {
     this.#waiting.delete(transaction);
     this.#waitingBytes -= transaction.valueBytes;
-    this.#ready.delete(transaction);
+    this.#limitOf(transaction).ready.delete(transaction);
     for (const name of transaction.names) this.#backlogs.get(name)!.delete(transaction);
     this.#markChanged(transaction.names);
   }
@@ -177,8 +172,8 @@ export class Scheduler implements GroupScheduler {
     for (const name of names) this.#changed.add(name);
   }
 
-  #markReady(transaction: Transaction): void {
-    this.#ready.add(transaction, transaction.names.length / runningKeysMax);
+  #limitOf(transaction: Transaction): RunningLimit {
+    return this.#limits[hasLargeValues(transaction) ? 1 : 0];
   }
 
   /** Finds the oldest transaction that can start on each changed key, and forgets the idle keys. */
@@ -192,16 +187,17 @@ export class Scheduler implements GroupScheduler {
       }
       let passedCount = 0;
       for (const transaction of backlog.oldestFirst()) {
-        const isReady = this.#ready.has(transaction) || this.#mayTakeKeys(transaction, transaction);
-        if (isReady) this.#markReady(transaction);
+        const limit = this.#limitOf(transaction);
+        const isReady = limit.ready.has(transaction) || this.#mayTakeKeys(transaction, transaction);
+        if (isReady) limit.markReady(transaction);
         if (isReady || ++passedCount === passedMax) break;
       }
     }
     this.#changed.clear();
   }
 
-  #hasRoomFor({ names }: Transaction): boolean {
-    return this.#runningKeyCount + names.length <= runningKeysMax;
+  #hasRoomFor(transaction: Transaction): boolean {
+    return costOf(transaction) <= this.#limitOf(transaction).freeCost;
   }
 
   /**
@@ -234,13 +230,14 @@ export class Scheduler implements GroupScheduler {
 
   #failIfOutOfTime(transaction: Transaction): boolean {
     const now = this.#deps.now();
+    const limit = this.#limitOf(transaction);
     const isOutOfTime =
       now >= transaction.lockDeadlineAt ||
-      this.#ready.shouldSkip(now, transaction) ||
+      limit.ready.shouldSkip(now, transaction) ||
       transaction.names.some((name) => this.#backlogs.get(name)!.shouldSkip(now, transaction));
     if (!isOutOfTime) return false;
-    const isNodeBusy = this.#runningKeyCount > runningKeysMax / 2 && this.#ready.has(transaction);
-    if (isNodeBusy) this.#ready.recordTimeout();
+    const isNodeBusy = limit.delays(transaction);
+    if (isNodeBusy) limit.ready.recordTimeout();
     else for (const name of transaction.names) this.#backlogs.get(name)!.recordTimeout();
     this.#dequeue(transaction);
     transaction.answer(isNodeBusy ? this.#overloadedError() : keysHeldFailure(transaction));
@@ -251,7 +248,7 @@ export class Scheduler implements GroupScheduler {
   #startGroupOf(first: Transaction): void {
     const [members, names] = [[first], new Set(first.names)];
     const stalled = this.#stalledNamesOf(first);
-    const keysMax = Math.min(groupKeysMaxOf(first), runningKeysMax - this.#runningKeyCount);
+    const keysMax = Math.min(groupKeysMaxOf(first), this.#limitOf(first).freeCost);
     let { groupSizeMax, operationCount } = first;
     const fits = (other: Transaction): boolean =>
       members.length < other.groupSizeMax &&
@@ -276,18 +273,25 @@ export class Scheduler implements GroupScheduler {
         }
       }
     }
-    this.#start(members.sort(byArrival), names.size, stalled.length > 0 ? stalled : [...names]);
+    this.#start(
+      first,
+      members.sort(byArrival),
+      names.size,
+      stalled.length > 0 ? stalled : [...names],
+    );
   }
 
   #start(
+    first: Transaction,
     members: readonly Transaction[],
     keyCount: number,
-    reserved = this.#namesToReserve(members[0]!),
+    reserved = this.#namesToReserve(first),
   ): void {
     const group = new Group(this.#deps, this, members);
     for (const name of reserved) this.#reserved.add(name);
-    this.#running.set(group, { startedAt: this.#deps.now(), keyCount, reserved });
-    this.#runningKeyCount += keyCount;
+    const [limit, cost] = [this.#limitOf(first), Math.max(keyCount, costOf(first))];
+    this.#running.set(group, { startedAt: this.#deps.now(), limit, cost, reserved });
+    limit.onStart(cost);
     group.start();
   }
 

@@ -94,12 +94,11 @@ export class Transactions {
   onForward(command: AtomicCommand, answer: ResultCallback): void {
     const refusal = this.#validate(command);
     if (refusal !== undefined) answer(refusal);
-    else if (this.#scheduler.isSaturated)
-      answer(failed("OVERLOADED", "the node runs too many transactions"));
     else {
       const transaction = this.#newTransaction(command, answer);
       transaction.isForwarded = true;
-      this.#scheduler.add(transaction);
+      if (!this.#scheduler.isSaturatedFor(transaction)) this.#scheduler.add(transaction);
+      else transaction.answer(failed("OVERLOADED", "the node runs too many transactions"));
     }
   }
 

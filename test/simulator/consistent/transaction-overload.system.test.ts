@@ -15,6 +15,7 @@ import {
   script,
   send,
 } from "./transaction-load.ts";
+import { stepNameOf } from "./transaction-scenario.ts";
 
 const eightKeys = [..."abcdefgh"];
 const random = randomFrom(1);
@@ -184,6 +185,23 @@ test("waiting transactions hold at most 128 MiB of large values", async () => {
   expect(
     distinctOutcomes(await runCallers(cluster, { callers: 3, count: 3 }, () => atomic([set]))),
   ).toEqual(["ok"]);
+});
+
+test("a node runs 4 MiB of large values at a time, and small transactions pass them", async () => {
+  const cluster = await start(0, { groupsFirstOwners: true });
+  const value = Buffer.alloc(1 << 20);
+  const lockedKeys = new Set<string>();
+  cluster.intercept = (_from, _to, message) => {
+    if (stepNameOf(message) === "lock")
+      lockedKeys.add(Buffer.from(message.command.key.bytes).toString());
+    return message.kind === "forward";
+  };
+  const follower = cluster.ring.owners[0][1];
+  for (const key of eightKeys)
+    void send(cluster, follower, atomic([operation(key, { type: "set", value })]));
+  void send(cluster, follower, increments(["x"]));
+  await cluster.run(200);
+  expect([...lockedKeys].sort()).toEqual([..."abcdx"]);
 });
 
 /** Gives the first `count` of 99 keys a value that is too large to be locked with the others. */

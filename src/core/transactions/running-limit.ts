@@ -1,0 +1,59 @@
+/**
+ * Limits the transactions that a node runs at a time, because leaders do not shed steps. Their cost
+ * is counted in keys.
+ */
+
+import type { Millis } from "../base/ids.ts";
+import { Backlog } from "./backlog.ts";
+import type { Transaction } from "./transaction.ts";
+
+const costMax = 1_024;
+/** Values of this size cost as much as a key. */
+const bytesPerKey = 4 << 10;
+
+export function hasLargeValues({ names, valueBytes }: Transaction): boolean {
+  return valueBytes > names.length * bytesPerKey;
+}
+
+/** At most a quarter of the limit, so that one transaction that waits for a lock blocks no other. */
+export function costOf({ names, valueBytes }: Transaction): number {
+  return Math.max(names.length, Math.min(costMax / 4, Math.ceil(valueBytes / bytesPerKey)));
+}
+
+export class RunningLimit {
+  /** The transactions that wait only for this limit. */
+  ready = new Backlog();
+  #runningCost = 0;
+  /** The cost of the groups that have ended in the current turn of `ready`. */
+  #endedCost = 0;
+
+  get freeCost(): number {
+    return costMax - this.#runningCost;
+  }
+
+  /** True if the transaction waits because the node is busy, and not because its keys are. */
+  delays(transaction: Transaction): boolean {
+    return this.#runningCost > costMax / 2 && this.ready.has(transaction);
+  }
+
+  markReady(transaction: Transaction): void {
+    this.ready.add(transaction, costOf(transaction) / costMax);
+  }
+
+  onStart(cost: number): void {
+    this.#runningCost += cost;
+  }
+
+  onEnd(cost: number, durationMs: Millis): void {
+    this.#runningCost -= cost;
+    if (this.ready.size > 0) this.#endedCost += cost;
+    if (this.#endedCost <= costMax) return;
+    this.#endedCost -= costMax;
+    this.ready.recordTurn(durationMs);
+  }
+
+  /** Call when no transaction waits. The turns of a past overload do not predict the next one. */
+  forgetTurns(): void {
+    if (this.#endedCost > 0) [this.ready, this.#endedCost] = [new Backlog(), 0];
+  }
+}
