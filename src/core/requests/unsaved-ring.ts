@@ -18,7 +18,10 @@ export function checkUnsavedRing(
 ): Failed | undefined {
   if (!isKeyCommand(command)) return undefined;
   const { bucket } = command.key;
-  if (consistentBucketsOf(installed.state).has(bucket)) return undefined;
+  const isConsistent = consistentBucketsOf(installed.state).has(bucket);
+  // After a drop, a put that was forwarded as a consistent set would replace its siblings.
+  const hasOtherKind = isConsistent !== consistentBucketsOf(unsaved).has(bucket);
+  if (isConsistent && !hasOtherKind) return undefined;
   const isStalled = health.causeOf(installed.self) === "stalled-disk";
   // A strict read counts no reply from a newer epoch.
   const wouldTimeOut = isStalled && command.kind === "get" && command.strict && !command.atOwner;
@@ -29,7 +32,7 @@ export function checkUnsavedRing(
     command.update.kind === "increment" &&
     isLwwIn(installed.state) &&
     !isLwwIn(unsaved);
-  if (!wouldTimeOut && !wouldRefuse && !consistentBucketsOf(unsaved).has(bucket)) return undefined;
+  if (!wouldTimeOut && !wouldRefuse && !hasOtherKind) return undefined;
   const problem = `node ${installed.self} is waiting for its disk to save the latest ring`;
   return failed("NOT_READY", `${problem}; retry on another node`);
 }

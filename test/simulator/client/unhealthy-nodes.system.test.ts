@@ -263,6 +263,20 @@ test("a node that cannot save a ring does not refuse increments for a former res
     await s.settle(changed);
   }));
 
+test("a node that cannot save the drop of a consistent bucket does not replace its new siblings", () =>
+  runInBucket("consistent", options, async (s) => {
+    const [stalled, healthy] = s.ownersOf("k");
+    const client = await s.network.connect({ routing: "any" }, [healthy]);
+    const other = await s.network.connect({ routing: "any" }, [stalled]);
+    s.cluster.setSyncDelay(stalled, Number.POSITIVE_INFINITY);
+    await s.cluster.run(5_000);
+    await s.settle(client.dropBucket("consistent"));
+    await s.settle(client.bucket("consistent").put("k", "first"));
+    await s.settle(Promise.allSettled([other.bucket("consistent").put("k", "second")]));
+    const { values } = await s.settle(client.bucket("consistent").get("k"));
+    expect(values.map((value) => Buffer.from(value).toString())).toContain("first");
+  }));
+
 test("no node is passed over when all are slow", () =>
   runInBucket("consistent", options, async (s) => {
     const stop = startLoad(s, [await s.via([1, 2, 3])], increment);
