@@ -484,6 +484,10 @@ export class Leader {
     for (const [index, task] of tasks.entries()) task.mayBeApplied = outcome.hasChanged[index]!;
     elections.onWriteStarted(partition);
     let isCommitted = false;
+    // Owners that accept in the first ring do so before a later move fences them, so it copies the write.
+    const firstRing = ring();
+    const hasMajority = (round: Round): boolean =>
+      round.hasMajority(ring()) || (firstRing !== ring() && round.hasMajority(firstRing));
     rounds.start(now, {
       request: {
         kind: "write",
@@ -498,7 +502,7 @@ export class Leader {
       deadlineAt: latestDeadlineOf(tasks),
       isDone: (at, round) => {
         if (mayBeRefusedByAll(at, round, (node) => liveness.isLive(node))) return undefined;
-        if (!isCommitted && round.hasMajority(ring())) {
+        if (!isCommitted && hasMajority(round)) {
           isCommitted = true;
           this.#answer(at, batch, outcome);
         }

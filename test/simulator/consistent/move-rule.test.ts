@@ -72,6 +72,29 @@ test("the fence of a second move waits for the write of a leader that the first 
   expect(await scenario.settle(write)).toMatchObject({ outcome: "ok", result: 2 });
 });
 
+test("a write that its owners accepted before a move began needs no pending owner", async () => {
+  const scenario = await start("aaa");
+  const { cluster } = scenario;
+  const [leader, leaver, other] = scenario.owners;
+  await scenario.call(leader, set(1));
+  const held: (() => void)[] = [];
+  cluster.intercept = (from, to, { kind }, deliver) => {
+    if (kind !== "ballot-replies" || to !== leader) return kind === "filled";
+    if (from === leaver) held.push(deliver);
+    return true;
+  };
+  const write = scenario.recorder.send(leader, scenario.name, increment, 5_000);
+  await cluster.run(100);
+  const accepted = held.splice(0);
+  await cluster.admin(other, "leave", { node: leaver });
+  await cluster.run(50);
+  for (const deliver of accepted) deliver();
+  expect(await scenario.settle(write)).toMatchObject({ outcome: "ok", result: 2 });
+  cluster.intercept = () => false;
+  expect(await cluster.pollUntil(() => cluster.ring.moves.length === 0, 20_000)).toBe(true);
+  expect(await scenario.call(other, get)).toMatchObject({ outcome: "ok", result: 2 });
+});
+
 test("an election does not wait for a former owner that has left but still runs", async () => {
   const scenario = await start("aaaa");
   const { cluster } = scenario;
