@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Command } from "../../src/core/commands.ts";
 import { SimCluster } from "./cluster.ts";
-import { convergedValues, get, put } from "./scenario-steps.ts";
+import { convergedValues, get, put, putCommand } from "./scenario-steps.ts";
 import { keyFrom } from "./workload.ts";
 
 interface Hints {
@@ -54,6 +54,24 @@ test("isolating a node at the end of its leave loses no acknowledged write", asy
     expect(cluster.monitor.violations).toEqual([]);
   }
   expect(leftWhileIsolated).toBeGreaterThan(0);
+});
+
+test("during a move, a write does not wait for a leaving fallback node that has refused it", async () => {
+  const cluster = await startLeave();
+  await cluster.runUntil(() => !cluster.ringOf(1).owners.flat().includes(4));
+  cluster.intercept = (_from, _to, { kind }) => kind === "filled";
+  await cluster.admin(1, "leave", { node: 3 });
+  await cluster.run(500);
+  cluster.crash(2);
+  await cluster.run(3_000);
+  const start = cluster.timeline.now;
+  const results = await cluster.settle(
+    Promise.all(names.map((key) => cluster.request(1, putCommand(cluster, key, "v")))),
+  );
+  expect(results).toContainEqual(
+    expect.objectContaining({ message: expect.stringMatching(/no other replica.*not-owner/) }),
+  );
+  expect(cluster.timeline.now - start).toBeLessThan(500);
 });
 
 const names = Array.from({ length: 40 }, (_, i) => `key ${i}`);

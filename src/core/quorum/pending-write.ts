@@ -49,8 +49,10 @@ export abstract class PendingWrite extends PendingBatch {
     if (write !== undefined && write.state !== "acked") {
       this.trace?.add(now, from, refusalOf(reply) ?? "durable");
       if (reply.outcome === "stored") write.state = "acked";
-      // During a move, either node may be an epoch behind. A resend or a reroute then follows.
-      else if (reply.outcome !== "not-owner" || !this.isMoving) this.markFailed(write);
+      // During a move, either node may be an epoch behind. A resend or a reroute then follows, but
+      // not for a fallback node, which refuses because it is leaving.
+      else if (reply.outcome !== "not-owner" || !this.isMoving || !write.isReplica)
+        this.markFailed(write);
     }
     this.checkProgress(now);
   }
