@@ -124,13 +124,17 @@ export class Circumstances {
       ...ring.moves.filter(({ partition }) => partitions.includes(partition)).map(({ to }) => to),
     ];
     const home = ring.buckets.find(({ name }) => name === bucket?.name)?.consistency?.home;
+    // Such a node can be removed at any time, so a hint on it would not be a copy.
+    const isAboutToLeave = (node: NodeId): boolean =>
+      ring.members.some(({ id, state }) => id === node && state === "leaving") &&
+      !ring.owners.some((row) => row.includes(node));
     const quorums = rows.flatMap((row) => {
       const dcs = [...new Set(row.map(dcOf))];
       return (dcs.includes(home) ? [home] : dcs).map((dc): Quorum => {
         const owners = row.filter((id) => dcOf(id) === dc);
         const nodes =
           this.isSloppy && ring.moves.length === 0
-            ? currentMemberIds(ring).filter((id) => dcOf(id) === dc)
+            ? currentMemberIds(ring).filter((id) => dcOf(id) === dc && !isAboutToLeave(id))
             : owners;
         const majority = ((bucket?.isConsistent ? owners.length : ring.n) >> 1) + 1;
         return { nodes, size: Math.min(owners.length, majority) };
