@@ -113,7 +113,10 @@ function halfSurvives(seed: number): CrashOptions {
 function tornWrite({ disk, description, next }: CrashPoint<unknown>): MemoryDisk | undefined {
   const found = /^write (\S+) (\d+)\+(\d+)$/.exec(description);
   if (found === null || next === undefined) return undefined;
-  const path = disk.files().find((file) => file.endsWith(`/${found[1]}`));
+  // The journal has only base names, and a checkpoint uses the same names as its database.
+  const paths = disk.files().filter((file) => file.endsWith(`/${found[1]}`));
+  const hasChanged = (file: string) => Buffer.compare(disk.bytesOf(file), next.bytesOf(file)) !== 0;
+  const path = paths.length > 1 ? paths.find(hasChanged) : paths[0];
   if (path === undefined) return undefined;
   const at = Number(found[2]);
   const length = Math.floor(Number(found[3]) / 2);
