@@ -71,7 +71,9 @@ test("a peer answers a new member's read once it has installed the member's ring
   await cluster.start();
   await put(cluster, 1, "key", "value", { w: 3 });
   let reads = 0;
+  let hasReplied = false;
   cluster.intercept = (from, to, { kind }) => {
+    hasReplied ||= from === 3 && to === 4 && kind.startsWith("read");
     if (to !== 3) return false;
     // Only the first read arrives, and the ring follows it.
     if (from === 4 && kind.startsWith("read")) return ++reads > 1;
@@ -80,6 +82,7 @@ test("a peer answers a new member's read once it has installed the member's ring
   const id = await cluster.join(1);
   expect(cluster.coreOf(3).ring.isMember(id)).toBe(false);
   expect(await get(cluster, id, "key", 3)).toMatchObject({ values: ["value"], degraded: false });
+  expect(hasReplied).toBe(true);
 });
 
 test("reads of absent keys are not degraded while a new member awaits its hints", async () => {

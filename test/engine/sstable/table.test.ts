@@ -232,6 +232,19 @@ describe("a table that was just built", () => {
     expect(disk.files()).toEqual([]);
   });
 
+  test("deletes its partly written blob file when it is abandoned", () => {
+    const disk = newDisk();
+    const blobs = { valueBytesMin: 1024, compression: "none" } as const;
+    const writer = new TableWriter({ disk, path, number, format: { ...format, blobs } });
+    // The second value flushes the write buffer, which creates the file.
+    const value = new Uint8Array(256 << 10);
+    for (const key of ["a", "b"]) writer.add(text(key), 0, 1, value, 0, value.length, 1, 0, 0);
+    expect(disk.files()).toContain(path.replace(".sst", ".blob"));
+    writer.abandon();
+    expect(disk.files()).toEqual([]);
+    expect(disk.openFileCount).toBe(0);
+  });
+
   test("refuses keys out of order", () => {
     const disk = newDisk();
     expect(() => buildTable(disk, [entry("b"), entry("a")])).toThrow("table keys must ascend");

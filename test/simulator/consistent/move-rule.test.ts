@@ -201,6 +201,12 @@ test("a data centre that no longer serves a bucket refuses a request from an old
   );
   await cluster.pollUntil(() => cluster.ring.moves.length === 0, 20_000);
   await scenario.call(4, increment);
+  // Node 2 relays the first request to node 4. It cannot relay one that was already relayed.
+  expect(await scenario.call(3, get, 1_000)).toMatchObject({ outcome: "ok", result: 1 });
+  cluster.beforeEffect = (_node, effect) => {
+    if (effect.kind === "send" && effect.message.kind === "forward")
+      Object.assign(effect.message, { path: { isRelayed: true, refusedBy: [] } });
+  };
   await scenario.call(3, get, 1_000);
   scenario.drop(() => false);
   await scenario.call(4, increment);

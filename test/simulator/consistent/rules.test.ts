@@ -1,7 +1,9 @@
 /** One scenario per rule of the consistent protocol. Each fails if its rule is removed. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { BallotReply } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
+import { type Ballot, ballotAbove, noBallot } from "../../../src/core/versions/ballots.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { versionsAt } from "../inspect.ts";
 import { healthyNetwork } from "../network.ts";
@@ -45,6 +47,30 @@ test("promises survive a power cut", async () => {
   for (const id of others) await scenario.cluster.restart(id);
   await scenario.cluster.run(3_000);
   await expectFinalValue(scenario, a, 20);
+});
+
+test("an owner that loses power right after a promise refuses a lower ballot", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  const requestPromise = async (ballot: Ballot): Promise<BallotReply | undefined> => {
+    let reply: BallotReply | undefined;
+    scenario.drop((_from, _to, message) => {
+      if (message.kind === "ballot-replies") reply = message.replies[0];
+      return message.kind.startsWith("ballot-");
+    });
+    const requests = [{ kind: "promise", id: 1, partition: 0, ballot }] as const;
+    cluster.inject(2, { kind: "message", from: 1, message: { kind: "ballot-requests", requests } });
+    await cluster.runUntil(() => reply !== undefined);
+    return reply;
+  };
+  // No record has these ballots, so the owner can learn them only from its saved promises.
+  const lower = ballotAbove(noBallot, cluster.ring.epoch + 1, 1);
+  const higher = ballotAbove(lower, cluster.ring.epoch + 1, 1);
+  expect(await requestPromise(higher)).toMatchObject({ status: "ok" });
+  cluster.crash(2, 0);
+  await cluster.restart(2);
+  await cluster.run(3_000);
+  expect(await requestPromise(lower)).toMatchObject({ status: "fenced", promised: higher });
 });
 
 test("writes survive a power cut with durability os", async () => {
@@ -155,6 +181,10 @@ test("a rolled-back owner does not help a deposed leader", async () => {
   await cluster.run(20_000);
   dropEntries((_, to) => to === a);
   expect(await cluster.pollUntil(() => cluster.isRebuilt, 30_000)).toBe(true);
+  // After a peer's restart, the leader's first request reads a majority. Use another key for that
+  // read, because this key's newer record would end the term.
+  const otherKey = scenario.keyIn(cluster.coreOf(a).ring.partitionOf(keyNamed(scenario.name)));
+  await scenario.settle(scenario.recorder.send(a, otherKey, get, 4_000));
   expect(await scenario.call(a, set(30))).toMatchObject({ outcome: "ok" });
   await expectFinalValue(scenario, a, 30);
 });
