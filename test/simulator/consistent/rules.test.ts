@@ -119,9 +119,14 @@ test("an increment is not repeated after a lost reply", async () => {
   const scenario = await Scenario.start();
   const [a, b] = scenario.owners;
   await scenario.call(b, increment);
-  scenario.drop((from, _, { kind }) => from === a && /^(forward|probe)-reply$/.test(kind));
-  await scenario.call(b, increment);
-  await expectFinalValue(scenario, a, 2);
+  // The leader falls silent after the commit. While it answers pings, no other owner is tried.
+  let isSilent = false;
+  scenario.drop((from, _, { kind }) => {
+    isSilent ||= kind === "forward-reply";
+    return isSilent && from === a;
+  });
+  expect(await scenario.call(b, increment, 10_000)).toMatchObject({ outcome: "unknown" });
+  await expectFinalValue(scenario, b, 2);
 });
 
 test("a duplicated frame increments once", async () => {
