@@ -2,8 +2,7 @@
  * Runs tests against mutants (patches that introduce a bug) in a copy of the sources. All mutants
  * share one Vitest instance, which reloads only the patched files to save startup time.
  */
-import { spawn } from "node:child_process";
-import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createVitest } from "vitest/node";
@@ -23,8 +22,6 @@ const copiedPaths = [
   "README.md",
   "package.json",
 ];
-/** Time after which a test counts as hung. The tests normally take a few seconds. */
-const hangTimeoutMs = 20_000;
 
 /** Runs tests on the mutated sources without a build. */
 const testConfig = {
@@ -36,7 +33,6 @@ const testConfig = {
   hookTimeout: tierTimeouts.mutants.testMs,
   expect: { poll: { timeout: tierTimeouts.mutants.waitMs } },
 };
-const standaloneConfig = `export default ${JSON.stringify({ test: testConfig })};\n`;
 
 export class MutantRunner {
   #root;
@@ -65,37 +61,12 @@ export class MutantRunner {
   }
 
   /** Runs a test file, or only the test named `title`, up to the first failure. */
-  async run(test, { title, hangs }) {
-    if (hangs) return this.#runExpectingHang(test, title);
+  async run(test, title) {
     const vitest = await this.#open();
     vitest.resetGlobalTestNamePattern();
     if (title !== "") vitest.setGlobalTestNamePattern(patternOf(title));
     const all = await vitest.globTestSpecifications([test]);
     return toVerdict(await vitest.runTestSpecifications(all, false), all);
-  }
-
-  /** Runs a test in its own process group, so that it can be killed when it hangs. */
-  async #runExpectingHang(test, title) {
-    const program = join(this.#root, "node_modules", "vitest", "vitest.mjs");
-    writeFileSync(join(this.#directory, "vitest.config.mjs"), standaloneConfig);
-    const only = title === "" ? [] : ["--testNamePattern", patternOf(title).source];
-    const args = [program, "run", "--config", "vitest.config.mjs", ...only, test];
-    const child = spawn(process.execPath, args, {
-      cwd: this.#directory,
-      detached: true,
-      stdio: "ignore",
-    });
-    const ended = new Promise((resolve) => child.on("close", resolve));
-    let timer;
-    const timeout = new Promise((resolve) => {
-      timer = setTimeout(() => resolve("timeout"), hangTimeoutMs);
-    });
-    const outcome = await Promise.race([ended, timeout]);
-    clearTimeout(timer);
-    if (outcome === "timeout") process.kill(-child.pid, "SIGKILL");
-    const detail =
-      outcome === "timeout" ? "the test hung" : "the test exited but was expected to hang";
-    return { isKilled: outcome === "timeout", isFinal: true, title, detail };
   }
 
   async close() {

@@ -7,7 +7,6 @@ export interface Patch {
   /** "suite > test"; empty to run the whole file. */
   readonly title: string;
   readonly set: string;
-  readonly hangs: boolean;
   readonly touches: readonly string[];
 }
 

@@ -1,7 +1,6 @@
 /**
  * Reads and applies mutants. Each patch breaks one guarantee. Its header names the guarantee
  * (`Promise`), the test file and test that must fail (`Killer`, `Title`), and its group (`Set`).
- * The optional line `It hangs.` means that the test hangs instead of failing.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,7 +24,6 @@ export function readPatches() {
       killer: headerValue("Killer"),
       title: headerValue("Title"),
       set: headerValue("Set"),
-      hangs: head.includes("It hangs."),
       touches: [...text.matchAll(/^\+\+\+ b\/(.+)$/gm)].map(([, path]) => path),
     };
   });

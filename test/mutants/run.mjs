@@ -71,10 +71,10 @@ async function findKiller(runner, patch) {
   for (const { killer, title } of patch.title === "" || values.titles
     ? wholeFiles
     : [named, ...wholeFiles]) {
-    const verdict = await runner.run(killer, { title, hangs: patch.hangs });
+    const verdict = await runner.run(killer, title);
     first ??= verdict;
     if (verdict.isKilled) return { ...verdict, killer };
-    // A mutant that hangs or fails to load would do so in every test.
+    // A mutant that fails to load would do so in every test.
     if (verdict.isFinal) break;
   }
   return { ...first, killer: undefined };
