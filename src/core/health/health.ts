@@ -245,6 +245,9 @@ export class Health implements HealthView {
     const { cause } = this.delays;
     this.delays.tick(now, everyMs, cpuMs);
     this.#isOutdated ||= this.delays.cause !== cause;
+    // One ping a second can miss every short outage of a node that gets no requests during its hold-down.
+    for (const { id, cause } of this.#neighbours)
+      if (cause === "recovering" || cause === "flapping") this.onPingSent(id);
     for (const peer of this.#due) {
       if (!peer.isReplyDue || !this.#peers.has(peer.id)) this.#due.delete(peer);
       else {

@@ -277,6 +277,20 @@ test("a node that cannot save the drop of a consistent bucket does not replace i
     expect(values.map((value) => Buffer.from(value).toString())).toContain("first");
   }));
 
+test.each([0, 250, 500, 750])(
+  "idle peers notice a short outage during a hold-down (offset %i ms)",
+  (offsetMs) =>
+    runInBucket("lww", options, async (s) => {
+      for (const outageMs of [3_000, 1_300]) {
+        s.cluster.network.unreachable.add(3);
+        await s.cluster.run(outageMs);
+        s.cluster.network.unreachable.delete(3);
+        await s.cluster.run(3_000 + offsetMs);
+      }
+      expect(causesOf(s, 3)).toEqual(Array(3).fill("flapping"));
+    }),
+);
+
 test("no node is passed over when all are slow", () =>
   runInBucket("consistent", options, async (s) => {
     const stop = startLoad(s, [await s.via([1, 2, 3])], increment);
