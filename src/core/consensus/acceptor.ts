@@ -26,7 +26,7 @@ export interface AcceptorDeps extends NodeContext {
 export type AcceptorReply =
   | { readonly kind: "granted"; readonly accepted: AcceptedProposal | undefined }
   | { readonly kind: "rejected"; readonly by: Ballot };
-type ReplyCallback = (answer: AcceptorReply, now: Millis) => void;
+export type ReplyCallback = (answer: AcceptorReply, now: Millis) => void;
 
 const voteRecordName = "vote";
 
@@ -57,7 +57,13 @@ export class RingAcceptor {
   }
 
   /** Handles a prepare request or, if `state` is given, an accept request. */
-  vote(now: Millis, ballot: Ballot, state: RingState | undefined, done: ReplyCallback): void {
+  vote(
+    now: Millis,
+    ballot: Ballot,
+    state: RingState | undefined,
+    done: ReplyCallback,
+    onError?: () => void,
+  ): void {
     assert(this.#isLoaded, "an acceptor loads its saved vote before it votes");
     const vote = this.#currentVote();
     if (compareBallots(ballot, vote.promised) < 0) {
@@ -66,7 +72,7 @@ export class RingAcceptor {
     }
     const accepted = state === undefined ? vote.accepted : { ballot, state };
     const next = { ...vote, promised: ballot, accepted };
-    this.#saveVote(next, (later) => done({ kind: "granted", accepted }, later));
+    this.#saveVote(next, (later) => done({ kind: "granted", accepted }, later), onError);
   }
 
   /** Saves the vote that was recovered from the other voters (vote-recovery.ts). */

@@ -15,7 +15,7 @@ import { encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { withReplicaEpochs } from "../ring/replica-epochs.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
-import type { RingAcceptor } from "./acceptor.ts";
+import type { ReplyCallback, RingAcceptor } from "./acceptor.ts";
 import { type AcceptedProposal, compareBallots, latestAccepted } from "./vote.ts";
 
 export type ProposerMessage = Extract<EpochMessage, { kind: "promise" | "accepted" | "rejected" }>;
@@ -173,7 +173,7 @@ export class Proposer {
    */
   #reserveBallot(now: Millis, attempt: BallotAttempt): void {
     const { self, acceptor } = this.#deps;
-    acceptor.vote(now, attempt.ballot, undefined, (answer, later) => {
+    const onVote: ReplyCallback = (answer, later) => {
       if (this.#attempt !== attempt) return;
       if (answer.kind === "rejected") {
         this.#onRejected(later, attempt, answer.by);
@@ -182,7 +182,23 @@ export class Proposer {
       attempt.phase = "promising";
       this.#sendPhaseRequests(later, attempt);
       this.#onPromise(later, self, answer.accepted);
-    });
+    };
+    acceptor.vote(now, attempt.ballot, undefined, onVote, () =>
+      this.#onReserveFailed(now, attempt),
+    );
+  }
+
+  /** Fails a proposal that no voter has seen, so that its caller has time for another node. */
+  #onReserveFailed(now: Millis, attempt: BallotAttempt): void {
+    if (this.#attempt !== attempt) return;
+    const [proposal] = this.#proposalQueue;
+    if (proposal?.proposedRings.length !== 0) return;
+    this.onSaveFailed(now);
+    const problem = `node ${this.#deps.self} cannot save its vote`;
+    this.#finishProposal(
+      proposal,
+      failed("NOT_READY", `${problem}; check its disk, or use another node`),
+    );
   }
 
   #onPromise(now: Millis, from: NodeId, accepted: AcceptedProposal | undefined): void {

@@ -47,6 +47,14 @@ describe("a single-node cluster", () => {
 });
 
 describe("members", () => {
+  test("refuse a proposal at once if they cannot save their own vote", () => {
+    const cluster = new ConsensusCluster({ members: 3 });
+    cluster.node(1).store.failing.add("save-meta");
+    const proposal = cluster.propose(1, weightChange(1, 2));
+    cluster.run(100);
+    expect(proposal.outcome).toMatchObject({ code: "NOT_READY", applied: "no" });
+  });
+
   test("all install a decision using five messages per peer", () => {
     const cluster = new ConsensusCluster({ members: 5 });
     const proposal = cluster.propose(3, weightChange(1, 2));
