@@ -107,6 +107,7 @@ const rareFaults: Readonly<Record<string, readonly string[]>> = {
   lose: [],
   remove: ["lose"],
   storm: [],
+  "slow-receiver": [],
   replay: ["crash"],
   "disk-foreign": ["crash"],
 };
