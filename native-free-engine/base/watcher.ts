@@ -254,6 +254,8 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
 
   #begin(): void {
     const { selection, changesOnly } = this.#options;
+    // An outage has separated the reset from the first positions, and no listing covers that time.
+    if (changesOnly && this.#isStale) this.#reset();
     if (changesOnly) return;
     if (selection.keys === undefined) this.#listing = { after: undefined, state: "due" };
     else this.#report([...selection.keys], undefined, false);

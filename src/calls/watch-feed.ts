@@ -112,7 +112,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   /** `starting` takes the first positions. */
   #phase: "starting" | "following" | "closed" = "starting";
   #startedAt = 0;
-  /** True from a start until its `reset` event, which waits so that a refusal can come first. */
+  /** True from a start until its `reset` event, which waits for the positions. */
   #owesReset = true;
   /** False until the first event. Only until then does OVERLOADED end the watch. */
   #hasBegun = false;
@@ -135,7 +135,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     if (cursor !== undefined) this.#restore(this.#cursors.parse(cursor));
     this.#followerDeps = {
       poll: (follower, mode, answer) => host.poll(this.#pollOf(follower, mode), answer),
-      mayPoll: () => this.#sink.hasRoom(),
+      mayPoll: () => this.#phase === "starting" || this.#sink.hasRoom(),
       epoch: () => host.ring().epoch,
       onChanges: (follower, changes) => this.#onChanges(follower, changes),
       onFailure: (_, failure) => this.#onFailure(failure),
@@ -266,7 +266,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       this.#ring === this.#host.ring();
     Object.assign(follower, { position, status, excluded, epoch, hasReplied: true });
     if (isGap) this.#dropSource(node);
-    // The listing has not begun, so it covers the keys of this reply.
+    // A listing or a `reset` follows, which covers the keys of this reply.
     if (this.#phase === "starting") this.#sources.set(node, position);
     else {
       const sources = this.#sources;
@@ -306,7 +306,6 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       if (coverage.hasSources && this.#hasWaitedForAll()) this.#begin();
     } else if (!coverage.hasSources || this.#hasWaitedForSource(coverage)) {
       this.#owesReset = true;
-      this.#announceReset();
       this.#takePositions();
       return;
     }
@@ -412,7 +411,8 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     // An owner that failed earlier may be back, as in a rolling restart.
     if (isNew) for (const follower of this.#followers.values()) follower.retryNow();
     if (performance.now() - this.#outageSince < staleAfterMs) return;
-    this.#announceReset();
+    // A new watch begins with `reset`, even if it has no positions.
+    if (!this.#hasBegun) this.#announceReset();
     this.#isCaughtUp = false;
     this.#hasBegun = true;
     this.#sink.stale(this.#lastFailureCode);

@@ -98,6 +98,28 @@ describe.each(["lww", "consistent"] as const)("in a bucket of kind %s", (kind) =
       expect(events).toEqual(["reset", `put ${keyLedBy(scenario, 1)} 1`, "ready"]);
     }));
 
+  test.each(["before", "during"])(
+    "a watch that starts %s an outage reports a write that follows its last reset",
+    (start) =>
+      runInBucket(kind, {}, async (scenario) => {
+        const { cluster } = scenario;
+        const db = await scenario.via([3]);
+        const watch = db.watch({ prefix: "", changesOnly: true, keyEncoding: "utf8" });
+        const next = () => scenario.settle(nextEvent(watch));
+        if (start === "before") expect([await next(), await next()]).toEqual(["reset", "ready"]);
+        for (const node of [1, 2]) cluster.crash(node);
+        if (start === "during") expect(await next()).toBe("reset");
+        expect(await next()).toBe("stale");
+        await cluster.restart(1);
+        expect(await next()).toBe("reset");
+        const key = keyLedBy(scenario, 3);
+        await scenario.settle(db.set(key, 1));
+        await cluster.run(3_000);
+        await scenario.settle(db.set("last", 1));
+        expect([await next(), await next()]).toEqual(["ready", `put ${key} 1`]);
+      }),
+  );
+
   test.each(["crash", "freeze"] as const)(
     "a %s of a majority gives stale, and then ready",
     (fault) =>
