@@ -17,6 +17,9 @@ import type { LogPosition, Poll } from "../core/base/watch-poll.ts";
 import { staleLockMs } from "../core/consistent/lock-steps.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { RingView } from "../core/ring/ring.ts";
+import { lockSiblingOf } from "../core/versions/locks.ts";
+import type { Versions } from "../core/versions/versions.ts";
+import { WatchedExpiries, type WatchedExpiriesDeps } from "./watched-expiries.ts";
 
 interface WatchedBucket {
   /** The log has every change of the bucket from this position on. */
@@ -34,17 +37,16 @@ export interface SavedChangeLog {
   readonly ownedSince: readonly (readonly [Partition, number])[];
 }
 
-interface ChangeFeedDeps {
+interface ChangeFeedDeps extends WatchedExpiriesDeps {
   readonly partitions: number;
   readonly capacityBytes: number;
-  /** Monotonic time. */
-  elapsed(): Millis;
-  sleep(ms: Millis): Promise<void>;
   newId(): string;
 }
 
 const earlierLogsMax = 64;
 const bucketsMax = 16_384;
+/** Limit on the locked keys in one reply. */
+const lockedBytesMax = 128 << 10;
 
 export class ChangeFeed {
   readonly #deps: ChangeFeedDeps;
@@ -62,12 +64,16 @@ export class ChangeFeed {
   #ownedSince = new Map<Partition, number>();
   #ring: RingView | undefined;
   readonly #endWaitByWatch = new Map<string, () => void>();
+  readonly #expiries: WatchedExpiries;
+  /** The locked keys of all buckets, because a transaction can commit after a bucket's first poll. */
+  readonly #locked = new Map<string, Key>();
   /** The locked keys of watched buckets, in the order in which their locks become stale. */
-  readonly #locked = new Map<string, { readonly key: Key; readonly staleAt: Millis }>();
+  readonly #freshLocks = new Map<string, { readonly key: Key; readonly staleAt: Millis }>();
   #isAwaitingStaleLocks = false;
 
   constructor(deps: ChangeFeedDeps) {
     this.#deps = deps;
+    this.#expiries = new WatchedExpiries(deps, (key) => this.record(key));
   }
 
   record(key: Key): void {
@@ -80,33 +86,65 @@ export class ChangeFeed {
       log.append(toLatin1Name(key));
   }
 
+  /** Call when a write completes. If `isPending`, `versions` is from a write that has not. */
+  onWrite(key: Key, versions: Versions, isPending: boolean): void {
+    this.#expiries.onWrite(key, versions);
+    if (lockSiblingOf(versions) !== undefined) this.#trackLock(key);
+    else if (!isPending && this.#locked.size > 0) {
+      const name = toMapKey(key);
+      this.#locked.delete(name);
+      this.#freshLocks.delete(name);
+    }
+  }
+
   /**
-   * Call when a write completes. A lock changes no value, so it is logged only once it is stale. The
-   * watcher's read then finishes a transaction whose coordinator has failed.
+   * A lock changes no value, so it is logged only once it is stale. The watcher's read then finishes
+   * a transaction whose coordinator has failed.
    */
-  trackLock(key: Key, isLocked: boolean): void {
-    if (this.#locked.size > 0) this.#locked.delete(toMapKey(key));
-    if (!isLocked || !this.#buckets.has(key.bucket)) return;
-    this.#locked.set(toMapKey(key), { key, staleAt: this.#deps.elapsed() + staleLockMs });
+  #trackLock(key: Key): void {
+    const name = toMapKey(key);
+    this.#locked.set(name, key);
+    if (!this.#buckets.has(key.bucket)) return;
+    this.#freshLocks.delete(name);
+    this.#freshLocks.set(name, { key, staleAt: this.#deps.elapsed() + staleLockMs });
     if (!this.#isAwaitingStaleLocks) void this.#logStaleLocks();
   }
 
   async #logStaleLocks(): Promise<void> {
     const { elapsed, sleep } = this.#deps;
     this.#isAwaitingStaleLocks = true;
-    for (const [name, entry] of this.#locked) {
+    for (const [name, entry] of this.#freshLocks) {
       const waitMs = Math.ceil(entry.staleAt - elapsed());
       if (waitMs > 0) await sleep(waitMs);
-      if (this.#locked.get(name) !== entry) continue;
-      this.#locked.delete(name);
+      if (this.#freshLocks.get(name) !== entry) continue;
+      this.#freshLocks.delete(name);
       this.record(entry.key);
     }
     this.#isAwaitingStaleLocks = false;
   }
 
+  /**
+   * A transaction is acknowledged before its keys are unlocked, so a backlog includes the locked keys.
+   * The watcher's reads wait for them. Those that exceed the reply's limit are logged instead.
+   */
+  #reportLocks({ keys, prefix }: KeySelection): string[] {
+    const names: string[] = [];
+    let bytes = 0;
+    for (const key of this.#locked.values()) {
+      const name = toLatin1Name(key);
+      if (keys === undefined ? !name.startsWith(prefix) : !keys.has(name)) continue;
+      bytes += name.length;
+      if (bytes <= lockedBytesMax) names.push(name);
+      else if (this.#freshLocks.delete(toMapKey(key))) this.record(key);
+    }
+    return names;
+  }
+
   /** Call before the partition's records are deleted, which is not a change of their keys. */
   onDrop(partition: Partition): void {
     this.#ownedSince.delete(partition);
+    for (const [name, key] of this.#locked)
+      if (partitionOf(key, this.#deps.partitions) === partition) this.#locked.delete(name);
   }
 
   poll({ poll, ring }: StoreWorkOf<"changes">, done: (outcome: StoreOutcome) => void): void {
@@ -118,12 +156,18 @@ export class ChangeFeed {
     this.#setRing(ring);
     const bucket = this.#startLogging(log, poll.bucket);
     const selection = selectionOf(poll);
+    const from = this.#offsetOf(poll.position, bucket);
+    const isBacklog = from !== undefined && poll.mode === "now";
+    const locked = isBacklog ? this.#reportLocks(selection) : [];
+    // A watcher whose consumer has paused may not have noticed a restart.
+    if (isBacklog || (from !== undefined && poll.position?.log !== id))
+      this.#expiries.onResume(poll);
     const answer = (page: ChangePage | undefined): void => {
       const keyAt = prefixOf(poll.bucket).length;
       bucket.polledAt = log.head;
       done({
         kind: "changes",
-        keys: page?.keys.map((name) => fromLatin1(name.slice(keyAt))) ?? [],
+        keys: page?.keys.concat(locked).map((name) => fromLatin1(name.slice(keyAt))) ?? [],
         position: { log: id, offset: page?.position ?? log.head },
         isGap: page === undefined && poll.position !== undefined,
         hasMore: page?.hasMore === true,
@@ -131,7 +175,6 @@ export class ChangeFeed {
         epoch: this.#ring!.state.epoch,
       });
     };
-    const from = this.#offsetOf(poll.position, bucket);
     const page = from === undefined ? undefined : log.read(from, selection);
     if (poll.mode !== "wait" || page === undefined || page.keys.length > 0 || page.hasMore)
       answer(page);
@@ -152,14 +195,16 @@ export class ChangeFeed {
     this.#endWaitByWatch.get(watch)?.();
   }
 
-  endAllPolls(): void {
+  /** Answers the waiting polls, and ends the background reads. */
+  close(): void {
+    this.#expiries.clear();
     for (const endWait of this.#endWaitByWatch.values()) endWait();
   }
 
   /** Returns undefined if no bucket is watched. No write may be pending or follow. */
   save(): SavedChangeLog | undefined {
-    for (const { key } of this.#locked.values()) this.record(key);
-    this.#locked.clear();
+    for (const key of this.#locked.values()) this.record(key);
+    this.#freshLocks.clear();
     const log = this.#log;
     if (log === undefined) return undefined;
     const own = this.#id === undefined ? [] : [{ log: this.#id, offset: log.head }];
@@ -195,6 +240,8 @@ export class ChangeFeed {
       // This entry makes the positions from before an interruption lower than `since`.
       log.append("");
       bucket = { since: log.head, polledAt: log.head, waitingCount: 0 };
+      this.#buckets.set(name, bucket);
+      for (const key of this.#locked.values()) if (key.bucket === name) this.#trackLock(key);
     }
     this.#buckets.delete(name);
     this.#buckets.set(name, bucket);
@@ -212,6 +259,7 @@ export class ChangeFeed {
     if (this.#buckets.size > 0) return;
     [this.#log, this.#id, this.#ring, this.#earlierLogs] = [undefined, undefined, undefined, []];
     this.#ownedSince.clear();
+    this.#expiries.clear();
   }
 
   /** Only polls bring a new ring. Until then, the log continues for the earlier partitions. */

@@ -64,7 +64,7 @@ export async function readRangePage(
   context: StoreContext,
   { query, partitions, bytes }: StoreWorkOf<"range">,
   past?: PastState,
-): Promise<StoreOutcome> {
+): Promise<Extract<StoreOutcome, { kind: "entries" }>> {
   if (past === undefined) checkIndexComplete(context);
   const { bucket, range, reverse, keysOnly, limit } = query;
   const prefix = indexPrefixOf(bucket);

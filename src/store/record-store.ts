@@ -17,7 +17,7 @@ import type { NodeId, Partition } from "../core/base/ids.ts";
 import { hasOwnToken, type Key, partitionOf } from "../core/base/key.ts";
 import { stampOf } from "../core/versions/ballots.ts";
 import { digestOf } from "../core/versions/digest.ts";
-import { lockSiblingOf, withoutLock } from "../core/versions/locks.ts";
+import { withoutLock } from "../core/versions/locks.ts";
 import {
   compareDots,
   isEmpty,
@@ -155,7 +155,7 @@ export class RecordStore {
       }
     }
     if (record.target === selfTarget)
-      this.#deps.changes.trackLock(record.key, lockSiblingOf(record.state.versions) !== undefined);
+      this.#deps.changes.onWrite(record.key, record.state.versions, record.lastWrite !== undefined);
   }
 
   /** Throws DISK_FULL if the disk is known to be too full for `write` to store `next`. */

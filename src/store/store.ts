@@ -25,7 +25,7 @@ import { GcStatistics } from "./gc-statistics.ts";
 import { GcWatermarks } from "./gc-watermarks.ts";
 import { HintCounts } from "./hint-counts.ts";
 import { KeyIndex } from "./key-index.ts";
-import { decodeRecordKey, metaKey, rangeOfPartition } from "./keyspace.ts";
+import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./keyspace.ts";
 import { readFilteredPage, readRangePage } from "./listings.ts";
 import { ManualCompaction } from "./manual-compaction.ts";
 import { MerkleTrees } from "./merkle-trees.ts";
@@ -159,6 +159,18 @@ export class Store {
         elapsed: () => context.clock.elapsed(),
         sleep: options.sleep ?? sleep,
         newId: newActor,
+        now: () => context.clock.now(),
+        read: (key) => this.#records.read(key, selfTarget),
+        list: (bucket, range, limit) =>
+          readRangePage(context, {
+            kind: "range",
+            query: { bucket, range, limit, reverse: false, keysOnly: true },
+            partitions: Array.from({ length: partitions }, (_, partition) => partition),
+            bytes: Number.POSITIVE_INFINITY,
+          }),
+        onReadError: (error) => {
+          if (isFileDamage(error)) this.#healing?.onCorruption(error);
+        },
       }),
       decode: (record) => this.#records.decode(record),
     };
@@ -241,7 +253,7 @@ export class Store {
   /** Rejects new work and waits for pending writes and GC. The engine stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#context.changes.endAllPolls();
+    this.#context.changes.close();
     this.#startupScan?.stop();
     await this.#context.index.stop();
     await this.#startupScan?.done;

@@ -120,6 +120,47 @@ describe.each(["lww", "consistent"] as const)("in a bucket of kind %s", (kind) =
       }),
   );
 
+  test.each([
+    ["a prefix", { prefix: "" }],
+    ["named keys", { keys: ["early", "late", "kept"] }],
+  ])("a resumed watch of %s reports expiry, also after a rolling restart", (_, selection) =>
+    runInBucket(kind, {}, async (scenario) => {
+      const { cluster } = scenario;
+      const db = await scenario.via([1, 2, 3]);
+      // Tombstone GC would also report the keys.
+      cluster.intercept = (_from, _to, message) => message.kind.startsWith("tree-");
+      const lateAt = cluster.timeline.now + 40_000;
+      for (const [key, ttlMs] of Object.entries({ early: 2_000, late: 40_000, kept: 90_000 }))
+        await scenario.settle(db.set(key, 1, { ttlMs }));
+      await cluster.run(500);
+      const { watch } = await follow(scenario, db, selection);
+      await watch.return();
+      await cluster.run(3_000);
+      const { events } = await follow(scenario, db, { ...selection, cursor: watch.cursor });
+      await cluster.run(1_000);
+      expect(events.splice(0).sort()).toEqual(["delete early", "ready"]);
+      for (const node of [1, 2, 3]) await restartCleanly(scenario, node);
+      await cluster.run(lateAt + 2_000 - cluster.timeline.now);
+      expect(events).toEqual(["delete late"]);
+    }),
+  );
+
+  test("a second resume reports the expiry of a key that was written after the first", () =>
+    runInBucket(kind, {}, async (scenario) => {
+      const db = await scenario.via([1]);
+      const resume = async ({ watch }: Awaited<ReturnType<typeof follow>>) => {
+        await scenario.cluster.run(500);
+        await watch.return();
+        return follow(scenario, db, { prefix: "", cursor: watch.cursor });
+      };
+      const first = await resume(await follow(scenario, db, { prefix: "" }));
+      await scenario.cluster.run(500);
+      await scenario.settle(db.set("k", 1, { ttlMs: 1_000 }));
+      const { events } = await resume(first);
+      await scenario.cluster.run(2_500);
+      expect(events).toEqual(["ready", "delete k"]);
+    }));
+
   test.each(["crash", "freeze"] as const)(
     "a %s of a majority gives stale, and then ready",
     (fault) =>

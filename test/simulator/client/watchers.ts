@@ -5,10 +5,12 @@ import { isPnCounter } from "../../../src/core/updates/counter.ts";
 import { settleMs } from "../model/conditions.ts";
 import type { ModelBucket, ModelKey } from "../model/history.ts";
 import type { MayLose, ModelWatcher } from "../model/model.ts";
+import { expiryDelayMsMax, findMissedWrite, isExpiryLate } from "../model/watch-delays.ts";
 import { mayGoBack, mayMissExpiry, type Regression } from "../model/watch-regressions.ts";
 import { mayReset } from "../model/watch-resets.ts";
 import type { Caller } from "./caller.ts";
-import { type Operation, observeFound } from "./key-operations.ts";
+import { keyOperations, type Operation, observeFound } from "./key-operations.ts";
+import { transactionOperations } from "./transaction-operations.ts";
 
 const utf8 = { keyEncoding: "utf8", valueEncoding: "utf8" } as const;
 const watchersMax = 4;
@@ -19,13 +21,22 @@ export const watchOperations: Record<string, Operation> = {
   watch: (caller) => {
     const bucket = caller.pickBucket();
     const { watchers } = caller.model;
-    if (bucket === undefined || watchers.length >= watchersMax) return undefined;
+    if (bucket === undefined) return undefined;
+    if (watchers.length >= watchersMax) return writeAndResume(caller, bucket);
     watchers.push(new SimWatcher(caller, bucket));
     const { now } = caller.network.cluster.timeline;
     caller.model.attempts.push({ operation: "watch", start: now, end: Infinity, isOk: true });
     return undefined;
   },
 };
+
+/** Resumes at the moment of a reply, when a transaction's keys are still locked. */
+async function writeAndResume(caller: Caller, { kind }: ModelBucket): Promise<void> {
+  if (kind === "consistent") await transactionOperations.atomic!(caller, "atomic");
+  else await keyOperations.set!(caller, "set");
+  for (const watcher of caller.model.watchers)
+    if (watcher instanceof SimWatcher && caller.chance(50)) watcher.resume(caller.client);
+}
 
 interface KeyState {
   readonly state: string;
@@ -46,11 +57,18 @@ class SimWatcher implements ModelWatcher {
   readonly #states = new Map<string, KeyState>();
   /** Judged at the end, because the history lacks the calls that are still pending. */
   readonly #regressions: (Regression & { readonly description: string })[] = [];
-  readonly #laterResets: { readonly at: number; readonly description: string }[] = [];
+  readonly #suspicions: { isViolation(): boolean; readonly description: string }[] = [];
+  readonly #eventAt = new Map<string, number>();
+  readonly #pauses: { readonly to: number; readonly ms: number }[] = [];
   readonly #log: string[] = [];
   readonly #startedAt: number;
   #client: Client;
   #watch!: Watch<string, string>;
+  #resetAt = 0;
+  /** The earliest time at which the watch may have taken its positions. */
+  #positionsAt = 0;
+  #openedAt = 0;
+  /** The first `ready` of the current iterator. */
   #readyAt: number | undefined;
   /** An event may have waited this long for the consumer. */
   #pausedMs = 0;
@@ -64,7 +82,7 @@ class SimWatcher implements ModelWatcher {
     this.#selection = caller.chance(35)
       ? { keys: caller.pickKeys(bucket, 4).map(({ name }) => name) }
       : { prefix: caller.pick(["", "", "k", `k${caller.random.below(10)}`])! };
-    this.#changesOnly = caller.chance(20);
+    this.#changesOnly = caller.chance(35);
     this.#startedAt = this.#now;
     this.#open(undefined);
   }
@@ -74,7 +92,7 @@ class SimWatcher implements ModelWatcher {
     const { network, model } = this.#caller;
     this.#isFinal = true;
     // All the nodes that the client knows may have left.
-    await network.settle(this.#client.has("probe")).catch(() => this.#resume(reader));
+    await network.settle(this.#client.has("probe")).catch(() => this.resume(reader));
     const until = this.#now + catchUpMsMax;
     let problem = await network.settle(this.#findDifference(reader, mayLose));
     while (problem !== undefined && this.#now < until) {
@@ -84,9 +102,8 @@ class SimWatcher implements ModelWatcher {
     if (problem !== undefined) model.violations.push(this.#describe(problem));
     for (const regression of this.#regressions)
       if (!mayGoBack(model, regression)) model.violations.push(regression.description);
-    const logBytes = this.#caller.situation.cluster?.changeLogBytes ?? Infinity;
-    for (const { at, description } of this.#laterResets)
-      if (!mayReset(model, logBytes, this.#startedAt, at)) model.violations.push(description);
+    for (const { isViolation, description } of this.#suspicions)
+      if (isViolation()) model.violations.push(description);
     await this.#watch.return();
   }
 
@@ -99,13 +116,17 @@ class SimWatcher implements ModelWatcher {
     const watch = this.#client.bucket(this.#bucket.name).watch(options);
     this.#watch = watch;
     this.#isReady = false;
+    this.#openedAt = this.#now;
+    this.#readyAt = undefined;
+    if (cursor === undefined) this.#positionsAt = this.#now;
     this.#consume(watch, cursor === undefined).catch((error: Error) => {
       if (this.#watch === watch && !error.message.includes("the client was closed"))
         this.#caller.model.violations.push(this.#describe(`it failed: ${error.stack}`));
     });
   }
 
-  #resume(client: Client): void {
+  resume(client: Client): void {
+    for (const key of this.#view.keys()) this.#checkExpiry(key);
     const { cursor } = this.#watch;
     this.#log.push(
       `${this.#now % 1e8}: resumed ${cursor === undefined ? "without" : "with"} a cursor`,
@@ -123,17 +144,17 @@ class SimWatcher implements ModelWatcher {
     for await (const event of watch) {
       if (this.#watch !== watch) return;
       if (isFirst && needsReset && event.type !== "reset") this.#fail("it began without a reset");
-      if (event.type === "reset" && !(isFirst && needsReset))
-        this.#laterResets.push({ at: this.#now, description: this.#describe("a needless reset") });
+      if (event.type === "reset" && !(isFirst && needsReset)) this.#checkReset();
       isFirst = false;
       this.#apply(event);
       if (this.#isFinal) continue;
       if (caller.chance(4)) {
         const pauseMs = caller.random.below(2_000);
         this.#pausedMs += pauseMs;
+        this.#pauses.push({ to: this.#now + pauseMs, ms: pauseMs });
         await cluster.pause(pauseMs);
       }
-      if (caller.chance(3) && !this.#isFinal) this.#resume(caller.pick(caller.model.clients)!);
+      if (caller.chance(3) && !this.#isFinal) this.resume(caller.pick(caller.model.clients)!);
     }
   }
 
@@ -144,19 +165,64 @@ class SimWatcher implements ModelWatcher {
     if (event.type === "reset") {
       this.#view.clear();
       this.#states.clear();
-      this.#readyAt = undefined;
+      this.#resetAt = this.#now;
     }
     if (!("key" in event)) {
       this.#isReady = event.type === "ready";
+      if (this.#isReady && this.#readyAt === undefined) this.#checkBacklog();
       if (this.#isReady) this.#readyAt ??= this.#now;
       return;
     }
     if (!this.#selects(event.key)) this.#fail(`${event.key} is not selected`);
     const found = event.type === "put" ? event : undefined;
+    this.#checkExpiry(event.key);
     this.#view.set(event.key, found);
+    this.#eventAt.set(event.key, this.#now);
     this.#readAt.set(event.key, this.#now - this.#pausedMs - deadlineMsDefault);
     this.#checkOrder(event.key, state, writesIn(found));
     this.#recordRead(event.key, found);
+  }
+
+  /** A fault explains only the resets of positions that were taken before it ended. */
+  #checkReset(): void {
+    const { model, situation } = this.#caller;
+    const logBytes = situation.cluster?.changeLogBytes ?? Infinity;
+    const [from, to] = [this.#positionsAt, this.#now];
+    this.#suspect("a needless reset", () => !mayReset(model, logBytes, from, to));
+    this.#positionsAt = Math.max(from, to - this.#pausedMsSince(to) - settleMs);
+  }
+
+  #checkBacklog(): void {
+    const { conditions } = this.#caller.model;
+    const { keys, isOpen, isConsistent } = this.#bucket;
+    const times = { resetAt: this.#resetAt, openedAt: this.#openedAt, readyAt: this.#now };
+    for (const { name, calls } of keys) {
+      if (!isOpen || !this.#selects(name)) continue;
+      const backlog = { ...times, eventAt: this.#eventAt.get(name) ?? -Infinity };
+      const isMissed = (): boolean =>
+        findMissedWrite(conditions, calls, isConsistent, backlog) !== undefined;
+      if (isMissed()) this.#suspect(`ready preceded an acknowledged write of ${name}`, isMissed);
+    }
+  }
+
+  /** Call before the key's state or the iterator is replaced. */
+  #checkExpiry(key: string): void {
+    const expiries = this.#view.get(key)?.expiries?.filter((at) => at > 0) ?? [];
+    if (expiries.length === 0 || !this.#isReady) return;
+    const dueAt = Math.max(Math.min(...expiries), this.#eventAt.get(key)!, this.#readyAt!);
+    const from = dueAt + this.#pausedMsSince(dueAt);
+    const shown = { openedAt: this.#openedAt, from, to: this.#now };
+    if (shown.to - from <= expiryDelayMsMax) return;
+    const { conditions } = this.#caller.model;
+    this.#suspect(`the expiry of ${key} was late`, () => isExpiryLate(conditions, shown));
+  }
+
+  #pausedMsSince(time: number): number {
+    return this.#pauses.reduce((sum, { to, ms }) => (to >= time ? sum + ms : sum), 0);
+  }
+
+  #suspect(problem: string, isViolation: () => boolean): void {
+    this.#suspicions.push({ isViolation, description: this.#describe(problem) });
   }
 
   /** A whole state may recur, if a sibling or a TTL is added and removed. A replaced write may not. */
@@ -219,14 +285,12 @@ class SimWatcher implements ModelWatcher {
   #covers({ name, calls }: ModelKey): boolean {
     if (!this.#changesOnly || this.#view.has(name)) return true;
     return calls.some(
-      ({ kind, outcome, start }) => kind === "set" && outcome === "ok" && start > this.#readyAt!,
+      ({ kind, outcome, start }) => kind === "set" && outcome === "ok" && start > this.#resetAt,
     );
   }
 
   #mayMissExpiry(key: string, readAt: number): boolean {
-    const expiries = this.#view.get(key)?.expiries ?? [];
-    const isBeforeCursor = !this.#states.has(key);
-    const event = { bucket: this.#bucket.name, key, readAt, expiries, isBeforeCursor };
+    const event = { bucket: this.#bucket.name, key, readAt };
     return mayMissExpiry(this.#caller.model, event, this.#now);
   }
 

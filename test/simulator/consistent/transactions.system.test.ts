@@ -1,6 +1,7 @@
 /** Each rule of the transaction protocol, with the delayed or lost message that it guards against. */
 import { expect, test } from "vitest";
 import { staleLockMs } from "../../../src/core/consistent/lock-steps.ts";
+import { eventsUntil } from "../../support/watch-events.ts";
 import { lockHoldersOf } from "../lock-checker.ts";
 import { get, increment } from "./scenario.ts";
 import {
@@ -235,6 +236,31 @@ test("after the coordinator crashes, a watch shows its committed transaction", (
     const puts = [await next(), await next(), await next()];
     expect(puts).toMatchObject(scenario.names.map(() => ({ type: "put", value: "1" })));
   }));
+
+test.each(["before", "after"])(
+  "ready follows an acknowledged transaction that took its locks %s the first poll",
+  (order) =>
+    runTransactions(async (scenario) => {
+      const { cluster, names } = scenario;
+      const bucket = await scenario.connect();
+      const options = { prefix: "", changesOnly: true, keyEncoding: "utf8" } as const;
+      const commit = scenario.hold(steps("commit"));
+      const early = order === "before" ? scenario.incrementAll() : undefined;
+      await cluster.run(200);
+      const first = bucket.watch(options);
+      await cluster.settle(eventsUntil(first, "ready"));
+      await first.return();
+      commit();
+      const unlock = scenario.hold(steps("unlock"));
+      const reply = await cluster.settle(early ?? scenario.incrementAll());
+      expect(reply).toMatchObject({ kind: "atomic" });
+      cluster.timeline.after(300, unlock);
+      const resumed = bucket.watch({ ...options, cursor: first.cursor });
+      const events = await cluster.settle(eventsUntil(resumed, "ready"));
+      const puts = names.map((name) => `put ${name.slice("locks/".length)} "1"`);
+      expect(events.sort()).toEqual([...puts, "ready"]);
+    }),
+);
 
 test("a transaction that has waited starts no commit that would outlast its timeout", async () => {
   const outcomes = new Set<string>();

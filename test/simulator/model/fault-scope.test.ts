@@ -30,7 +30,7 @@ async function setUp(kind: BucketKind) {
     deliver: (at: number) =>
       cluster.keyTraffic.record(at, owners[0]!, { kind: "write", key } as Message),
     mayMissExpiryAt: (now: number, rest: Partial<LastEvent>) => {
-      const event = { bucket: "b", key: "k", readAt: 0, expiries: [], isBeforeCursor: false };
+      const event = { bucket: "b", key: "k", readAt: 0 };
       return mayMissExpiry(model, { ...event, ...rest }, now);
     },
     owner: owners[0]!,
@@ -108,13 +108,6 @@ test("a consistent watch may not lose a state that it read after the rebuild", a
   conditions.add("data-loss", 10_000, { node: owner, to: 10_050 });
   conditions.add("rebuilding", 11_000, { node: owner, to: 30_000 });
   expect([9_000, 29_000, 40_000].map(mayGoBackAt)).toEqual([false, true, false]);
-});
-
-test("a resumed watch may miss only the expiry of a value from before its cursor", async () => {
-  const { mayMissExpiryAt } = await setUp("siblings");
-  const mayMiss = (at: number) => mayMissExpiryAt(200, { expiries: [at], isBeforeCursor: true });
-  expect([0, 100, 300].map(mayMiss)).toEqual([false, true, false]);
-  expect(mayMissExpiryAt(200, { expiries: [100] })).toBe(false);
 });
 
 test("a clock that was corrected before a key's last event does not excuse that event", async () => {

@@ -32,7 +32,7 @@ export interface RuleContext {
 /** On a healthy cluster, a write has reached every owner in every data centre after this time. */
 export const replicationMs = 1_000;
 /** Expiry times are rounded, and a node reads its wall clock once per tick. */
-export const expiryToleranceMs = 5;
+const expiryToleranceMs = 5;
 const hedgeDelayMsMin = 25;
 /** A node orders a set by its ID if that is at most a minute old. The rest is for its retries. */
 const orderedSkewMsMax = 50_000;

@@ -67,10 +67,6 @@ export const valueExemptions = {
     "watch.md",
     "so many owners of a key have crashed, been added or been replaced that the rest are no majority",
   ),
-  "watch-expiry-before-cursor": permittedBy(
-    "watch.md",
-    "The expiry of other keys, including those from before a cursor.",
-  ),
   "watch-clock-error": permittedBy(
     "watch.md",
     "Also the return of a value that a wrong clock had expired.",

@@ -3,7 +3,7 @@ import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { type Conditions, faultConditions, replicationDelays, settleMs } from "./conditions.ts";
 import { type KeyCall, mayBeApplied } from "./history.ts";
-import { expiryToleranceMs, replicationMs } from "./key-rules.ts";
+import { replicationMs } from "./key-rules.ts";
 import { diskLosses, KeyLosses } from "./lost-copies.ts";
 import type { Model } from "./model.ts";
 
@@ -23,8 +23,6 @@ export interface LastEvent {
   readonly key: string;
   /** The earliest time of its read. */
   readonly readAt: number;
-  readonly expiries: readonly number[];
-  readonly isBeforeCursor: boolean;
 }
 
 /** Delayed client requests and full disks leave the owners readable. */
@@ -64,9 +62,6 @@ export function mayGoBack(model: Model, regression: Regression): boolean {
 export function mayMissExpiry(model: Model, event: LastEvent, now: number): boolean {
   const { conditions } = model;
   const { exemptions } = conditions;
-  const hasExpired = event.expiries.some((at) => at > 0 && at <= now + expiryToleranceMs);
-  if (exemptions.applies("watch-expiry-before-cursor", event.isBeforeCursor && hasExpired))
-    return true;
   return exemptions.applies(
     "watch-clock-error",
     mayHaveExpired(conditions, callsOf(model, event.bucket, event.key), now) &&

@@ -7,7 +7,7 @@ import type { Model } from "./model.ts";
 /** A log entry takes about 64 bytes. Retries and repairs can log a write again. */
 const loggedBytesPerWrite = 4 * 64;
 
-/** `from` is the start of the watch, and `to` the time of the reset. */
+/** `from` is when the watch last took positions, and `to` the time of the reset. */
 export function mayReset(
   { conditions, buckets }: Model,
   logBytes: number,
