@@ -217,6 +217,20 @@ describe.each(releasedVersions.filter(hasProtocol4))("data of release %s", (vers
     }
     expect(events).toEqual(new Set(["put hinted", "delete hinted-delete"]));
   });
+
+  test("a watch cursor resumes with the expiry of an earlier key", async () => {
+    setClock(dates[1]!.date);
+    const start = await prepareCluster(fixtures);
+    const { address } = await start(1);
+    // Tombstone GC, which would also report the key, waits for node 3.
+    await start(2);
+    const client = await connect(address);
+    const cursor = readFileSync(join(fixtures, "watch-cursor.txt"), "utf8");
+    for await (const event of client.watch({ prefix: "", cursor, keyEncoding: "utf8" })) {
+      expect(event.type).not.toBe("reset");
+      if (event.type === "delete" && event.key === "ttl") break;
+    }
+  });
 });
 
 /** Counts the records in a stopped node's directory that hold a transaction's lock. */

@@ -160,6 +160,19 @@ export async function transact(
   if (bucket.isOpen && caller.chance(30)) await readKeys(caller, "get after atomic", bucket, keys);
 }
 
+/** Sets every key of a group. `onReply` runs while the keys may still be locked. */
+export function setGroup(caller: Caller, bucket: ModelBucket, onReply: () => void): Promise<void> {
+  const toPart = (key: ModelKey): Part => ({ key, kind: "set", amount: key.nextAmount() });
+  const parts = caller.pickGroup(bucket).map(toPart);
+  const attempt = caller.newAttempt("atomic", "write");
+  const options = { timeoutMs: attempt.timeoutMs };
+  return transact(caller, attempt, bucket, parts, async () => {
+    const results = await caller.handleOf(bucket).atomic(parts.map(toClientOperation), options);
+    onReply();
+    return results.map((result, i) => observe(parts[i]!, result));
+  });
+}
+
 const isConsistent = (bucket: ModelBucket): boolean => bucket.isConsistent;
 
 export const transactionOperations: Record<string, Operation> = {

@@ -10,7 +10,7 @@ import { mayGoBack, mayMissExpiry, type Regression } from "../model/watch-regres
 import { mayReset } from "../model/watch-resets.ts";
 import type { Caller } from "./caller.ts";
 import { keyOperations, type Operation, observeFound } from "./key-operations.ts";
-import { transactionOperations } from "./transaction-operations.ts";
+import { setGroup } from "./transaction-operations.ts";
 
 const utf8 = { keyEncoding: "utf8", valueEncoding: "utf8" } as const;
 const watchersMax = 4;
@@ -31,11 +31,14 @@ export const watchOperations: Record<string, Operation> = {
 };
 
 /** Resumes at the moment of a reply, when a transaction's keys are still locked. */
-async function writeAndResume(caller: Caller, { kind }: ModelBucket): Promise<void> {
-  if (kind === "consistent") await transactionOperations.atomic!(caller, "atomic");
-  else await keyOperations.set!(caller, "set");
-  for (const watcher of caller.model.watchers)
-    if (watcher instanceof SimWatcher && caller.chance(50)) watcher.resume(caller.client);
+async function writeAndResume(caller: Caller, bucket: ModelBucket): Promise<void> {
+  const resume = (): void => {
+    for (const watcher of caller.model.watchers)
+      if (watcher instanceof SimWatcher && caller.chance(50)) watcher.resume(caller.client);
+  };
+  if (bucket.kind === "consistent") return setGroup(caller, bucket, resume);
+  await keyOperations.set!(caller, "set");
+  resume();
 }
 
 interface KeyState {
