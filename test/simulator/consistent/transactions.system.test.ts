@@ -243,7 +243,9 @@ test.each(["before", "after"])(
     runTransactions(async (scenario) => {
       const { cluster, names } = scenario;
       const bucket = await scenario.connect();
-      const options = { prefix: "", changesOnly: true, keyEncoding: "utf8" } as const;
+      // A read of the primary would delay `ready` until every key is unlocked.
+      const keys = names.slice(1).map((name) => name.slice("locks/".length));
+      const options = { keys, changesOnly: true, keyEncoding: "utf8" } as const;
       const commit = scenario.hold(steps("commit"));
       const early = order === "before" ? scenario.incrementAll() : undefined;
       await cluster.run(200);
@@ -257,7 +259,7 @@ test.each(["before", "after"])(
       cluster.timeline.after(300, unlock);
       const resumed = bucket.watch({ ...options, cursor: first.cursor });
       const events = await cluster.settle(eventsUntil(resumed, "ready"));
-      const puts = names.map((name) => `put ${name.slice("locks/".length)} "1"`);
+      const puts = keys.map((key) => `put ${key} "1"`);
       expect(events.sort()).toEqual([...puts, "ready"]);
     }),
 );
