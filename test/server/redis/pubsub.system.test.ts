@@ -1,6 +1,6 @@
 /** Tests pub/sub across nodes: delivery, order, limits and stopping. */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { error, ok, RedisFixture } from "./redis-fixture.ts";
+import { error, ok, queued, RedisFixture } from "./redis-fixture.ts";
 import { encodeCommand, type RespClient } from "./resp-client.mjs";
 
 const fixture = new RedisFixture();
@@ -102,8 +102,8 @@ test("a script or transaction that writes nothing because it failed publishes no
   expect(await readMessages(subscriber, 1)).toEqual(["right"]);
 });
 
-test("a message may have 1 MiB, and a channel 64 KiB", async () => {
-  const [channel, message] = ["c".repeat(64 << 10), "\xff".repeat(1 << 20)];
+test("a message may have 8 MiB, and a channel 64 KiB", async () => {
+  const [channel, message] = ["c".repeat(64 << 10), "\xff".repeat(8 << 20)];
   const [subscriber, client] = [await subscribe(1, channel), await fixture.redis(0)];
   expect(await client.call("PUBLISH", channel, `${message}x`)).toEqual(
     error(/^ERR VALUE_TOO_LARGE /),
@@ -111,6 +111,25 @@ test("a message may have 1 MiB, and a channel 64 KiB", async () => {
   expect(await client.call("SUBSCRIBE", `${channel}x`)).toEqual(error(/^ERR KEY_TOO_LARGE /));
   expect(await client.call("PUBLISH", channel, message)).toBe(1);
   expect((await readMessages(subscriber, 1))[0] === message).toBe(true);
+});
+
+test("messages of 8 MiB from a pipeline, MULTI and scripts reach every node in order", async () => {
+  const subscribers = await Promise.all(range(3).map((node) => subscribe(node, "large")));
+  const sent = [...range(6).map((i) => "".padEnd(8 << 20, `${i}abcdef`)), "small"];
+  const replies = await pipeline(await fixture.redis(0), [
+    ["PUBLISH", "large", sent[0]],
+    ["PUBLISH", "large", sent[1]],
+    ...[["MULTI"], ["SET", "large", 1], ["PUBLISH", "large", sent[2]], ["EXEC"]],
+    ["EVAL", announce, 0, "large", sent[3]],
+    ["EVAL", announce, 1, "a", "large", sent[4]],
+    ["EVAL", announce, 2, "a", "b", "large", sent[5]],
+    ["PUBLISH", "large", sent[6]],
+  ]);
+  expect(replies).toEqual([3, 3, ok, queued, queued, [ok, 3], null, null, null, 3]);
+  for (const subscriber of subscribers) {
+    const received = await readMessages(subscriber, sent.length);
+    expect(received.map((one) => sent.indexOf(one))).toEqual(range(sent.length));
+  }
 });
 
 test("a subscriber that does not read is disconnected, and the others get every message", async () => {

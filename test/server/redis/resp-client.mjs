@@ -14,6 +14,8 @@ export function encodeCommand(argv) {
 export class RespClient {
   #input = "";
   #at = 0;
+  /** The rest of an incomplete bulk string. Parsing before it arrives would copy the input for each chunk. */
+  #missingBytes = 0;
   #waiters = [];
   #replies = [];
   isClosed = false;
@@ -58,6 +60,8 @@ export class RespClient {
 
   #receive(text) {
     this.#input += text;
+    this.#missingBytes -= text.length;
+    if (this.#missingBytes > 0) return;
     for (;;) {
       const start = this.#at;
       const reply = this.#parse();
@@ -81,7 +85,8 @@ export class RespClient {
     if (type === ":" && Number.isSafeInteger(number)) return number;
     if (type === "$" && number === -1) return null;
     if (type === "$" || type === "=") {
-      if (this.#input.length < this.#at + number + 2) return undefined;
+      this.#missingBytes = this.#at + number + 2 - this.#input.length;
+      if (this.#missingBytes > 0) return undefined;
       this.#at += number + 2;
       const bulk = this.#input.slice(end + 2, this.#at - 2);
       return type === "$" ? bulk : { type, text: bulk };

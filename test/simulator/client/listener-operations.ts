@@ -28,11 +28,12 @@ export function connect(
   operation: string,
   kind: string,
   preferred: readonly NodeId[] = [],
+  candidates: readonly NodeId[] = caller.network.cluster.serving,
 ) {
   const { network, random } = caller;
   const { cluster } = network;
   // A paused or unreachable node would not read the request.
-  const running = cluster.serving.filter(
+  const running = candidates.filter(
     (id) => cluster.hostOf(id)?.backlog === undefined && !cluster.network.unreachable.has(id),
   );
   const node =

@@ -1,4 +1,10 @@
-/** Redis pub/sub in a random run. A subscriber must get a gap-free run of each publisher's messages. */
+/**
+ * Redis pub/sub in a random run, also through nodes that start, join or leave. A subscriber must get
+ * a gap-free run of each publisher's messages. No command may get an error reply, and only a fault or
+ * a node's departure may close a connection.
+ */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { SessionSubscriber } from "../../../src/server/redis/subscriber.ts";
 import { faultConditions, settleMs } from "../model/conditions.ts";
 import type { Operation } from "./key-operations.ts";
 import { connect, openRedis } from "./listener-operations.ts";
@@ -12,15 +18,17 @@ export const pubsubOperations: Record<string, Operation> = {
   "redis-pubsub": async (caller, name) => {
     const { model, network } = caller;
     const { cluster } = network;
-    const connections = [0, 1, 2].flatMap(() => connect(caller, name, "get") ?? []);
+    const connections = [0, 1, 2].flatMap(() => connect(caller, name, "get", [], cluster.live) ?? []);
     const [own, ...publishers] = connections;
     if (own === undefined) return;
     const via = connections.flatMap(({ attempt }) => attempt.via!);
+    const { incarnation } = cluster.hostOf(via[0]!)!;
     const channel = `channel${model.newId()}`;
     const received: number[][] = publishers.map(() => []);
     const counted: number[][] = publishers.map(() => []);
     const acknowledged = publishers.map(() => 0);
-    let isDisconnected = false;
+    const opened: SessionSubscriber[] = [];
+    let disconnectCause: "departure" | "other" | undefined;
     const fail = (problem: string): void => {
       const runs = JSON.stringify(received);
       model.violations.push(
@@ -28,11 +36,31 @@ export const pubsubOperations: Record<string, Operation> = {
       );
     };
 
+    const isDeparting = (id: NodeId): boolean => {
+      const core = cluster.hostOf(id)?.incarnation?.node;
+      return core === undefined || core.isRetiring || (core.ring.selfState ?? "left") === "left";
+    };
+    const onErrorReply = (error: Error): never => {
+      fail(`or publisher got the reply ${error.message}`);
+      throw error;
+    };
+
     const publishAll = async ({ attempt, send }: typeof own, publisher: number): Promise<void> => {
       await model.attempt(attempt, async () => {
-        const { run } = await send(async (...node) => openRedis(...node));
+        const { session, run } = await send(async (...node) => openRedis(...node));
+        opened.push(session.subscriber);
+        session.subscriber.sink = {
+          push: () => fail("is not the only receiver"),
+          disconnect: (why) => {
+            if (!isDeparting(attempt.via![0]!)) fail(`lost its publisher, because ${why}`);
+          },
+        };
         for (let number = 0; number < messagesPerPublisher; number++) {
-          const reply = await send(() => run(["publish", channel, `${publisher} ${number}`]));
+          const command = ["publish", channel, `${publisher} ${number}`];
+          const commands = number % 4 === 3 ? [["multi"], command, ["exec"]] : [command];
+          const text = await send(() => run(...commands).catch(onErrorReply));
+          if (text === "" && session.subscriber.sink === undefined) return;
+          const reply = text.replace(/^\*1\r\n/, "");
           acknowledged[publisher] = number + 1;
           if (reply === ":1\r\n") counted[publisher]!.push(number);
           else if (reply !== ":0\r\n") fail(`was counted as ${reply}`);
@@ -42,52 +70,50 @@ export const pubsubOperations: Record<string, Operation> = {
     };
 
     const start = cluster.timeline.now;
-    const { result: subscriber } = await model.attempt(own.attempt, () =>
+    const { outcome } = await model.attempt(own.attempt, () =>
       own.send(async (...node) => {
         const { session, run } = openRedis(...node);
+        opened.push(session.subscriber);
         session.subscriber.sink = {
           push: (encoded) => {
             const [publisher, number] = encoded.split("\r\n").at(-2)!.split(" ").map(Number);
             received[publisher!]!.push(number!);
           },
           disconnect: () => {
-            isDisconnected = true;
+            disconnectCause = isDeparting(via[0]!) ? "departure" : "other";
           },
         };
-        await run([caller.pick(["subscribe", "psubscribe"])!, channel]);
-        return session.subscriber;
+        await run([caller.pick(["subscribe", "psubscribe"])!, channel]).catch(onErrorReply);
       }),
     );
-    if (subscriber === undefined) return;
-    await Promise.all(publishers.map(publishAll));
-    await cluster.pause(announceMsMax);
-    subscriber.close();
+    if (outcome === "ok") {
+      await Promise.all(publishers.map(publishAll));
+      await cluster.pause(announceMsMax);
+    }
+    for (const subscriber of opened) subscriber.close();
 
     const end = cluster.timeline.now;
     const { conditions } = model;
     const node = via[0]!;
     const hadFault = (nodes: readonly number[]): boolean =>
-      conditions.heldAt(nodes, faultConditions, start - settleMs, end) ||
-      conditions.heldAt(
-        nodes.filter((id) => via.includes(id)),
-        ["unavailable"],
-        start,
-        end,
-      );
+      conditions.heldAt(nodes, faultConditions, start - settleMs, end);
+    // The end of a process closes its connections.
+    const isConnected =
+      disconnectCause === undefined && cluster.hostOf(node)?.incarnation === incarnation;
     // A gap in the batches of any node disconnects the subscribers of every channel.
     const senders = cluster.newestRing.members
       .map(({ id }) => id)
       .filter((id) => cluster.wire.hasDeliveredPublish(id, node, start));
     const mayHaveMissed =
       hadFault([node, ...senders]) || (cluster.wire.publishGapAt.get(node) ?? 0) >= start;
-    if (isDisconnected && !conditions.exemptions.applies("pubsub-lost-message", mayHaveMissed))
+    if (disconnectCause === "other" && !conditions.exemptions.applies("pubsub-lost-message", mayHaveMissed))
       fail("was disconnected without a fault");
     received.forEach((numbers, publisher) => {
       const isHealthy = !hadFault([node, ...publishers[publisher]!.attempt.via!]);
       if (numbers.some((number, i) => number !== i)) fail("got a gap, a repeat or a wrong order");
       else if (counted[publisher]!.some((number) => number >= numbers.length))
         fail("was counted for a message that it did not get");
-      else if (isHealthy && !isDisconnected && numbers.length < acknowledged[publisher]!)
+      else if (isHealthy && isConnected && numbers.length < acknowledged[publisher]!)
         fail("missed the last messages, and stayed connected");
     });
   },
