@@ -290,7 +290,7 @@ export const commandTraits = {
     hedge: "if-silent",
     ops: ["put", "delete", "increment", "expire"],
     protocol: ({ update }) =>
-      update.kind === "read"
+      update.kind === "read" || (update.kind === "redis" && update.allowsLargeMessages)
         ? 5
         : isStepOrRead(update) ||
             conditionOf(update)?.kind === "unchanged" ||
@@ -299,7 +299,12 @@ export const commandTraits = {
           : 3,
   },
   // Only if it just reads.
-  atomic: { access: "write", hedge: "if-silent", ops: ["atomic"], protocol: () => 4 },
+  atomic: {
+    access: "write",
+    hedge: "if-silent",
+    ops: ["atomic"],
+    protocol: ({ redis }) => (redis?.update.allowsLargeMessages ? 5 : 4),
+  },
   scan: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 1 },
   range: {
     access: "read",

@@ -52,7 +52,7 @@ import type {
 import type { NodeContext, Propose } from "./node-context.ts";
 import { Handovers } from "./owner/handovers.ts";
 import { isInGroup } from "./protocol/kinds.ts";
-import { PubSub } from "./pubsub/pubsub.ts";
+import { PubSub, type PubSubPhase } from "./pubsub/pubsub.ts";
 import type { Subscriptions } from "./pubsub/subscriptions.ts";
 import { ReplicaHandler } from "./quorum/replica.ts";
 import { storedReply } from "./quorum/write-replies.ts";
@@ -308,7 +308,12 @@ export class Node implements EffectSink {
       ...context,
     });
     this.#replicaHandler = new ReplicaHandler({ watermarks, replicaState, ...context });
-    this.#pubsub = new PubSub({ scheduleFlush, ...context });
+    this.#pubsub = new PubSub({
+      scheduleFlush,
+      isRetiring: () => this.isRetiring,
+      links: this.#liveness,
+      ...context,
+    });
     this.#admin = new Admin({
       r,
       w,
@@ -371,6 +376,10 @@ export class Node implements EffectSink {
   /** The subscriptions of Redis connections. The server adds and removes them. */
   get subscriptions(): Subscriptions {
     return this.#pubsub.subscriptions;
+  }
+
+  get pubSubPhase(): PubSubPhase {
+    return this.#pubsub.phase;
   }
 
   /** True once this node is about to leave. Its peers will then ignore it, so it takes no requests. */

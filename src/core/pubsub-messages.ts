@@ -6,6 +6,16 @@ export interface Publication {
   readonly message: string;
 }
 
+/** A part of a message of over 1 MiB. Needs protocol 5. */
+export interface Fragment {
+  /** The position of `data` in the message. */
+  readonly offset: number;
+  readonly isLast: boolean;
+  /** Empty except in the last fragment. */
+  readonly channel: string;
+  readonly data: string;
+}
+
 export const querySubjects = ["channels", "patterns", "subscribers"] as const;
 
 export interface SubscriptionQuery {
@@ -43,6 +53,12 @@ export type PubSubMessage = { readonly started: Millis; readonly request: number
       /** An empty batch only announces `sequence`, and is not counted in it. */
       readonly publications: readonly Publication[];
     }
+  // Each fragment counts as a batch.
+  | ({
+      readonly kind: "publish-fragment";
+      readonly sequence: number;
+      readonly idleMs: Millis;
+    } & Fragment)
   | ({ readonly kind: "pubsub-query" } & SubscriptionQuery)
   | ({ readonly kind: "pubsub-reply" } & PubSubAnswer)
 );

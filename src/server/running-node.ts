@@ -205,7 +205,7 @@ export class NodeServer implements RunningNode {
       contextKeys,
       pubsub: {
         subscriptions: () => this.#core.subscriptions,
-        isRetiring: () => this.#core.isRetiring,
+        phase: () => this.#core.pubSubPhase,
         now: () => clock.now(),
         call: (call) => this.#driver.onPubSubCall(call),
       },

@@ -316,6 +316,11 @@ test("transactions, watches and scripts work beside a 0.4.0 node, and after its 
       const sha1 = await redis[index].call("SCRIPT", "LOAD", `return ${number}`);
       expect(await redis[other].call("EVALSHA", sha1, 0)).toBe(number);
     }
+    const large = "x".repeat((1 << 20) + 1);
+    const refusal = { type: "-", text: expect.stringMatching(/^ERR VALUE_TOO_LARGE applied=no/) };
+    const script = ["EVAL", "return redis.call('publish', 'c', ARGV[1])", 1, "k", large];
+    for (const argv of [["PUBLISH", "c", large], script])
+      expect(await redis[1].call(...argv)).toEqual(clusterProtocol === 4 ? refusal : 0);
   };
   await check(4, [old, current]);
 

@@ -121,3 +121,37 @@ test("every message that a leaving node accepts reaches the other nodes", async 
   expect(await cluster.pollUntil(hasLeft, 10_000)).toBe(true);
   expect(events).toEqual(sent);
 });
+
+/** Limits each node's inbound bandwidth to 40 Mbit/s. Such links also keep frames in order. */
+async function startThrottledCluster(): Promise<SimCluster> {
+  const cluster = await startCluster();
+  for (const id of cluster.ids) cluster.network.throttle(id, 5_000);
+  return cluster;
+}
+
+test("messages of 8 MiB queue at most 1 MiB on a link, and every node stays healthy", async () => {
+  const cluster = await startThrottledCluster();
+  const events = subscribe(cluster, 3);
+  const sent = [...[1, 2, 3, 4].map((i) => "".padEnd(8 << 20, `${i}abcdef`)), "small"];
+  for (const message of sent) await publish(cluster, message, 0);
+  const haveArrived = (): boolean => {
+    expect(cluster.network.inboundBacklogMs(3) * 5_000).toBeLessThan(1.1 * (1 << 20));
+    for (const id of cluster.ids) expect(cluster.coreOf(1).health.causeOf(id)).toBeUndefined();
+    return events.length === sent.length;
+  };
+  expect(await cluster.pollUntil(haveArrived, 20_000)).toBe(true);
+  expect(events.map((one) => sent.indexOf(one))).toEqual([0, 1, 2, 3, 4]);
+});
+
+test("no subscriber gets the rest of a message whose first fragments were lost", async () => {
+  const cluster = await startThrottledCluster();
+  const missed = subscribe(cluster, 3);
+  cluster.network.cut(1, 3);
+  await publish(cluster, "x".repeat(8 << 20), 80);
+  cluster.network.heal();
+  await cluster.run(400);
+  const later = subscribe(cluster, 3);
+  await publish(cluster, "next", 3_000);
+  expect(missed.map((one) => one.slice(0, 20))).toEqual(["disconnected"]);
+  expect(later.map((one) => one.slice(0, 20))).toEqual(["next"]);
+});

@@ -18,7 +18,7 @@ import {
   varint,
 } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
-import { counts, publications, strings } from "./redis.ts";
+import { binaryString, counts, publications, strings } from "./redis.ts";
 import { readRing, writeRing } from "./ring.ts";
 import { readEntries, watermarkCounters, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
@@ -167,6 +167,15 @@ const layouts: { readonly [K in Kind]: Layout<Omit<MessageOf<K>, "kind">> } = {
   rounds: { rounds: list(struct({ partition: varint, round: varint }), 2) },
 
   publish: { ...pubsubHeader, sequence: varint, idleMs: varint, publications },
+  "publish-fragment": {
+    ...pubsubHeader,
+    sequence: varint,
+    idleMs: varint,
+    offset: varint,
+    isLast: flag("last flag"),
+    channel: binaryString,
+    data: binaryString,
+  },
   "pubsub-query": { ...pubsubHeader, subject: oneOf(querySubjects, "subject"), names: strings },
   "pubsub-reply": { ...pubsubHeader, isOverLimit: flag("limit flag"), counts, names: strings },
 

@@ -36,7 +36,7 @@ export function versionRequiredBy(message: Message): number {
   if (message.kind === "request-batch" || isInGroup(message, "owner")) return 3;
   if (message.kind === "range" && message.snapshot !== undefined) return 5;
   if (message.kind === "range" || message.kind === "range-reply") return 3;
-  if (isInGroup(message, "pubsub")) return 4;
+  if (isInGroup(message, "pubsub")) return message.kind === "publish-fragment" ? 5 : 4;
   if (isInGroup(message, "marker") || message.kind === "caller-closed") return 5;
   const command = commandOf(message);
   if (command !== undefined) return versionRequiredByCommand(command);

@@ -77,6 +77,7 @@ export const kinds = {
   publish: 0xc0,
   "pubsub-query": 0xc1,
   "pubsub-reply": 0xc2,
+  "publish-fragment": 0xc3,
   "data-marker": 0xd0,
   "data-marker-reply": 0xd1,
   "bulk-marker": 0xd2,

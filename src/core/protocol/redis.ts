@@ -15,10 +15,16 @@ import type { WireWriter } from "./writer.ts";
 const resp3Flag = 1;
 const readOnlyFlag = 2;
 const channelsFlag = 4;
+const largeMessagesFlag = 8;
 /** A command can have more arguments than other lists have elements. */
 const stringsMax = 1 << 20;
 
 export const strings: Codec<readonly string[]> = { write: writeStrings, read: readStrings };
+
+export const binaryString: Codec<string> = {
+  write: (writer, one) => writer.block(toBytes(one)),
+  read: (reader) => toBinary(reader.block()),
+};
 
 export const counts: Codec<readonly number[]> = {
   write: (writer, all) => {
@@ -50,9 +56,11 @@ export const redisAtomic = struct<RedisAtomic>({
 });
 
 export function writeRedisUpdate(writer: WireWriter, update: RedisUpdate): void {
-  const { channelPrefixes } = update;
+  const { channelPrefixes, allowsLargeMessages } = update;
   const flags = (update.resp === 3 ? resp3Flag : 0) | (update.isReadOnly ? readOnlyFlag : 0);
-  writer.u8(flags | (channelPrefixes ? channelsFlag : 0));
+  writer.u8(
+    flags | (channelPrefixes ? channelsFlag : 0) | (allowsLargeMessages ? largeMessagesFlag : 0),
+  );
   writeStrings(writer, update.prefixes);
   if (channelPrefixes) writeStrings(writer, channelPrefixes);
   writer.count(update.transactions.length);
@@ -65,13 +73,14 @@ export function writeRedisUpdate(writer: WireWriter, update: RedisUpdate): void 
 }
 
 export function readRedisUpdate(reader: WireReader): RedisUpdate {
-  const flags = reader.u8Below(2 * channelsFlag, "Redis update flags");
+  const flags = reader.u8Below(2 * largeMessagesFlag, "Redis update flags");
   return {
     kind: "redis",
     resp: (flags & resp3Flag) === 0 ? 2 : 3,
     isReadOnly: (flags & readOnlyFlag) !== 0,
     prefixes: readStrings(reader),
     ...((flags & channelsFlag) !== 0 && { channelPrefixes: readStrings(reader) }),
+    ...((flags & largeMessagesFlag) !== 0 && { allowsLargeMessages: true }),
     transactions: reader.list(readTransaction, 2),
   };
 }

@@ -8,21 +8,23 @@ import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import type {
-  Publication,
-  PublishCall,
-  PubSubAnswer,
-  PubSubCall,
-  PubSubMessage,
-} from "../pubsub-messages.ts";
+import type { PubSubAnswer, PubSubCall, PubSubMessage } from "../pubsub-messages.ts";
+import { type Batch, PublishQueue } from "./publish-queue.ts";
 import { PubSubReceiver } from "./receiver.ts";
 import type { Subscriptions } from "./subscriptions.ts";
 
 export interface PubSubDeps extends NodeContext {
   scheduleFlush(): void;
+  isRetiring(): boolean;
+  readonly links: { isConnected(peer: NodeId): boolean; isLinkUp(peer: NodeId): boolean };
 }
 
-type Request = MessageOf<"publish" | "pubsub-query">;
+/** Messages could be lost while the peers have yet to connect, and once they may ignore a leaving node. */
+export type PubSubPhase = "starting" | "serving" | "departing";
+
+export const departureReason = "this node is leaving or has left the cluster; use another node";
+
+type Request = MessageOf<"publish" | "publish-fragment" | "pubsub-query">;
 
 type Done = (answers: readonly PubSubAnswer[]) => void;
 
@@ -37,8 +39,8 @@ interface PendingBroadcast {
 /** With the delay of a tick, a caller waits at most 1 s for a lost message. */
 const replyTimeoutMs = 900;
 const announceIntervalMs = 250;
-const batchBytesTarget = 256 << 10;
-const publicationsPerBatchMax = 1_024;
+/** How long a starting node waits for a silent peer. */
+const startMsMax = 2_000;
 
 export class PubSub {
   readonly #deps: PubSubDeps;
@@ -47,8 +49,9 @@ export class PubSub {
   readonly #pending = new Map<number, PendingBroadcast>();
   /** The peers that are known to have seen the current `#sequence`. */
   readonly #currentPeers = new Set<NodeId>();
-  #batch: PublishCall[] = [];
-  #batchBytes = 0;
+  readonly #queue = new PublishQueue();
+  #startDeadlineAt: Millis | undefined;
+  #hasStarted = false;
   #sequence = 0;
   #publishedAt: Millis = 0;
   #announcedAt: Millis = Number.NEGATIVE_INFINITY;
@@ -64,9 +67,16 @@ export class PubSub {
     return this.#receiver.subscriptions;
   }
 
+  get phase(): PubSubPhase {
+    const { ring, isRetiring } = this.#deps;
+    if ((ring().selfState ?? "left") === "left" || isRetiring()) return "departing";
+    this.#hasStarted ||= this.#hasPeerContact();
+    return this.#hasStarted ? "serving" : "starting";
+  }
+
   /** True if every peer has acknowledged this node's publications, or has had its time to do so. */
   get isDrained(): boolean {
-    return this.#batch.length === 0 && this.#pending.size === 0;
+    return this.#queue.isEmpty && this.#pending.size === 0;
   }
 
   call(now: Millis, call: PubSubCall): void {
@@ -75,26 +85,15 @@ export class PubSub {
       this.#broadcast(now, { kind: "pubsub-query", subject, names, ...this.#newHeader() }, done);
       return;
     }
-    if (this.#batch.push(call) === 1) this.#deps.scheduleFlush();
-    this.#batchBytes += call.channel.length + call.message.length;
-    if (this.#batchBytes >= batchBytesTarget || this.#batch.length === publicationsPerBatchMax)
-      this.flush(now);
+    if (!this.#queue.hasOpenBatch) this.#deps.scheduleFlush();
+    this.#queue.add(call);
+    this.#sendBatches(now);
   }
 
   /** Sends the publications of this event-loop turn as one batch. */
   flush(now: Millis): void {
-    const calls = this.#batch;
-    if (calls.length === 0) return;
-    this.#batch = [];
-    this.#batchBytes = 0;
-    const publications = calls.map(({ channel, message }) => ({ channel, message }));
-    const message = this.#newBatch(now, publications);
-    this.#sequence += 1;
-    this.#publishedAt = now;
-    this.#currentPeers.clear();
-    this.#broadcast(now, message, (answers) => {
-      for (const [i, call] of calls.entries()) call.done(sumCounts(answers, i));
-    });
+    this.#queue.closeBatch();
+    this.#sendBatches(now);
   }
 
   receive(now: Millis, from: NodeId, message: PubSubMessage): void {
@@ -109,6 +108,7 @@ export class PubSub {
       if (!pending?.awaited.delete(from)) return;
       pending.answers.push(message);
       this.#settle(request, pending);
+      this.#sendBatches(now);
     }
   }
 
@@ -127,17 +127,50 @@ export class PubSub {
       }
       this.#settle(request, pending);
     }
+    this.#sendBatches(now);
+    this.#startDeadlineAt ??= now + startMsMax;
+    if (now >= this.#startDeadlineAt) this.#hasStarted = true;
+    if (this.phase === "departing") this.#disconnectClients(now);
     if (now - this.#announcedAt < announceIntervalMs) return;
     this.#announcedAt = now;
     const { selfState = "left" } = ring();
-    if (selfState === "left") this.subscriptions.disconnect(now, "this node has left the cluster");
+    this.#receiver.retainSenders((node) => ring().isMember(node));
     if (this.#lastRequest === 0 || selfState === "left") return;
     // Without an announcement, a peer would notice a lost batch only at the next one.
     const isBehind = (peer: NodeId): boolean => this.#sequence > 0 && !this.#currentPeers.has(peer);
     const behind = this.#peers().filter((peer) => liveness.isLive(peer) && isBehind(peer));
     if (behind.length === 0 || now - this.#publishedAt < announceIntervalMs) return;
-    const announcement = this.#newBatch(now, []);
+    const announcement = this.#newBatch(now, { kind: "publish", publications: [] });
     for (const peer of behind) this.#deps.effects.send(peer, announcement);
+  }
+
+  /** True if each peer is connected in both directions, or is down. */
+  #hasPeerContact(): boolean {
+    const { liveness, links } = this.#deps;
+    const isDown = (peer: NodeId): boolean => !liveness.isLive(peer) && !links.isLinkUp(peer);
+    return this.#peers().every((peer) => links.isConnected(peer) || isDown(peer));
+  }
+
+  /** Includes idle publishers, because some clients fail a command that a close interrupts. */
+  #disconnectClients(now: Millis): void {
+    this.subscriptions.disconnect(now, departureReason);
+    for (const publisher of this.subscriptions.publishers) publisher.disconnect(departureReason);
+  }
+
+  #sendBatches(now: Millis): void {
+    for (;;) {
+      const batch = this.#queue.take();
+      if (batch === undefined) return;
+      this.#lastPublishRequest = ++this.#lastRequest;
+      const message = this.#newBatch(now, batch.body);
+      this.#sequence += 1;
+      this.#publishedAt = now;
+      this.#currentPeers.clear();
+      this.#broadcast(now, message, (answers) => {
+        this.#queue.onAcknowledged(batch);
+        for (const [i, call] of batch.calls.entries()) call.done(sumCounts(answers, i));
+      });
+    }
   }
 
   #newHeader(): Pick<Request, "started" | "request"> {
@@ -145,11 +178,10 @@ export class PubSub {
   }
 
   /** Announcements repeat the request number of the last batch, so that a late reply counts too. */
-  #newBatch(now: Millis, publications: readonly Publication[]): Request {
-    if (publications.length > 0) this.#lastPublishRequest = ++this.#lastRequest;
+  #newBatch(now: Millis, body: Batch["body"]): Request {
     const [{ started }, request] = [this.#deps, this.#lastPublishRequest];
     const idleMs = this.#sequence === 0 ? 0 : Math.max(0, Math.floor(now - this.#publishedAt));
-    return { kind: "publish", started, request, sequence: this.#sequence, idleMs, publications };
+    return { started, request, sequence: this.#sequence, idleMs, ...body };
   }
 
   /** Also sends to suspected peers, so that a node that was only paused misses nothing. */

@@ -1,7 +1,8 @@
 /** Serves pub/sub requests from this node's subscriptions, and detects lost batches. */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { MessageOf } from "../messages.ts";
-import type { PubSubAnswer, SubscriptionQuery } from "../pubsub-messages.ts";
+import type { Fragment, Publication, PubSubAnswer, SubscriptionQuery } from "../pubsub-messages.ts";
+import { messageBytesMax } from "../redis/publish.ts";
 import { matchesChannel, Subscriptions } from "./subscriptions.ts";
 
 /** The position in the batches of one peer's process. */
@@ -20,10 +21,16 @@ const clockDriftMax = 0.01;
 export class PubSubReceiver {
   readonly subscriptions = new Subscriptions();
   readonly #positions = new Map<NodeId, Position>();
+  /** The fragments so far of the message that each node is sending. */
+  readonly #partialMessages = new Map<NodeId, string>();
 
   /** Returns undefined for a batch that is repeated, or that a later one has overtaken. */
-  deliver(now: Millis, from: NodeId, batch: MessageOf<"publish">): PubSubAnswer | undefined {
-    const { started, sequence, idleMs, publications } = batch;
+  deliver(
+    now: Millis,
+    from: NodeId,
+    batch: MessageOf<"publish" | "publish-fragment">,
+  ): PubSubAnswer | undefined {
+    const { started, sequence, idleMs } = batch;
     const known = this.#positions.get(from);
     if (known !== undefined && started < known.started) return undefined;
     const last = known?.started === started ? known : { sequence: 0, receivedAt: -Infinity };
@@ -33,10 +40,29 @@ export class PubSubReceiver {
       const lostBy = Math.max(now - idleMs * (1 - clockDriftMax), last.receivedAt);
       this.subscriptions.disconnect(lostBy, `messages from node ${from} were lost`);
     }
-    const next = sequence + Math.sign(publications.length);
+    if (last !== known || sequence !== last.sequence) this.#partialMessages.delete(from);
+    const isFragment = batch.kind === "publish-fragment";
+    const publications = isFragment ? this.#reassemble(from, batch) : batch.publications;
+    const next = sequence + Number(isFragment || publications.length > 0);
     this.#positions.set(from, { started, sequence: next, receivedAt: now });
     const counts = publications.map((one) => this.subscriptions.deliver(one.channel, one.message));
     return { names: [], counts, isOverLimit: false };
+  }
+
+  /** Frees the incomplete messages of nodes that have left. */
+  retainSenders(isMember: (node: NodeId) => boolean): void {
+    for (const node of this.#partialMessages.keys())
+      if (!isMember(node)) this.#partialMessages.delete(node);
+  }
+
+  /** Returns the publication that the fragment completes. Skips a message whose start was lost. */
+  #reassemble(from: NodeId, { offset, isLast, channel, data }: Fragment): Publication[] {
+    const start = this.#partialMessages.get(from) ?? "";
+    this.#partialMessages.delete(from);
+    if (offset !== start.length || offset + data.length > messageBytesMax) return [];
+    if (isLast) return [{ channel, message: start + data }];
+    this.#partialMessages.set(from, start + data);
+    return [];
   }
 
   query({ subject, names: given }: SubscriptionQuery): PubSubAnswer {

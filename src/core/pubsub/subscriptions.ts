@@ -21,6 +21,8 @@ interface Subscription {
 }
 
 export class Subscriptions {
+  /** The open connections that have sent `PUBLISH`. */
+  readonly publishers = new Set<Pick<Subscriber, "disconnect">>();
   readonly #byName: Readonly<Record<SubscriptionKind, Map<string, Subscription>>> = {
     channel: new Map(),
     pattern: new Map(),

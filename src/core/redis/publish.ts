@@ -1,9 +1,11 @@
 /** The limits of `PUBLISH`, and the form in which a leader returns the publications of scripts. */
 import { valueBytesMax } from "../base/limits.ts";
 import type { Publication } from "../pubsub-messages.ts";
+import { checkSupport } from "../ring/features.ts";
 import { limitError } from "./errors.ts";
 
 const channelBytesMax = 64 << 10;
+export const messageBytesMax = 8 << 20;
 
 export interface ScriptPublication extends Publication {
   /** The index of the script among the commands of its transaction. */
@@ -17,11 +19,19 @@ export function checkChannelSize({ length }: string): void {
   throw limitError(`KEY_TOO_LARGE applied=no ${problem}; use a shorter name`);
 }
 
-export function checkPublicationSize({ channel, message: { length } }: Publication): void {
+export function checkPublicationSize(
+  { channel, message: { length } }: Publication,
+  allowsLargeMessages: boolean,
+): void {
   checkChannelSize(channel);
-  if (length <= valueBytesMax) return;
-  const problem = `the message is ${length} bytes, over the limit of ${valueBytesMax}`;
-  throw limitError(`VALUE_TOO_LARGE applied=no ${problem}; split it into several messages`);
+  const bytesMax = allowsLargeMessages ? messageBytesMax : valueBytesMax;
+  if (length <= bytesMax) return;
+  const problem = `the message is ${length} bytes, over the limit of ${bytesMax}`;
+  const remedy =
+    length > messageBytesMax
+      ? "split it into several messages"
+      : checkSupport(undefined, "largeMessages", "this size")!.message;
+  throw limitError(`VALUE_TOO_LARGE applied=no ${problem}; ${remedy}`);
 }
 
 /** Returns the three strings that represent a publication after its transaction's replies. */

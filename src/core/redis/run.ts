@@ -288,7 +288,7 @@ export class RedisRun {
     }
     if (!update.channelPrefixes.some((prefix) => channel.startsWith(prefix)))
       throw new ReplyError("NOPERM this user has no permissions to access the channel");
-    checkPublicationSize({ channel, message });
+    checkPublicationSize({ channel, message }, update.allowsLargeMessages === true);
     const output = this.#output;
     output.bytes += channel.length + message.length + publicationOverheadBytes;
     if (output.bytes > replyBytesMax) throw replyTooLarge();

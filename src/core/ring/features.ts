@@ -50,6 +50,8 @@ const protocolOfFeature = {
   snapshots: 5,
   /** A lock reserves a range of versions, and a node accepts forwarded transactions. */
   groupCommit: 5,
+  /** A pub/sub message of over 1 MiB is sent in fragments. */
+  largeMessages: 5,
   /** A node offers its Redis scripts to each peer that connects. */
   scriptOffers: 5,
   /** A request is sent again only after a later marker on its lane was answered. */

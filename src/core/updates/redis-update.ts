@@ -18,6 +18,8 @@ export interface RedisUpdate {
   readonly prefixes: readonly string[];
   /** The prefixes of the channels to which a script may publish. Needs protocol 4. */
   readonly channelPrefixes?: readonly string[] | undefined;
+  /** A script may publish messages of over 1 MiB. Needs protocol 5. */
+  readonly allowsLargeMessages?: boolean;
 }
 
 /** Redis commands over several keys. */

@@ -10,6 +10,7 @@ import {
   setImmediate,
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
+import { messageBytesMax } from "../../core/redis/publish.ts";
 import { encodeError, isEncodedError } from "../../core/redis/reply.ts";
 import { isError } from "../../errors.ts";
 import type { Log } from "../logging/log.ts";
@@ -51,7 +52,7 @@ const unansweredMin = 8;
 /** No further command starts while the commands in flight, or the unsent replies, are this large. */
 const pauseBytes = scaleToMemory(8 << 20);
 /** A subscriber with this many bytes of unsent messages is disconnected. */
-const unreadMessageBytesMax = 8 << 20;
+const unreadMessageBytesMax = 2 * messageBytesMax;
 /** A burst can exceed that limit before the subscriber had a chance to read. It gets this allowance. */
 const burst = { ms: 5_000, bytes: 32 << 20 };
 /** The memory of a reply apart from its text. */
@@ -75,6 +76,8 @@ export class RedisConnection {
   readonly #replies: PendingReply[] = [];
   /** A task that waits for earlier ones, or "running" while an exclusive task runs. */
   #exclusive: Task | "running" | undefined;
+  /** The size of the last parsed command. */
+  #commandBytes = 0;
   #runningCount = 0;
   #runningWriteCount = 0;
   #runningPublishCount = 0;
@@ -220,15 +223,19 @@ export class RedisConnection {
         const task = this.#exclusive;
         if (!this.#mayStart(task)) return false;
         this.#exclusive = undefined;
-        this.#start(task, 0);
+        this.#start(task, this.#commandBytes);
         continue;
       }
       const before = this.#inputBytes;
       const argv = this.#parse();
       if (argv === undefined) return this.#state === "open" || this.#state === "input-ended";
+      const queuedBytes = this.#dispatcher.queuedBytes;
       const task = this.#dispatcher.prepare(argv);
+      // `EXEC` holds the queued commands until its reply.
+      const dequeuedBytes = Math.max(0, queuedBytes - this.#dispatcher.queuedBytes);
+      this.#commandBytes = before - this.#inputBytes + dequeuedBytes;
       if (task.isExclusive || !this.#mayStart(task)) this.#exclusive = task;
-      else this.#start(task, before - this.#inputBytes);
+      else this.#start(task, this.#commandBytes);
     }
     this.#schedule();
     return false;
@@ -400,7 +407,8 @@ export class RedisConnection {
     }
     const input = this.#inputBytes + this.#dispatcher.queuedBytes + session.subscriber.bytes;
     const output = this.#heldBytes + this.#heldMessages.length + this.#socket.writableLength;
-    const bytes = isOpen ? input + output : 0;
+    const waiting = typeof this.#exclusive === "object" ? this.#commandBytes : 0;
+    const bytes = isOpen ? input + waiting + output : 0;
     const change = bytes - this.#reportedBytes;
     this.#reportedBytes = bytes;
     if (change !== 0) onBuffered(change);

@@ -22,6 +22,7 @@ import {
   runKeyCalls,
   type Watch,
 } from "./key-calls.ts";
+import { admitPubSub, pubSubPhaseOf, waitForPubSubStart } from "./pubsub-admission.ts";
 import type { Session } from "./session.ts";
 import { isFailure, withStandardError } from "./standard-errors.ts";
 import { type LockedKeys, TransactionKeys } from "./transaction-keys.ts";
@@ -63,6 +64,7 @@ interface Multi {
 const queuedCommandsMax = 50_000;
 const queuedBytesMax = 16 << 20;
 const subscriberModeCommands = /^(p?(un)?subscribe|ping|quit|reset)$/;
+const clusterPubSubCommands = /^(publish|p?subscribe|pubsub\|.*)$/;
 
 export class Dispatcher {
   readonly #session: Session;
@@ -105,10 +107,17 @@ export class Dispatcher {
         const run = () => this.#fetchScripts([call]).then(() => this.#run(call));
         return { op, isExclusive: true, run };
       }
-      if (name === "publish") {
+      if (isPubSubCall(call)) {
+        const [session, isPublish] = [this.#session, name === "publish"];
         // A subscriber gets each of its own messages just before the reply, as in Redis 7.0.
-        const isExclusive = this.#session.subscriber.count > 0;
-        return { op, isExclusive, isPublish: true, run: () => this.#run(call) };
+        const isExclusive =
+          !isPublish || session.subscriber.count > 0 || pubSubPhaseOf(session) === "starting";
+        return {
+          op,
+          isExclusive,
+          isPublish,
+          run: () => admitPubSub(session, () => this.#run(call)),
+        };
       }
       const isExclusive =
         !("keys" in call) ||
@@ -162,15 +171,21 @@ export class Dispatcher {
     const reply = runKeyCall(this.#session, call);
     if (call.command.access !== "script") return reply;
     return reply.then(async (text) => {
-      if (call.publications !== undefined) await waitForEarlier?.();
+      if (call.publications !== undefined) await this.#waitToPublish(waitForEarlier);
       return this.#publishFor(call, text);
     });
+  }
+
+  async #waitToPublish(waitForEarlier: WaitForEarlier | undefined): Promise<void> {
+    await waitForEarlier?.();
+    await waitForPubSubStart(this.#session);
   }
 
   /** Sends the publications of a call that has run, and then returns its reply. */
   #publishFor({ publications }: KeyCall, reply: string): string | Promise<string> {
     if (publications === undefined) return reply;
-    return Promise.all(publications.map((one) => publish(this.#session, one))).then(() => reply);
+    const counts = publications.map((one) => publish(this.#session, one, "maybe"));
+    return Promise.all(counts).then(() => reply, errorReply);
   }
 
   async #runSessionCall({ command, args }: SessionCall): Promise<string> {
@@ -264,8 +279,14 @@ export class Dispatcher {
         : call,
     );
     const op = locked ? "atomic" : "put";
-    if (calls.some(({ argv }) => missingScriptOf(this.#session, argv) !== undefined)) {
-      const run = () => this.#fetchScripts(calls).then(() => this.#exec(calls, locked, watch));
+    const lacksScripts = calls.some(
+      ({ argv }) => missingScriptOf(this.#session, argv) !== undefined,
+    );
+    const hasPubSub = calls.some(isPubSubCall);
+    if (lacksScripts || hasPubSub) {
+      const exec = () => this.#exec(calls, locked, watch);
+      const admit = hasPubSub ? () => admitPubSub(this.#session, exec) : exec;
+      const run = lacksScripts ? () => this.#fetchScripts(calls).then(admit) : admit;
       return { op, isExclusive: true, run };
     }
     const isQueuedAtOnce = (call: Call): boolean =>
@@ -311,7 +332,8 @@ export class Dispatcher {
       });
       if (keyReplies === undefined) return encodeReply(nullArray, this.#session.resp);
       failure ??= keyReplies.find(isFailure);
-      if (keyCalls.some(({ publications }) => publications !== undefined)) await waitForEarlier?.();
+      if (keyCalls.some(({ publications }) => publications !== undefined))
+        await this.#waitToPublish(waitForEarlier);
       let next = 0;
       for (const call of segment) {
         // Publications do not wait for each other. None announces a write that has failed.
@@ -342,6 +364,10 @@ const noOperation: Omit<SessionCall, "bucket"> = {
 
 function immediate(reply: string): Task {
   return { op: "admin", isExclusive: false, run: () => reply };
+}
+
+function isPubSubCall(call: Call): boolean {
+  return !("keys" in call) && clusterPubSubCommands.test(call.argv[0]!);
 }
 
 function hasKey(call: Call): call is KeyCall {

@@ -34,7 +34,8 @@ import { failureError } from "./failures.ts";
 import { mayUseTransaction } from "./transaction-keys.ts";
 
 /** What an update needs to know about the connection. */
-export interface PipelineSession extends Pick<RedisUpdate, "resp" | "channelPrefixes"> {
+export interface PipelineSession
+  extends Pick<RedisUpdate, "resp" | "channelPrefixes" | "allowsLargeMessages"> {
   readonly caller: Caller;
   readonly closedAt: number | undefined;
   /** Set to start no further command. */
@@ -295,6 +296,7 @@ export class KeyPipeline {
       isReadOnly: sent.every(({ request }) => request.isReadOnly),
       prefixes: this.#session.prefixesIn(bucket),
       channelPrefixes: hasScript ? this.#session.channelPrefixes : undefined,
+      allowsLargeMessages: hasScript && this.#session.allowsLargeMessages === true,
     };
     const isShared = isAtomic && sent.length > 1;
     // A shared transaction leaves time to run its requests one by one.

@@ -7,7 +7,6 @@
  * cannot use up the surveys of admin commands, and peers see a load and a flush in order.
  */
 import type { ScriptsAnswer, ScriptsQuestion } from "../../core/admin/survey-schema.ts";
-import { currentMemberIds } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
 import type { RequestService } from "../requests/request-service.ts";
 import { type ScriptCache, scriptsMax } from "./script-cache.ts";
@@ -41,7 +40,7 @@ export class SharedScripts {
     // A node that is still starting offers the script to its peers when they connect.
     if (!this.#requests.isReady) return sha1;
     const { node } = this.#requests;
-    if (!node.pubsub.isRetiring() && currentMemberIds(node.ring()).includes(node.id)) return sha1;
+    if (node.pubsub.phase() !== "departing") return sha1;
     const message = `node ${node.id} has handed over its data and is leaving; retry on another node`;
     throw new ClusterError("NOT_READY", message, { applied: "no" });
   }

@@ -32,6 +32,7 @@ export class SessionSubscriber implements Subscriber {
   /** Counts towards the listener's buffer budget. */
   bytes = 0;
   readonly #session: SubscriberSession;
+  #isPublisher = false;
 
   constructor(session: SubscriberSession) {
     this.#session = session;
@@ -68,7 +69,16 @@ export class SessionSubscriber implements Subscriber {
       for (const name of this.names[kind]) this.remove(kind, name);
   }
 
+  /** Makes the node close this connection when it leaves the cluster. */
+  markPublisher(): void {
+    if (this.#isPublisher || this.sink === undefined) return;
+    this.#isPublisher = true;
+    this.#session.server.requests.node.pubsub.subscriptions().publishers.add(this);
+  }
+
   close(): void {
+    if (this.#isPublisher)
+      this.#session.server.requests.node.pubsub.subscriptions().publishers.delete(this);
     this.sink = undefined;
     this.clear();
   }

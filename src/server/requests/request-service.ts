@@ -29,6 +29,7 @@ import {
 import { contextFor } from "../../core/consistent/register.ts";
 import type { BatchedRequest } from "../../core/events.ts";
 import type { ContextPayload } from "../../core/protocol/signed-context.ts";
+import type { PubSubPhase } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
 import type { PubSubCall } from "../../core/pubsub-messages.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
@@ -46,6 +47,7 @@ import {
 } from "../auth/authorization.ts";
 import type { ContextKeys } from "../auth/context-keys.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
+import { scaleToMemory } from "../resource-limits.ts";
 import { OverwriteRetries } from "./overwrite-retries.ts";
 import { databaseBuckets, RedisDatabases } from "./redis-databases.ts";
 import { PauseDetector, sendTime, WriteAgeEstimator } from "./request-age.ts";
@@ -57,8 +59,7 @@ export interface ServingNode {
   readonly contextKeys: Pick<ContextKeys, "activeKeys" | "open" | "seal">;
   readonly pubsub: {
     subscriptions(): Subscriptions;
-    /** True once the peers may ignore this leaving node's messages. */
-    isRetiring(): boolean;
+    phase(): PubSubPhase;
     /** Reads the core's monotonic clock. */
     now(): Millis;
     call(call: PubSubCall): void;
@@ -99,6 +100,8 @@ export interface SignedResult<Kind extends Result["kind"]> {
 }
 
 const refusalLogIntervalMs = 1_000;
+/** Unlike the Redis listener's buffer budget, this also covers the messages of closed connections. */
+const publishingBytesMax = scaleToMemory(512 << 20);
 
 export class RequestService {
   readonly overwriteRetries = new OverwriteRetries<SignedResult<"stored">>();
@@ -123,6 +126,7 @@ export class RequestService {
   /** Collects the single-key commands during `inBatch`. */
   #batch: BatchedRequest[] | undefined;
   #heldCount = 0;
+  #publishingBytes = 0;
   #state: "serving" | "draining" | "closed" = "serving";
   #onDrained: (() => void) | undefined;
 
@@ -263,15 +267,25 @@ export class RequestService {
     }
   }
 
-  /** Calls either `call.done`, or `onFailure` if the node stops first. */
+  /** Calls either `call.done`, or `onFailure` if the node is overloaded or stops first. */
   callPubSub(call: PubSubCall, onFailure: (failure: Failed) => void): void {
     if (this.#state === "closed") {
       onFailure(interruptedFailure());
       return;
     }
+    const bytes = call.kind === "publish" ? call.channel.length + call.message.length : 0;
+    if (this.#publishingBytes + bytes > publishingBytesMax) {
+      const problem = `unsent messages would exceed the limit of ${publishingBytesMax} bytes`;
+      onFailure(failed("OVERLOADED", `${problem}; publish more slowly`));
+      return;
+    }
+    this.#publishingBytes += bytes;
     const id = ++this.#lastRequestId;
     this.#pubSubCalls.add(id, onFailure);
-    const done = (result: never): void => this.#pubSubCalls.take(id) && call.done(result);
+    const done = (result: never): void => {
+      this.#publishingBytes -= bytes;
+      if (this.#pubSubCalls.take(id)) call.done(result);
+    };
     this.node.pubsub.call({ ...call, done } as PubSubCall);
   }
 

@@ -18,22 +18,28 @@ import { install, languages } from "./programs.mjs";
 
 const run = (program, args) => execFileSync(program, args, { encoding: "utf8" });
 
+/** Starts or restarts `nodes[index]`. A restarted node keeps its ports. */
+async function startNode(directory, nodes, index) {
+  const previous = nodes[index];
+  const flags = ["--data", join(directory, `n${index + 1}`)];
+  flags.push("--listen", previous?.address ?? "127.0.0.1:0");
+  flags.push("--redis", previous ? new URL(previous.announcement.redisUrl).host : "127.0.0.1:0");
+  if (index > 0) flags.push("--join", nodes[0].address);
+  if (index === 0) flags.push("--redis-errors", "standard");
+  if (index === 1) flags.push("--redis-split-multi");
+  nodes[index] = await serve(flags);
+}
+
+async function restartNodes(directory, nodes) {
+  for (const [index, node] of nodes.entries()) {
+    await node.end("SIGTERM");
+    await startNode(directory, nodes, index);
+  }
+}
+
 async function startNodes(directory) {
   const nodes = [];
-  for (const number of [1, 2, 3]) {
-    const flags = [
-      "--data",
-      join(directory, `n${number}`),
-      "--listen",
-      "127.0.0.1:0",
-      "--redis",
-      "127.0.0.1:0",
-    ];
-    if (number > 1) flags.push("--join", nodes[0].address);
-    if (number === 1) flags.push("--redis-errors", "standard");
-    if (number === 2) flags.push("--redis-split-multi");
-    nodes.push(await serve(flags));
-  }
+  for (const index of [0, 1, 2]) await startNode(directory, nodes, index);
   const client = await connect(nodes[0].address);
   await waitFor("the joins", async () => {
     const { transfers, rebuilding } = await client.admin("status");
@@ -96,11 +102,14 @@ const directory = mkdtempSync(join(tmpdir(), "everwrite-redis-"));
 process.on("exit", () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
 const nodes = await startNodes(directory);
 const urls = nodes.map(({ announcement }) => announcement.redisUrl);
+if (commands.has("socket.io"))
+  await runPhase("restart", ["socket.io"], urls, () => restartNodes(directory, nodes));
 report(checkTools(urls));
 // Run these one at a time, because a large pipeline uses a whole core.
 for (const name of ["php", "ruby", "java", "java-frameworks", "go"])
   await runPhase("healthy", [name], urls);
-await runPhase("failover", languages, urls.slice(0, 2), () => nodes[2].end("SIGKILL"));
+const failoverNames = languages.filter((name) => name !== "socket.io");
+await runPhase("failover", failoverNames, urls.slice(0, 2), () => nodes[2].end("SIGKILL"));
 // A frozen node keeps its connections, so node 1 cannot know whether a write reached it.
 await runPhase("outage", ["php", "go"], urls.slice(0, 1), () => nodes[1].child.kill("SIGSTOP"));
 await Promise.all(nodes.map((node) => node.end("SIGKILL")));

@@ -11,6 +11,7 @@ const npmPackages = [
   ...["cache-manager@7", "keyv@5", "@keyv/redis@5", "express-rate-limit@8", "rate-limit-redis@6"],
   ...["rate-limiter-flexible@11", "fastify@5", "@fastify/rate-limit@11", "redis-semaphore@5"],
   ...["redlock@5.0.0-beta.2", "socket.io@4", "socket.io-client@4", "@socket.io/redis-adapter@8"],
+  "ioredis6@npm:ioredis@6",
 ];
 const pypiPackages = [
   "redis",
@@ -59,15 +60,17 @@ function installFromMaven(folder, program) {
   return ["java", "-cp", join(jars, "*"), source(`${folder}/${program}`)];
 }
 
+function installFromNpm(program) {
+  if (!existsSync(join(cache, "package.json"))) writeFileSync(join(cache, "package.json"), "{}");
+  runOnce("npm", ["npm", "install", "--legacy-peer-deps", "--ignore-scripts", ...npmPackages]);
+  // Run the script from the folder that has its packages.
+  copyFileSync(source(program), join(cache, program));
+  return [process.execPath, join(cache, program)];
+}
+
 /** Each function installs what its program needs, and returns the program's command. */
 const installers = {
-  node() {
-    if (!existsSync(join(cache, "package.json"))) writeFileSync(join(cache, "package.json"), "{}");
-    runOnce("npm", ["npm", "install", "--legacy-peer-deps", "--ignore-scripts", ...npmPackages]);
-    // Run the script from the folder that has its packages.
-    copyFileSync(source("npm-libraries.mjs"), join(cache, "npm-libraries.mjs"));
-    return [process.execPath, join(cache, "npm-libraries.mjs")];
-  },
+  node: () => installFromNpm("npm-libraries.mjs"),
   python() {
     const python = join(cache, "venv/bin/python");
     const pipInstall = [python, "-m", "pip", "install", "--quiet", ...pypiPackages];
@@ -91,6 +94,7 @@ const installers = {
     run(["go", "build", "-o", join(cache, "go-redis")], source("go-redis"));
     return [join(cache, "go-redis")];
   },
+  "socket.io": () => installFromNpm("socket-io.mjs"),
 };
 
 export const languages = Object.keys(installers);

@@ -24,7 +24,11 @@ test("pub/sub commands wait while the node starts, and other commands are answer
     [["SUBSCRIBE", "own"]],
     [["PUBSUB", "NUMSUB", "c"]],
     [["MULTI"], ["PUBLISH", "other", "m"], ["EXEC"]],
-    [["EVAL", "return redis.call('publish', 'c', 1)", 0], ["PUBLISH", "c", 2], ["PUBLISH", "c", 3]],
+    [
+      ["EVAL", "return redis.call('publish', 'c', 1)", 0],
+      ["PUBLISH", "c", 2],
+      ["PUBLISH", "c", 3],
+    ],
   ];
   const replies: Promise<unknown>[] = [];
   const { start } = NodeServer;
@@ -52,7 +56,8 @@ test("a node serves pub/sub while its join is staged", async () => {
   const { nodes } = await fixture.startCluster([{}]);
   nodes.push(await fixture.start("n2", { join: [nodes[0]!.address], stage: true, redis }));
   const subscribers = [await fixture.redis(0), await fixture.redis(1)];
-  for (const one of subscribers) expect(await one.call("SUBSCRIBE", "c")).toEqual(["subscribe", "c", 1]);
+  for (const one of subscribers)
+    expect(await one.call("SUBSCRIBE", "c")).toEqual(["subscribe", "c", 1]);
   for (const node of [0, 1]) {
     await (await fixture.redis(node)).call("PUBLISH", "c", node);
     for (const one of subscribers) expect(await one.read()).toEqual(["message", "c", `${node}`]);
@@ -69,7 +74,11 @@ test("a node that leaves closes its pub/sub connections without an error reply",
   await admin.admin("leave", { node: nodes[1]!.address });
   await admin.close();
   expect(await subscriber.read()).toBeUndefined();
-  for (const argv of [["PUBLISH", "c", "m"], ["PSUBSCRIBE", "*"], ["PUBSUB", "NUMPAT"]]) {
+  for (const argv of [
+    ["PUBLISH", "c", "m"],
+    ["PSUBSCRIBE", "*"],
+    ["PUBSUB", "NUMPAT"],
+  ]) {
     const client = await fixture.redis(1);
     const replies = [client.call("PING"), client.call(...argv), client.call("PING")];
     expect(await Promise.all(replies)).toEqual([pong, undefined, undefined]);

@@ -241,7 +241,7 @@ export class ClientNetwork {
       },
       pubsub: {
         subscriptions: () => incarnation.node.subscriptions,
-        isRetiring: () => incarnation.node.isRetiring,
+        phase: () => incarnation.node.pubSubPhase,
         now: () => incarnation.clock.now(),
         call: (call) => {
           if (host.incarnation === incarnation) this.cluster.callPubSub(host.id, call);

@@ -18,7 +18,9 @@ export const pubsubOperations: Record<string, Operation> = {
   "redis-pubsub": async (caller, name) => {
     const { model, network } = caller;
     const { cluster } = network;
-    const connections = [0, 1, 2].flatMap(() => connect(caller, name, "get", [], cluster.live) ?? []);
+    const connections = [0, 1, 2].flatMap(
+      () => connect(caller, name, "get", [], cluster.live) ?? [],
+    );
     const [own, ...publishers] = connections;
     if (own === undefined) return;
     const via = connections.flatMap(({ attempt }) => attempt.via!);
@@ -106,7 +108,10 @@ export const pubsubOperations: Record<string, Operation> = {
       .filter((id) => cluster.wire.hasDeliveredPublish(id, node, start));
     const mayHaveMissed =
       hadFault([node, ...senders]) || (cluster.wire.publishGapAt.get(node) ?? 0) >= start;
-    if (disconnectCause === "other" && !conditions.exemptions.applies("pubsub-lost-message", mayHaveMissed))
+    if (
+      disconnectCause === "other" &&
+      !conditions.exemptions.applies("pubsub-lost-message", mayHaveMissed)
+    )
       fail("was disconnected without a fault");
     received.forEach((numbers, publisher) => {
       const isHealthy = !hadFault([node, ...publishers[publisher]!.attempt.via!]);

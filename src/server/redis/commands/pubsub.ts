@@ -27,12 +27,10 @@ export const pubsubCommands: SessionCommands = {
     access: "write",
     check: (session, [channel = "", message = ""]) => {
       session.checkChannelAccess("publish", "channel", channel);
-      checkPublicationSize({ channel, message });
-      checkAvailable(session);
+      checkPublication(session, { channel, message });
     },
     run: (session, [channel = "", message = ""]) => {
-      // `MULTI` or earlier commands may have delayed this one since its check.
-      checkAvailable(session);
+      session.subscriber.markPublisher();
       return publish(session, { channel, message });
     },
   },
@@ -53,23 +51,32 @@ export const pubsubCommands: SessionCommands = {
   },
 };
 
-/** Resolves with the number of receivers. Messages are delivered in the order of the calls. */
-export function publish({ server }: Session, { channel, message }: Publication): Promise<number> {
+/**
+ * Resolves with the number of receivers. Messages are delivered in the order of the calls. `applied`
+ * replaces that of a failure, for a script that may already have written.
+ */
+export async function publish(
+  session: Session,
+  { channel, message }: Publication,
+  applied?: "maybe",
+): Promise<number> {
+  checkPublication(session, { channel, message });
   return new Promise((done, reject) =>
-    server.requests.callPubSub({ kind: "publish", channel, message, done }, (failure) =>
-      reject(failureError(failure)),
+    session.server.requests.callPubSub({ kind: "publish", channel, message, done }, (failure) =>
+      reject(failureError({ ...failure, applied: applied ?? failure.applied })),
     ),
   );
 }
 
 function subscribeCommand(command: string, kind: SubscriptionKind): SessionCommand {
   return {
-    ...connectionCommand(-2, ({ subscriber }, names) =>
-      confirmEach(names, (name) => {
-        subscriber.add(kind, name);
-        return [command, name, subscriber.count];
-      }),
-    ),
+    ...connectionCommand(-2, (session, names) => {
+      checkProtocol(session);
+      return confirmEach(names, (name) => {
+        session.subscriber.add(kind, name);
+        return [command, name, session.subscriber.count];
+      });
+    }),
     check: (session, names) => checkNames(session, command, kind, names),
   };
 }
@@ -92,23 +99,23 @@ function confirmEach(names: Argv, change: (name: string) => Reply[]): Reply {
 function checkNames(session: Session, command: string, kind: SubscriptionKind, names: Argv): void {
   for (const name of names) session.checkChannelAccess(command, kind, name);
   names.forEach(checkChannelSize);
-  checkAvailable(session);
+  checkProtocol(session);
 }
 
-function checkAvailable({ server: { requests } }: Session): void {
-  const { node } = requests;
-  const ring = node.ring();
-  const { state = "left" } = ring.members.find(({ id }) => id === node.id) ?? {};
-  if (!node.isReady() || state === "joining" || state === "left" || node.pubsub.isRetiring()) {
-    const message = `node ${node.id} is not a serving member of the cluster; use another node`;
-    throw failureError({ code: "NOT_READY", applied: "no", message });
-  }
-  const refusal = checkSupport(ring, "redisPubSub", "pub/sub");
+function checkPublication(session: Session, publication: Publication): void {
+  checkPublicationSize(publication, session.allowsLargeMessages);
+  checkProtocol(session);
+}
+
+/** A starting node does not know the cluster's protocol, so each command checks again when it runs. */
+function checkProtocol({ server: { requests } }: Session): void {
+  if (!requests.isReady) return;
+  const refusal = checkSupport(requests.node.ring(), "redisPubSub", "pub/sub");
   if (refusal !== undefined) throw failureError(refusal);
 }
 
 function query(session: Session, what: SubscriptionQuery): Promise<readonly PubSubAnswer[]> {
-  checkAvailable(session);
+  checkProtocol(session);
   return new Promise((done, reject) =>
     session.server.requests.callPubSub({ kind: "query", ...what, done }, (failure) =>
       reject(failureError(failure)),
