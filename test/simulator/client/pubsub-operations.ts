@@ -18,8 +18,11 @@ export const pubsubOperations: Record<string, Operation> = {
   "redis-pubsub": async (caller, name) => {
     const { model, network } = caller;
     const { cluster } = network;
+    // Joins and leaves are short, so one connection prefers such a node.
+    const changing = cluster.live.filter((id) => cluster.coreOf(id).ring.selfState !== "member");
+    const chosen = changing.length > 0 ? caller.random.below(3) : undefined;
     const connections = [0, 1, 2].flatMap(
-      () => connect(caller, name, "get", [], cluster.live) ?? [],
+      (i) => connect(caller, name, "get", i === chosen ? changing : [], cluster.live) ?? [],
     );
     const [own, ...publishers] = connections;
     if (own === undefined) return;
