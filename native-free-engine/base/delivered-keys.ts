@@ -22,8 +22,10 @@ export interface WatchBudget {
   reads: number;
 }
 
-interface Delivered {
+export interface Delivered {
   readonly hash: string;
+  /** The watcher's round when the read started. */
+  readonly round: number;
   /** When to read the key again, or 0 if no value of it expires. */
   checkAt: number;
   retryMs: number;
@@ -57,15 +59,15 @@ export class DeliveredKeys {
     this.#deps = deps;
   }
 
-  hashOf(key: string): string | undefined {
-    return this.#keys.get(key)?.hash;
+  get byKey(): ReadonlyMap<string, Readonly<Delivered>> {
+    return this.#keys;
   }
 
   /** `expiresAt` is the first time at which a value of the key expires, or 0 for never. */
-  remember(key: string, hash: string, expiresAt: number): void {
+  remember(key: string, hash: string, round: number, expiresAt: number): void {
     const { budget } = this.#deps;
     if (!this.#keys.delete(key)) budget.keyBytes -= key.length + entryOverheadBytes;
-    this.#keys.set(key, { hash, checkAt: expiresAt, retryMs: checkDelayMsMin });
+    this.#keys.set(key, { hash, round, checkAt: expiresAt, retryMs: checkDelayMsMin });
     // An iterator that does not advance keeps every table that the Map has outgrown.
     if (!this.#isFull) this.#oldest = this.#keys.keys();
     while (this.#isFull) this.#forget(this.#oldest.next().value!);

@@ -6,7 +6,12 @@
 
 import { createHash } from "node:crypto";
 import type { KeySelection } from "./change-log.ts";
-import { DeliveredKeys, type WatchBudget, type WatchClock } from "./delivered-keys.ts";
+import {
+  type Delivered,
+  DeliveredKeys,
+  type WatchBudget,
+  type WatchClock,
+} from "./delivered-keys.ts";
 import { queueMicrotask } from "./real-timers.ts";
 
 /** The result of reading a key that has a value. */
@@ -24,6 +29,18 @@ export type WatcherEvent<State> =
   | { readonly type: "stale"; readonly code: string }
   | { readonly type: "put"; readonly key: string; readonly state: State }
   | { readonly type: "delete"; readonly key: string };
+
+/** The read behind a `put` or `delete`. */
+export interface KeyRead {
+  readonly key: string;
+  readonly hash: string;
+  /** The watcher's round when the read started. */
+  readonly round: number;
+  /** The key's last event, if the watcher remembers it. */
+  readonly previous: Pick<Delivered, "hash" | "round"> | undefined;
+  /** The estimated memory of the event. */
+  readonly bytes: number;
+}
 
 /** What a feed tells its watcher. */
 export interface ChangeSink {
@@ -61,10 +78,12 @@ export interface WatcherOptions<State, Event> {
   readonly feed: ChangeFeed<State>;
   readonly selection: KeySelection;
   readonly changesOnly: boolean;
+  /** Lists the keys although the feed resumes, to complete an interrupted listing. */
+  readonly listsAtStart?: boolean;
   /** Default: a budget of its own. */
   readonly budget?: WatchBudget | undefined;
   /** Converts an event for the consumer. An error ends the watch. */
-  decode(event: WatcherEvent<State>): Event;
+  decode(event: WatcherEvent<State>, read: KeyRead | undefined): Event;
   /** Called at the first `next`. Returns a function to call at the end. */
   onStart(watcher: { fail(error: unknown): void }): () => void;
 }
@@ -95,7 +114,7 @@ interface ListingPage {
 interface QueuedEvent<State> {
   readonly event: WatcherEvent<State>;
   readonly group: Group | undefined;
-  readonly bytes: number;
+  readonly read: KeyRead | undefined;
 }
 
 /** The feed pauses above this many keys and groups, and the consumer then falls behind in the log. */
@@ -108,7 +127,11 @@ const initialValueBytes = 256 << 10;
 const retryMs = 500;
 /** A watch is stale once a read or listing has failed for this long. */
 export const staleAfterMs = 4_000;
-const absentHash = "";
+export const absentHash = "";
+
+export function newWatchBudget(): WatchBudget {
+  return { keyBytes: 64 << 20, aheadBytes: aheadBytesMax, reads: watchReadsMax };
+}
 
 export class Watcher<State, Event> implements AsyncIterableIterator<Event, undefined> {
   readonly #options: WatcherOptions<State, Event>;
@@ -128,6 +151,8 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   #expectedBytes = initialValueBytes;
   /** Increases with each reset, so that the results of earlier reads are ignored. */
   #generation = 0;
+  #round = 0;
+  #completedRound = 0;
   #isCaughtUp = false;
   #isStale = false;
   #owesReady = true;
@@ -145,11 +170,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   constructor(options: WatcherOptions<State, Event>) {
     this.#options = options;
     this.#feed = options.feed;
-    this.#budget = options.budget ?? {
-      keyBytes: 64 << 20,
-      aheadBytes: aheadBytesMax,
-      reads: watchReadsMax,
-    };
+    this.#budget = options.budget ?? newWatchBudget();
     this.#delivered = new DeliveredKeys({
       budget: this.#budget,
       clock: this.#feed.clock,
@@ -159,6 +180,38 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
 
   get cursor(): string | undefined {
     return this.#hasCursor ? this.#feed.cursor : undefined;
+  }
+
+  /** True while a consumer waits, so that no event is queued. */
+  get isIdle(): boolean {
+    return this.#consumers.length > 0;
+  }
+
+  get delivered(): DeliveredKeys["byKey"] {
+    return this.#delivered.byKey;
+  }
+
+  /** The keys that are reported, but whose read has not finished. */
+  get pendingKeys(): Iterable<string> {
+    return this.#pending.keys();
+  }
+
+  /** The last round whose `keys` are delivered. */
+  get completedRound(): number {
+    return this.#completedRound;
+  }
+
+  /**
+   * Reads `keys` again, and returns the number of a new round. A key's first read in a round is an
+   * event even if its state is unchanged, because a new subscriber may lack that state.
+   */
+  startRound(keys: readonly string[]): number {
+    const round = ++this.#round;
+    const commit = (): void => {
+      this.#completedRound = round;
+    };
+    this.#report(keys, commit, false);
+    return round;
   }
 
   next(): Promise<IteratorResult<Event, undefined>> {
@@ -208,6 +261,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
         },
         fail,
       });
+      if (this.#options.listsAtStart) this.#begin();
     } catch (error) {
       fail(error);
     }
@@ -358,7 +412,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   }
 
   async #read(pending: PendingKey): Promise<void> {
-    const [generation, reservedBytes] = [this.#generation, this.#expectedBytes];
+    const [generation, round, reservedBytes] = [this.#generation, this.#round, this.#expectedBytes];
     pending.isReading = true;
     pending.firstReadAt ??= this.#feed.clock.elapsed();
     this.#addReads(1);
@@ -374,7 +428,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     pending.isReading = false;
     this.#addReads(-1);
     this.#addAheadBytes(-reservedBytes);
-    if (failure === undefined) this.#onRead(pending, state);
+    if (failure === undefined) this.#onRead(pending, round, state);
     else {
       this.#failed.push(pending);
       this.#retryLater(failure.error, pending.firstReadAt);
@@ -382,7 +436,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#schedule();
   }
 
-  #onRead(pending: PendingKey, read: KeyState<State> | undefined): void {
+  #onRead(pending: PendingKey, round: number, read: KeyState<State> | undefined): void {
     const { key, group, nextGroup } = pending;
     let bytes = eventOverheadBytes + key.length;
     for (const value of read?.values ?? []) bytes += value.length;
@@ -395,15 +449,16 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     if (nextGroup === undefined) this.#pending.delete(key);
     else this.#enqueue(key, nextGroup, false);
     const hash = read === undefined ? absentHash : hashOf(read);
-    const last = this.#delivered.hashOf(key) ?? (pending.isOnlyListed ? absentHash : undefined);
-    if (hash === last) {
+    const previous = this.delivered.get(key);
+    const last = previous?.hash ?? (pending.isOnlyListed ? absentHash : undefined);
+    if (hash === last && round === (previous?.round ?? round)) {
       group.pendingCount -= 1;
       return;
     }
-    this.#delivered.remember(key, hash, read?.changesAt ?? 0);
+    this.#delivered.remember(key, hash, round, read?.changesAt ?? 0);
     const event: WatcherEvent<State> =
       read === undefined ? { type: "delete", key } : { type: "put", key, state: read.state };
-    this.#emit(event, group, bytes);
+    this.#emit(event, group, { key, hash, round, previous, bytes });
   }
 
   async #list(): Promise<void> {
@@ -438,19 +493,19 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     });
   }
 
-  #emit(event: WatcherEvent<State>, group?: Group, bytes = 0): void {
-    this.#events.push({ event, group, bytes });
-    this.#addAheadBytes(bytes);
+  #emit(event: WatcherEvent<State>, group?: Group, read?: KeyRead): void {
+    this.#events.push({ event, group, read });
+    this.#addAheadBytes(read?.bytes ?? 0);
     this.#deliver();
   }
 
   #deliver(): void {
     while (this.#consumers.length > 0 && this.#events.length > 0) {
-      const { event, group, bytes } = this.#events.shift()!;
-      this.#addAheadBytes(-bytes);
+      const { event, group, read } = this.#events.shift()!;
+      this.#addAheadBytes(-(read?.bytes ?? 0));
       let value: Event;
       try {
-        value = this.#options.decode(event);
+        value = this.#options.decode(event, read);
       } catch (error) {
         this.#fail(error);
         return;

@@ -29,16 +29,17 @@ const record = storedRecord(
 );
 
 export class WatchCursors {
-  readonly #identity: string;
+  /** A hash of the bucket and the selection. */
+  readonly identity: string;
 
   constructor(bucket: string, { keys, prefix }: KeySelection) {
     const selected = JSON.stringify([bucket, prefix ?? [...keys].sort()]);
-    this.#identity = createHash("sha256").update(selected).digest("base64");
+    this.identity = createHash("sha256").update(selected).digest("base64");
   }
 
   format(position: WatchPosition): string {
     const bytes = record.encode(position);
-    const checksum = createHash("sha256").update(this.#identity).update(bytes).digest();
+    const checksum = createHash("sha256").update(this.identity).update(bytes).digest();
     return Buffer.concat([checksum.subarray(0, checksumBytes), bytes]).toString("base64url");
   }
 

@@ -39,6 +39,7 @@ import { ownersIn } from "../core/watch/owners.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
 import { WatchCursors, type WatchPosition } from "./watch-cursor.ts";
 import { Follower, type FollowerDeps } from "./watch-follower.ts";
+import { PollHistory } from "./watch-history.ts";
 
 export interface WatchedRead {
   readonly result: ResultOf<"found">;
@@ -125,6 +126,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   /** Since when `ready` has waited for a source, although a majority of the owners have replied. */
   #sourceMissingSince: number | undefined;
   #lastFailureCode = "QUORUM_UNAVAILABLE";
+  #history: PollHistory | undefined;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(host: WatchHost, bucket: string, selection: KeySelection, cursor: unknown) {
@@ -211,6 +213,38 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     this.#stopFollowers(true);
   }
 
+  /** Lets `keysMissedBy` serve a feed that is a few polls behind. */
+  keepHistory(): void {
+    this.#history ??= new PollHistory();
+  }
+
+  /**
+   * Returns the keys that this feed has reported beyond the positions of `other`. Returns undefined if
+   * they are unknown, or if the feeds have different sources, so that a fault could reset only one.
+   */
+  keysMissedBy(other: ClusterFeed): string[] | undefined {
+    if (!this.#isCaughtUp || !other.#isCaughtUp || this.#dc !== other.#dc) return undefined;
+    if (this.#describeSources() !== other.#describeSources()) return undefined;
+    const missed: string[][] = [];
+    for (const [node, { position }] of this.#followers) {
+      const from = other.#followers.get(node)?.position;
+      if (from === undefined || from.log !== position?.log || from.offset >= position.offset)
+        continue;
+      const keys = this.#history?.keysAfter(node, from.offset);
+      if (keys === undefined) return undefined;
+      missed.push(keys);
+    }
+    return missed.flat();
+  }
+
+  #describeSources(): string {
+    const describe = (node: NodeId): string => {
+      const { position, hasReplied, epoch, excluded } = this.#followerOf(node);
+      return `${node} ${position?.log} ${hasReplied ? `${epoch} ${excluded}` : this.#epoch}`;
+    };
+    return Array.from(this.#sources.keys(), describe).sort().join("\n");
+  }
+
   #restore({ dc, epoch, sources }: WatchPosition): void {
     [this.#dc, this.#epoch, this.#phase, this.#owesReset] = [dc, epoch, "following", false];
     this.#sources = new Map(sources.map(({ node, position }) => [node, position]));
@@ -264,13 +298,17 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       !isGap &&
       epoch === follower.epoch &&
       this.#ring === this.#host.ring();
+    const keys = changes.keys.map(toLatin1);
+    const from = isGap ? undefined : follower.position;
+    if (from === undefined) this.#history &&= new PollHistory();
+    else this.#history?.add(from.offset, { node, offset: position.offset, keys });
     Object.assign(follower, { position, status, excluded, epoch, hasReplied: true });
     if (isGap) this.#dropSource(node);
     // A listing or a `reset` follows, which covers the keys of this reply.
     if (this.#phase === "starting") this.#sources.set(node, position);
     else {
       const sources = this.#sources;
-      this.#sink.report(changes.keys.map(toLatin1), () => {
+      this.#sink.report(keys, () => {
         if (sources.has(node)) sources.set(node, position);
         this.#cursor = undefined;
       });

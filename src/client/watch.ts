@@ -13,11 +13,11 @@ import {
   viewCodec,
 } from "../../native-free-engine/base/value-encoding.ts";
 import { checkedSelection } from "../../native-free-engine/base/watch-selection.ts";
-import { Watcher, type WatcherEvent } from "../../native-free-engine/base/watcher.ts";
 import { checkedKeyBytes } from "../calls/arguments.ts";
 import { lww } from "../calls/resolvers.ts";
+import { type SharedEvent, SharedWatches } from "../calls/shared-watches.ts";
 import { expiryOf, findBucketResolver } from "../calls/siblings.ts";
-import { ClusterFeed, type WatchedRead, type WatchHost } from "../calls/watch-feed.ts";
+import type { WatchHost } from "../calls/watch-feed.ts";
 import { failed } from "../core/base/failure.ts";
 import { pollReplyMs, pollWaitMs } from "../core/base/watch-poll.ts";
 import type { CommandOf, Result } from "../core/commands.ts";
@@ -30,6 +30,7 @@ import { checkedBound, checkedSignal } from "./input.ts";
 import type { ConnectionPool } from "./pool.ts";
 import { applyResolver, decodeFound, foundFromReply, unexpectedReplyError } from "./results.ts";
 import type { ClientDeps } from "./scan-pages.ts";
+import { WatchIterator } from "./watch-iterator.ts";
 
 interface Encodings {
   readonly codec: ValueCodec;
@@ -51,6 +52,7 @@ const pollMarginMs = 2_000;
 
 export class ClientWatches {
   readonly #pool: ConnectionPool;
+  readonly #shared = new SharedWatches({ batchBytes: 0 });
   readonly #running = new Set<RunningWatch>();
   readonly #aborts = new AbortWatch<RunningWatch>((watch) =>
     watch.fail(abortedError(watch.signal, "no")),
@@ -69,12 +71,12 @@ export class ClientWatches {
   ): Watch<unknown, BytesInput> {
     const selection = checkedSelection(options, selectionRules);
     const signal = checkedSignal(options.signal);
-    return new Watcher({
-      feed: new ClusterFeed(this.#hostFor(deps, bucket), bucket, selection, options.cursor),
-      selection,
-      changesOnly: options.changesOnly === true,
+    const changesOnly = options.changesOnly === true;
+    const target = { host: this.#hostFor(deps, bucket), bucket, selection, changesOnly };
+    return new WatchIterator({
+      subscriber: this.#shared.subscribe(target, options.cursor),
       decode: (event) => decodeEvent(deps, bucket, event, encodings),
-      onStart: ({ fail }) => this.#register({ fail, signal }),
+      onStart: (fail) => this.#register({ fail, signal }),
     });
   }
 
@@ -162,7 +164,7 @@ export class ClientWatches {
 function decodeEvent(
   { ring }: ClientDeps,
   bucket: string,
-  event: WatcherEvent<WatchedRead>,
+  event: SharedEvent,
   { codec, keyEncoding }: Encodings,
 ): WatchEvent<unknown, BytesInput> {
   if (event.type !== "put" && event.type !== "delete") return event;

@@ -91,7 +91,7 @@ test("an event with siblings has their values, and no single value", async () =>
 test("a signal and a close end a watch, and its polls", async () => {
   const [other, controller] = [await connect(nodes[0]!.address), new AbortController()];
   const aborted = other.watch({ key: "e", signal: controller.signal });
-  const closed = other.watch({ key: "e" });
+  const closed = other.watch({ key: "f" });
   for (const watch of [aborted, closed]) await eventsUntil(watch);
   await expect.poll(watchCount).toBe(2);
   controller.abort();

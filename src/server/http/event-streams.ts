@@ -6,9 +6,11 @@ import { clearInterval, setInterval } from "../../../native-free-engine/base/rea
 import { watchReadsMax } from "../../../native-free-engine/base/watcher.ts";
 import { watchesMax } from "../../core/base/watch-poll.ts";
 import { ClusterError, isClusterError, messageOf } from "../../errors.ts";
+import { type SharedEvent, SharedWatches } from "../requests/node-feed.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import { contentHeaders, problemResponse } from "./responses.ts";
-import type { EventSource, HttpResponse, ServerEvent } from "./route.ts";
+import type { EventSource, HttpResponse } from "./route.ts";
+import { StreamFlusher } from "./stream-flusher.ts";
 
 /** A stream is checked every 50 ticks, so it outlives its token by 5 s after the token file is read. */
 const tickMs = 100;
@@ -20,6 +22,10 @@ const checksPerHeartbeat = 2;
 const reconnectMs = 1_000;
 const streamType = "text/event-stream";
 const aheadBytesMax = scaleToMemory(64 << 20);
+/** The events that a watcher buffers between two flushes. */
+const batchBytes = 1 << 20;
+/** A write ends with the event that exceeds this length. */
+const writeLengthMax = 64 << 10;
 
 /**
  * An EventSource does not reconnect after an error status, so a node that is starting or stopping
@@ -40,37 +46,33 @@ export class EventStreams {
     aheadBytes: aheadBytesMax,
     reads: watchReadsMax,
   };
+  readonly watches = new SharedWatches({ budget: this.budget, batchBytes });
+  readonly flusher = new StreamFlusher();
   /** The tick of each stream's next check, earliest first. */
   readonly #streams = new Map<EventStream, number>();
   #timer: NodeJS.Timeout | undefined;
   #tickCount = 0;
 
-  /**
-   * Waits for the first event, so that a refusal gets an error status. `isAuthorized` is called
-   * periodically.
-   */
-  async open(source: EventSource, isAuthorized: () => boolean): Promise<HttpResponse> {
+  /** Waits for the first event, so that a refusal gets an error status. */
+  async open(source: EventSource): Promise<HttpResponse> {
     if (this.#streams.size >= watchesMax) {
       const message = `the node is at its limit of ${watchesMax} watches; use another node`;
       throw new ClusterError("OVERLOADED", message);
     }
-    const stream = new EventStream(source, this.budget, isAuthorized, () => {
-      this.#streams.delete(stream);
-      if (this.#streams.size > 0) return;
-      clearInterval(this.#timer);
-      this.#timer = undefined;
-    });
+    const stream = new EventStream(source, this);
     this.#streams.set(stream, this.#tickCount + ticksPerCheck);
     this.#timer ??= setInterval(() => this.#tick(), tickMs).unref();
-    const first = await source.next().catch((error: unknown) => {
-      stream.end();
-      throw error;
-    });
-    if (first.done)
-      throw new ClusterError("NOT_READY", "the watch ended before its first event; retry");
+    const first = await stream.firstEvent();
     const headers = { ...contentHeaders(streamType), "X-Accel-Buffering": "no" };
-    const send = (response: ServerResponse): void => void stream.send(response, first.value);
+    const send = (response: ServerResponse): void => stream.send(response, first);
     return { status: 200, headers, stream: { send, cancel: stream.end } };
+  }
+
+  onEnd(stream: EventStream): void {
+    this.#streams.delete(stream);
+    if (this.#streams.size > 0) return;
+    clearInterval(this.#timer);
+    this.#timer = undefined;
   }
 
   /** Ends every stream. A browser then reconnects with its cursor. */
@@ -92,32 +94,40 @@ export class EventStreams {
 
 class EventStream {
   readonly #source: EventSource;
-  readonly #budget: WatchBudget;
-  readonly #isAuthorized: () => boolean;
-  readonly #onEnd: () => void;
+  readonly #streams: EventStreams;
   #response: ServerResponse | undefined;
   #hasEnded = false;
+  /** Set while the stream waits for its first event. */
+  #onFirstEvent: (() => void) | undefined;
   /** Set while the consumer has not read the earlier events. */
-  #onDrain: (() => void) | undefined;
-  /** True while the source has no event. Only then does its cursor not cover an unsent one. */
-  #isIdle = false;
+  #unsentBytes: number | undefined;
   #sentCursor: string | undefined;
   #checkCount = 0;
 
-  constructor(
-    source: EventSource,
-    budget: WatchBudget,
-    isAuthorized: () => boolean,
-    onEnd: () => void,
-  ) {
+  constructor(source: EventSource, streams: EventStreams) {
     this.#source = source;
-    this.#budget = budget;
-    this.#isAuthorized = isAuthorized;
-    this.#onEnd = onEnd;
+    this.#streams = streams;
+    source.subscriber.listener = this;
   }
 
-  /** Never rejects. */
-  async send(response: ServerResponse, first: ServerEvent): Promise<void> {
+  async firstEvent(): Promise<SharedEvent> {
+    try {
+      while (!this.#hasEnded) {
+        const event = this.#source.subscriber.take();
+        if (event !== undefined) return event;
+        await new Promise<void>((resolve) => {
+          this.#onFirstEvent = resolve;
+        });
+        this.#onFirstEvent = undefined;
+      }
+      throw new ClusterError("NOT_READY", "the watch ended before its first event; retry");
+    } catch (error) {
+      this.end();
+      throw error;
+    }
+  }
+
+  send(response: ServerResponse, first: SharedEvent): void {
     const { socket, method } = response.req;
     this.#response = response;
     if (this.#hasEnded || method === "HEAD" || socket.destroyed || socket.readableEnded) {
@@ -126,29 +136,49 @@ class EventStream {
     }
     // The listener keeps a half-closed connection open, so `close` alone would come late.
     socket.on("end", this.end);
-    response.on("close", this.end).on("drain", () => this.#onDrain?.());
+    response.on("close", this.end);
     response.write(`retry: ${reconnectMs}\n`);
+    this.flush(first);
+  }
+
+  onReadable(): void {
+    if (this.#response === undefined) this.#onFirstEvent?.();
+    else this.#streams.flusher.schedule(this);
+  }
+
+  /** Sends the waiting events in one write. */
+  flush(first?: SharedEvent): void {
+    if (this.#hasEnded || this.#unsentBytes !== undefined) return;
+    const { subscriber, encode } = this.#source;
+    const { flusher } = this.#streams;
+    const parts: string[] = [];
+    let length = 0;
     try {
-      for (let event: ServerEvent | undefined = first; event !== undefined && !this.#hasEnded; ) {
-        if (!response.write(this.#format(event))) await this.#waitForDrain(response);
-        this.#isIdle = true;
-        event = (await this.#source.next()).value;
-        this.#isIdle = false;
+      for (let event = first ?? subscriber.take(); event !== undefined; event = subscriber.take()) {
+        const [text, cursor] = [encode(event), subscriber.cursor];
+        parts.push(text, cursor === undefined ? "id:" : "id: ", cursor ?? "", "\n\n");
+        this.#sentCursor = cursor;
+        length += text.length;
+        if (length > writeLengthMax) break;
       }
-      this.end();
     } catch (cause) {
       this.#fail(isClusterError(cause) ? cause : new ClusterError("INTERNAL", messageOf(cause)));
+      return;
     }
+    if (length > 0 && !this.#response!.write(flusher.join(parts))) this.#waitForDrain();
+    else if (length > writeLengthMax) flusher.schedule(this);
   }
 
   check(): void {
     const sendsHeartbeat = ++this.#checkCount % checksPerHeartbeat === 0;
-    if (!this.#isAuthorized()) {
+    if (!this.#source.isAuthorized()) {
       const message = "the token or certificate no longer allows this watch";
       this.#fail(new ClusterError("AUTH_FAILED", message));
-    } else if (sendsHeartbeat && this.#isIdle) {
-      const isNew = this.#source.cursor !== this.#sentCursor;
-      this.#response?.write(isNew ? `${this.#idLine()}\n` : ":\n\n");
+    } else if (sendsHeartbeat && this.#unsentBytes === undefined) {
+      const { cursor } = this.#source.subscriber;
+      const idLine = cursor === undefined ? "id:" : `id: ${cursor}`;
+      this.#response?.write(`${cursor === this.#sentCursor ? ":" : idLine}\n\n`);
+      this.#sentCursor = cursor;
     }
   }
 
@@ -156,13 +186,14 @@ class EventStream {
     const response = this.#response;
     response?.req.socket.off("end", this.end);
     // A consumer that does not read would keep the unsent bytes, and delay a stop.
-    if (this.#onDrain === undefined) response?.end();
+    if (this.#unsentBytes === undefined) response?.end();
     else response?.destroy();
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    this.#onDrain?.();
-    void this.#source.return();
-    this.#onEnd();
+    this.#releaseUnsentBytes();
+    this.#onFirstEvent?.();
+    this.#source.subscriber.leave();
+    this.#streams.onEnd(this);
   };
 
   #fail(error: ClusterError): void {
@@ -171,23 +202,20 @@ class EventStream {
     this.end();
   }
 
-  #format({ type, data }: ServerEvent): string {
-    return `event: ${type}\ndata: ${JSON.stringify(data)}\n${this.#idLine()}\n`;
-  }
-
-  #idLine(): string {
-    this.#sentCursor = this.#source.cursor;
-    return this.#sentCursor === undefined ? "id:\n" : `id: ${this.#sentCursor}\n`;
-  }
-
   /** Unsent events count towards the budget. Far beyond it, a stream that must wait is closed. */
-  async #waitForDrain({ writableLength: bytes }: ServerResponse): Promise<void> {
-    this.#budget.aheadBytes -= bytes;
-    await new Promise<void>((resolve) => {
-      this.#onDrain = resolve;
-      if (this.#budget.aheadBytes < -aheadBytesMax) this.end();
+  #waitForDrain(): void {
+    const [response, { budget }] = [this.#response!, this.#streams];
+    this.#unsentBytes = response.writableLength;
+    budget.aheadBytes -= this.#unsentBytes;
+    response.once("drain", () => {
+      this.#releaseUnsentBytes();
+      this.flush();
     });
-    this.#onDrain = undefined;
-    this.#budget.aheadBytes += bytes;
+    if (budget.aheadBytes < -aheadBytesMax) this.end();
+  }
+
+  #releaseUnsentBytes(): void {
+    this.#streams.budget.aheadBytes += this.#unsentBytes ?? 0;
+    this.#unsentBytes = undefined;
   }
 }

@@ -1,9 +1,9 @@
 /** The entries of the HTTP route table, and the requests and responses of their handlers. */
 import type { IncomingMessage, ServerResponse } from "node:http";
-import type { WatchBudget } from "../../../native-free-engine/base/delivered-keys.ts";
 import type { ClusterError } from "../../errors.ts";
 import type { Principal } from "../auth/authorization.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
+import type { SharedEvent, SharedWatches, Subscriber } from "../requests/node-feed.ts";
 import type { Operations } from "../requests/operations.ts";
 
 export interface HttpRequest {
@@ -35,20 +35,17 @@ export interface HttpResponse {
   readonly code?: string;
 }
 
-export interface ServerEvent {
-  readonly type: string;
-  readonly data: object;
-}
-
 export interface EventSource {
-  readonly cursor: string | undefined;
-  next(): Promise<IteratorResult<ServerEvent, undefined>>;
-  return(): Promise<unknown>;
+  readonly subscriber: Subscriber;
+  /** Returns the `event` and `data` lines. */
+  encode(event: SharedEvent): string;
+  /** Called periodically. */
+  isAuthorized(): boolean;
 }
 
 interface EventStreamOpener {
-  readonly budget: WatchBudget;
-  open(source: EventSource, isAuthorized: () => boolean): Promise<HttpResponse>;
+  readonly watches: SharedWatches;
+  open(source: EventSource): Promise<HttpResponse>;
 }
 
 interface RouteBase {

@@ -1,15 +1,25 @@
 /** Handles `GET /v1/watch`. */
 import { fromLatin1 } from "../../../native-free-engine/base/change-log.ts";
-import { Watcher, type WatcherEvent } from "../../../native-free-engine/base/watcher.ts";
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { invalidArgument } from "../../errors.ts";
 import { authorizeSelection } from "../auth/authorization.ts";
-import { nodeFeed, type WatchedRead } from "../requests/node-feed.ts";
+import { type SharedEvent, watchTarget } from "../requests/node-feed.ts";
 import type { Operations } from "../requests/operations.ts";
 import { describeRead, settle } from "./batch-handlers.ts";
 import type { Query } from "./parameters.ts";
 import { percentEncode } from "./percent-encoding.ts";
 import { hasPreconditions } from "./preconditions.ts";
-import type { AuthenticatedRequest, HttpResponse, ServerEvent } from "./route.ts";
+import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+
+interface EncodedEvent {
+  readonly encodedAt: number;
+  readonly byEncoding: Record<string, string>;
+}
+
+/** The streams that share an event also share its text. */
+const encodedEvents = new WeakMap<SharedEvent, EncodedEvent>();
+/** The text has the remaining TTL, so a slow stream needs a new one. */
+const encodedAgeMsMax = 1_000;
 
 export async function watchKeys(
   request: AuthenticatedRequest,
@@ -24,35 +34,40 @@ export async function watchKeys(
   const lastEventId = message.headers["last-event-id"];
   // An empty ID is that of the events between `reset` and `ready`.
   const cursor = lastEventId === undefined ? query.cursor : lastEventId || undefined;
-  // A spread would give each stream's options their own hidden class in V8.
-  const { feed, selection } = nodeFeed(operations, bucket, { keys, prefix }, cursor);
-  const watcher = new Watcher({
-    feed,
-    selection,
-    changesOnly,
-    budget: streams.budget,
-    decode: (event) => describeEvent(operations, event, query),
-    onStart: () => () => {},
-  });
-  return streams.open(watcher, () => {
-    const principal = currentPrincipal();
-    return (
-      principal !== undefined && authorizeSelection(principal, { bucket, prefix, keys: keys ?? [] })
-    );
+  const target = watchTarget(operations, bucket, { keys, prefix }, changesOnly);
+  return streams.open({
+    subscriber: streams.watches.subscribe(target, cursor),
+    encode: (event) => encodeEvent(operations, event, query),
+    isAuthorized: () => {
+      const principal = currentPrincipal();
+      return (
+        principal !== undefined &&
+        authorizeSelection(principal, { bucket, prefix, keys: keys ?? [] })
+      );
+    },
   });
 }
 
-function describeEvent(
-  operations: Operations,
-  event: WatcherEvent<WatchedRead>,
-  query: Query,
-): ServerEvent {
-  if (event.type !== "put" && event.type !== "delete") return { type: event.type, data: event };
+function encodeEvent(operations: Operations, event: SharedEvent, query: Query): string {
+  const now = performance.now();
+  let encoded = encodedEvents.get(event);
+  if (encoded === undefined || now - encoded.encodedAt > encodedAgeMsMax) {
+    encoded = { encodedAt: now, byEncoding: {} };
+    encodedEvents.set(event, encoded);
+  }
+  const { valueEncoding = "base64" } = query;
+  encoded.byEncoding[valueEncoding] ??=
+    `event: ${event.type}\ndata: ${JSON.stringify(describeEvent(operations, event, query))}\n`;
+  return encoded.byEncoding[valueEncoding];
+}
+
+function describeEvent(operations: Operations, event: SharedEvent, query: Query): object {
+  if (event.type !== "put" && event.type !== "delete") return event;
   const { type } = event;
   const key = percentEncode(fromLatin1(event.key));
-  if (type === "delete") return { type, data: { type, key } };
+  if (type === "delete") return { type, key };
   const read = operations.resolveRead(query.bucket ?? "", event.state);
   const expiresAt = Number.isFinite(read.expiresAt) ? read.expiresAt : undefined;
   const result = settle({ status: "fulfilled", value: read }, (one) => describeRead(one, query));
-  return { type, data: { type, key, ...result, expiresAt } };
+  return { type, key, ...result, expiresAt };
 }

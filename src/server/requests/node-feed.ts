@@ -1,13 +1,12 @@
-/** Creates the feed of a watch that a node runs for a listener. */
+/** Checks and authorizes a watch that a node runs for a listener. */
 
-import type { KeySelection } from "../../../native-free-engine/base/change-log.ts";
 import { checkedSelection } from "../../../native-free-engine/base/watch-selection.ts";
 import { checkedKeyBytes } from "../../calls/arguments.ts";
-import { ClusterFeed } from "../../calls/watch-feed.ts";
+import type { WatchTarget } from "../../calls/shared-watches.ts";
 import { invalidArgument } from "../../errors.ts";
 import type { Operations } from "./operations.ts";
 
-export type { WatchedRead } from "../../calls/watch-feed.ts";
+export { type SharedEvent, SharedWatches, type Subscriber } from "../../calls/shared-watches.ts";
 
 const selectionRules = {
   keyBytes: checkedKeyBytes,
@@ -15,12 +14,16 @@ const selectionRules = {
   invalid: invalidArgument,
 };
 
-export function nodeFeed(
+export function watchTarget(
   operations: Operations,
   bucket: string,
-  wanted: Parameters<typeof checkedSelection<Uint8Array>>[0],
-  cursor: unknown,
-): { feed: ClusterFeed; selection: KeySelection } {
+  wanted: {
+    readonly keys: readonly Uint8Array[] | undefined;
+    readonly prefix: Uint8Array | undefined;
+  },
+  changesOnly: boolean,
+): WatchTarget {
   const selection = checkedSelection<Uint8Array>(wanted, selectionRules);
-  return { feed: new ClusterFeed(operations.watchHost(), bucket, selection, cursor), selection };
+  const host = operations.watchHost(bucket, wanted.prefix, wanted.keys ?? []);
+  return { host, bucket, selection, changesOnly };
 }

@@ -152,9 +152,29 @@ export class Operations {
     return { result, context, value, ttlMs, expiresAt };
   }
 
-  /** Lets a watcher on this node follow the cluster. */
-  watchHost(): WatchHost {
+  /**
+   * Lets a watcher on this node follow the cluster. Throws FORBIDDEN first, because the polls of a
+   * shared watcher may run as another caller.
+   */
+  watchHost(
+    bucket: string,
+    prefix: Uint8Array | undefined,
+    keys: readonly Uint8Array[],
+  ): WatchHost {
     const { node } = this.#requests;
+    const refusal = this.#requests.authorize(this.#caller, {
+      kind: "changes",
+      node: node.id,
+      watch: "",
+      mode: "now",
+      bucket,
+      prefix,
+      keys,
+      position: undefined,
+      epoch: 0,
+      deadlineMs: deadlineMsDefault,
+    });
+    if (refusal !== undefined) throw toError(refusal);
     return {
       ring: () => node.ring(),
       localDc: () => node.ring().members.find(({ id }) => id === node.id)?.dc ?? "",

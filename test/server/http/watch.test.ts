@@ -95,6 +95,18 @@ test("a token watches keys under several of its prefixes, and no others", async 
   await expect(limited.watch({ prefix: "" }).next()).rejects.toMatchObject({ code: "FORBIDDEN" });
 });
 
+test("streams of one prefix share a watcher, each with its own encoding and authorization", async () => {
+  const streams = [await open("prefix=s/"), await open("prefix=s/&valueEncoding=utf8")];
+  for (const next of streams) await next().then(next);
+  const refused = await send(node, "GET /v1/watch?prefix=s/", { headers: bearer(carts) });
+  expect(refused.outcome).toBe("403 FORBIDDEN");
+  const metrics = async () => (await send(node, "GET /metrics", { headers: bearer(admin) })).text;
+  await expect.poll(metrics).toContain("\neverwrite_watches 1\n");
+  await client.set("s/1", "1");
+  const events = await Promise.all(streams.map((next) => next()));
+  expect(events.map(({ value }) => value)).toEqual(["MQ==", "1"]);
+});
+
 test("HEAD returns the headers and leaves no watch", async () => {
   const response = await send(node, "HEAD /v1/watch?prefix=", { headers: bearer(admin) });
   expect(response).toMatchObject({ status: 200, text: "" });
@@ -104,6 +116,7 @@ test("HEAD returns the headers and leaves no watch", async () => {
 
 test("revoking a token ends its watches", async () => {
   const next = await open("prefix=r&changesOnly=true", bearer(revoked));
+  const sharing = await open("prefix=r&changesOnly=true");
   await using other = await node.client({ token: revoked });
   const watch = other.watch({ prefix: "r" });
   await Promise.all([eventsUntil(watch), next().then(next)]);
@@ -112,6 +125,8 @@ test("revoking a token ends its watches", async () => {
   await expect(eventsUntil(watch, "done")).rejects.toMatchObject({ code: "AUTH_FAILED" });
   expect(await next()).toMatchObject({ event: "error", code: "AUTH_FAILED" });
   expect(await next()).toBeUndefined();
+  await client.set("r", "1");
+  expect(await sharing().then(sharing).then(sharing)).toMatchObject({ event: "put", key: "r" });
 });
 
 test("narrowing a token's prefixes ends a client's waiting watch", async () => {
