@@ -357,7 +357,8 @@ test("a cursor continues in another data centre", () =>
 test("a node refuses a watch above its limit, and admits one after another has ended", () =>
   runInBucket("lww", { nodes: 1, n: 1, r: 1, w: 1 }, async (scenario) => {
     const db = await scenario.via([1]);
-    const start = () => db.watch({ key: "k", changesOnly: true });
+    let count = 0;
+    const start = () => db.watch({ key: `k${count++}`, changesOnly: true });
     const watches = Array.from({ length: watchesMax }, start);
     await scenario.settle(Promise.all(watches.map((watch) => watch.next())));
     await expect(scenario.settle(start().next())).rejects.toMatchObject({ code: "OVERLOADED" });

@@ -13,7 +13,7 @@ import { keyOperations, type Operation, observeFound } from "./key-operations.ts
 import { setGroup } from "./transaction-operations.ts";
 
 const utf8 = { keyEncoding: "utf8", valueEncoding: "utf8" } as const;
-const watchersMax = 4;
+const watchersMax = 7;
 /** A lost poll is noticed after its wait of 28 s. */
 const catchUpMsMax = 45_000;
 
@@ -23,7 +23,8 @@ export const watchOperations: Record<string, Operation> = {
     const { watchers } = caller.model;
     if (bucket === undefined) return undefined;
     if (watchers.length >= watchersMax) return writeAndResume(caller, bucket);
-    watchers.push(new SimWatcher(caller, bucket));
+    const peer = caller.chance(60) ? caller.pick(watchers) : undefined;
+    watchers.push(new SimWatcher(caller, bucket, peer instanceof SimWatcher ? peer : undefined));
     const { now } = caller.network.cluster.timeline;
     caller.model.attempts.push({ operation: "watch", start: now, end: Infinity, isOk: true });
     return undefined;
@@ -78,7 +79,8 @@ class SimWatcher implements ModelWatcher {
   #isReady = false;
   #isFinal = false;
 
-  constructor(caller: Caller, bucket: ModelBucket) {
+  /** With a `peer`, the watch has the same client and selection, so that both share a watcher. */
+  constructor(caller: Caller, bucket: ModelBucket, peer: SimWatcher | undefined) {
     this.#caller = caller;
     this.#bucket = bucket;
     this.#client = caller.client;
@@ -86,6 +88,10 @@ class SimWatcher implements ModelWatcher {
       ? { keys: caller.pickKeys(bucket, 4).map(({ name }) => name) }
       : { prefix: caller.pick(["", "", "k", `k${caller.random.below(10)}`])! };
     this.#changesOnly = caller.chance(35);
+    if (peer !== undefined) {
+      [this.#bucket, this.#client] = [peer.#bucket, peer.#client];
+      [this.#selection, this.#changesOnly] = [peer.#selection, peer.#changesOnly];
+    }
     this.#startedAt = this.#now;
     this.#open(undefined);
   }
