@@ -3,6 +3,7 @@
  * copies on a node that is down. Every step is idempotent, so an interrupted drop can be repeated.
  */
 import type { BucketListing } from "../core/admin/bucket-listing.ts";
+import type { BucketSettings } from "../core/admin/buckets.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import { type AdminCaller, type AdminOptions, runAuditedJob } from "./audited-job.ts";
@@ -31,11 +32,12 @@ export async function dropBucket(
 ): Promise<DroppedBucket> {
   const { name } = bucket;
   // Check the caller's role and the cluster's version before deleting anything.
-  await client.admin("bucket-drop", { name, dryRun: true }, options).catch(rethrowUnknownCommand);
+  const dryRun = client.admin("bucket-drop", { name, dryRun: true }, options);
+  const seen = (await dryRun.catch(rethrowUnknownCommand)) as BucketSettings;
   return runAuditedJob(client, {
     name: "bucket-drop",
     subject: { name },
-    run: () => deleteKeysAndSettings(client, bucket, options),
+    run: () => deleteKeysAndSettings(client, bucket, seen, options),
     summarize: (dropped) => dropped,
   });
 }
@@ -43,6 +45,7 @@ export async function dropBucket(
 async function deleteKeysAndSettings(
   client: AdminCaller,
   { name, clear }: BucketToDrop,
+  seen: BucketSettings,
   options: AdminOptions,
 ): Promise<DroppedBucket> {
   const lookUp = async () => {
@@ -54,7 +57,7 @@ async function deleteKeysAndSettings(
   try {
     // Delete the keys first, so that they keep their resolver and quorums if the drop fails.
     let deleted = await clear();
-    await client.admin("bucket-drop", { name }, options);
+    await dropSettings(client, name, seen, options);
     // The scan misses values that only an unqueried replica has, or that the lww resolver hid.
     const { exists, complete } = await lookUp();
     if (exists) await client.admin("repair", {}, { ...options, timeoutMs: deadlineMsMax });
@@ -68,6 +71,20 @@ async function deleteKeysAndSettings(
       cause,
     });
   }
+}
+
+/** A request names the epoch that it has seen, and is repeated if the bucket is newer. */
+async function dropSettings(
+  client: AdminCaller,
+  name: string,
+  seen: BucketSettings,
+  options: AdminOptions,
+): Promise<void> {
+  let settings = seen;
+  do {
+    const args = { name, epoch: settings.epoch };
+    settings = (await client.admin("bucket-drop", args, options)) as BucketSettings;
+  } while (settings.buckets.some((one) => one.name === name));
 }
 
 function rethrowUnknownCommand(cause: unknown): never {

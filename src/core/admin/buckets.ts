@@ -57,10 +57,18 @@ export function isBucketCreated(state: RingState, args: AdminArguments): boolean
   );
 }
 
-/** Removes only the settings. The client deletes the keys (calls/drop-bucket.ts). */
+/**
+ * Removes only the settings. The client deletes the keys (calls/drop-bucket.ts). A consistent bucket
+ * that was created after `epoch` stays, because the request may be a delayed copy of a finished drop.
+ */
 export function dropBucket(deps: BucketDeps, request: AdminRequest<BucketSettings>): void {
-  if (request.args["dryRun"] === true) request.answer(bucketSettingsOf(deps.ring().state));
-  else changeBucket(removeBucket)(deps, request);
+  const { dryRun, epoch } = request.args;
+  const remove: typeof removeBucket = (state, update) => {
+    const createdIn = findBucket(state, update.name)?.consistency?.createdIn ?? 0;
+    return typeof epoch === "number" && createdIn > epoch ? state : removeBucket(state, update);
+  };
+  if (dryRun === true) request.answer(bucketSettingsOf(deps.ring().state));
+  else changeBucket(remove)(deps, request);
 }
 
 export function bucketSettingsOf(state: RingState): BucketSettings {

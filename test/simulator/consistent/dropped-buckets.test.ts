@@ -158,3 +158,13 @@ test("a read that waits at the leader during a drop supersedes no later write", 
   await scenario.settle(waiting);
   expect(await read(cluster, b)).toEqual(["new"]);
 });
+
+test("a delayed copy of a drop keeps the consistent bucket that was created since", async () => {
+  const { cluster } = await Scenario.start();
+  const drop = { name: "locks", epoch: cluster.ring.epoch };
+  expect(await cluster.admin(1, "bucket-drop", drop)).toMatchObject({ buckets: [] });
+  await cluster.admin(1, "bucket-create", { name: "locks", consistent: true });
+  expect(await cluster.admin(2, "bucket-drop", drop)).toMatchObject({
+    buckets: [{ name: "locks", consistent: true }],
+  });
+});
