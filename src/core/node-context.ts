@@ -60,6 +60,8 @@ export interface LivenessView {
    * the result includes a penalty, so reads query that node last.
    */
   latencyMs(node: NodeId): number;
+  /** The same average without a penalty. */
+  meanLatencyMs(node: NodeId): number;
   /** Records a latency sample, which also shows that the node is live. */
   recordReply(node: NodeId, now: number, latencyMs: number): void;
   /**

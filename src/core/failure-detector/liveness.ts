@@ -113,10 +113,14 @@ export class Liveness implements LivenessView {
     return node === this.#self ? "live" : (this.#peers.get(node)?.state ?? "suspect");
   }
 
+  meanLatencyMs(node: NodeId): number {
+    // The local node needs no network round trip. Assume 1 ms for an unknown peer.
+    return this.#peers.get(node)?.latencyMs ?? (node === this.#self ? 0 : 1);
+  }
+
   latencyMs(node: NodeId): number {
     const peer = this.#peers.get(node);
-    // The local node needs no network round trip. Assume 1 ms for an unknown peer.
-    if (peer === undefined) return node === this.#self ? 0 : 1;
+    if (peer === undefined) return this.meanLatencyMs(node);
     const isRebuilding = node !== this.#self && this.#rebuildingNodes.has(node);
     const estimate = isRebuilding ? peer.latencyMs + rebuildingPenaltyMs : peer.latencyMs;
     const position = node === this.#self ? 0 : this.passedOver.indexOf(node) + 1;

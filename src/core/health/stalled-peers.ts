@@ -11,6 +11,7 @@ export function withStalledPeersDown(context: NodeContext): NodeContext {
     isLive: (node) =>
       liveness.isLive(node) && (node === self || health.causeOf(node) !== "stalled-disk"),
     latencyMs: (node) => liveness.latencyMs(node),
+    meanLatencyMs: (node) => liveness.meanLatencyMs(node),
     recordReply: (node, now, latencyMs) => liveness.recordReply(node, now, latencyMs),
     recordSlowRequest: (node, askedAt) => liveness.recordSlowRequest(node, askedAt),
     recordTimeout: (node, now) => liveness.recordTimeout(node, now),

@@ -131,7 +131,7 @@ export class PendingGet extends PendingBatch {
     const queryCount = this.#isForWatch ? this.candidates.owners : this.quorumSize;
     while (this.nextCandidateIndex < queryCount) {
       const node = this.candidates.nodes[this.nextCandidateIndex] ?? ring.self;
-      slowestMs = Math.max(slowestMs, liveness.latencyMs(node));
+      slowestMs = Math.max(slowestMs, liveness.meanLatencyMs(node));
       this.#queryNext(now, this.nextCandidateIndex === 0);
     }
     hedgeBudget.recordRead(this.size);

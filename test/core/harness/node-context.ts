@@ -45,6 +45,7 @@ export function stubLiveness(isLive: (node: NodeId) => boolean = () => true): Li
   return {
     isLive,
     latencyMs: () => 1,
+    meanLatencyMs: () => 1,
     recordSlowRequest: () => false,
     recordReply: () => {},
     recordTimeout: () => {},

@@ -82,6 +82,7 @@ export class QuorumNode {
       },
       isLive: (node) => node === id || !this.dead.has(node),
       latencyMs: (node) => this.latencies.get(node) ?? (node === id ? 0 : 1),
+      meanLatencyMs: (node) => this.latencies.get(node) ?? (node === id ? 0 : 1),
       recordReply: (node, _now, tookMs) => this.replies.push({ node, tookMs }),
       recordSlowRequest: (node) => this.silentPeers.has(node),
       recordTimeout: (node) => this.timeouts.push(node),

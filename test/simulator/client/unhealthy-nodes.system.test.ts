@@ -192,6 +192,28 @@ test("an update does not wait for a read that an owner lost just before it recov
     expect(await s.settle(total)).toBe(1);
   }));
 
+test("a read is hedged on time while both other owners are in their hold-down", () =>
+  runInBucket("siblings", options, async (s) => {
+    const { cluster } = s;
+    const [first, ...others] = s.ownersOf("k");
+    const bucket = await s.via([first]);
+    for (const node of others) {
+      cluster.network.unreachable.add(node);
+      await cluster.run(2_500);
+      cluster.network.unreachable.delete(node);
+      await cluster.run(1_000);
+    }
+    for (const node of others) {
+      expect(causesOf(s, node)).toEqual(Array(3).fill("recovering"));
+      cluster.network.unreachable.add(node);
+      const startedAt = cluster.timeline.now;
+      await s.settle(bucket.get("k"));
+      expect(cluster.timeline.now - startedAt).toBeLessThan(150);
+      cluster.network.unreachable.delete(node);
+      await cluster.run(500);
+    }
+  }));
+
 test("a new ring reaches a node behind a cut link without waiting for gossip", () =>
   runInBucket("siblings", options, async (s) => {
     cutLinks([0, 1], [1, 0])(s, [1, 2]);
