@@ -22,8 +22,11 @@ export const healthCauses = [
 
 export type HealthCause = (typeof healthCauses)[number];
 
+/** `cut-off`: it is poorly connected, and reaches no majority of the key's owners. */
+type OwnerState = "rebuilding" | "cut-off" | "stopping";
+
 /** Of a key's owners, the first with the lowest rank applies its updates. A healthy node has rank 0. */
-export const ranks: Readonly<Record<HealthCause | "rebuilding" | "stopping", number>> = {
+export const ranks: Readonly<Record<HealthCause | OwnerState, number>> = {
   "partly-connected": 0,
   recovering: 1,
   "slow-disk": 2,
@@ -32,9 +35,10 @@ export const ranks: Readonly<Record<HealthCause | "rebuilding" | "stopping", num
   flapping: 3,
   "poorly-connected": 3,
   rebuilding: 4,
-  stopping: 5,
-  "stalled-disk": 6,
-  unresponsive: 7,
+  "cut-off": 5,
+  stopping: 6,
+  "stalled-disk": 7,
+  unresponsive: 8,
 };
 
 /** Minimum latency reported for a stalled or unhealthy peer, so that it is queried last. */
@@ -90,6 +94,8 @@ export interface HealthView {
   isAwaited(node: NodeId): boolean;
   /** Returns a peer that reaches the node, if this one does not. */
   relayFor(node: NodeId): NodeId | undefined;
+  /** False if `from` is known to get no replies from `to`. */
+  reaches(from: NodeId, to: NodeId): boolean;
   /** Records that a reply is due. Returns how long the node has been silent. */
   expectReply(now: Millis, node: NodeId): Millis;
   /** The round trip of the latest ping. */

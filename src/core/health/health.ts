@@ -105,6 +105,15 @@ export class Health implements HealthView {
     return this.#peers.get(node)?.relay;
   }
 
+  reaches(from: NodeId, to: NodeId): boolean {
+    const missingAt = (node: NodeId): readonly NodeId[] | undefined => {
+      if (node === this.#deps.self) return this.#missing;
+      return this.isResponsive(node) ? this.#peers.get(node)?.report?.missing : undefined;
+    };
+    // A link that is cut in one direction is missed at both ends.
+    return !(missingAt(from)?.includes(to) ?? missingAt(to)?.includes(from));
+  }
+
   roundTripMs(node: NodeId): Millis | undefined {
     return this.#peers.get(node)?.roundTripMs;
   }

@@ -8,6 +8,7 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { pingIntervalMs, silentOwnerMs } from "../base/timeouts.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
+import { majorityOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 
@@ -55,7 +56,7 @@ export class OwnerProbes {
     let lowestRank = Number.POSITIVE_INFINITY;
     for (const node of owners) {
       if (excluded.includes(node) || !this.isUsable(node)) continue;
-      const rank = this.#rankOf(node);
+      const rank = this.#rankOf(node, owners);
       if (rank === 0) return node;
       if (rank < lowestRank) [first, lowestRank] = [node, rank];
     }
@@ -137,9 +138,14 @@ export class OwnerProbes {
     if (this.#drain !== undefined && now >= this.#drain.endsAt) this.#drain.unconfirmed.clear();
   }
 
-  #rankOf(node: NodeId): number {
+  #rankOf(node: NodeId, owners: readonly NodeId[]): number {
     const { self, health, liveness } = this.#deps;
     if (node === self && this.#drain !== undefined) return ranks.stopping;
+    // A partition can leave every owner poorly connected, also those on the side of the majority.
+    if (health.causeOf(node) === "poorly-connected") {
+      const reached = owners.filter((owner) => this.isUsable(owner) && health.reaches(node, owner));
+      if (reached.length < majorityOf(owners)) return ranks["cut-off"];
+    }
     return Math.max(health.rankOf(node), liveness.isRebuilding?.(node) ? ranks.rebuilding : 0);
   }
 

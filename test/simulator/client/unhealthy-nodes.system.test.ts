@@ -121,6 +121,25 @@ test("a first owner that reaches the other owners only through a relay is passed
     expect(await s.settle(increment(bucket))).toBe(101);
   }));
 
+test("of three poorly connected owners, one that reaches a majority is first", () =>
+  runInBucket("siblings", { ...options, nodes: 5 }, async (s) => {
+    const { ids, network } = s.cluster;
+    const [first, ...majority] = s.ownersOf("k");
+    const [neighbour, relay] = ids.filter((id) => id !== first && !majority.includes(id));
+    const buckets = [];
+    for (const node of [relay, ...majority, first]) buckets.push(await s.via([node]));
+    for (const one of [first, neighbour])
+      for (const other of majority) {
+        network.cut(one, other);
+        network.cut(other, one);
+      }
+    await s.cluster.run(6_000);
+    for (const node of [first, ...majority])
+      expect(causesOf(s, node)).toEqual(Array(5).fill("poorly-connected"));
+    for (const bucket of buckets)
+      expect(await s.settle(bucket.delete("k"))).not.toHaveProperty("degraded");
+  }));
+
 test("an isolated node that regains one link is passed over at once", () =>
   runInBucket("siblings", { ...options, nodes: 5 }, async (s) => {
     const { network } = s.cluster;
