@@ -412,28 +412,20 @@ export class Health implements HealthView {
   }
 
   #causeWithoutFault(now: Millis): HealthCause | undefined {
-    const cutOff = this.unreachablePeers().filter(
-      (node) => now - this.#peers.get(node)!.relayedSince >= tuning.connectMs,
-    );
-    if (cutOff.filter((node) => this.#isLocal(node)).length > 1) return "poorly-connected";
+    const relayed = this.unreachablePeers().map((node) => this.#peers.get(node)!);
+    const isCutOff = (peer: PeerHealth): boolean => now - peer.relayedSince >= tuning.connectMs;
+    // After a partition, a node that finds a relay has stale data, and cannot read the other owners.
+    const isLost = ({ contactLosses, hasContact, contactChangedAt }: PeerHealth): boolean =>
+      contactLosses > 0 && !hasContact && now - contactChangedAt >= tuning.connectMs;
+    if (relayed.filter((one) => this.#isLocal(one.id) && (isCutOff(one) || isLost(one))).length > 1)
+      return "poorly-connected";
     // A leader with a full disk needs both other owners for a majority, so it cannot wait for a link.
     const isNeeded = (node: NodeId): boolean =>
       this.#isLocal(node) && this.causeOf(node) !== "stalled-disk";
     if (now < this.#fullUntil && this.unreachablePeers().some(isNeeded)) return "poorly-connected";
-    if (this.#hasLostMostLinks(now)) return "poorly-connected";
     if (now < this.#flappingUntil) return "flapping";
     if (now < this.#heldUntil || this.#holdDown.remainingMs(now) > 0) return "recovering";
-    return cutOff.length > 0 ? "partly-connected" : undefined;
-  }
-
-  /** An isolated node that finds a relay has stale data, and cannot read the other owners. */
-  #hasLostMostLinks(now: Millis): boolean {
-    const lost = this.unreachablePeers().filter((node) => {
-      const { contactLosses, hasContact, contactChangedAt } = this.#peers.get(node)!;
-      return contactLosses > 0 && !hasContact && now - contactChangedAt >= tuning.connectMs;
-    });
-    if (lost.length < 2) return false;
-    return 2 * lost.length > [...this.#peers.keys()].filter((node) => this.#isLocal(node)).length;
+    return relayed.some(isCutOff) ? "partly-connected" : undefined;
   }
 
   #sample(now: Millis, elapsedMs: Millis): void {

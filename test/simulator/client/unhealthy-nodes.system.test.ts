@@ -154,6 +154,20 @@ test("an isolated node that regains one link is passed over at once", () =>
     expect(causesOf(s, 1)).toEqual(Array(5).fill("poorly-connected"));
   }));
 
+test("a node on the larger side of a partition is passed over once it finds a relay", () =>
+  runInBucket("siblings", { ...options, nodes: 5 }, async (s) => {
+    const { network } = s.cluster;
+    for (const one of [1, 2, 3])
+      for (const other of [4, 5]) {
+        network.cut(one, other, one === 1 ? "node-isolation" : "link-cut");
+        network.cut(other, one, one === 1 ? "node-isolation" : "link-cut");
+      }
+    await s.cluster.run(5_000);
+    network.heal("link-cut");
+    await s.cluster.run(1_900);
+    expect(causesOf(s, 1)).toEqual(Array(5).fill("poorly-connected"));
+  }));
+
 test("a client reaches a majority of owners that most other nodes report as down", () =>
   runInBucket("consistent", { ...options, nodes: 7 }, async (s) => {
     const { ids, network } = s.cluster;
