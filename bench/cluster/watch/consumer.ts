@@ -5,66 +5,94 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { onExit } from "../../lib/cleanup.ts";
+import type { Percentiles } from "../../lib/latency.ts";
+import type { Topic } from "./subscription.ts";
 
 export interface ConsumerTask {
   readonly store: string;
   readonly endpoints: readonly string[];
-  readonly topic: string;
+}
+
+export interface Viewers {
+  readonly topic: Topic;
+  /** Default: 1. */
+  readonly count?: number;
+  /** With "key", viewer number i watches only the key of write number i. Default: "prefix". */
+  readonly selection?: "prefix" | "key";
   readonly stalls?: boolean;
-  /** The number of single keys to watch. Default: one subscription to all writes. */
-  readonly idleWatches?: number;
+  /** Count `stale` events, instead of failing. */
+  readonly countsStale?: boolean;
+  /** A stream that ends waits for `resume`, instead of failing. */
+  readonly resumes?: boolean;
 }
 
-export interface Deliveries {
-  /** The `monotonicMs` of the first event of each write, by its index. */
-  readonly times: readonly number[];
-  /** Resets after the first. */
-  readonly resets: number;
+/** Calls must not overlap. All times are those of `monotonicMs`. */
+export interface ConsumerCalls {
+  /** Resolves once every viewer is ready. Later calls ignore the viewers of an earlier `open`. */
+  open(viewers: Viewers): Promise<void>;
+  /**
+   * Waits until every viewer has the first `count` writes, and returns the number of `stale`
+   * events and of resets after the first. Rejects if any subscription has failed.
+   */
+  deliveries(count: number): Promise<{ readonly resets: number; readonly stale: number }>;
+  /** The writes that the first viewer got after a time, and how long the last one took. */
+  backlog(since: number): Promise<{ readonly writes: number; readonly ms: number }>;
+  /** The time from `since[i]` to the event of write number `first + i`, over all viewers. */
+  latency(writes: { first: number; since: readonly number[] }): Promise<Percentiles>;
+  /** Reopens all streams at once, until each is ready. Returns the error of each failed request. */
+  resume(): Promise<readonly string[]>;
 }
 
-export type ConsumerReply = "ready" | Deliveries | { readonly error: string };
+export interface ConsumerCall {
+  readonly name: keyof ConsumerCalls;
+  readonly argument: unknown;
+}
 
-export interface Consumer extends AsyncDisposable {
+export type ConsumerReply = { readonly result: unknown } | { readonly error: string };
+
+export interface Consumer extends ConsumerCalls, AsyncDisposable {
   readonly pid: number;
-  /** Waits for the events of the first `count` writes. Rejects if any subscription has failed. */
-  deliveries(count: number): Promise<Deliveries>;
 }
 
 /** A clock that all processes of a machine share. */
 export function monotonicMs(): number {
-  return Number(process.hrtime.bigint()) / 1e6;
+  const [seconds, nanoseconds] = process.hrtime();
+  return 1e3 * seconds + nanoseconds / 1e6;
 }
 
-/** Resolves once every subscription is ready. */
-export async function startConsumer(task: ConsumerTask): Promise<Consumer> {
+/** Resolves once every viewer is ready. */
+export async function startConsumer(task: ConsumerTask, viewers: Viewers): Promise<Consumer> {
   const script = new URL("../bench/watch-child.js", import.meta.url);
   const child = fork(script, [JSON.stringify(task)], { execArgv: [] });
   const kill = (): void => void child.kill("SIGKILL");
   const unregister = onExit(kill);
   const exited = once(child, "exit");
-  const receive = async (): Promise<unknown> => {
+  const call = async <T>(name: keyof ConsumerCalls, argument?: unknown): Promise<T> => {
+    child.send({ name, argument } satisfies ConsumerCall, () => {});
     const [reply] = await Promise.race([
       once(child, "message"),
       exited.then(([code, signal]) => [{ error: `it exited with ${signal ?? code}` }]),
     ]);
-    if (reply.error !== undefined) throw new Error(`the consumer failed: ${reply.error}`);
-    return reply;
+    if (reply.error !== undefined)
+      throw new Error(`the consumer of ${task.store} failed: ${reply.error}`);
+    return reply.result;
   };
   const close = async (): Promise<void> => {
     kill();
     await exited;
     unregister();
   };
-  await receive().catch(async (error: unknown) => {
+  await call("open", viewers).catch(async (error: unknown) => {
     await close();
     throw error;
   });
   return {
     pid: child.pid!,
-    deliveries: (count) => {
-      child.send(count, () => {});
-      return receive() as Promise<Deliveries>;
-    },
+    open: (others) => call("open", others),
+    deliveries: (count) => call("deliveries", count),
+    backlog: (since) => call("backlog", since),
+    latency: (writes) => call("latency", writes),
+    resume: () => call("resume"),
     [Symbol.asyncDispose]: close,
   };
 }

@@ -7,21 +7,22 @@ import { openLoop } from "../load-generator.ts";
 import { readProcessUsage } from "../process-usage.ts";
 import { stopAll } from "../servers.ts";
 import { type StartedNode, spawnBenchCluster } from "../stores/everwrite.ts";
+import { currentBuild } from "../stores/everwrite-build.ts";
 import { startConsumer } from "./consumer.ts";
-import type { WatchStore } from "./stores.ts";
-import type { Row, WatchSettings } from "./writes.ts";
+import type { Row, WatchSettings } from "./settings.ts";
+import { cleanStopTimeoutMs, type WatchStore } from "./stores.ts";
 
 /** Few enough to add little CPU time, and enough to meet the renewal of the polls. */
 const getsPerSecond = 10;
 const warmUpGets = 2_000;
 /** Lets the node finish compiling and collecting garbage after the watches have opened. */
 const settleMs = 1_000;
-const stopTimeoutMs = 60_000;
 
 /** Without a store, measures a node that has no watches. */
 export function idleRows(store: WatchStore | undefined, settings: WatchSettings): Promise<Row[]> {
   return withTempDirectory(settings.directory, async (directory) => {
-    const nodes = await spawnBenchCluster({ directory, nodes: 3, durability: "os" });
+    const build = store?.build ?? currentBuild;
+    const nodes = await spawnBenchCluster({ directory, nodes: 3, durability: "os", build });
     try {
       return [await measureFirstNode(nodes, store, settings)];
     } finally {
@@ -44,9 +45,8 @@ async function measureFirstNode(
   for (let count = 0; count < warmUpGets; count += 100)
     await Promise.all(Array.from({ length: 100 }, () => client.get("key")));
   const bytesBefore = readProcessUsage(server.pid).residentBytes;
-  await using consumer =
-    store &&
-    (await startConsumer({ store: store.name, endpoints, topic: "idle", idleWatches: watches }));
+  const viewers = { topic: { name: "idle" }, count: watches, selection: "key" } as const;
+  await using consumer = store && (await startConsumer({ store: store.name, endpoints }, viewers));
   await sleep(settleMs);
   const cpuBefore = readProcessUsage(server.pid).cpuMs;
   const gets = await openLoop({
@@ -59,7 +59,7 @@ async function measureFirstNode(
   if (gets.failures > 0) throw new Error(gets.errorMessages.join("; "));
   if (consumer && (await consumer.deliveries(0)).resets > 0) throw new Error("a watch was reset");
   const stopStartedAt = performance.now();
-  await server.stop("SIGTERM", stopTimeoutMs);
+  await server.stop("SIGTERM", cleanStopTimeoutMs);
   const figures = [
     (residentBytes - bytesBefore) / 2 ** 20,
     (100 * (cpuMs - cpuBefore)) / (1000 * gets.seconds),

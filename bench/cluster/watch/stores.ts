@@ -1,120 +1,142 @@
 /** The stores of `bench watch`: how to start each one, write to it and subscribe to it. */
-import { once } from "node:events";
-import { get, type IncomingMessage } from "node:http";
 import { connect as dial } from "node:net";
 import { createInterface } from "node:readline";
-import { type Client, connect } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
 import { loadPeer } from "../../lib/peers.ts";
 import { RedisConnection } from "../redis/connection.ts";
 import { stopAll } from "../servers.ts";
 import type { RunningStore, StoreAdapter } from "../store.ts";
 import { etcdServers } from "../stores/etcd.ts";
-import { type NodeDurability, spawnBenchCluster } from "../stores/everwrite.ts";
+import { type NodeDurability, spawnBenchCluster, spawnBenchNode } from "../stores/everwrite.ts";
+import { baselineBuild, currentBuild, type EverwriteBuild } from "../stores/everwrite-build.ts";
 import { startRedis } from "../stores/redis.ts";
+import { subscribeOverHttp } from "./event-stream.ts";
+import {
+  indexOf,
+  keyOf,
+  keyPrefix,
+  type Subscription,
+  type Topic,
+  valueFor,
+  valuePadding,
+} from "./subscription.ts";
 
 export interface Writer {
-  /** Writes a new key, or publishes a message, that carries the number `index`. */
+  /** Writes a key, or publishes a message, that carries the number `index`. */
   write(index: number): unknown;
   close(): unknown;
 }
 
-export interface Subscription {
-  /** A bucket, a key prefix or a channel. Each measurement uses a new one. */
-  readonly topic: string;
-  /** Everwrite only: watch this key instead of the prefix of all writes. */
-  readonly key?: string | undefined;
-  /** Stop reading once the subscription is ready. */
-  readonly stalls: boolean;
-  onWrite(index: number): void;
-  onReset(): void;
-  onError(error: unknown): void;
+export interface WatchServers extends RunningStore {
+  /** Everwrite only: stops the first node cleanly, and starts it again at the same address. */
+  restartFirst?(): Promise<void>;
 }
+
+/** A viewer is a watch of a shared client, a watch of its own client, or an HTTP stream. */
+export type ViewerKind = "watch" | "client" | "stream";
 
 export interface WatchStore extends Pick<StoreAdapter, "name" | "package" | "server"> {
   readonly note: string;
-  start(directory: string): Promise<RunningStore>;
-  openWriter(endpoints: readonly string[], topic: string): Promise<Writer>;
+  /** Undefined for pub/sub. */
+  readonly viewer?: ViewerKind;
+  /** Everwrite's watches only: the build of the nodes and the clients. */
+  readonly build?: EverwriteBuild;
+  /** The same store with the build of `--baseline`. */
+  readonly baseline?: WatchStore;
+  start(directory: string): Promise<WatchServers>;
+  openWriter(endpoints: readonly string[], topic: Topic): Promise<Writer>;
   /** Resolves once later writes will be delivered. A subscription lasts as long as its process. */
   subscribe(endpoints: readonly string[], subscription: Subscription): Promise<void>;
 }
 
+interface EtcdWatchBuilder {
+  create(): Promise<NodeJS.EventEmitter>;
+}
+
 interface EtcdConnection {
   put(key: string): { value(value: string): Promise<unknown> };
-  watch(): { prefix(prefix: string): { create(): Promise<NodeJS.EventEmitter> } };
+  watch(): Record<"key" | "prefix", (key: string) => EtcdWatchBuilder>;
   close(): void;
 }
 
-const value = "v".repeat(100);
-const keyPrefix = "key-";
-const keyOf = (index: number): string => `${keyPrefix}${`${index}`.padStart(12, "0")}`;
-const indexOf = (key: string): number => Number(key.slice(-12));
+export const cleanStopTimeoutMs = 60_000;
 const portOf = (endpoint = ""): number => Number(endpoint.split(":")[1]);
-/** The idle watches of a process share one client. */
-let sharedClient: Promise<Client> | undefined;
-
-const everwrite: WatchStore = {
-  name: "everwrite",
-  note: "three nodes, an ordinary bucket, no fsync; the Node client's watch",
-  start: (directory) => startEverwrite(directory, "os"),
-  openWriter: (endpoints, topic) => openEverwriteWriter(endpoints, topic, false),
-  subscribe: async (endpoints, subscription) => {
-    const { topic, key, onWrite, onReset, onError } = subscription;
-    sharedClient ??= connect(endpoints);
-    const selection = key === undefined ? { prefix: keyPrefix } : { key };
-    const watch = (await sharedClient).bucket(topic).watch({ ...selection, keyEncoding: "utf8" });
-    while ((await watch.next()).value?.type !== "ready");
-    if (subscription.stalls) return;
-    const read = async (): Promise<void> => {
-      for await (const event of watch) {
-        if (event.type === "put") onWrite(indexOf(event.key));
-        else if (event.type === "reset") onReset();
-        else if (event.type === "stale") throw new Error(`the watch is stale: ${event.code}`);
-      }
-    };
-    read().catch(onError);
-  },
+const nameSuffixes = { watch: "", client: "-clients", stream: "-http" };
+const viewerNotes = {
+  watch: "watches of one Node client",
+  client: "one Node client for each watch",
+  stream: "server-sent events from the first node",
 };
+
+function everwriteStore(viewer: ViewerKind, consistent: boolean, build = currentBuild): WatchStore {
+  const isBaseline = build === baselineBuild;
+  const name = `${isBaseline ? "baseline" : "everwrite"}${consistent ? "-consistent" : ""}`;
+  const bucketNote = consistent ? "a consistent bucket, fsync" : "an ordinary bucket, no fsync";
+  const clientOf = viewerClients(viewer, build.connect);
+  return {
+    name: `${name}${nameSuffixes[viewer]}`,
+    note: `three nodes, ${bucketNote}; ${viewerNotes[viewer]}`,
+    viewer,
+    build,
+    ...(isBaseline ? {} : { baseline: everwriteStore(viewer, consistent, baselineBuild) }),
+    start: (directory) => startEverwrite(directory, consistent ? "sync" : "os", build),
+    openWriter: async (endpoints, { name: bucketName, hotKeys }) => {
+      const client = await build.connect(endpoints);
+      await client.createBucket(bucketName, { consistent });
+      const bucket = client.bucket(bucketName);
+      const write = (index: number) =>
+        hotKeys === undefined
+          ? bucket.put(keyOf(index), valueFor(index))
+          : bucket.set(keyOf(index % hotKeys), valueFor(index));
+      return { write, close: () => client.close() };
+    },
+    subscribe: async (endpoints, subscription) =>
+      viewer === "stream"
+        ? subscribeOverHttp(endpoints, subscription)
+        : subscribeWithClient(await clientOf(endpoints), subscription),
+  };
+}
+
+function etcdStore(viewer: "watch" | "client"): WatchStore {
+  const clientOf = viewerClients(viewer, connectEtcd);
+  return {
+    ...etcdServers,
+    name: `etcd${nameSuffixes[viewer]}`,
+    package: "etcd3",
+    note: `three servers, fsync; ${viewerNotes[viewer]} (etcd3)`,
+    viewer,
+    start: (directory) => etcdServers.start(directory, {}),
+    openWriter: async (endpoints, { name, hotKeys = Infinity }) => {
+      const etcd = await connectEtcd(endpoints);
+      const write = (index: number) =>
+        etcd.put(`${name}/${keyOf(index % hotKeys)}`).value(valueFor(index));
+      return { write, close: () => etcd.close() };
+    },
+    subscribe: async (endpoints, { topic, key, stalls, onWrite, onError }) => {
+      const builder = (await clientOf(endpoints)).watch();
+      const prefix = `${topic.name}/`;
+      const selected = key === undefined ? builder.prefix(prefix) : builder.key(prefix + key);
+      const watcher = await selected.create();
+      watcher.on("put", ({ value }) => onWrite(indexOf(`${value}`))).on("error", onError);
+      // The client cannot pause a watch, so block its thread.
+      if (stalls) setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0));
+    },
+  };
+}
 
 const pubSub = { openWriter: openPublisher, subscribe: subscribeToChannel };
 
 export const watchStores: readonly WatchStore[] = [
-  everwrite,
-  {
-    ...everwrite,
-    name: "everwrite-consistent",
-    note: "three nodes, a consistent bucket, fsync; the Node client's watch",
-    start: (directory) => startEverwrite(directory, "sync"),
-    openWriter: (endpoints, topic) => openEverwriteWriter(endpoints, topic, true),
-  },
-  {
-    ...everwrite,
-    name: "everwrite-http",
-    note: "three nodes, an ordinary bucket, no fsync; server-sent events from the first node",
-    subscribe: subscribeOverHttp,
-  },
-  {
-    ...etcdServers,
-    name: "etcd",
-    package: "etcd3",
-    note: "three servers, fsync; the etcd3 client's watch",
-    start: (directory) => etcdServers.start(directory, {}),
-    openWriter: async (endpoints, topic) => {
-      const etcd = await connectEtcd(endpoints);
-      const write = (index: number) => etcd.put(`${topic}/${keyOf(index)}`).value(value);
-      return { write, close: () => etcd.close() };
-    },
-    subscribe: async (endpoints, { topic, stalls, onWrite, onError }) => {
-      const watcher = await (await connectEtcd(endpoints)).watch().prefix(`${topic}/`).create();
-      watcher.on("put", ({ key }) => onWrite(indexOf(`${key}`))).on("error", onError);
-      // The client cannot pause a watch, so block its thread.
-      if (stalls) setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0));
-    },
-  },
+  ...[false, true].flatMap((consistent) =>
+    (["watch", "stream", "client"] as const).map((viewer) => everwriteStore(viewer, consistent)),
+  ),
+  etcdStore("watch"),
+  etcdStore("client"),
   {
     ...pubSub,
     name: "everwrite-redis",
     note: "three nodes; PUBLISH on the first and SUBSCRIBE on the last",
-    start: (directory) => startEverwrite(directory, "os", { redis: "127.0.0.1:0" }),
+    start: (directory) => startEverwrite(directory, "os", currentBuild, { redis: "127.0.0.1:0" }),
   },
   {
     ...pubSub,
@@ -125,56 +147,58 @@ export const watchStores: readonly WatchStore[] = [
   },
 ];
 
+/** Returns a function that gives each viewer its client. */
+function viewerClients<T>(
+  viewer: ViewerKind,
+  connect: (endpoints: readonly string[]) => Promise<T>,
+): (endpoints: readonly string[]) => Promise<T> {
+  let shared: Promise<T> | undefined;
+  return (endpoints) => {
+    if (viewer === "client") return connect(endpoints);
+    shared ??= connect(endpoints);
+    return shared;
+  };
+}
+
 /** The endpoints are those of the Redis port if `settings` enable it. */
 async function startEverwrite(
   directory: string,
   durability: NodeDurability,
+  build: EverwriteBuild,
   settings: object = {},
-): Promise<RunningStore> {
-  const nodes = await spawnBenchCluster({ directory, nodes: 3, durability, settings });
+): Promise<WatchServers> {
+  const options = { directory, nodes: 3, durability, build, settings };
+  const nodes = await spawnBenchCluster(options);
   const servers = nodes.map(({ server }) => server);
   return {
     endpoints: nodes.map(({ address, redisUrl }) => (redisUrl ? new URL(redisUrl).host : address)),
-    pids: servers.map(({ pid }) => pid),
+    get pids() {
+      return servers.map(({ pid }) => pid);
+    },
     stop: () => stopAll(servers),
+    restartFirst: async () => {
+      await servers[0]!.stop("SIGTERM", cleanStopTimeoutMs);
+      servers[0] = (await spawnBenchNode(options, { number: 1, listen: nodes[0]!.address })).server;
+    },
   };
 }
 
-async function openEverwriteWriter(
-  endpoints: readonly string[],
-  topic: string,
-  consistent: boolean,
-): Promise<Writer> {
-  const client = await connect(endpoints);
-  await client.createBucket(topic, { consistent });
-  const bucket = client.bucket(topic);
-  return { write: (index) => bucket.put(keyOf(index), value), close: () => client.close() };
-}
-
-async function subscribeOverHttp(endpoints: readonly string[], subscription: Subscription) {
-  const { topic, key, stalls, onWrite, onReset, onError } = subscription;
-  const selection = key === undefined ? `prefix=${keyPrefix}` : `key=${key}`;
-  const url = `http://${endpoints[0]}/v1/watch?bucket=${topic}&${selection}`;
-  const request = get(url, { agent: false });
-  const [response] = (await once(request, "response")) as [IncomingMessage];
-  if (response.statusCode !== 200) throw new Error(`${url}: ${await response.toArray()}`);
-  request.on("error", onError);
-  let isReady = false;
-  await new Promise<void>((resolve) => {
-    const lines = createInterface(response).on("error", onError);
-    lines.on("close", () => onError(new Error("the node ended the stream")));
-    lines.on("line", (line) => {
-      if (!line.startsWith("data: ")) return;
-      const event = JSON.parse(line.slice("data: ".length));
-      if (event.type === "put") onWrite(indexOf(event.key));
-      else if (event.type === "reset" && isReady) onReset();
-      else if (event.code !== undefined) onError(new Error(line));
-      if (event.type !== "ready") return;
-      isReady = true;
-      if (stalls) lines.pause();
-      resolve();
-    });
-  });
+async function subscribeWithClient(client: Client, subscription: Subscription): Promise<void> {
+  const { topic, key, stalls, onWrite, onReset, onStale, onError } = subscription;
+  const selection = key === undefined ? { prefix: keyPrefix } : { key };
+  const encodings = { keyEncoding: "utf8", valueEncoding: "utf8" } as const;
+  const watch = client.bucket(topic.name).watch({ ...selection, ...encodings });
+  while ((await watch.next()).value?.type !== "ready");
+  if (stalls) return;
+  const indexField = topic.hotKeys === undefined ? "key" : "value";
+  const read = async (): Promise<void> => {
+    for await (const event of watch) {
+      if (event.type === "put") onWrite(indexOf(event[indexField]));
+      else if (event.type === "reset") onReset();
+      else if (event.type === "stale") onStale(event.code);
+    }
+  };
+  read().catch(onError);
 }
 
 async function connectEtcd(endpoints: readonly string[]): Promise<EtcdConnection> {
@@ -183,13 +207,13 @@ async function connectEtcd(endpoints: readonly string[]): Promise<EtcdConnection
 }
 
 /** Opens one connection for each PUBLISH in flight. */
-async function openPublisher(endpoints: readonly string[], topic: string): Promise<Writer> {
+async function openPublisher(endpoints: readonly string[], topic: Topic): Promise<Writer> {
   const idle: RedisConnection[] = [];
   return {
     write: async (index) => {
       const connection = idle.pop() ?? (await RedisConnection.open(portOf(endpoints[0])));
       await connection
-        .run(["PUBLISH", topic, `${value}${keyOf(index)}`])
+        .run(["PUBLISH", topic.name, valueFor(index)])
         .finally(() => idle.push(connection));
     },
     close: () => {
@@ -201,12 +225,12 @@ async function openPublisher(endpoints: readonly string[], topic: string): Promi
 function subscribeToChannel(endpoints: readonly string[], subscription: Subscription) {
   const { topic, stalls, onWrite, onError } = subscription;
   const socket = dial(portOf(endpoints.at(-1)), "127.0.0.1");
-  socket.write(`SUBSCRIBE ${topic}\r\n`);
+  socket.write(`SUBSCRIBE ${topic.name}\r\n`);
   return new Promise<void>((resolve) => {
     const lines = createInterface({ input: socket, crlfDelay: Infinity }).on("error", onError);
     lines.on("close", () => onError(new Error("the server closed the connection")));
     lines.on("line", (line) => {
-      if (line.startsWith(value)) onWrite(indexOf(line));
+      if (line.startsWith(valuePadding)) onWrite(indexOf(line));
       else if (line.startsWith("-")) onError(new Error(line.slice(1)));
       if (line !== ":1") return;
       if (stalls) lines.pause();
