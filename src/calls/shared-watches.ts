@@ -21,7 +21,8 @@ import {
 } from "../../native-free-engine/base/watcher.ts";
 import { EventBuffer } from "./watch-buffer.ts";
 import { WatchCursors } from "./watch-cursor.ts";
-import { ClusterFeed, type WatchedRead, type WatchHost } from "./watch-feed.ts";
+import { ClusterFeed, type WatchHost } from "./watch-feed.ts";
+import type { WatchedRead } from "./watch-states.ts";
 import { isNewState, startTransfer, type Transfer } from "./watch-transfer.ts";
 
 export interface WatchTarget {
@@ -240,7 +241,7 @@ class Group {
     this.#batchBytes = batchBytes;
     // Without batches, the buffer holds only the events of slow subscribers, which must not stop reads.
     this.#buffer = new EventBuffer(batchBytes > 0 ? budget : newWatchBudget());
-    this.feed = new ClusterFeed(host, bucket, selection, position);
+    this.feed = new ClusterFeed(host, bucket, selection, position, budget);
     this.watcher = new Watcher({
       feed: this.feed,
       selection,

@@ -12,7 +12,7 @@ import {
   type KeySelection,
   toLatin1,
 } from "../../native-free-engine/base/change-log.ts";
-import type { WatchClock } from "../../native-free-engine/base/delivered-keys.ts";
+import type { WatchBudget, WatchClock } from "../../native-free-engine/base/delivered-keys.ts";
 import {
   clearTimeout,
   dateNow,
@@ -30,22 +30,17 @@ import type { NodeId, Partition } from "../core/base/ids.ts";
 import { keyOf, partitionOf } from "../core/base/key.ts";
 import { keyRangeOf } from "../core/base/key-range.ts";
 import { pageKeysMax } from "../core/base/limits.ts";
-import { type Changes, type LogPosition, pollReplyMs } from "../core/base/watch-poll.ts";
+import { type LogPosition, pollReplyMs } from "../core/base/watch-poll.ts";
 import type { CommandOf, Result, ResultOf } from "../core/commands.ts";
 import { consistentBucketsOf, majorityOf } from "../core/ring/consistent-buckets.ts";
-import { checkSupport } from "../core/ring/features.ts";
+import { checkSupport, supports } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { ownersIn } from "../core/watch/owners.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
 import { WatchCursors, type WatchPosition } from "./watch-cursor.ts";
 import { Follower, type FollowerDeps } from "./watch-follower.ts";
 import { PollHistory } from "./watch-history.ts";
-
-export interface WatchedRead {
-  readonly result: ResultOf<"found">;
-  /** The signed causal context. */
-  readonly context: Uint8Array | undefined;
-}
+import { ReportedStates, type WatchedRead } from "./watch-states.ts";
 
 /** The client or node through which a watch reaches the cluster. */
 export interface WatchHost {
@@ -104,6 +99,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   readonly #id = randomId();
   readonly #followers = new Map<NodeId, Follower>();
   readonly #followerDeps: FollowerDeps;
+  readonly #states: ReportedStates;
   #sink!: ChangeSink;
   #dc = "";
   #epoch = 0;
@@ -120,6 +116,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   #isCaughtUp = false;
   /** The ring of the last evaluation. */
   #ring: RingState | undefined;
+  #ownersOf: ((partition: Partition) => readonly NodeId[]) | undefined;
   #partitions: readonly Partition[] | undefined;
   /** Since when some key has lacked a majority of reachable owners. */
   #outageSince: number | undefined;
@@ -129,15 +126,31 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   #history: PollHistory | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(host: WatchHost, bucket: string, selection: KeySelection, cursor: unknown) {
+  constructor(
+    host: WatchHost,
+    bucket: string,
+    selection: KeySelection,
+    cursor: unknown,
+    budget: WatchBudget,
+  ) {
     this.#host = host;
     this.#bucket = bucket;
     this.#selection = selection;
     this.#cursors = new WatchCursors(bucket, selection);
     if (cursor !== undefined) this.#restore(this.#cursors.parse(cursor));
+    this.#states = new ReportedStates({
+      budget,
+      clock: this.clock,
+      report: (keys, commit) => this.#sink.report(keys, commit),
+      ownersOf: (key) => this.#ownersOf!(this.#partitionOf(key, this.#ring!)),
+      isFailed: (node) => this.#followers.get(node)?.status === "failed",
+    });
     this.#followerDeps = {
-      poll: (follower, mode, answer) => host.poll(this.#pollOf(follower, mode), answer),
-      mayPoll: () => this.#phase === "starting" || this.#sink.hasRoom(),
+      poll: (follower, mode, answer) => {
+        follower.askedAt = this.#states.sequence;
+        return host.poll(this.#pollOf(follower, mode), answer);
+      },
+      mayPoll: () => this.#phase === "starting" || (this.#sink.hasRoom() && this.#states.hasRoom),
       epoch: () => host.ring().epoch,
       onChanges: (follower, changes) => this.#onChanges(follower, changes),
       onFailure: (_, failure) => this.#onFailure(failure),
@@ -186,7 +199,17 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   }
 
   async read(key: string): Promise<KeyState<WatchedRead> | undefined> {
-    const state = await this.#host.get({
+    const state = await this.#states.read(key, () => this.get(key));
+    const { values, written, version, expiries = [] } = state.result;
+    if (values.length === 0) return undefined;
+    const metadata = `${version ?? written.map(({ time }) => time)} ${expiries}`;
+    const expiring = expiries.filter((time) => time > 0);
+    return { state, values, metadata, changesAt: expiring.length > 0 ? Math.min(...expiring) : 0 };
+  }
+
+  /** Reads the key from its owners. */
+  get(key: string): Promise<WatchedRead> {
+    return this.#host.get({
       kind: "get",
       key: keyOf(this.#bucket, fromLatin1(key)),
       r: undefined,
@@ -196,11 +219,6 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       watermark: "unwanted",
       watchDc: this.#dc,
     });
-    const { values, written, version, expiries = [] } = state.result;
-    if (values.length === 0) return undefined;
-    const metadata = `${version ?? written.map(({ time }) => time)} ${expiries}`;
-    const expiring = expiries.filter((time) => time > 0);
-    return { state, values, metadata, changesAt: expiring.length > 0 ? Math.min(...expiring) : 0 };
   }
 
   transientCodeOf(error: unknown): string | undefined {
@@ -211,6 +229,16 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     this.#phase = "closed";
     clearTimeout(this.#timer);
     this.#stopFollowers(true);
+  }
+
+  /** The keys that the sources have reported, but the watcher has not received yet. */
+  get heldKeys(): Iterable<string> {
+    return this.#states.heldKeys;
+  }
+
+  /** Makes every later result of `read` at least as new as the owners' current states. */
+  startRound(): void {
+    this.#states.startRound();
   }
 
   /** Lets `keysMissedBy` serve a feed that is a few polls behind. */
@@ -267,6 +295,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   #stopFollowers(endsWatch: boolean): void {
     for (const follower of this.#followers.values()) follower.stop(endsWatch);
     this.#followers.clear();
+    this.#states.clear();
   }
 
   #pollOf({ node, position }: Follower, mode: CommandOf<"changes">["mode"]): CommandOf<"changes"> {
@@ -282,12 +311,14 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       keys: Array.from(keys, fromLatin1),
       position,
       epoch: this.#epoch,
+      wantsStates:
+        (this.#isCaughtUp || mode === "wait") && supports(this.#host.ring(), "watchStates"),
       deadlineMs: pollReplyMs,
     };
   }
 
-  #onChanges(follower: Follower, changes: Changes): void {
-    const { node } = follower;
+  #onChanges(follower: Follower, changes: ResultOf<"changes">): void {
+    const { node, askedAt } = follower;
     const { position, isGap, excluded, epoch } = changes;
     const status = changes.hasMore ? "behind" : "current";
     // Under load, a follower that has caught up is often a page behind. That needs no evaluation.
@@ -308,10 +339,13 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     if (this.#phase === "starting") this.#sources.set(node, position);
     else {
       const sources = this.#sources;
-      this.#sink.report(keys, () => {
+      const commit = (): void => {
         if (sources.has(node)) sources.set(node, position);
         this.#cursor = undefined;
-      });
+      };
+      // The keys of a backlog are read, so that `ready` follows them.
+      const report = isRoutine && epoch === this.#ring!.epoch ? changes.report : undefined;
+      this.#states.add({ node, askedAt, keys, report, commit });
     }
     if (!isRoutine) this.#evaluate();
   }
@@ -360,6 +394,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
 
   #coverageIn(ring: RingState): Coverage {
     const ownersOf = ownersIn(ring, this.#dc);
+    this.#ownersOf = ownersOf;
     const coverage = {
       hasSources: true,
       isReachable: true,
@@ -396,13 +431,15 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     return coverage;
   }
 
-  #partitionsIn({ owners }: RingState): Iterable<Partition> {
+  #partitionsIn(ring: RingState): Iterable<Partition> {
     const { keys } = this.#selection;
-    if (keys === undefined) return owners.keys();
-    const partitionOfKey = (key: string): Partition =>
-      partitionOf(keyOf(this.#bucket, fromLatin1(key)), owners.length);
-    this.#partitions ??= [...new Set(Array.from(keys, partitionOfKey))];
+    if (keys === undefined) return ring.owners.keys();
+    this.#partitions ??= [...new Set(Array.from(keys, (key) => this.#partitionOf(key, ring)))];
     return this.#partitions;
+  }
+
+  #partitionOf(key: string, { owners }: RingState): Partition {
+    return partitionOf(keyOf(this.#bucket, fromLatin1(key)), owners.length);
   }
 
   #followerOf(node: NodeId): Follower {
@@ -451,6 +488,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     if (performance.now() - this.#outageSince < staleAfterMs) return;
     // A new watch begins with `reset`, even if it has no positions.
     if (!this.#hasBegun) this.#announceReset();
+    if (this.#isCaughtUp) this.#states.startRound();
     this.#isCaughtUp = false;
     this.#hasBegun = true;
     this.#sink.stale(this.#lastFailureCode);

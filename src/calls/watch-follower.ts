@@ -7,8 +7,8 @@ import {
 } from "../../native-free-engine/base/real-timers.ts";
 import type { Failed } from "../core/base/failure.ts";
 import type { NodeId, Partition } from "../core/base/ids.ts";
-import type { Changes, LogPosition, Poll } from "../core/base/watch-poll.ts";
-import type { Result } from "../core/commands.ts";
+import { type LogPosition, type Poll, pollIntervalMsMin } from "../core/base/watch-poll.ts";
+import type { Result, ResultOf } from "../core/commands.ts";
 
 export interface FollowerDeps {
   /** Calls `answer` once, and never synchronously. Returns a function that abandons the poll. */
@@ -17,12 +17,10 @@ export interface FollowerDeps {
   mayPoll(): boolean;
   /** The watcher's epoch. */
   epoch(): number;
-  onChanges(follower: Follower, changes: Changes): void;
+  onChanges(follower: Follower, changes: ResultOf<"changes">): void;
   onFailure(follower: Follower, failure: Failed): void;
 }
 
-/** Under a steady load, this interval collects the changes of many writes in one reply. */
-const pollIntervalMs = 10;
 /** The interval while the node has a newer ring than the watcher. */
 const newRingIntervalMs = 200;
 const backoffMsMin = 50;
@@ -38,6 +36,8 @@ export class Follower {
   /** The node's epoch, and the partitions for which it is not a source. */
   epoch = 0;
   excluded: readonly Partition[] = [];
+  /** The sequence number of the feed's states when the last poll was sent. */
+  askedAt = 0;
   readonly #deps: FollowerDeps;
   #abandonPoll: (() => void) | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -79,9 +79,10 @@ export class Follower {
     if (endsWatch) this.#deps.poll(this, "end", () => {})();
   }
 
-  #onChanges(changes: Changes, tookMs: number): void {
+  #onChanges(changes: ResultOf<"changes">, tookMs: number): void {
     this.#backoffMs = backoffMsMin;
     const isAhead = changes.epoch > this.#deps.epoch();
+    const pollIntervalMs = changes.report?.pollIntervalMs ?? pollIntervalMsMin;
     const delayMs = changes.hasMore ? 0 : (isAhead ? newRingIntervalMs : pollIntervalMs) - tookMs;
     if (delayMs > 0) this.#pollAfter(delayMs);
     this.#deps.onChanges(this, changes);

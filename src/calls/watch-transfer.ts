@@ -12,7 +12,8 @@
  */
 
 import { absentHash, type KeyRead, type Watcher } from "../../native-free-engine/base/watcher.ts";
-import type { ClusterFeed, WatchedRead } from "./watch-feed.ts";
+import type { ClusterFeed } from "./watch-feed.ts";
+import type { WatchedRead } from "./watch-states.ts";
 
 /** A watcher that has delivered every event that it has read. */
 export interface TransferParty {
@@ -45,7 +46,11 @@ export function startTransfer(from: TransferParty, to: TransferParty): Transfer 
   if (from.hasListed && !to.hasListed) return undefined;
   const missed = to.feed.keysMissedBy(from.feed);
   if (missed === undefined) return undefined;
-  const reread = new Set([...missed, ...from.watcher.pendingKeys, ...to.watcher.pendingKeys]);
+  const pending = [from, to].flatMap(({ watcher, feed }) => [
+    ...watcher.pendingKeys,
+    ...feed.heldKeys,
+  ]);
+  const reread = new Set([...missed, ...pending]);
   const [old, current] = [from.watcher.delivered, to.watcher.delivered];
   const states = new Map<string, OldState>();
   for (const [key, { hash, checkAt }] of old) {
@@ -61,6 +66,7 @@ export function startTransfer(from: TransferParty, to: TransferParty): Transfer 
       if (hash !== absentHash && !old.has(key)) states.set(key, { hash: undefined });
     for (const key of reread) states.set(key, { hash: old.get(key)?.hash });
   }
+  to.feed.startRound();
   const round = to.watcher.startRound([...reread]);
   return { round, cursor: from.watcher.cursor, states, isDifference: from.hasListed };
 }

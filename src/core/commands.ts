@@ -2,7 +2,7 @@
 
 import { compare } from "../../native-free-engine/base/bytes.ts";
 import type { Failed } from "./base/failure.ts";
-import type { Actor, Millis, NodeId, Partition } from "./base/ids.ts";
+import type { Actor, Hash, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
 import type { SnapshotPlan } from "./base/snapshot.ts";
@@ -13,6 +13,27 @@ import { isStepOrRead, type StepResult, type TransactionStep } from "./updates/t
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, CounterBase, Entry, Sibling, Versions } from "./versions/versions.ts";
+
+/** What one owner has stored for a changed key. */
+export interface ReportedState {
+  readonly digest: Hash;
+  /** Set by the key's first owner, or by its leader once a majority has the record. */
+  readonly found: ResultOf<"found"> | undefined;
+  /** Orders the states of a consistent key, also after a delete. */
+  readonly stamp?: string | undefined;
+  /** Replaces the context of `found` on the way to a client. */
+  readonly signedContext?: Uint8Array | undefined;
+}
+
+/** The part of a poll's result that `wantsStates` asks for. */
+export interface StateReport {
+  /** One for each key. Undefined if the watcher must read the key. */
+  readonly states: readonly (ReportedState | undefined)[];
+  /** The members for whose reports the watcher need not wait. */
+  readonly lateNodes: readonly NodeId[];
+  /** The least time between two polls. It grows with the node's number of busy watchers. */
+  readonly pollIntervalMs: Millis;
+}
 
 /** A client request. The server verifies the context's signature before the core sees it. */
 export type Command =
@@ -231,7 +252,7 @@ export type Result =
       /** The next page starts after this key. Undefined at the end of the partition or range. */
       readonly next: Key | undefined;
     }
-  | ({ readonly kind: "changes" } & Changes)
+  | ({ readonly kind: "changes"; readonly report?: StateReport | undefined } & Changes)
   | {
       readonly kind: "atomic";
       readonly results: readonly OperationResult[];

@@ -309,6 +309,10 @@ export interface PartitionGcState {
   readonly isSweeping: boolean;
 }
 
+export interface ChangedRecord extends Entry {
+  readonly digest: Hash;
+}
+
 export interface KeyRead {
   readonly key: Key;
   /** If not empty, the read returns the hints stored for these nodes instead of local data. */
@@ -390,7 +394,11 @@ export type StoreOutcome =
       readonly scannedTo?: Key | undefined;
       readonly round: number;
     }
-  | ({ readonly kind: "changes" } & Changes)
+  /** `records` has an entry for each key, if the poll wants states. */
+  | ({
+      readonly kind: "changes";
+      readonly records: readonly (ChangedRecord | undefined)[] | undefined;
+    } & Changes)
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionGcState[] }
   /** `events` has each actor's highest write counter. `ready` is false during the startup scan. */
   | {

@@ -71,6 +71,7 @@ import type { LocalSnapshots } from "./snapshots/local-snapshots.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
 import { Transactions } from "./transactions/transactions.ts";
 import { valueEvaluator } from "./updates/evaluator.ts";
+import { StateReporter } from "./watch/state-reporter.ts";
 
 export interface NodeOptions {
   readonly self: NodeId;
@@ -290,6 +291,15 @@ export class Node implements EffectSink {
         else answer(failed("NOT_READY", `node ${this.#self} is leaving; retry on another node`));
       },
       leader: this.#consistentKeys,
+      stateReporter: new StateReporter({
+        probes,
+        isReadable: (partition) =>
+          context.ring().holds(partition) &&
+          replicaState.of(partition) !== "rebuilding" &&
+          watermarks.isCurrent(partition),
+        whenCommitted: this.#consistentKeys.whenCommitted,
+        ...context,
+      }),
       scheduleFlush,
       replicaState,
       r,

@@ -19,6 +19,7 @@ import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { RingView } from "../core/ring/ring.ts";
 import { lockSiblingOf } from "../core/versions/locks.ts";
 import type { Versions } from "../core/versions/versions.ts";
+import { ChangedRecords } from "./changed-records.ts";
 import { WatchedExpiries, type WatchedExpiriesDeps } from "./watched-expiries.ts";
 
 interface WatchedBucket {
@@ -65,6 +66,7 @@ export class ChangeFeed {
   #ring: RingView | undefined;
   readonly #endWaitByWatch = new Map<string, () => void>();
   readonly #expiries: WatchedExpiries;
+  readonly #records: ChangedRecords;
   /** The locked keys of all buckets, because a transaction can commit after a bucket's first poll. */
   readonly #locked = new Map<string, Key>();
   /** The locked keys of watched buckets, in the order in which their locks become stale. */
@@ -74,6 +76,7 @@ export class ChangeFeed {
   constructor(deps: ChangeFeedDeps) {
     this.#deps = deps;
     this.#expiries = new WatchedExpiries(deps, (key) => this.record(key));
+    this.#records = new ChangedRecords(deps);
   }
 
   record(key: Key): void {
@@ -89,6 +92,7 @@ export class ChangeFeed {
   /** Call when a write completes. If `isPending`, `versions` is from a write that has not. */
   onWrite(key: Key, versions: Versions, isPending: boolean): void {
     this.#expiries.onWrite(key, versions);
+    this.#records.onWrite(key);
     if (lockSiblingOf(versions) !== undefined) this.#trackLock(key);
     else if (!isPending && this.#locked.size > 0) {
       const name = toMapKey(key);
@@ -143,6 +147,7 @@ export class ChangeFeed {
   /** Call before the partition's records are deleted, which is not a change of their keys. */
   onDrop(partition: Partition): void {
     this.#ownedSince.delete(partition);
+    this.#records.clear();
     for (const [name, key] of this.#locked)
       if (partitionOf(key, this.#deps.partitions) === partition) this.#locked.delete(name);
   }
@@ -164,10 +169,12 @@ export class ChangeFeed {
       this.#expiries.onResume(poll);
     const answer = (page: ChangePage | undefined): void => {
       const keyAt = prefixOf(poll.bucket).length;
+      const keys = page?.keys.concat(locked).map((name) => name.slice(keyAt)) ?? [];
       bucket.polledAt = log.head;
       done({
         kind: "changes",
-        keys: page?.keys.concat(locked).map((name) => fromLatin1(name.slice(keyAt))) ?? [],
+        keys: keys.map(fromLatin1),
+        records: poll.wantsStates ? this.#records.read(poll.bucket, keys) : undefined,
         position: { log: id, offset: page?.position ?? log.head },
         isGap: page === undefined && poll.position !== undefined,
         hasMore: page?.hasMore === true,
@@ -259,6 +266,7 @@ export class ChangeFeed {
     if (this.#buckets.size > 0) return;
     [this.#log, this.#id, this.#ring, this.#earlierLogs] = [undefined, undefined, undefined, []];
     this.#ownedSince.clear();
+    this.#records.clear();
     this.#expiries.clear();
   }
 

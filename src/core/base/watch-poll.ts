@@ -23,6 +23,8 @@ export interface Poll {
   readonly position: LogPosition | undefined;
   /** The epoch in which the watcher took its first positions. */
   readonly epoch: number;
+  /** Asks for the states of the changed keys. */
+  readonly wantsStates?: boolean | undefined;
 }
 
 export interface Changes {
@@ -38,6 +40,8 @@ export interface Changes {
 }
 
 export const pollModes = ["now", "wait", "end"] as const;
+/** Under a steady load, this interval collects the changes of many writes in one reply. */
+export const pollIntervalMsMin = 10;
 /** How long a poll waits for a change. */
 export const pollWaitMs = 28_000;
 /** How long a reply may take, in addition to any wait. */

@@ -109,6 +109,9 @@ export class ConsistentKeys {
     this.#leader.submit(task);
   }
 
+  readonly whenCommitted: Leader["whenCommitted"] = (key, versions, done) =>
+    this.#leader.whenCommitted(key, versions, done);
+
   receive(
     now: Millis,
     from: NodeId,

@@ -133,6 +133,20 @@ export class Leader {
     else if (this.#blocked.size > 0) this.#onBlockedTask(task);
   }
 
+  /**
+   * Calls `done` with true once a majority has the local record `versions`, or with false if this node
+   * cannot know that. A key has one write at a time, and one that misses its majority ends the term.
+   */
+  whenCommitted(key: Key, versions: Versions, done: (isCommitted: boolean) => void): void {
+    const term = this.#deps.elections.termOf(this.#deps.ring().partitionOf(key));
+    const write = this.#queues.find(key)?.uncommitted;
+    if (term === undefined || !isSettled(versions, term.ballot)) done(false);
+    else if (write && stampOf(write.versions)!.counter === stampOf(versions)!.counter) {
+      write.waiters ??= [];
+      write.waiters.push(done);
+    } else done(true);
+  }
+
   #onBlockedTask(task: KeyTask): void {
     const queue = this.#blocked.get(toMapKey(task.command.key));
     if (queue === undefined) return;
@@ -483,6 +497,7 @@ export class Leader {
     const { partition, term, queue, tasks } = batch;
     for (const [index, task] of tasks.entries()) task.mayBeApplied = outcome.hasChanged[index]!;
     elections.onWriteStarted(partition);
+    queue.uncommitted = { versions, waiters: undefined };
     let isCommitted = false;
     // Owners that accept in the first ring do so before a later move fences them, so it copies the write.
     const firstRing = ring();
@@ -505,6 +520,7 @@ export class Leader {
         if (!isCommitted && hasMajority(round)) {
           isCommitted = true;
           this.#answer(at, batch, outcome);
+          endWrite(queue, true);
         }
         // Only the key's next batch waits for the local write, because it reads the local record.
         return isCommitted && (round.voteOf(self)?.reply !== undefined || this.#hasSlowDisk);
@@ -512,6 +528,7 @@ export class Leader {
       onEnd: (at, round) => {
         // The record may now be on a minority, although it has this term's ballot.
         if (round.isFenced || (!isCommitted && !isRefusedByAll(round))) term.isEnded = true;
+        endWrite(queue, false);
         if (isCommitted) {
           this.#trackLocalWrite(batch, round.voteOf(self)?.reply?.status === "ok");
           this.#deps.remoteCopies.send(at, partition, { key: queue.key, versions, round: gcRound });
@@ -617,6 +634,12 @@ export class Leader {
   #schedule(queue: KeyQueue): void {
     if (this.#ready.push(queue) === 1) this.#deps.scheduleFlush();
   }
+}
+
+function endWrite(queue: KeyQueue, isCommitted: boolean): void {
+  const waiters = queue.uncommitted?.waiters;
+  queue.uncommitted = undefined;
+  if (waiters !== undefined) for (const done of waiters) done(isCommitted);
 }
 
 function isStep({ command }: KeyTask): boolean {

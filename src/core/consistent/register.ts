@@ -236,7 +236,7 @@ function readResult(
   return { kind: "step", outcome: "read", locked, writes: [], fingerprint };
 }
 
-function foundResult(value: Sibling | undefined, leader: NodeId): ResultOf<"found"> {
+export function foundResult(value: Sibling | undefined, leader: NodeId): ResultOf<"found"> {
   return {
     kind: "found",
     values: value ? [value.value] : [],

@@ -30,6 +30,7 @@ import {
 } from "./ring.ts";
 import { readInteger, writeInteger } from "./update.ts";
 import { counterBaseCodec, watermarkCounters } from "./versions.ts";
+import { stateReport } from "./watch-states.ts";
 import type { WireWriter } from "./writer.ts";
 
 export interface Field {
@@ -172,6 +173,8 @@ export const extensionFields: readonly Field[] = [
   property(83, message("forward"), "path", forwardPath),
   property(84, { ...command("atomic"), kinds: ["forward"] }, "redis", redisAtomic),
   property(85, { ...result("step"), kinds: ["forward-reply"] }, "valueBytes", varint),
+  property(87, command("changes"), "wantsStates", flag),
+  property(87, result("changes"), "report", stateReport),
 ];
 
 function field<T>(

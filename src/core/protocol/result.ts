@@ -115,7 +115,7 @@ export function readResult(reader: WireReader): Result {
   }
 }
 
-function writeGetResult(writer: WireWriter, result: ResultOf<"found">): void {
+export function writeGetResult(writer: WireWriter, result: ResultOf<"found">): void {
   const { values, written, trace } = result;
   assert(values.length === written.length, "each value must have a write time");
   writer.u8((trace === undefined ? 0 : traceFlag) | (result.degraded ? degradedFlag : 0));
@@ -130,7 +130,7 @@ function writeGetResult(writer: WireWriter, result: ResultOf<"found">): void {
   if (trace !== undefined) writer.text(trace);
 }
 
-function readGetResult(reader: WireReader): Result {
+export function readGetResult(reader: WireReader): ResultOf<"found"> {
   const flags = reader.u8Below(4, "get result flags");
   const context = readContext(reader);
   const fastest = reader.varint();

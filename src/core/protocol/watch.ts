@@ -9,7 +9,7 @@ import { readPartitions } from "./range.ts";
 const id: Codec<string> = { write: (w, hex) => w.hex(hex, 8), read: (r) => r.hex(8) };
 export const logPosition = struct<LogPosition>({ log: id, offset: varint });
 
-export const pollCodec = struct<Poll>({
+export const pollCodec = struct<Omit<Poll, "wantsStates">>({
   node: varint,
   watch: id,
   mode: oneOf(pollModes, "poll mode"),

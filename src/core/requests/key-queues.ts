@@ -2,6 +2,7 @@
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import type { OwnerCommand, Result } from "../commands.ts";
+import type { Versions } from "../versions/versions.ts";
 
 /** A request in the queue of its key. */
 export interface KeyTask {
@@ -26,6 +27,13 @@ export interface KeyQueue {
   /** The result of `toMapKey`. */
   readonly name: string;
   tasks: KeyTask[];
+  /** The write for which a leader awaits a majority. */
+  uncommitted: UncommittedWrite | undefined;
+}
+
+interface UncommittedWrite {
+  readonly versions: Versions;
+  waiters: ((isCommitted: boolean) => void)[] | undefined;
 }
 
 export class KeyQueues {
@@ -38,9 +46,13 @@ export class KeyQueues {
     const known = this.#queues.get(name);
     known?.tasks.push(task);
     if (known !== undefined) return undefined;
-    const queue = { key, name, tasks: [task] };
+    const queue = { key, name, tasks: [task], uncommitted: undefined };
     this.#queues.set(name, queue);
     return queue;
+  }
+
+  find(key: Key): KeyQueue | undefined {
+    return this.#queues.get(toMapKey(key));
   }
 
   /** Removes the queue and returns true, unless a task is waiting in it. */

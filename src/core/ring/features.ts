@@ -66,6 +66,8 @@ const protocolOfFeature = {
   expiryChanges: 5,
   /** The `read` step of a read-only transaction. */
   lockFreeReads: 5,
+  /** The reply to a watch's poll has the states of the changed keys. */
+  watchStates: 5,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

@@ -7,16 +7,24 @@
 import { failed } from "../base/failure.ts";
 import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import { pollReplyMs, pollWaitMs, watchesMax } from "../base/watch-poll.ts";
+import { pollIntervalMsMin, pollReplyMs, pollWaitMs, watchesMax } from "../base/watch-poll.ts";
 import type { CommandOf, Result, ResultCallback } from "../commands.ts";
+import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import { storesData } from "../ring/ring-state.ts";
+import type { StateReporter } from "./state-reporter.ts";
+
+interface WatchRequestsDeps extends NodeContext {
+  readonly stateReporter: StateReporter;
+}
 
 interface Watch {
   /** When the waiting poll ends. Without one, when the watch is forgotten. */
   endsAt: Millis;
   pollCount: number;
   hasWaited: boolean;
+  /** Set by a reply with keys. */
+  busyUntil: Millis;
   /** The size of the selection, which the store indexes while a poll waits. */
   readonly bytes: number;
 }
@@ -32,22 +40,28 @@ interface Forwarded {
 const checkIntervalMs = 200;
 /** A watch counts towards the limit for this long after its last poll. */
 const lingerMs = 2_000;
+/** A watch is busy for this long after a reply with keys. */
+const busyMs = 500;
+/** Busy watchers share about 2,000 polls a second, up to the longest interval. */
+const pollIntervalMsPerWatch = 0.5;
+const pollIntervalMsMax = 200;
 const selectionBytesMax = 128 << 20;
 const selectedKeyOverheadBytes = 256;
 const forwardedMax = 8 * watchesMax;
 
 export class WatchRequests {
-  readonly #deps: NodeContext;
+  readonly #deps: WatchRequestsDeps;
   readonly #nextRequestId: () => RequestId;
   readonly #watches = new Map<string, Watch>();
   readonly #forwarded = new Map<RequestId, Forwarded>();
   #selectionBytes = 0;
   #nextCheckAt: Millis = 0;
+  #pollIntervalMs = pollIntervalMsMin;
   /** The owners of the partitions when the polls were last checked. */
   #owners: string | undefined;
   #epoch: number | undefined;
 
-  constructor(deps: NodeContext, nextRequestId: () => RequestId) {
+  constructor(deps: WatchRequestsDeps, nextRequestId: () => RequestId) {
     this.#deps = deps;
     this.#nextRequestId = nextRequestId;
   }
@@ -92,6 +106,7 @@ export class WatchRequests {
   }
 
   tick(now: Millis): void {
+    this.#deps.stateReporter.tick(now);
     if (now < this.#nextCheckAt) return;
     this.#nextCheckAt = now + checkIntervalMs;
     const { liveness, startedOf } = this.#deps;
@@ -102,10 +117,14 @@ export class WatchRequests {
     if (this.#watches.size === 0) return;
     // A watcher may have lost a source, or must follow a new owner.
     const haveOwnersChanged = this.#noteOwners();
+    let busyCount = 0;
     for (const [id, watch] of this.#watches) {
+      if (now < watch.busyUntil) busyCount += 1;
       if (watch.pollCount > 0 && (haveOwnersChanged || now >= watch.endsAt)) this.#endPoll(id);
       else if (now >= watch.endsAt) this.#forget(id);
     }
+    const intervalMs = Math.ceil(busyCount * pollIntervalMsPerWatch);
+    this.#pollIntervalMs = Math.min(pollIntervalMsMax, Math.max(pollIntervalMsMin, intervalMs));
   }
 
   /** Returns true if the owners have changed since the last call. */
@@ -145,9 +164,27 @@ export class WatchRequests {
     effects.store({ kind: "changes", poll, ring: ring() }, (outcome, at) => {
       watch.pollCount -= 1;
       if (watch.pollCount === 0) watch.endsAt = at + lingerMs;
-      if (outcome.kind === "changes" && outcome.isGap) effects.notice({ kind: "watch-gap" });
-      answer(outcome.kind === "changes" ? outcome : failed("NOT_READY", "the store is closed"));
+      if (outcome.kind !== "changes") return answer(failed("NOT_READY", "the store is closed"));
+      if (outcome.keys.length > 0) watch.busyUntil = at + busyMs;
+      if (outcome.isGap) effects.notice({ kind: "watch-gap" });
+      this.#reply(at, poll.bucket, outcome, answer);
     });
+  }
+
+  #reply(
+    now: Millis,
+    bucket: string,
+    { records, ...changes }: Extract<StoreOutcome, { kind: "changes" }>,
+    answer: ResultCallback,
+  ): void {
+    const { ring, stateReporter } = this.#deps;
+    // The watcher compares the reply's epoch with its own, so the states must be from that ring.
+    if (!records?.length || changes.epoch !== ring().state.epoch) answer(changes);
+    else
+      stateReporter.report(now, bucket, records, (states) => {
+        const lateNodes = stateReporter.lateNodes();
+        answer({ ...changes, report: { states, lateNodes, pollIntervalMs: this.#pollIntervalMs } });
+      });
   }
 
   #admit({ watch: id, keys }: CommandOf<"changes">): Watch | undefined {
@@ -159,7 +196,7 @@ export class WatchRequests {
     if (this.#watches.size === 0) this.#noteOwners();
     if (this.#watches.size >= watchesMax || this.#selectionBytes + bytes > selectionBytesMax)
       return undefined;
-    const watch = { endsAt: 0, pollCount: 0, hasWaited: false, bytes };
+    const watch = { endsAt: 0, pollCount: 0, hasWaited: false, busyUntil: 0, bytes };
     this.#watches.set(id, watch);
     this.#selectionBytes += bytes;
     return watch;

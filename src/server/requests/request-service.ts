@@ -11,6 +11,7 @@ import {
 } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../../core/base/ids.ts";
+import { keyOf } from "../../core/base/key.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import {
@@ -216,7 +217,9 @@ export class RequestService {
       answer(refusal);
       return;
     }
-    this.#polls.add(++this.#lastRequestId, answer);
+    this.#polls.add(++this.#lastRequestId, (result) =>
+      answer(result.kind === "changes" ? this.#withSignedStates(result, command.bucket) : result),
+    );
     this.node.submit(this.#lastRequestId, command, caller.by);
   }
 
@@ -397,6 +400,18 @@ export class RequestService {
   #payloadForOlderClient({ context, fastest }: ContextPayload): ContextPayload {
     const isOpaque = isConsistentContext(context) && supports(this.node.ring(), "opaqueContexts");
     return { context, fastest, isOpaque };
+  }
+
+  #withSignedStates(changes: ResultOf<"changes">, bucket: string): Result {
+    const { keys, report } = changes;
+    if (report === undefined) return changes;
+    const states = report.states.map((state, index) => {
+      if (state?.found === undefined) return state;
+      const { digest, found, stamp } = state;
+      const signedContext = this.node.contextKeys.seal(found, keyOf(bucket, keys[index]!));
+      return { digest, found: { ...found, context: emptyContext }, stamp, signedContext };
+    });
+    return { ...changes, report: { ...report, states } };
   }
 
   /** Gives each entry the context that a get with the same versions would return. */

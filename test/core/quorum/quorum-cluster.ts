@@ -105,7 +105,7 @@ export class QuorumNode {
       peerClocks: new PeerClocks(stubContext()),
       tuning: { ...quorumDefaults, ...tuning },
     };
-    this.coordinator = new Coordinator(deps);
+    this.coordinator = new Coordinator({ stateReporter: { tick() {} }, ...deps });
     this.replica = new ReplicaHandler(deps);
   }
 }

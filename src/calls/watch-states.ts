@@ -1,0 +1,293 @@
+/**
+ * Saves a watcher's reads with the key states in poll replies (core/watch/state-reporter.ts). It holds
+ * each report until it accepts a state with that digest, or gives up and has the key read.
+ *
+ * Invariant: an accepted state is no older than any that a subscriber has seen, because either
+ * - it supersedes the key's last state, which was accepted or read in this round, or
+ * - every owner that a read would wait for has reported its digest, to polls that were sent after the
+ *   key's last state and the start of the round. These reports amount to a read.
+ *
+ * Each report ends in an accepted state with its digest, a read, or a later report of the same owner.
+ * The key's final state therefore arrives as it would with reads alone.
+ */
+
+import { fromLatin1, toLatin1 } from "../../native-free-engine/base/change-log.ts";
+import type { WatchBudget, WatchClock } from "../../native-free-engine/base/delivered-keys.ts";
+import type { Hash, NodeId } from "../core/base/ids.ts";
+import type { ReportedState, ResultOf, StateReport } from "../core/commands.ts";
+import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
+import { majorityOf } from "../core/ring/consistent-buckets.ts";
+import { isConsistentContext } from "../core/versions/ballots.ts";
+import { isSameHash } from "../core/versions/digest.ts";
+import { includesContext } from "../core/versions/versions.ts";
+import { type LastState, LastStates } from "./watch-last-states.ts";
+
+export interface WatchedRead {
+  readonly result: ResultOf<"found">;
+  /** The signed causal context. */
+  readonly context: Uint8Array | undefined;
+}
+
+export interface ReportedStatesDeps {
+  readonly budget: WatchBudget;
+  readonly clock: WatchClock;
+  /** Passes keys to the watcher, which then calls `read` for each. */
+  report(keys: readonly string[], commit?: () => void): void;
+  ownersOf(key: string): readonly NodeId[];
+  isFailed(node: NodeId): boolean;
+}
+
+export interface PollReply {
+  readonly node: NodeId;
+  /** The value of `sequence` when the poll was sent. */
+  readonly askedAt: number;
+  readonly keys: readonly string[];
+  /** Without it, every key is read. */
+  readonly report: StateReport | undefined;
+  /** Called once the keys are delivered. */
+  commit(): void;
+}
+
+interface HeldReply extends Omit<PollReply, "keys" | "report"> {
+  readonly lateNodes: readonly NodeId[];
+  heldCount: number;
+}
+
+interface HeldReport {
+  readonly reply: HeldReply;
+  readonly digest: Hash;
+}
+
+interface HeldKey {
+  /** The latest of each owner. */
+  reports: HeldReport[];
+  /** The latest state with values. */
+  offer: { readonly state: ReportedState; readonly reply: HeldReply } | undefined;
+  deadlineAt: number;
+}
+
+/** A key is read if its owners have not agreed for this long, in addition to their poll interval. */
+const holdMs = 200;
+/** The feed pauses above this many held keys and replies. */
+const heldMax = 4_096;
+/** Limit on the values that are held, or accepted and not taken yet. */
+const valueBytesMax = 4 << 20;
+
+export class ReportedStates {
+  readonly #deps: ReportedStatesDeps;
+  readonly #last: LastStates;
+  readonly #held = new Map<string, HeldKey>();
+  #replies: HeldReply[] = [];
+  readonly #accepted = new Map<string, ReportedState>();
+  /** The keys whose next `read` must ask the owners. */
+  readonly #unread = new Set<string>();
+  /** The running reads, which may return a state that is newer than any report. */
+  readonly #reading = new Map<string, object>();
+  /** The keys for the next `report`. */
+  #due: string[] = [];
+  #valueBytes = 0;
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(deps: ReportedStatesDeps) {
+    this.#deps = deps;
+    this.#last = new LastStates(deps.budget);
+  }
+
+  /** Orders the sending of a poll and the states of keys. */
+  get sequence(): number {
+    return this.#last.sequence;
+  }
+
+  get hasRoom(): boolean {
+    return this.#held.size + this.#replies.length < heldMax;
+  }
+
+  get heldKeys(): Iterable<string> {
+    return this.#held.keys();
+  }
+
+  add({ node, askedAt, keys, report, commit }: PollReply): void {
+    const reply = { node, askedAt, commit, lateNodes: report?.lateNodes ?? [], heldCount: 0 };
+    const deadlineAt = this.#deps.clock.elapsed() + holdMs + (report?.pollIntervalMs ?? 0);
+    this.#replies.push(reply);
+    keys.forEach((key, index) => {
+      const state = report?.states[index];
+      if (state === undefined || this.#unread.has(key)) this.#requireRead(key);
+      else this.#hold(key, state, reply, deadlineAt);
+    });
+    this.#flush();
+  }
+
+  /** Returns the key's accepted state, or else the result of `get`. */
+  async read(key: string, get: () => Promise<WatchedRead>): Promise<WatchedRead> {
+    const state = this.#takeAccepted(key);
+    const hasExpired = (at: number): boolean => at > 0 && at <= this.#deps.clock.now();
+    if (state?.found !== undefined && !state.found.expiries?.some(hasExpired))
+      return { result: state.found, context: state.signedContext };
+    const [token, round] = [{}, this.#last.round];
+    this.#unread.delete(key);
+    this.#reading.set(key, token);
+    try {
+      const read = await get();
+      if (round !== this.#last.round) this.#last.forget(key);
+      else this.#last.set(key, undefined, read.result.version, toLatin1(read.context ?? noBytes));
+      return read;
+    } catch (error) {
+      if (this.#reading.get(key) === token) this.#unread.add(key);
+      throw error;
+    } finally {
+      if (this.#reading.get(key) === token) this.#reading.delete(key);
+      const held = this.#held.get(key);
+      if (held !== undefined) this.#decide(key, held, held.deadlineAt);
+      this.#flush();
+    }
+  }
+
+  /** Has every reported key read, and accepts no state that was reported to an earlier poll. */
+  startRound(): void {
+    for (const key of [...this.#held.keys(), ...this.#accepted.keys()]) this.#requireRead(key);
+    this.#last.startRound();
+    this.#flush();
+  }
+
+  /** Drops the reports, because the watch ends or resets. */
+  clear(): void {
+    for (const one of [this.#held, this.#accepted, this.#unread, this.#reading]) one.clear();
+    this.#replies = [];
+    this.#addValueBytes(-this.#valueBytes);
+    this.#last.startRound();
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+  }
+
+  #hold(key: string, state: ReportedState, reply: HeldReply, deadlineAt: number): void {
+    const held = this.#held.get(key) ?? { reports: [], offer: undefined, deadlineAt };
+    const { digest, found } = state;
+    this.#release(held, (one) => one.reply.node === reply.node);
+    const last = this.#reading.has(key) ? undefined : this.#last.get(key);
+    if (last?.digest === undefined || !isSameHash(last.digest, digest)) {
+      held.reports.push({ reply, digest });
+      reply.heldCount += 1;
+      if (
+        found !== undefined &&
+        this.#valueBytes < valueBytesMax &&
+        this.#deps.budget.aheadBytes > 0
+      ) {
+        this.#addValueBytes(valueBytesOf(state) - valueBytesOf(held.offer?.state));
+        held.offer = { state, reply };
+      }
+    }
+    this.#held.set(key, held);
+    this.#decide(key, held, deadlineAt);
+  }
+
+  /** Accepts the offered state, has the key read, or keeps waiting. */
+  #decide(key: string, held: HeldKey, nextDeadlineAt: number): void {
+    if (held.reports.length === 0) this.#drop(key, held);
+    else if (this.#unread.has(key)) this.#requireRead(key);
+    else if (!this.#reading.has(key)) {
+      const { offer } = held;
+      const last = this.#last.get(key);
+      const isNewer = offer && last && supersedes(offer.state, last);
+      if (isNewer) this.#accept(key, held, nextDeadlineAt);
+      else if (!this.#hasAllReports(key, held)) return;
+      else if (this.#isUnanimous(held, last?.sequence ?? this.#last.forgottenAt))
+        this.#accept(key, held, nextDeadlineAt);
+      // The owners of a busy key seldom agree. Once it is read, its next state supersedes that one.
+      else if (isNewer === undefined) this.#requireRead(key);
+    }
+  }
+
+  #hasAllReports(key: string, { reports, offer }: HeldKey): boolean {
+    const owners = this.#deps.ownersOf(key);
+    let count = 0;
+    for (const node of owners) {
+      if (reports.some(({ reply }) => reply.node === node)) count += 1;
+      else if (!this.#deps.isFailed(node) && !offer?.reply.lateNodes.includes(node)) return false;
+    }
+    return count >= majorityOf(owners);
+  }
+
+  #isUnanimous({ reports, offer }: HeldKey, since: number): boolean {
+    const agrees = ({ reply, digest }: HeldReport): boolean =>
+      reply.askedAt >= since && isSameHash(digest, offer!.state.digest);
+    return offer !== undefined && reports.every(agrees);
+  }
+
+  #accept(key: string, held: HeldKey, deadlineAt: number): void {
+    const { state } = held.offer!;
+    this.#takeAccepted(key);
+    this.#accepted.set(key, state);
+    this.#last.set(key, state.digest, state.stamp, toLatin1(state.signedContext ?? noBytes));
+    this.#due.push(key);
+    held.offer = undefined;
+    held.deadlineAt = deadlineAt;
+    this.#release(held, ({ digest }) => isSameHash(digest, state.digest));
+    if (held.reports.length === 0) this.#drop(key, held);
+  }
+
+  #takeAccepted(key: string): ReportedState | undefined {
+    const state = this.#accepted.get(key);
+    if (this.#accepted.delete(key)) this.#addValueBytes(-valueBytesOf(state));
+    return state;
+  }
+
+  #requireRead(key: string): void {
+    const held = this.#held.get(key);
+    if (held !== undefined) this.#drop(key, held);
+    this.#takeAccepted(key);
+    this.#unread.add(key);
+    this.#due.push(key);
+  }
+
+  #drop(key: string, held: HeldKey): void {
+    this.#release(held, () => true);
+    this.#addValueBytes(-valueBytesOf(held.offer?.state));
+    this.#held.delete(key);
+  }
+
+  #release(held: HeldKey, isSettled: (report: HeldReport) => boolean): void {
+    if (!held.reports.some(isSettled)) return;
+    for (const report of held.reports) if (isSettled(report)) report.reply.heldCount -= 1;
+    held.reports = held.reports.filter((report) => !isSettled(report));
+  }
+
+  #addValueBytes(bytes: number): void {
+    this.#valueBytes += bytes;
+    this.#deps.budget.aheadBytes -= bytes;
+  }
+
+  /** Replies commit in order, so a cursor never passes a held report. */
+  #flush(): void {
+    const firstHeld = this.#replies.findIndex(({ heldCount }) => heldCount > 0);
+    const settled = this.#replies.splice(0, firstHeld === -1 ? this.#replies.length : firstHeld);
+    if (settled.length + this.#due.length > 0)
+      this.#deps.report(this.#due.splice(0), () => {
+        for (const { commit } of settled) commit();
+      });
+    if (this.#held.size > 0)
+      this.#cancelTimer ??= this.#deps.clock.setTimer(holdMs / 4, () => this.#checkDeadlines());
+  }
+
+  #checkDeadlines(): void {
+    this.#cancelTimer = undefined;
+    const now = this.#deps.clock.elapsed();
+    for (const [key, { deadlineAt }] of this.#held) if (now >= deadlineAt) this.#requireRead(key);
+    this.#flush();
+  }
+}
+
+const noBytes = new Uint8Array(0);
+
+function valueBytesOf(state: ReportedState | undefined): number {
+  return state?.found?.values.reduce((sum, { length }) => sum + length, 0) ?? 0;
+}
+
+/** Returns undefined if the states have no order, as after a read of an absent consistent key. */
+function supersedes({ stamp, signedContext }: ReportedState, last: LastState): boolean | undefined {
+  if (stamp !== undefined) return last.stamp === undefined ? undefined : stamp > last.stamp;
+  const known = decodeUnverifiedContext(fromLatin1(last.context));
+  if (isConsistentContext(known)) return undefined;
+  const offered = decodeUnverifiedContext(signedContext ?? noBytes);
+  return includesContext(offered, known) && !includesContext(known, offered);
+}

@@ -1,0 +1,108 @@
+/**
+ * Adds the states of the changed keys to a poll's reply, so that the watcher need not read them
+ * (calls/watch-states.ts). Every owner sends a digest, and one also sends what a get would return.
+ */
+
+import { repliesLate } from "../base/health.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
+import type { ReportedState } from "../commands.ts";
+import { foundResult, storedValueOf } from "../consistent/register.ts";
+import type { ChangedRecord } from "../events.ts";
+import type { NodeContext } from "../node-context.ts";
+import type { OwnerProbes } from "../requests/owner-probes.ts";
+import { toFoundResult } from "../requests/visible.ts";
+import { findBucket } from "../ring/buckets.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
+import { formatKeyVersion, stampOf } from "../versions/ballots.ts";
+import { lockSiblingOf } from "../versions/locks.ts";
+import { isEmpty, isExpired, type Versions } from "../versions/versions.ts";
+
+export interface StateReporterDeps extends NodeContext {
+  readonly probes: Pick<OwnerProbes, "firstOwnerOf">;
+  /** True if this node's reply to a read would count towards the quorum. */
+  isReadable(partition: Partition): boolean;
+  /** Calls `done` with true once this node, as the key's leader, has a majority for the record. */
+  whenCommitted(key: Key, versions: Versions, done: (isCommitted: boolean) => void): void;
+}
+
+type States = (ReportedState | undefined)[];
+
+/** How long a reply waits for the commits of its records. */
+const commitWaitMs = 100;
+
+export class StateReporter {
+  readonly #deps: StateReporterDeps;
+  /** The function that sends each waiting reply, and its deadline. */
+  readonly #waiting = new Map<() => void, Millis>();
+
+  constructor(deps: StateReporterDeps) {
+    this.#deps = deps;
+  }
+
+  /** The members for which a watcher's read would not wait. */
+  lateNodes(): NodeId[] {
+    const { self, health, ring } = this.#deps;
+    const isLate = (node: NodeId): boolean =>
+      repliesLate(health, node, "disk") || health.causeOf(node) === "flapping";
+    return currentMemberIds(ring().state).filter((node) => node !== self && isLate(node));
+  }
+
+  /** Calls `done` once, possibly synchronously. */
+  report(
+    now: Millis,
+    bucket: string,
+    records: readonly (ChangedRecord | undefined)[],
+    done: (states: States) => void,
+  ): void {
+    const { self, ring, wallTime, probes, whenCommitted } = this.#deps;
+    const { resolver = "siblings", consistency } = findBucket(ring().state, bucket) ?? {};
+    const time = wallTime(now);
+    const options = { now: time, resolver, fastest: self, degraded: false, trace: undefined };
+    const states: States = records.map(() => undefined);
+    let awaitedCount = 1;
+    const send = (): void => {
+      if (this.#waiting.delete(send)) done([...states]);
+    };
+    this.#waiting.set(send, now + commitWaitMs);
+    records.forEach((record, index) => {
+      if (record === undefined || consistency?.pending || !this.#isPlain(record, time)) return;
+      const { key, versions, digest } = record;
+      const stamp = stampOf(versions);
+      if ((stamp === undefined) !== (consistency === undefined)) return;
+      if (stamp === undefined) {
+        const isSender = probes.firstOwnerOf(ring().partitionOf(key)) === self;
+        states[index] = { digest, found: isSender ? toFoundResult(versions, options) : undefined };
+        return;
+      }
+      states[index] = { digest, found: undefined };
+      awaitedCount += 1;
+      // Until a majority has the write, it can still be lost.
+      whenCommitted(key, versions, (isCommitted) => {
+        if (isCommitted) {
+          const found = foundResult(storedValueOf(versions), self);
+          states[index] = { digest, found, stamp: formatKeyVersion(stamp) };
+        }
+        if (--awaitedCount === 0) send();
+      });
+    });
+    if (--awaitedCount === 0) send();
+  }
+
+  tick(now: Millis): void {
+    for (const [send, deadlineAt] of this.#waiting) if (now >= deadlineAt) send();
+  }
+
+  /** False if only a read gives the key's state: it resolves locks, expiry, GC and moves. */
+  #isPlain({ key, versions }: ChangedRecord, time: Millis): boolean {
+    const ring = this.#deps.ring();
+    const partition = ring.partitionOf(key);
+    return (
+      ring.pendingOwners(partition) === undefined &&
+      this.#deps.isReadable(partition) &&
+      !isEmpty(versions) &&
+      lockSiblingOf(versions) === undefined &&
+      !versions.siblings.some((sibling) => isExpired(sibling, time))
+    );
+  }
+}

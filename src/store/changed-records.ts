@@ -1,0 +1,82 @@
+/** Reads the records of changed keys for poll replies. The watchers of a key share one read. */
+
+import { fromLatin1 } from "../../native-free-engine/base/change-log.ts";
+import { type Key, keyOf, toMapKey } from "../core/base/key.ts";
+import type { ChangedRecord } from "../core/events.ts";
+import { digestOf } from "../core/versions/digest.ts";
+import { payloadBytesOf, type Versions } from "../core/versions/versions.ts";
+
+export interface ChangedRecordsDeps {
+  read(key: Key): Versions | Promise<Versions>;
+  onReadError(error: unknown): void;
+}
+
+/** A watcher reads a larger record itself, within its limit on unread values. */
+const recordBytesMax = 64 << 10;
+/** Limit on the records of one reply. */
+const replyBytesMax = 512 << 10;
+/** The size of each of the cache's two generations. */
+const generationBytes = 1 << 20;
+const entryOverheadBytes = 256;
+
+export class ChangedRecords {
+  readonly #deps: ChangedRecordsDeps;
+  /** Null marks a record that is too large, or whose read failed or waited for the disk. */
+  #recent = new Map<string, ChangedRecord | null>();
+  #older = new Map<string, ChangedRecord | null>();
+  #recentBytes = 0;
+
+  constructor(deps: ChangedRecordsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the current record of each key, or undefined where it is not available at once. */
+  read(bucket: string, keys: readonly string[]): (ChangedRecord | undefined)[] {
+    let bytesLeft = replyBytesMax;
+    return keys.map((key) => {
+      if (bytesLeft <= 0) return undefined;
+      const name = `${bucket}\0${key}`;
+      let record = this.#recent.get(name);
+      if (record === undefined) record = this.#older.get(name);
+      if (record === undefined) record = this.#load(name, keyOf(bucket, fromLatin1(key)));
+      bytesLeft -= record === null ? recordBytesMax : payloadBytesOf(record);
+      return record ?? undefined;
+    });
+  }
+
+  onWrite(key: Key): void {
+    if (this.#recent.size + this.#older.size === 0) return;
+    const name = toMapKey(key);
+    this.#recent.delete(name);
+    this.#older.delete(name);
+  }
+
+  clear(): void {
+    this.#recent.clear();
+    this.#older.clear();
+  }
+
+  #load(name: string, key: Key): ChangedRecord | null {
+    const versions = this.#readAtOnce(key);
+    const bytes = versions === undefined ? recordBytesMax : payloadBytesOf({ key, versions });
+    const record =
+      versions && bytes < recordBytesMax ? { key, versions, digest: digestOf(versions) } : null;
+    if (this.#recentBytes > generationBytes)
+      [this.#older, this.#recent, this.#recentBytes] = [this.#recent, new Map(), 0];
+    this.#recent.set(name, record);
+    this.#recentBytes += name.length + entryOverheadBytes + (record === null ? 0 : bytes);
+    return record;
+  }
+
+  #readAtOnce(key: Key): Versions | undefined {
+    const { read, onReadError } = this.#deps;
+    try {
+      const versions = read(key);
+      if (!(versions instanceof Promise)) return versions;
+      versions.catch(onReadError);
+    } catch (error) {
+      onReadError(error);
+    }
+    return undefined;
+  }
+}
