@@ -94,6 +94,7 @@ export function randomDataCommand(random: Random, now: number): Command {
     watch: "0".repeat(16),
     epoch: 1,
     position: maybe({ log: "0".repeat(16), offset: 0 }),
+    wantsStates: maybe(true),
   };
   const mode = anyOf(random, ["now", "wait", "end"] as const);
   const range = { gte: key.bytes, lt: maybe(anyKey().bytes) };

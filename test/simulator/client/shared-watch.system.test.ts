@@ -28,7 +28,7 @@ async function setAndWait(scenario: BucketScenario, db: Bucket<number>, key: str
 }
 
 describe.each(["lww", "consistent"] as const)("in a bucket of kind %s", (kind) => {
-  test.each([1, 100])("%d viewers that join during writes read once for each owner", (count) =>
+  test.each([1, 100])("%d viewers that join during writes share each state", (count) =>
     runInBucket(kind, {}, async (scenario) => {
       const db = await scenario.via([1, 2, 3]);
       const viewers = [];
@@ -39,7 +39,7 @@ describe.each(["lww", "consistent"] as const)("in a bucket of kind %s", (kind) =
       await scenario.cluster.run(1_000);
       const reads = spyOnReads();
       for (let i = 100; i < 110; i++) await setAndWait(scenario, db, `k${i}`);
-      expect(reads.mock.calls.length).toBeLessThanOrEqual(3 * 10);
+      expect(reads.mock.calls.length).toBe(10);
       const puts = Array.from({ length: 110 }, (_, i) => `put k${i} 1`);
       for (const { events } of viewers) {
         const others = events.filter((event) => !event.includes("hot"));

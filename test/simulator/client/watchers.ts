@@ -43,7 +43,8 @@ async function writeAndResume(caller: Caller, bucket: ModelBucket): Promise<void
 }
 
 interface KeyState {
-  readonly state: string;
+  /** Undefined after a resume. */
+  readonly state: string | undefined;
   readonly writes: readonly string[];
   /** For each replaced write, the earliest time of the read that first lacked it. */
   readonly replacedAt: Map<string, number>;
@@ -57,7 +58,7 @@ class SimWatcher implements ModelWatcher {
   readonly #view = new Map<string, Found<string> | undefined>();
   /** The earliest time of the read behind each key's last event. */
   readonly #readAt = new Map<string, number>();
-  /** Each key's last state, and the writes that it has shown, since the last reset or resume. */
+  /** Each key's last state, and the writes that it has shown, since the last reset. */
   readonly #states = new Map<string, KeyState>();
   /** Judged at the end, because the history lacks the calls that are still pending. */
   readonly #regressions: (Regression & { readonly description: string })[] = [];
@@ -142,7 +143,8 @@ class SimWatcher implements ModelWatcher {
     );
     void this.#watch.return();
     this.#client = client;
-    this.#states.clear();
+    // A resume may repeat an event, but no key may go back.
+    for (const [key, last] of this.#states) this.#states.set(key, { ...last, state: undefined });
     this.#open(cursor);
   }
 
