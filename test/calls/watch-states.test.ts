@@ -47,7 +47,10 @@ class Model {
   now = 0;
   version = 0;
 
-  constructor(readonly random: () => number) {
+  readonly random: () => number;
+
+  constructor(random: () => number) {
+    this.random = random;
     for (const node of owners) this.poll(node, 0);
   }
 
