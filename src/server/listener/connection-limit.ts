@@ -30,6 +30,11 @@ export class ConnectionLimit {
     this.#onReached = onReached;
   }
 
+  /** Whether a quarter of the limit is free, so that a waiting connection displaces no other. */
+  get hasSpare(): boolean {
+    return this.#descriptorCount <= 0.75 * this.#budget.connectionsMax;
+  }
+
   /** Counts a new TCP connection. Returns false if the reserve is used up too. */
   add(socket: Connection): boolean {
     const { connectionsMax, reservedConnections } = this.#budget;

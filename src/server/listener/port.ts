@@ -120,11 +120,11 @@ export class Port {
   }
 
   #limitHandshake(socket: Socket, start: () => void): void {
-    const { pending } = this;
+    const { pending, connectionLimit } = this;
     const id = connectionId(socket);
     const address = rateLimitKey(socket.remoteAddress ?? "");
-    const hasDescriptor = this.connectionLimit.add(socket) || pending.evictOldest();
-    if (!hasDescriptor || !pending.add(id, address, socket)) {
+    const hasDescriptor = connectionLimit.add(socket) || pending.evictOne();
+    if (!hasDescriptor || !pending.add(id, address, socket, connectionLimit.hasSpare)) {
       socket.destroy();
       return;
     }
@@ -134,7 +134,8 @@ export class Port {
     const closeUnused = (): void => void socket.destroy();
     const begin = (): void => {
       socket.off("end", closeUnused);
-      start();
+      if (pending.start(id)) start();
+      else socket.destroy();
     };
     socket.once("end", closeUnused);
     socket.on("close", () => {
