@@ -22,7 +22,15 @@ const authTimeoutMs = 15_000;
 interface PendingConnection {
   readonly group: AddressGroup;
   readonly socket: { readonly bytesRead?: number; destroy(): unknown };
+  readonly onDelete: (() => void) | undefined;
   timer: NodeJS.Timeout;
+}
+
+interface AddOptions {
+  /** Whether the connection may use a spare slot. */
+  readonly mayWait?: boolean;
+  /** Called when the connection stops being pending. */
+  readonly onDelete?: () => void;
 }
 
 /** The time from which each connection can be evicted, by connection ID, oldest first. */
@@ -42,11 +50,13 @@ export class PendingConnections {
   readonly #byAddress = new Map<string, AddressGroup>();
   readonly #groupsOverCap = new Set<AddressGroup>();
 
-  /**
-   * Tracks a new connection. With `mayWait`, it can use a spare slot. Returns false at the limit; the
-   * caller must then close the socket.
-   */
-  add(id: string, address: string, socket: PendingConnection["socket"], mayWait = false): boolean {
+  /** Tracks a new connection. Returns false at the limit; the caller must then close the socket. */
+  add(
+    id: string,
+    address: string,
+    socket: PendingConnection["socket"],
+    { mayWait = false, onDelete }: AddOptions = {},
+  ): boolean {
     if (this.#byId.has(id)) return false;
     const group: AddressGroup = this.#byAddress.get(address) ?? {
       address,
@@ -60,7 +70,7 @@ export class PendingConnections {
     } else if ((isFull || !mayWait) && !this.#evictOldest(group.accepted)) return false;
     const timer = setTimeout(() => this.#evict(id), authTimeoutMs).unref();
     const evictableAt = performance.now() + evictionAgeMsMin;
-    this.#byId.set(id, { group, socket, timer });
+    this.#byId.set(id, { group, socket, onDelete, timer });
     this.#accepted.set(id, evictableAt);
     group.accepted.set(id, evictableAt);
     this.#byAddress.set(address, group);
@@ -108,6 +118,7 @@ export class PendingConnections {
     for (const map of [this.#byId, this.#accepted, group.accepted, group.started]) map.delete(id);
     if (group.accepted.size <= group.cap) this.#groupsOverCap.delete(group);
     if (group.accepted.size === 0) this.#byAddress.delete(group.address);
+    pending.onDelete?.();
   }
 
   close(): void {

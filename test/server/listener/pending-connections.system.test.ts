@@ -19,7 +19,7 @@ describe("pending connections", () => {
   });
 
   const add = (id: string, address: string, mayWait = false) =>
-    pending.add(id, address, { destroy: () => evicted.push(id) }, mayWait);
+    pending.add(id, address, { destroy: () => evicted.push(id) }, { mayWait });
 
   test("an address at its cap evicts only its own connections, and only after 500 ms", () => {
     add("b0", "b");
