@@ -19,8 +19,10 @@ import { scaleToMemory } from "../resource-limits.ts";
 import { Dispatcher, type Task } from "./dispatcher.ts";
 import { errorReply, metricCodeOf } from "./failures.ts";
 import { InputQueue } from "./input-queue.ts";
+import { OutputQueue } from "./output-queue.ts";
 import { ProtocolError, RespParser } from "./parser.ts";
 import type { Session } from "./session.ts";
+import type { SharedPayload, SharedPayloads } from "./shared-payloads.ts";
 import { withStandardError } from "./standard-errors.ts";
 
 export interface RedisConnectionDeps {
@@ -29,7 +31,8 @@ export interface RedisConnectionDeps {
   readonly log: Log;
   /** Logs a warning, at a limited rate, that says why the node closed the connection. */
   logClosed(fields: object): void;
-  /** Reports a change of `bufferedBytes`. */
+  readonly payloads: SharedPayloads;
+  /** Reports a change of the buffered bytes, apart from shared payloads. */
   onBuffered(change: number): void;
   /** Whether most of the listener's buffer budget is free. */
   mayReadAhead(): boolean;
@@ -71,6 +74,7 @@ export class RedisConnection {
   readonly #socket: Socket;
   readonly #deps: RedisConnectionDeps;
   readonly #input = new InputQueue();
+  readonly #unsent: OutputQueue;
   readonly #parser = new RespParser();
   readonly #dispatcher: Dispatcher;
   readonly #replies: PendingReply[] = [];
@@ -85,6 +89,10 @@ export class RedisConnection {
   #output = "";
   /** Messages that must follow the reply of the running exclusive task, such as `SUBSCRIBE`. */
   #heldMessages = "";
+  /** The held payloads, each with the text before it. They precede `#heldMessages`. */
+  readonly #heldPayloads: { readonly text: string; readonly payload: SharedPayload }[] = [];
+  #heldPayloadBytes = 0;
+  #heldPayloadTextBytes = 0;
   /** The size of the messages in `#output`, and of those that the socket has not sent. */
   #outputMessageBytes = 0;
   #unsentMessageBytes = 0;
@@ -104,9 +112,10 @@ export class RedisConnection {
   constructor(socket: Socket, deps: RedisConnectionDeps) {
     this.#socket = socket;
     this.#deps = deps;
+    this.#unsent = new OutputQueue(socket);
     this.#dispatcher = new Dispatcher(deps.session);
     deps.session.subscriber.sink = {
-      push: (encoded) => this.#pushMessage(encoded),
+      push: (encoded, payload) => this.#pushMessage(encoded, payload),
       disconnect: (why) => {
         this.#logDisconnect(why);
         this.finish();
@@ -126,8 +135,7 @@ export class RedisConnection {
     socket.on("error", () => socket.destroy());
     socket.on("close", () => {
       deps.session.closedAt ??= performance.now();
-      this.#state = "closed";
-      this.#account();
+      this.#onDestroyed();
     });
   }
 
@@ -135,8 +143,9 @@ export class RedisConnection {
     return this.#deps.session;
   }
 
+  /** Includes the payloads that it shares with other connections. */
   get bufferedBytes(): number {
-    return this.#reportedBytes;
+    return this.#reportedBytes + this.#heldPayloadBytes + this.#unsent.sharedBytes;
   }
 
   /** Starts no further command, and closes the connection after the last reply. */
@@ -151,17 +160,36 @@ export class RedisConnection {
   }
 
   destroy(): void {
-    this.#state = "closed";
     this.#socket.destroy();
+    this.#onDestroyed();
+  }
+
+  #onDestroyed(): void {
+    this.#state = "closed";
+    for (const { payload } of this.#takeHeldPayloads()) payload.release();
+    this.#unsent.clear();
     this.#account();
   }
 
-  #pushMessage(encoded: string): void {
+  #takeHeldPayloads() {
+    this.#heldPayloadBytes = 0;
+    this.#heldPayloadTextBytes = 0;
+    return this.#heldPayloads.splice(0);
+  }
+
+  #pushMessage(encoded: string, payload: string | undefined): void {
     if (this.#unreadMessageBytes >= burst.bytes) {
       this.#disconnectSlowSubscriber();
       return;
     }
     this.#heldMessages += encoded;
+    if (payload !== undefined) {
+      const text = this.#heldMessages;
+      this.#heldPayloads.push({ text, payload: this.#deps.payloads.acquire(payload) });
+      this.#heldPayloadBytes += payload.length;
+      this.#heldPayloadTextBytes += text.length;
+      this.#heldMessages = "\r\n";
+    }
     if (this.#unreadMessageBytes >= unreadMessageBytesMax)
       this.#burstTimer ??= setTimeout(() => this.#disconnectSlowSubscriber(), burst.ms).unref();
     this.#collectOutput();
@@ -169,7 +197,8 @@ export class RedisConnection {
   }
 
   get #unreadMessageBytes(): number {
-    return this.#heldMessages.length + this.#outputMessageBytes + this.#unsentMessageBytes;
+    const held = this.#heldMessages.length + this.#heldPayloadTextBytes + this.#heldPayloadBytes;
+    return held + this.#outputMessageBytes + this.#unsentMessageBytes;
   }
 
   #disconnectSlowSubscriber(): void {
@@ -203,7 +232,7 @@ export class RedisConnection {
     if (this.#state === "finishing" && this.#replies.length === 0) {
       this.#state = "closed";
       // Closing with unread input would reset the connection, and could discard the last replies.
-      socket.end();
+      this.#unsent.end();
       setTimeout(() => socket.destroy(), lingerMs).unref();
     }
     const mustPause = !needsInput && this.#inputBytes > this.#inputBytesMax;
@@ -255,13 +284,14 @@ export class RedisConnection {
     if (this.session.grant === undefined) return waitingInputBytesMax;
     // Some clients write a whole pipeline before they read, so a pause would deadlock. The
     // listener's buffer budget limits their input instead.
-    if (this.#socket.writableNeedDrain) return Infinity;
+    if (this.#unsent.needsDrain) return Infinity;
     // A paused socket does not report a close, so the node would keep retrying for a client that has gone.
     return this.#deps.mayReadAhead() ? pauseBytes : waitingInputBytesMax;
   }
 
   get #isFull(): boolean {
-    if (this.#heldBytes + this.#socket.writableLength > pauseBytes) return true;
+    const { ownBytes, sharedBytes } = this.#unsent;
+    if (this.#heldBytes + ownBytes + sharedBytes > pauseBytes) return true;
     const window = Math.max(unansweredMin, pauseBytes / this.#recentReplyBytes);
     return this.#runningCount >= Math.min(unansweredMax, window);
   }
@@ -373,25 +403,47 @@ export class RedisConnection {
     if (this.#heldMessages === "") return;
     const isAwaitingReply = this.#exclusive === "running" && this.#runningPublishCount === 0;
     if (isAwaitingReply || this.#replies[0]?.text !== undefined) return;
+    if (this.#heldPayloads.length > 0 && this.#state !== "closed") this.#sendPayloads();
     this.#output += this.#heldMessages;
     this.#outputMessageBytes += this.#heldMessages.length;
     this.#heldMessages = "";
   }
 
+  #sendPayloads(): void {
+    for (const { text, payload } of this.#takeHeldPayloads()) {
+      this.#output += text;
+      this.#outputMessageBytes += text.length;
+      this.#sendOutput();
+      const onSent = this.#countUnsent(payload.bytes.length);
+      this.#unsent.writePayload(payload, () => {
+        onSent();
+        this.#schedule();
+      });
+    }
+  }
+
   #sendReplies(): void {
     this.#collectOutput();
+    this.#sendOutput();
+  }
+
+  #sendOutput(): void {
     const [text, messageBytes] = [this.#output, this.#outputMessageBytes];
     this.#output = "";
     this.#outputMessageBytes = 0;
     if (text === "" || this.#state === "closed") return;
+    this.#unsent.writeText(text, messageBytes > 0 ? this.#countUnsent(messageBytes) : undefined);
+  }
+
+  /** Returns the function to call once the messages are sent. */
+  #countUnsent(messageBytes: number): () => void {
     this.#unsentMessageBytes += messageBytes;
-    const onSent = (): void => {
+    return () => {
       this.#unsentMessageBytes -= messageBytes;
       if (this.#unreadMessageBytes >= unreadMessageBytesMax) return;
       clearTimeout(this.#burstTimer);
       this.#burstTimer = undefined;
     };
-    this.#socket.write(text, "latin1", messageBytes > 0 ? onSent : undefined);
   }
 
   /** Reports the connection's memory, and makes a shutdown wait for its replies. */
@@ -406,7 +458,8 @@ export class RedisConnection {
       else session.server.requests.release();
     }
     const input = this.#inputBytes + this.#dispatcher.queuedBytes + session.subscriber.bytes;
-    const output = this.#heldBytes + this.#heldMessages.length + this.#socket.writableLength;
+    const messages = this.#heldMessages.length + this.#heldPayloadTextBytes;
+    const output = this.#heldBytes + messages + this.#unsent.ownBytes;
     const waiting = typeof this.#exclusive === "object" ? this.#commandBytes : 0;
     const bytes = isOpen ? input + waiting + output : 0;
     const change = bytes - this.#reportedBytes;

@@ -11,6 +11,7 @@ import type { NodeMonitor } from "../metrics/node-monitor.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import { RedisConnection } from "./connection.ts";
 import { type RedisServer, Session } from "./session.ts";
+import { SharedPayloads } from "./shared-payloads.ts";
 import { SharedScripts } from "./shared-scripts.ts";
 import { withStandardError } from "./standard-errors.ts";
 
@@ -56,18 +57,20 @@ export async function listenForRedis(
   const logClosed = throttleLog((fields, suppressed) =>
     log.warn("client.closed", { ...fields, suppressed }),
   );
+  const payloads = new SharedPayloads();
+  /** Without the shared payloads. */
   let bufferedBytes = 0;
 
   const onBuffered = (change: number): void => {
     bufferedBytes += change;
-    if (change < 0 || bufferedBytes <= bufferedBytesMax) return;
+    if (change < 0 || bufferedBytes + payloads.bytes <= bufferedBytesMax) return;
     const largest = [...connections].reduce((a, b) => (b.bufferedBytes > a.bufferedBytes ? b : a));
     const problem = `Redis connections buffer over ${bufferedBytesMax} bytes, and this one has the most`;
     const why = `${problem}; read replies while sending, or send shorter pipelines`;
     logClosed({ by: largest.session.caller.by, bytes: largest.bufferedBytes, why });
     largest.destroy();
   };
-  const mayReadAhead = (): boolean => bufferedBytes < bufferedBytesMax / 4;
+  const mayReadAhead = (): boolean => bufferedBytes + payloads.bytes < bufferedBytesMax / 4;
   const accept = (socket: Socket): void => {
     const refusal = port.connectionLimit.addLongLived(socket, "client");
     if (refusal !== undefined) {
@@ -83,6 +86,7 @@ export async function listenForRedis(
       stats,
       log,
       logClosed,
+      payloads,
       onBuffered,
       mayReadAhead,
     });

@@ -5,6 +5,7 @@ import type { Subscriber, SubscriptionKind } from "../../core/pubsub/subscriptio
 import { encodePush } from "../../core/redis/reply.ts";
 import type { Resp } from "../../core/updates/redis-update.ts";
 import type { RequestService } from "../requests/request-service.ts";
+import { sharedPayloadBytesMin } from "./shared-payloads.ts";
 
 /** What a subscriber needs to know about the connection. */
 interface SubscriberSession {
@@ -14,12 +15,14 @@ interface SubscriberSession {
 
 /** The connection that receives a subscriber's messages. */
 export interface MessageSink {
-  push(encoded: string): void;
+  /** With `payload`, `encoded` ends with the header of that bulk string. */
+  push(encoded: string, payload?: string): void;
   disconnect(why: string): void;
 }
 
 /** The memory of a subscription apart from its name. */
 const subscriptionBytes = 384;
+const emptyBulk = "$0\r\n\r\n";
 
 export class SessionSubscriber implements Subscriber {
   readonly names: Readonly<Record<SubscriptionKind, Set<string>>> = {
@@ -84,11 +87,13 @@ export class SessionSubscriber implements Subscriber {
   }
 
   deliver(channel: string, message: string, pattern: string | undefined): void {
+    const isShared = message.length >= sharedPayloadBytesMin;
+    const text = isShared ? "" : message;
     const items =
-      pattern === undefined
-        ? ["message", channel, message]
-        : ["pmessage", pattern, channel, message];
-    this.sink?.push(encodePush(items, this.#session.resp));
+      pattern === undefined ? ["message", channel, text] : ["pmessage", pattern, channel, text];
+    const encoded = encodePush(items, this.#session.resp);
+    if (!isShared) this.sink?.push(encoded);
+    else this.sink?.push(`${encoded.slice(0, -emptyBulk.length)}$${message.length}\r\n`, message);
   }
 
   disconnect(why: string): void {

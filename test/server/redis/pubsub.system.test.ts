@@ -109,8 +109,22 @@ test("a message may have 8 MiB, and a channel 64 KiB", async () => {
     error(/^ERR VALUE_TOO_LARGE /),
   );
   expect(await client.call("SUBSCRIBE", `${channel}x`)).toEqual(error(/^ERR KEY_TOO_LARGE /));
-  expect(await client.call("PUBLISH", channel, message)).toBeTypeOf("number");
+  expect(await client.call("PUBLISH", channel, message)).toBe(1);
   expect((await readMessages(subscriber, 1))[0] === message).toBe(true);
+});
+
+test("80 subscribers share a message of 8 MiB, which the buffer budget counts once", async () => {
+  const subscribers = await Promise.all(range(80).map(() => subscribe(0, "shared")));
+  const [client, message] = [await fixture.redis(0), "".padEnd(8 << 20, "\xff\r\nabcd")];
+  for (const { socket } of subscribers) socket.pause();
+  expect(await client.call("PUBLISH", "shared", message)).toBe(80);
+  expect(await client.call("PUBLISH", "shared", "next")).toBe(80);
+  for (const subscriber of subscribers) {
+    subscriber.socket.resume();
+    const [first, second] = await readMessages(subscriber, 2);
+    expect([first === message, second]).toEqual([true, "next"]);
+    await subscriber.close();
+  }
 });
 
 test("a subscriber that does not read is disconnected, and the others get every message", async () => {
@@ -172,9 +186,7 @@ test("messages of 8 MiB from a pipeline, MULTI and scripts reach every node in o
     ["EVAL", announce, 2, "a", "b", "large", sent[5]],
     ["PUBLISH", "large", sent[6]],
   ]);
-  // A count omits a node that replies late, as on a busy machine.
-  const count = expect.any(Number);
-  expect(replies).toEqual([count, count, ok, queued, queued, [ok, count], null, null, null, count]);
+  expect(replies).toEqual([3, 3, ok, queued, queued, [ok, 3], null, null, null, 3]);
   for (const subscriber of subscribers) {
     const received = await readMessages(subscriber, sent.length);
     expect(received.map((one) => sent.indexOf(one))).toEqual(range(sent.length));
