@@ -104,6 +104,7 @@ export class RedisConnection {
   /** A decaying maximum of the replies' sizes, which sets the number of commands in flight. */
   #recentReplyBytes = pauseBytes / unansweredMin;
   #state: "open" | "input-ended" | "finishing" | "closed" = "open";
+  #hasSkippedReply = false;
   #isScheduled = false;
   #laterWritesTimer: NodeJS.Timeout | undefined;
   #burstTimer: NodeJS.Timeout | undefined;
@@ -396,7 +397,9 @@ export class RedisConnection {
       const reply = hasStandardErrors ? this.#toStandardReply(pending) : pending.text;
       if (reply === undefined) break;
       count += 1;
-      this.#output += reply;
+      // The client would take a later reply for that of the command that closed the connection.
+      this.#hasSkippedReply ||= reply === "";
+      if (!this.#hasSkippedReply) this.#output += reply;
       this.#heldBytes -= pending.text!.length + pendingReplyBytes;
     }
     if (count > 0) this.#replies.splice(0, count);

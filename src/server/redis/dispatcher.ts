@@ -22,7 +22,13 @@ import {
   runKeyCalls,
   type Watch,
 } from "./key-calls.ts";
-import { admitPubSub, pubSubPhaseOf, waitForPubSubStart } from "./pubsub-admission.ts";
+import {
+  admitPubSub,
+  admitScriptMessages,
+  isRefusedScript,
+  pubSubPhaseOf,
+  waitForPubSubStart,
+} from "./pubsub-admission.ts";
 import type { Session } from "./session.ts";
 import { isFailure, withStandardError } from "./standard-errors.ts";
 import { type LockedKeys, TransactionKeys } from "./transaction-keys.ts";
@@ -107,7 +113,7 @@ export class Dispatcher {
         const run = () => this.#fetchScripts([call]).then(() => this.#run(call));
         return { op, isExclusive: true, run };
       }
-      if (isPubSubCall(call)) {
+      if (this.#needsAdmission(call)) {
         const [session, isPublish] = [this.#session, name === "publish"];
         // A subscriber gets each of its own messages just before the reply, as in Redis 7.0.
         const isExclusive =
@@ -133,6 +139,10 @@ export class Dispatcher {
       }
       return { op, isExclusive: false, run: () => errorReply(error) };
     }
+  }
+
+  #needsAdmission(call: Call): boolean {
+    return isPubSubCall(call) || isRefusedScript(this.#session, call.argv);
   }
 
   #checkSessionCall(call: SessionCall): SessionCall {
@@ -181,9 +191,10 @@ export class Dispatcher {
     await waitForPubSubStart(this.#session);
   }
 
-  /** Sends the publications of a call that has run, and then returns its reply. */
-  #publishFor({ publications }: KeyCall, reply: string): string | Promise<string> {
+  /** Sends the publications of a call that has run, and then returns its reply, or "" as `admitPubSub` does. */
+  #publishFor({ publications, keys }: KeyCall, reply: string): string | Promise<string> {
     if (publications === undefined) return reply;
+    if (!admitScriptMessages(this.#session, keys.length > 0)) return "";
     const counts = publications.map((one) => publish(this.#session, one, "maybe"));
     return Promise.all(counts).then(() => reply, errorReply);
   }
@@ -282,7 +293,7 @@ export class Dispatcher {
     const lacksScripts = calls.some(
       ({ argv }) => missingScriptOf(this.#session, argv) !== undefined,
     );
-    const hasPubSub = calls.some(isPubSubCall);
+    const hasPubSub = calls.some((call) => this.#needsAdmission(call));
     if (lacksScripts || hasPubSub) {
       const exec = () => this.#exec(calls, locked, watch);
       const admit = hasPubSub ? () => admitPubSub(this.#session, exec) : exec;
@@ -348,6 +359,7 @@ export class Dispatcher {
       }
     } while (replies.length < calls.length);
     const texts = await Promise.all(replies);
+    if (texts.includes("")) return "";
     const items = this.#session.server.hasStandardErrors
       ? texts.map((reply) => withStandardError(reply, { mayResend: false }))
       : texts;

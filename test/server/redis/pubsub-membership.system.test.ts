@@ -6,6 +6,7 @@ import { RespClient } from "./resp-client.mjs";
 
 const pong = { type: "+", text: "PONG" };
 const redis = "127.0.0.1:0";
+const hiddenPublish = ["EVAL", "return redis.call('pub' .. 'lish', 'c', 'm')", 0];
 let fixture: RedisFixture;
 
 beforeEach(() => {
@@ -78,12 +79,19 @@ test("a node that leaves closes its pub/sub connections without an error reply",
     ["PUBLISH", "c", "m"],
     ["PSUBSCRIBE", "*"],
     ["PUBSUB", "NUMPAT"],
+    ["EVAL", "return redis.call('PUBLISH', 'c', 'm')", 0],
+    ["EVAL", "return redis.call('PUBLISH', 'c', 'm')", 1, "k"],
+    hiddenPublish,
   ]) {
     const client = await fixture.redis(1);
     const replies = [client.call("PING"), client.call(...argv), client.call("PING")];
     expect(await Promise.all(replies)).toEqual([pong, undefined, undefined]);
   }
   expect(await publisher.read()).toBeUndefined();
+  const client = await fixture.redis(1);
+  expect(await client.call("EVAL", "return 1", 0)).toBe(1);
+  const exec = [client.call("MULTI"), client.call(...hiddenPublish), client.call("EXEC")];
+  expect(await Promise.all(exec)).toEqual([ok, queued, undefined]);
   const replies = [other.call("MULTI"), other.call("PUBLISH", "c", "m"), other.call("EXEC")];
   expect(await Promise.all(replies)).toEqual([ok, queued, undefined]);
 });
