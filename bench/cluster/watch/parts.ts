@@ -103,7 +103,7 @@ export const parts: Readonly<Record<string, Part>> = {
     supported: storesWith("watch", "stream"),
     settings: { seconds: 1, rounds: 4 },
     viewers: () => [5000],
-    rows: ([store], settings) => unwatchedRows(store, settings),
+    rows: ([store], settings, note) => unwatchedRows(store, settings, note),
   },
   "stream-memory": {
     title: ({ idleSeconds }) =>

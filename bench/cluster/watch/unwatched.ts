@@ -13,9 +13,15 @@ export const unwatchedColumns: Row = [
 ];
 
 const warmUpSeconds = 2;
+/** A watched write costs far more than an unwatched one, so 64 at a time can time out. */
+const checkCallers = 8;
 
 /** Two clusters take turns, so that the background work for the viewers counts in only one. */
-export function unwatchedRows(store: WatchStore, settings: WatchSettings): Promise<Row[]> {
+export function unwatchedRows(
+  store: WatchStore,
+  settings: WatchSettings,
+  note: (line: string) => void,
+): Promise<Row[]> {
   const { viewers, rounds, seconds } = settings;
   const prepare = async (deployment: Deployment) => {
     const writer = await deployment.openWriter();
@@ -35,15 +41,16 @@ export function unwatchedRows(store: WatchStore, settings: WatchSettings): Promi
       selection: "key",
       countsStale: true,
     });
+    note("unwatched: the viewers are ready");
     for (const side of sides) await side.run(warmUpSeconds);
     for (const side of turnsOf(sides, rounds)) side.results.push(await side.run(seconds));
 
-    // Check that every viewer still gets the write of its key.
+    note("unwatched: checking that each viewer gets a write of its key");
     let index = 0;
     const writeWatchedKeys = async (): Promise<void> => {
       while (index < viewers) await write(index++);
     };
-    await Promise.all(Array.from({ length: callers }, writeWatchedKeys));
+    await Promise.all(Array.from({ length: checkCallers }, writeWatchedKeys));
     await consumer.deliveries(viewers);
 
     const figures = (["rate", "cpuUs"] as const).flatMap((name) =>
