@@ -12,8 +12,21 @@ const messages = cluster.bucket("chat", { keyEncoding: "utf8", valueEncoding: "j
 const isText = (value, lengthMax) =>
   typeof value === "string" && value.trim() !== "" && value.length <= lengthMax;
 
+// Node.js accepts one connection in each turn of the event loop. If a turn wrote to every viewer, a
+// busy server would take minutes to accept the viewers that reconnect after its restart.
+const flushesPerTurnMax = 32;
+const flushes = [];
+
+function scheduleFlush(flush) {
+  if (flushes.push(flush) === 1) setImmediate(runFlushes);
+}
+
+function runFlushes() {
+  for (const flush of flushes.splice(0, flushesPerTurnMax)) flush();
+  if (flushes.length > 0) setImmediate(runFlushes);
+}
+
 const app = express();
-app.use(express.static(fileURLToPath(new URL("public", import.meta.url))));
 
 app.post("/messages", express.json(), async (req, res) => {
   const { name, text } = req.body ?? {};
@@ -32,15 +45,23 @@ app.get("/events", async (req, res) => {
   const { signal } = closed;
   res.on("close", () => closed.abort());
   res.writeHead(200, { "Content-Type": "text/event-stream", "Cache-Control": "no-store" });
-  res.write("retry: 1000\n\n");
+  // A blank line here could clear the browser's last event ID.
+  res.write("retry: 1000\n");
+  // A write costs far more than an event, so the events that wait for a flush share one.
+  let unsent = "";
+  const flush = () => {
+    if (!res.writableEnded) res.write(unsent);
+    unsent = "";
+  };
   try {
     // A browser reconnects with the last `id`. Any server can resume from that cursor.
     const cursor = req.get("Last-Event-ID") || undefined;
     const watch = messages.watch({ prefix: "", cursor, signal });
     for await (const { type, key, value } of watch) {
-      const event = `data: ${JSON.stringify({ type, key, value })}\nid: ${watch.cursor ?? ""}\n\n`;
+      if (unsent === "") scheduleFlush(flush);
+      unsent += `data: ${JSON.stringify({ type, key, value })}\nid: ${watch.cursor ?? ""}\n\n`;
       // Waiting for a slow browser pauses the watch, so that events do not fill this server's memory.
-      if (!res.write(event)) await once(res, "drain", { signal });
+      if (res.writableNeedDrain) await once(res, "drain", { signal });
     }
   } catch (error) {
     if (signal.aborted) return;
@@ -50,9 +71,13 @@ app.get("/events", async (req, res) => {
   }
 });
 
+// After the routes, so that their requests do not look for a file.
+app.use(express.static(fileURLToPath(new URL("public", import.meta.url))));
 app.use((error, _req, res, _next) => res.status(error.status ?? 503).json(error.message));
 
-const server = app.listen(Number(port), "127.0.0.1", (error) => {
+// All viewers reconnect at once. TCP retries those beyond the backlog only after growing delays.
+const backlog = 4_096;
+const server = app.listen(Number(port), "127.0.0.1", backlog, (error) => {
   if (error) throw error;
   console.log(`http://127.0.0.1:${server.address().port}`);
 });
