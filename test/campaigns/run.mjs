@@ -8,6 +8,7 @@ const usingBuild = {
   backups: "./transfers/backups.mjs",
   "blob-get": "./blob-get.mjs",
   "blob-threshold": "./blob-threshold.mjs",
+  chat: "./chat/main.mjs",
   compression: "./compression.mjs",
   "deploy-check": "./deploy.mjs",
   drill: "./drill.mjs",
