@@ -5,7 +5,7 @@ import { kvctl, scratch } from "../cli/run-kvctl.ts";
 import { root } from "../support/root.ts";
 import { isLongRun } from "../support/test-size.ts";
 
-const tiny = ["--viewers", "3", "--seconds", "1", "--rounds", "1", "--idle-seconds", "1"];
+const tiny = "--viewers 3 --seconds 1 --rounds 1 --idle-seconds 1 --warm-up 1".split(" ");
 
 test.for([
   ["viewers", "everwrite-http", [], /^everwrite-http, 3( +[\d.,]+){8}$/m],

@@ -61,6 +61,7 @@ bench watch [PART…]    measure watches and pub/sub (default: every part)
 --seconds 3            duration of a measurement or round; stalled takes twice as long
                        (viewers: 2; viewers-full-rate and unwatched: 1)
 --rounds 3             rounds of the rate part (viewers: 2; viewers-full-rate and unwatched: 4)
+--warm-up 8            seconds at the full rate before the viewers parts and unwatched
 --rate 1000            writes per second in the latency part (viewers: 200; reconnect: 10)
 --watches 10000        number of watches in the idle part
 --idle-seconds 30      duration of the idle part; a watch renews its polls every 28 s (stream-memory: 5)
@@ -76,6 +77,7 @@ export function parseWatchOptions(argv: readonly string[]): WatchOptions | undef
     baseline: { type: "string" },
     "baseline-viewers": { type: "string" },
     seconds: { type: "string" },
+    "warm-up": { type: "string" },
     rounds: { type: "string" },
     rate: { type: "string" },
     watches: { type: "string" },
@@ -110,6 +112,7 @@ export function parseWatchOptions(argv: readonly string[]): WatchOptions | undef
       rounds: integer("rounds", 100) ?? part.settings?.rounds ?? 3,
       rate: integer("rate", 100_000) ?? part.settings?.rate ?? 1000,
       watches: integer("watches", 10_000) ?? 10_000,
+      warmUpSeconds: integer("warm-up", 3600) ?? 8,
       idleSeconds: integer("idle-seconds", 3600) ?? part.settings?.idleSeconds ?? 30,
       viewers: 1,
       hotKeys: integer("hot-keys", 10_000),

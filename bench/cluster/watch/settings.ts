@@ -4,6 +4,7 @@ export interface WatchSettings {
   readonly directory: string;
   readonly seconds: number;
   readonly rounds: number;
+  readonly warmUpSeconds: number;
   readonly rate: number;
   readonly watches: number;
   readonly idleSeconds: number;

@@ -12,7 +12,6 @@ export const unwatchedColumns: Row = [
   "ratio of µs: median (range)",
 ];
 
-const warmUpSeconds = 2;
 /** A watched write costs far more than an unwatched one, so 64 at a time can time out. */
 const checkCallers = 8;
 
@@ -22,7 +21,7 @@ export function unwatchedRows(
   settings: WatchSettings,
   note: (line: string) => void,
 ): Promise<Row[]> {
-  const { viewers, rounds, seconds } = settings;
+  const { viewers, rounds, seconds, warmUpSeconds } = settings;
   const prepare = async (deployment: Deployment) => {
     const writer = await deployment.openWriter();
     // The viewers watch the keys below this index.

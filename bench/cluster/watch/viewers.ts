@@ -27,8 +27,6 @@ export const viewerColumns: Row = [
   ...["from reply p50 ms", "p99 ms", "resets", "stale", "server µs to baseline"],
 ];
 
-const fullRateWarmUpSeconds = 2;
-const warmUpSeconds = 0.5;
 /** A write can cause reads after its event, when the slowest owner reports it. */
 const settleMs = 300;
 
@@ -55,18 +53,18 @@ export function viewerRows(
 /** A few hundred writes would leave the code unoptimized, so one viewer first gets the full rate. */
 async function warmUp(
   deployment: Deployment,
-  { viewers, hotKeys }: WatchSettings,
+  { viewers, hotKeys, warmUpSeconds }: WatchSettings,
   rate: WriteRate,
 ): Promise<Side> {
   const warmUpWriter = await deployment.openWriter(hotKeys);
   const consumer = await deployment.startConsumer({ topic: warmUpWriter.topic, countsStale: true });
   const warmUpLoad = new WriteLoad(warmUpWriter);
-  await warmUpLoad.run("full", fullRateWarmUpSeconds);
+  await warmUpLoad.run("full", warmUpSeconds);
   await consumer.deliveries(warmUpLoad.count);
   const writer = await deployment.openWriter(hotKeys);
   await consumer.open({ topic: writer.topic, count: viewers, countsStale: true });
   const load = new WriteLoad(writer);
-  await load.run(rate, warmUpSeconds);
+  await load.run(rate, warmUpSeconds / 2);
   await consumer.deliveries(load.count);
   await sleep(settleMs);
   const readsBefore = await countReads(deployment);
