@@ -20,10 +20,14 @@ const readKinds: readonly (Command | Message)["kind"][] = [
 export class KeyTraffic {
   readonly #arrivals = new Map<string, Arrival[]>();
   readonly #deliveries = new Map<string, number[]>();
+  /** The polls that a node received for another node's change log. */
+  readonly forwardedPolls: { at: number; node: NodeId; bucket: string }[] = [];
 
   record(at: number, node: NodeId, received: Command | Message): void {
     const request = "command" in received ? received.command : received;
     const isWatchRead = "watchDc" in request && request.watchDc !== undefined;
+    if (request.kind === "changes" && request.node !== node)
+      this.forwardedPolls.push({ at, node, bucket: request.bucket });
     const keys = keysIn(request);
     for (const key of keys) append(this.#arrivals, key, { at, node, isWatchRead });
     if (readKinds.includes(request.kind)) return;

@@ -199,7 +199,10 @@ class SimWatcher implements ModelWatcher {
     const { model, situation } = this.#caller;
     const logBytes = situation.cluster?.changeLogBytes ?? Infinity;
     const [from, to] = [this.#positionsAt, this.#now];
-    this.#suspect("a needless reset", () => !mayReset(model, logBytes, from, to));
+    this.#suspect(
+      "a needless reset",
+      () => !mayReset(model, this.#bucket.name, logBytes, from, to),
+    );
     this.#positionsAt = Math.max(from, to - this.#pausedMsSince(to) - settleMs);
   }
 

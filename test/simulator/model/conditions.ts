@@ -189,6 +189,18 @@ export class Conditions {
     return [...this.ownersOf(key, from, to), ...arrivals.map(({ node }) => node)];
   }
 
+  /** Whether a node had a fault while it forwarded a poll for the bucket. */
+  hadFaultyPollRelay(bucket: string, from: number, to: number): boolean {
+    const faults = this.during(["disturbed", "paused"], from, to);
+    return this.#cluster.keyTraffic.forwardedPolls.some(
+      (poll) =>
+        poll.bucket === bucket &&
+        poll.at >= from &&
+        poll.at <= to &&
+        faults.some((one) => one.node === poll.node && one.from <= poll.at && poll.at <= one.to),
+    );
+  }
+
   /** Whether a node received a write of the key, or a copy from another node. */
   hadDelivery(key: Key, from: number, to: number): boolean {
     return this.#cluster.keyTraffic.deliveriesOf(key).some((at) => at >= from && at <= to);

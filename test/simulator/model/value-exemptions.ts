@@ -67,6 +67,10 @@ export const valueExemptions = {
     "watch.md",
     "so many owners of a key have crashed, been added or been replaced that the rest are no majority",
   ),
+  "watch-faulty-relay": permittedBy(
+    "watch.md",
+    "An owner that the watch reaches only through a faulty node counts as down",
+  ),
   "watch-clock-error": permittedBy(
     "watch.md",
     "Also the return of a value that a wrong clock had expired.",

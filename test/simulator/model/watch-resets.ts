@@ -1,4 +1,4 @@
-/** The two causes for which docs/watch.md permits a reset after a watch's first. */
+/** The causes for which docs/watch.md permits a reset after a watch's first. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Conditions, faultConditions, settleMs } from "./conditions.ts";
 import { mayBeApplied } from "./history.ts";
@@ -10,6 +10,7 @@ const loggedBytesPerWrite = 4 * 64;
 /** `from` is when the watch last took positions, and `to` the time of the reset. */
 export function mayReset(
   { conditions, buckets }: Model,
+  bucket: string,
   logBytes: number,
   from: number,
   to: number,
@@ -19,6 +20,7 @@ export function mayReset(
   const { exemptions } = conditions;
   return (
     exemptions.applies("watch-lost-owners", mayHaveLostMajority(conditions, from - settleMs, to)) ||
+    exemptions.applies("watch-faulty-relay", conditions.hadFaultyPollRelay(bucket, from, to)) ||
     exemptions.applies("watch-log-overflow", writes.length * loggedBytesPerWrite >= logBytes)
   );
 }
