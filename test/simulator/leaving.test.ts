@@ -56,7 +56,8 @@ test("isolating a node at the end of its leave loses no acknowledged write", asy
   expect(leftWhileIsolated).toBeGreaterThan(0);
 });
 
-test("during a move, a write does not wait for a leaving fallback node that has refused it", async () => {
+/** Writes while node 3's partitions move to nodes 1 and 2. Node 2 is down, and node 4 refuses hints. */
+async function writeWithLeavingFallback(coordinator: NodeId) {
   const cluster = await startLeave();
   await cluster.runUntil(() => !cluster.ringOf(1).owners.flat().includes(4));
   cluster.intercept = (_from, _to, { kind }) => kind === "filled";
@@ -66,12 +67,22 @@ test("during a move, a write does not wait for a leaving fallback node that has 
   await cluster.run(3_000);
   const start = cluster.timeline.now;
   const results = await cluster.settle(
-    Promise.all(names.map((key) => cluster.request(1, putCommand(cluster, key, "v")))),
+    Promise.all(names.map((key) => cluster.request(coordinator, putCommand(cluster, key, "v")))),
   );
+  return { results, tookMs: cluster.timeline.now - start };
+}
+
+test("during a move, a write does not wait for a leaving fallback node that has refused it", async () => {
+  const { results, tookMs } = await writeWithLeavingFallback(1);
   expect(results).toContainEqual(
     expect.objectContaining({ message: expect.stringMatching(/no other replica.*not-owner/) }),
   );
-  expect(cluster.timeline.now - start).toBeLessThan(500);
+  expect(tookMs).toBeLessThan(500);
+});
+
+test("a leaving owner's hint counts for a pending owner once the fallback node has refused", async () => {
+  const { results } = await writeWithLeavingFallback(3);
+  expect(results).toMatchObject(names.map(() => ({ kind: "stored" })));
 });
 
 const names = Array.from({ length: 40 }, (_, i) => `key ${i}`);

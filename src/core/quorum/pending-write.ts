@@ -10,6 +10,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { Message, MessageOf, ReplicaMessage } from "../messages.ts";
 import { PendingBatch } from "../requests/pending-batch.ts";
 import {
+  addLocalHints,
   assignFallback,
   copyPlacement,
   type ReplicaWrite,
@@ -49,10 +50,12 @@ export abstract class PendingWrite extends PendingBatch {
     if (write !== undefined && write.state !== "acked") {
       this.trace?.add(now, from, refusalOf(reply) ?? "durable");
       if (reply.outcome === "stored") write.state = "acked";
-      // During a move, either node may be an epoch behind. A resend or a reroute then follows, but
-      // not for a fallback node, which refuses because it is leaving.
-      else if (reply.outcome !== "not-owner" || !this.isMoving || !write.isReplica)
-        this.markFailed(write);
+      else if (reply.outcome !== "not-owner") this.markFailed(write);
+      // A fallback node refuses because it is leaving. A local hint then counts in its place, as it
+      // does if the write is placed without a fallback node.
+      else if (!write.isReplica) this.markFailed(write, this.localWrite.isReplica);
+      // During a move, either node may be an epoch behind. A resend or a reroute then follows.
+      else if (!this.isMoving) this.markFailed(write);
     }
     this.checkProgress(now);
   }
@@ -118,13 +121,13 @@ export abstract class PendingWrite extends PendingBatch {
   }
 
   /** Redirects a failed write to a fallback node, or stores it as a local hint. */
-  protected markFailed(write: ReplicaWrite): void {
+  protected markFailed(write: ReplicaWrite, countsLocalHints = false): void {
     write.state = "failed";
     if (write.isReplaced) return;
     write.isReplaced = true;
     const uncovered = targetsOf(write).filter((owner) => !this.#sendToFallback([owner]));
     const targets = uncovered.filter((owner) => owner !== this.deps.self);
-    this.#storeHints(targets, 0);
+    this.#storeHints(targets, countsLocalHints ? addLocalHints(this.placement, targets) : 0);
   }
 
   /** Returns the other nodes' writes that are neither acknowledged nor failed. */
@@ -205,7 +208,7 @@ export abstract class PendingWrite extends PendingBatch {
     } else if (outcome.kind === "failed") {
       this.trace?.add(now, this.deps.self, `failed to store a hint: ${outcome.code}`);
     }
-    if (sets !== 0) this.placement.localHintSets = 0;
+    this.placement.localHintSets &= ~sets;
     this.checkProgress(now);
   }
 }

@@ -40,7 +40,7 @@ export interface WritePlacement {
   /** The first element is the coordinator's local write. */
   readonly writes: ReplicaWrite[];
   /** Owners that have no fallback node, so the coordinator stores their hints. */
-  readonly localHintTargets: NodeId[];
+  localHintTargets: NodeId[];
   /** The quorums (as `ownerSets` flags) that the coordinator's hints count towards once durable. */
   localHintSets: number;
   /** Unused fallback nodes in preference order. Computed on first use. */
@@ -182,6 +182,19 @@ export function assignFallback(
     placement.writes.push(write);
     return write;
   }
+}
+
+/**
+ * Lets the coordinator's hints for `owners` count towards the quorums that its own copy is not part
+ * of, as during a move. Returns those quorums as `ownerSets` flags.
+ */
+export function addLocalHints(placement: WritePlacement, owners: readonly NodeId[]): number {
+  const ownerSets = owners.reduce((all, owner) => all | ownerSetsOf(placement, owner), 0);
+  const sets = ownerSets & ~placement.writes[0]!.ownerSets;
+  if (sets === 0) return 0;
+  placement.localHintTargets = [...placement.localHintTargets, ...owners];
+  placement.localHintSets |= sets;
+  return sets;
 }
 
 function fallbackCandidatesOf({ options, currentOwners, pendingOwners }: WritePlacement): NodeId[] {
