@@ -222,7 +222,17 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const partition = ring.partitionOf(this.command.key);
     const owners =
       home === undefined ? ring.localOwners(partition) : homeOwnersOf(ring, partition, home);
-    return probes.firstUsable(owners, excluded);
+    const next = probes.firstUsable(owners, excluded);
+    if (home === undefined || next === undefined || this.#refusedBy.length === 0) return next;
+    // The first owner still leads for other requests, and only a claim makes it finish their writes.
+    // An owner that cannot reach it would fence those writes, and their outcome would be unknown.
+    const { health } = this.deps;
+    const first = probes.firstUsable(owners)!;
+    if (!this.#refusedBy.includes(first) || health.reaches(next, first)) return next;
+    const connected = owners.filter(
+      (node) => health.reaches(node, first) && health.rankOf(node) <= health.rankOf(next),
+    );
+    return probes.firstUsable(connected, [...excluded, first]) ?? next;
   }
 
   #runLocally(now: Millis): void {
