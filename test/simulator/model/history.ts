@@ -129,14 +129,20 @@ export function numberIn(value: string | Uint8Array): number {
   return (JSON.parse(text) as number[]).reduce((sum, amount) => sum + amount, 0);
 }
 
-/** Returns the numbers of a key's siblings. An integer beside a counter replaces its start value. */
+/**
+ * Returns the numbers of a key's siblings. An integer beside a counter replaces its start value. If a
+ * set has also replaced all of its counts, the counter holds no write and is omitted.
+ */
 export function numbersIn(values: readonly (string | Uint8Array)[]): number[] {
   const bytes = values.map((value) => Buffer.from(value));
   if (!bytes.some(isPnCounter)) return values.map(numberIn);
   const total = numberOf(bytes);
   if (total !== undefined) return [total];
-  const withoutStart = (counter: Uint8Array): number => numberOf([counter, Buffer.from("0")])!;
-  return bytes.map((value) => (isPnCounter(value) ? withoutStart(value) : numberIn(value)));
+  return bytes.flatMap((value) => {
+    if (!isPnCounter(value)) return [numberIn(value)];
+    const counts = numberOf([value, Buffer.from("0")])!;
+    return counts === 0 ? [] : [counts];
+  });
 }
 
 /** Returns how often `value` contains the write with `amount`. */

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { SimCluster } from "../cluster.ts";
 import type { StoredValue } from "../overwrite-observer.ts";
 import { type Condition, Conditions } from "./conditions.ts";
-import { type BucketKind, type KeyCall, ModelBucket, ModelKey } from "./history.ts";
+import { type BucketKind, type KeyCall, ModelBucket, ModelKey, numbersIn } from "./history.ts";
 import { checkKey } from "./key-rules.ts";
 
 type Step = Partial<KeyCall> & Pick<KeyCall, "kind">;
@@ -97,6 +97,15 @@ test.each([true, false])(
     expect(problem.includes("superseded write is back")).toBe(isSuperseded);
   },
 );
+
+test("a counter beside conflicting integers adds only its remaining counts", () => {
+  const counter = (up: object): string => JSON.stringify({ type: "pn-counter", up, down: {} });
+  expect(numbersIn(["4", counter({ initial: 1, a: 64 }), "16"])).toEqual([4, 64, 16]);
+  expect(numbersIn(["4", counter({ initial: 1 }), "16"])).toEqual([4, 16]);
+  expect(check("siblings", [set(1), final(...numbersIn([counter({})]))])).toContain(
+    "never written",
+  );
+});
 
 test("two increments of a consistent key must not miss each other", () => {
   const both = [1, 4].map((by) => increment(by, { start: 0, end: 10, values: [by] }));
