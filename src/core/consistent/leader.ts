@@ -356,6 +356,8 @@ export class Leader {
       this.#retry(batch);
       return undefined;
     }
+    // A batch with steps took the tasks of every evaluator. It must be split even if its steps timed out.
+    const hadSteps = batch.tasks.some(isStep);
     batch.tasks = batch.tasks.filter(({ isAnswered }) => !isAnswered);
     const bucket = findBucket(ring.state, batch.queue.key.bucket);
     const options: BatchOptions = {
@@ -374,8 +376,7 @@ export class Leader {
       return undefined;
     }
     const lock = lockOf(versions, options.bucketEpoch);
-    if (lock !== undefined || batch.tasks.some(isStep))
-      return this.#applySteps(now, batch, stored, options, lock);
+    if (lock !== undefined || hadSteps) return this.#applySteps(now, batch, stored, options, lock);
     return this.#evaluate(now, batch, stored, options);
   }
 

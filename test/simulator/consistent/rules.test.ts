@@ -1,5 +1,5 @@
 /** One scenario per rule of the consistent protocol. Each fails if its rule is removed. */
-import { expect, test } from "vitest";
+import { assert, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { BallotReply } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
@@ -8,7 +8,7 @@ import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { versionsAt } from "../inspect.ts";
 import { healthyNetwork } from "../network.ts";
 import { gcTunings } from "../situation.ts";
-import { keyNamed } from "./recorder.ts";
+import { commandFor, keyNamed } from "./recorder.ts";
 import { carriesRecords, get, increment, isRequestOrData, Scenario, set } from "./scenario.ts";
 
 /** The first owner writes 10. The second takes over without its knowledge, and writes 20. */
@@ -135,6 +135,29 @@ test("a duplicated frame increments once", async () => {
   await scenario.call(scenario.owners[1], increment);
   await scenario.cluster.run(100);
   await expectFinalValue(scenario, 1, 1);
+});
+
+test("Redis and other requests run in separate batches after a step times out", async () => {
+  const scenario = await Scenario.start();
+  const { cluster, recorder, name } = scenario;
+  const [a] = scenario.owners;
+  await scenario.call(a, set(10));
+  const store = cluster.storeOf(a);
+  const run = store.run.bind(store);
+  store.run = (work, done) => {
+    if (work.kind === "read-batch") cluster.timeline.after(200, () => run(work, done));
+    else run(work, done);
+  };
+  // The next requests queue behind this one. The step times out during the read of their batch.
+  void recorder.send(a, name, get);
+  await cluster.run(10);
+  const command = commandFor(cluster, name, increment, 1_000, 250);
+  assert(command.kind === "update");
+  const step = { kind: "unlock", attempt: command.operation, written: undefined } as const;
+  const stepResult = cluster.request(a, { ...command, update: step });
+  const calls = [true, false].map((isRedis) => recorder.send(a, name, { ...increment, isRedis }));
+  expect(await scenario.settle(stepResult)).toMatchObject({ kind: "failed", applied: "no" });
+  expect(await scenario.settle(Promise.all(calls))).toMatchObject([{ result: 11 }, { result: 12 }]);
 });
 
 test("a write that a new leader overtakes in a store does not count", async () => {
