@@ -19,7 +19,7 @@ import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { RingView } from "../core/ring/ring.ts";
 import { lockSiblingOf } from "../core/versions/locks.ts";
 import type { Versions } from "../core/versions/versions.ts";
-import { ChangedRecords } from "./changed-records.ts";
+import { ChangedRecords, type ChangedRecordsDeps } from "./changed-records.ts";
 import { WatchedExpiries, type WatchedExpiriesDeps } from "./watched-expiries.ts";
 
 interface WatchedBucket {
@@ -38,7 +38,7 @@ export interface SavedChangeLog {
   readonly ownedSince: readonly (readonly [Partition, number])[];
 }
 
-interface ChangeFeedDeps extends WatchedExpiriesDeps {
+interface ChangeFeedDeps extends WatchedExpiriesDeps, ChangedRecordsDeps {
   readonly partitions: number;
   readonly capacityBytes: number;
   newId(): string;

@@ -9,6 +9,8 @@ import { payloadBytesOf, type Versions } from "../core/versions/versions.ts";
 export interface ChangedRecordsDeps {
   read(key: Key): Versions | Promise<Versions>;
   onReadError(error: unknown): void;
+  /** A get can see a write before its sync, and so before `onWrite`. */
+  mayBeWriting(key: Key): boolean;
 }
 
 /** A watcher reads a larger record itself, within its limit on unread values. */
@@ -38,7 +40,8 @@ export class ChangedRecords {
       const name = `${bucket}\0${key}`;
       let record = this.#recent.get(name);
       if (record === undefined) record = this.#older.get(name);
-      if (record === undefined) record = this.#load(name, keyOf(bucket, fromLatin1(key)));
+      if (record === undefined || (record !== null && this.#deps.mayBeWriting(record.key)))
+        record = this.#load(name, keyOf(bucket, fromLatin1(key)));
       bytesLeft -= record === null ? recordBytesMax : payloadBytesOf(record);
       return record ?? undefined;
     });

@@ -97,6 +97,11 @@ export class RecordCache {
     if (head !== undefined) this.#byHash.add(record.key.low, head);
   }
 
+  /** False only if no unfinished batch uses a record of the key. */
+  mayHave(key: Key): boolean {
+    return this.#byHash.get(key.low) !== undefined;
+  }
+
   *records(): Generator<CachedRecord> {
     for (const low of this.#byHash.keys())
       for (let record = this.#byHash.get(low); record; record = record.next) yield record;

@@ -161,6 +161,7 @@ export class Store {
         newId: newActor,
         now: () => context.clock.now(),
         read: (key) => this.#records.read(key, selfTarget),
+        mayBeWriting: (key) => this.#records.cache.mayHave(key),
         list: (bucket, range, limit) =>
           readRangePage(context, {
             kind: "range",
