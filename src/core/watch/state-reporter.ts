@@ -16,7 +16,7 @@ import { findBucket } from "../ring/buckets.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 import { formatKeyVersion, stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf } from "../versions/locks.ts";
-import { isEmpty, isExpired, type Versions } from "../versions/versions.ts";
+import { isEmpty, isExpired, payloadBytesOf, type Versions } from "../versions/versions.ts";
 
 export interface StateReporterDeps extends NodeContext {
   readonly probes: Pick<OwnerProbes, "firstOwnerOf">;
@@ -30,11 +30,18 @@ type States = (ReportedState | undefined)[];
 
 /** How long a reply waits for the commits of its records. */
 const commitWaitMs = 100;
+/**
+ * Limit on the values in all replies of one window. A write can answer thousands of polls at once, and
+ * unlike reads, their replies do not wait for room in a connection.
+ */
+const windowBytesMax = 4 << 20;
+const windowMs = 100;
 
 export class StateReporter {
   readonly #deps: StateReporterDeps;
   /** The function that sends each waiting reply, and its deadline. */
   readonly #waiting = new Map<() => void, Millis>();
+  #window = { endsAt: 0, bytes: 0 };
 
   constructor(deps: StateReporterDeps) {
     this.#deps = deps;
@@ -72,14 +79,18 @@ export class StateReporter {
       if ((stamp === undefined) !== (consistency === undefined)) return;
       if (stamp === undefined) {
         const isSender = probes.firstOwnerOf(ring().partitionOf(key)) === self;
-        states[index] = { digest, found: isSender ? toFoundResult(versions, options) : undefined };
+        const sendsValues = isSender && this.#reserve(now, record);
+        states[index] = {
+          digest,
+          found: sendsValues ? toFoundResult(versions, options) : undefined,
+        };
         return;
       }
       states[index] = { digest, found: undefined };
       awaitedCount += 1;
       // Until a majority has the write, it can still be lost.
       whenCommitted(key, versions, (isCommitted) => {
-        if (isCommitted) {
+        if (isCommitted && this.#reserve(now, record)) {
           const found = foundResult(storedValueOf(versions), self);
           states[index] = { digest, found, stamp: formatKeyVersion(stamp) };
         }
@@ -91,6 +102,12 @@ export class StateReporter {
 
   tick(now: Millis): void {
     for (const [send, deadlineAt] of this.#waiting) if (now >= deadlineAt) send();
+  }
+
+  #reserve(now: Millis, record: ChangedRecord): boolean {
+    if (now >= this.#window.endsAt) this.#window = { endsAt: now + windowMs, bytes: 0 };
+    this.#window.bytes += payloadBytesOf(record);
+    return this.#window.bytes <= windowBytesMax;
   }
 
   /** False if only a read gives the key's state: it resolves locks, expiry, GC and moves. */

@@ -147,3 +147,18 @@ test("a cluster with an older protocol reports only keys", () =>
     expect(events).toEqual(["put k 1"]);
     expect(gets).toHaveBeenCalled();
   }));
+
+test("a write that answers many polls at once sends at most 4 MiB of values", () =>
+  runInBucket("lww", { nodes: 1, n: 1, r: 1, w: 1 }, async (scenario) => {
+    const db = await scenario.via<string>([1]);
+    const watches = Array.from({ length: 100 }, (_, i) =>
+      db.watch({ keys: ["k", `own${i}`], changesOnly: true, keyEncoding: "utf8" }),
+    );
+    const next = () => scenario.settle(Promise.all(watches.map(nextEvent)));
+    for (const type of ["reset", "ready"]) expect(new Set(await next())).toEqual(new Set([type]));
+    await scenario.cluster.run(100);
+    const gets = spyOnGets();
+    await scenario.settle(db.set("k", "v".repeat(60_000)));
+    expect(new Set((await next()).map(({ length }) => length))).toEqual(new Set([60_008]));
+    expect(gets).toHaveBeenCalledTimes(100 - Math.floor((4 << 20) / 60_003));
+  }));
