@@ -6,7 +6,7 @@ import type { Hash } from "../core/base/ids.ts";
 export interface LastState {
   /** The value of `LastStates.sequence` after the state was known. */
   readonly sequence: number;
-  /** Undefined after a read. */
+  /** The digest of a record that the state includes, if one is known. */
   readonly digest: Hash | undefined;
   /** The record's stamp or the value's version, in a consistent bucket. */
   readonly stamp: string | undefined;

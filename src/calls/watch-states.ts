@@ -56,6 +56,8 @@ interface HeldReply extends Omit<PollReply, "keys" | "report"> {
 interface HeldReport {
   readonly reply: HeldReply;
   readonly digest: Hash;
+  /** The number of checks at its arrival. */
+  readonly at: number;
 }
 
 interface HeldKey {
@@ -63,11 +65,18 @@ interface HeldKey {
   reports: HeldReport[];
   /** The latest state with values. */
   offer: { readonly state: ReportedState; readonly reply: HeldReply } | undefined;
-  deadlineAt: number;
+  /** The number of checks at the first report, or at the oldest that outlasted an accepted state. */
+  since: number;
 }
 
-/** A key is read if its owners have not agreed for this long, in addition to their poll interval. */
-const holdMs = 200;
+/**
+ * Time counts in checks, so that a busy event loop first processes the replies that have arrived.
+ * Otherwise overload would cause reads, which add to it.
+ */
+const checkIntervalMs = 50;
+/** How long an owner's report may lag. The more watchers a node has, the more their reads would cost. */
+const holdMs = 100;
+const holdMsPerPollIntervalMs = 10;
 /** The feed pauses above this many held keys and replies. */
 const heldMax = 4_096;
 /** Limit on the values that are held, or accepted and not taken yet. */
@@ -79,14 +88,18 @@ export class ReportedStates {
   readonly #held = new Map<string, HeldKey>();
   #replies: HeldReply[] = [];
   readonly #accepted = new Map<string, ReportedState>();
-  /** The keys whose next `read` must ask the owners. */
-  readonly #unread = new Set<string>();
+  /** The keys whose next `read` must ask the owners, each with the state that was not accepted. */
+  readonly #unread = new Map<string, Omit<LastState, "sequence"> | undefined>();
   /** The running reads, which may return a state that is newer than any report. */
   readonly #reading = new Map<string, object>();
   /** The keys for the next `report`. */
   #due: string[] = [];
   #valueBytes = 0;
   #cancelTimer: (() => void) | undefined;
+  #checkCount = 0;
+  #pollIntervalMs = 0;
+  /** When the owners last agreed on a key, and since when that key had been held. */
+  #lastMatch = { at: 0, since: 0 };
 
   constructor(deps: ReportedStatesDeps) {
     this.#deps = deps;
@@ -108,12 +121,12 @@ export class ReportedStates {
 
   add({ node, askedAt, keys, report, commit }: PollReply): void {
     const reply = { node, askedAt, commit, lateNodes: report?.lateNodes ?? [], heldCount: 0 };
-    const deadlineAt = this.#deps.clock.elapsed() + holdMs + (report?.pollIntervalMs ?? 0);
+    this.#pollIntervalMs = report?.pollIntervalMs ?? this.#pollIntervalMs;
     this.#replies.push(reply);
     keys.forEach((key, index) => {
       const state = report?.states[index];
       if (state === undefined || this.#unread.has(key)) this.#requireRead(key);
-      else this.#hold(key, state, reply, deadlineAt);
+      else this.#hold(key, state, reply);
     });
     this.#flush();
   }
@@ -124,21 +137,24 @@ export class ReportedStates {
     const hasExpired = (at: number): boolean => at > 0 && at <= this.#deps.clock.now();
     if (state?.found !== undefined && !state.found.expiries?.some(hasExpired))
       return { result: state.found, context: state.signedContext };
-    const [token, round] = [{}, this.#last.round];
+    const [token, round, offered] = [{}, this.#last.round, this.#unread.get(key)];
     this.#unread.delete(key);
     this.#reading.set(key, token);
     try {
       const read = await get();
+      const context = toLatin1(read.context ?? noBytes);
+      // The late reports of a state that this read includes need no further read.
+      const digest = offered && isIncluded(offered, context) ? offered.digest : undefined;
       if (round !== this.#last.round) this.#last.forget(key);
-      else this.#last.set(key, undefined, read.result.version, toLatin1(read.context ?? noBytes));
+      else this.#last.set(key, digest, read.result.version, context);
       return read;
     } catch (error) {
-      if (this.#reading.get(key) === token) this.#unread.add(key);
+      if (this.#reading.get(key) === token) this.#unread.set(key, undefined);
       throw error;
     } finally {
       if (this.#reading.get(key) === token) this.#reading.delete(key);
       const held = this.#held.get(key);
-      if (held !== undefined) this.#decide(key, held, held.deadlineAt);
+      if (held !== undefined) this.#decide(key, held);
       this.#flush();
     }
   }
@@ -160,42 +176,36 @@ export class ReportedStates {
     this.#cancelTimer = undefined;
   }
 
-  #hold(key: string, state: ReportedState, reply: HeldReply, deadlineAt: number): void {
-    const held = this.#held.get(key) ?? { reports: [], offer: undefined, deadlineAt };
-    const { digest, found } = state;
+  #hold(key: string, state: ReportedState, reply: HeldReply): void {
+    const held = this.#held.get(key) ?? { reports: [], offer: undefined, since: this.#checkCount };
     this.#release(held, (one) => one.reply.node === reply.node);
-    const last = this.#reading.has(key) ? undefined : this.#last.get(key);
-    if (last?.digest === undefined || !isSameHash(last.digest, digest)) {
-      held.reports.push({ reply, digest });
-      reply.heldCount += 1;
-      if (
-        found !== undefined &&
-        this.#valueBytes < valueBytesMax &&
-        this.#deps.budget.aheadBytes > 0
-      ) {
-        this.#addValueBytes(valueBytesOf(state) - valueBytesOf(held.offer?.state));
-        held.offer = { state, reply };
-      }
+    held.reports.push({ reply, digest: state.digest, at: this.#checkCount });
+    reply.heldCount += 1;
+    const hasRoom = this.#valueBytes < valueBytesMax && this.#deps.budget.aheadBytes > 0;
+    if (state.found !== undefined && hasRoom) {
+      this.#addValueBytes(valueBytesOf(state) - valueBytesOf(held.offer?.state));
+      held.offer = { state, reply };
     }
     this.#held.set(key, held);
-    this.#decide(key, held, deadlineAt);
+    this.#decide(key, held);
   }
 
   /** Accepts the offered state, has the key read, or keeps waiting. */
-  #decide(key: string, held: HeldKey, nextDeadlineAt: number): void {
-    if (held.reports.length === 0) this.#drop(key, held);
-    else if (this.#unread.has(key)) this.#requireRead(key);
-    else if (!this.#reading.has(key)) {
-      const { offer } = held;
-      const last = this.#last.get(key);
-      const isNewer = offer && last && supersedes(offer.state, last);
-      if (isNewer) this.#accept(key, held, nextDeadlineAt);
-      else if (!this.#hasAllReports(key, held)) return;
-      else if (this.#isUnanimous(held, last?.sequence ?? this.#last.forgottenAt))
-        this.#accept(key, held, nextDeadlineAt);
-      // The owners of a busy key seldom agree. Once it is read, its next state supersedes that one.
-      else if (isNewer === undefined) this.#requireRead(key);
-    }
+  #decide(key: string, held: HeldKey): void {
+    if (this.#reading.has(key)) return;
+    const { offer } = held;
+    const last = this.#last.get(key);
+    const known = last?.digest;
+    if (known !== undefined) this.#release(held, ({ digest }) => isSameHash(digest, known));
+    const isNewer = offer && last && supersedes(offer.state, last);
+    if (this.#unread.has(key)) this.#requireRead(key);
+    else if (held.reports.length === 0) this.#onMatched(key, held);
+    else if (isNewer) this.#accept(key, held);
+    else if (!this.#hasAllReports(key, held)) return;
+    else if (this.#isUnanimous(held, last?.sequence ?? this.#last.forgottenAt))
+      this.#accept(key, held);
+    // The owners of a busy key seldom agree. Once it is read, its next state supersedes that one.
+    else if (isNewer === undefined) this.#requireRead(key);
   }
 
   #hasAllReports(key: string, { reports, offer }: HeldKey): boolean {
@@ -214,16 +224,21 @@ export class ReportedStates {
     return offer !== undefined && reports.every(agrees);
   }
 
-  #accept(key: string, held: HeldKey, deadlineAt: number): void {
+  #accept(key: string, held: HeldKey): void {
     const { state } = held.offer!;
     this.#takeAccepted(key);
     this.#accepted.set(key, state);
     this.#last.set(key, state.digest, state.stamp, toLatin1(state.signedContext ?? noBytes));
     this.#due.push(key);
     held.offer = undefined;
-    held.deadlineAt = deadlineAt;
     this.#release(held, ({ digest }) => isSameHash(digest, state.digest));
-    if (held.reports.length === 0) this.#drop(key, held);
+    if (held.reports.length === 0) this.#onMatched(key, held);
+    else held.since = Math.min(...held.reports.map(({ at }) => at));
+  }
+
+  #onMatched(key: string, held: HeldKey): void {
+    this.#lastMatch = { at: this.#checkCount, since: held.since };
+    this.#drop(key, held);
   }
 
   #takeAccepted(key: string): ReportedState | undefined {
@@ -234,9 +249,12 @@ export class ReportedStates {
 
   #requireRead(key: string): void {
     const held = this.#held.get(key);
+    const state = held?.offer?.state;
+    const context = toLatin1(state?.signedContext ?? noBytes);
+    const offered = state && { digest: state.digest, stamp: state.stamp, context };
     if (held !== undefined) this.#drop(key, held);
     this.#takeAccepted(key);
-    this.#unread.add(key);
+    this.#unread.set(key, offered ?? this.#unread.get(key));
     this.#due.push(key);
   }
 
@@ -266,13 +284,18 @@ export class ReportedStates {
         for (const { commit } of settled) commit();
       });
     if (this.#held.size > 0)
-      this.#cancelTimer ??= this.#deps.clock.setTimer(holdMs / 4, () => this.#checkDeadlines());
+      this.#cancelTimer ??= this.#deps.clock.setTimer(checkIntervalMs, () => this.#check());
   }
 
-  #checkDeadlines(): void {
+  /** Reads the keys that later ones have passed. The others wait while a lagging owner catches up. */
+  #check(): void {
     this.#cancelTimer = undefined;
-    const now = this.#deps.clock.elapsed();
-    for (const [key, { deadlineAt }] of this.#held) if (now >= deadlineAt) this.#requireRead(key);
+    const now = ++this.#checkCount;
+    const limit = (holdMs + holdMsPerPollIntervalMs * this.#pollIntervalMs) / checkIntervalMs;
+    const match = this.#lastMatch;
+    for (const [key, { since }] of this.#held)
+      if (match.since - since > limit || now - Math.max(since, match.at) > limit)
+        this.#requireRead(key);
     this.#flush();
   }
 }
@@ -281,6 +304,12 @@ const noBytes = new Uint8Array(0);
 
 function valueBytesOf(state: ReportedState | undefined): number {
   return state?.found?.values.reduce((sum, { length }) => sum + length, 0) ?? 0;
+}
+
+/** Whether a read that began after the report has returned the reported state, or a later one. */
+function isIncluded({ stamp, context }: Omit<LastState, "sequence">, readContext: string): boolean {
+  const decode = (text: string) => decodeUnverifiedContext(fromLatin1(text));
+  return stamp !== undefined || includesContext(decode(readContext), decode(context));
 }
 
 /** Returns undefined if the states have no order, as after a read of an absent consistent key. */

@@ -46,6 +46,8 @@ class Model {
   tasks: { at: number; run(): void }[] = [];
   now = 0;
   version = 0;
+  /** The owner that sends values. By default, it changes with time. */
+  sender: number | undefined;
 
   readonly random: () => number;
 
@@ -86,8 +88,8 @@ class Model {
       const keys = [...new Set(this.logs[i]!.slice(from))];
       const states = keys.map((key) => {
         const version = this.stored[i]!.get(key)!;
-        // The sender changes with time.
-        const found = Math.floor(this.now / 500) % 3 === i ? foundOf(version) : undefined;
+        const found =
+          (this.sender ?? Math.floor(this.now / 500) % 3) === i ? foundOf(version) : undefined;
         return { digest: { high: 0, low: version }, found, stamp: stampOf(version) };
       });
       const report = { states, lateNodes: [], pollIntervalMs: 10 };
@@ -178,4 +180,50 @@ test("no key goes back, no cursor passes a write, and the last state arrives", a
     counts.gets += model.counts.gets;
   }
   expect(counts.gets).toBeLessThan(0.8 * counts.reads);
+});
+
+/** Each owner reports one new key every 50 ms. The third is `lagMs` behind, and skips `skipped`. */
+async function countGets(lagMs: (index: number) => number, skipped = -1) {
+  const model = new Model(() => 0.3);
+  for (let i = 0; i < 100; i++)
+    for (const owner of [0, 1, 2])
+      model.after(50 * i + (owner === 2 ? lagMs(i) : 0), () => {
+        if (owner === 2 && i === skipped) return;
+        model.stored[owner]!.set(`k${i}`, 1);
+        model.logs[owner]!.push(`k${i}`);
+        model.waiting[owner]?.();
+      });
+  model.sender = 0;
+  model.budget.keyBytes = 1 << 20;
+  while (model.now < 20_000) await model.step([]);
+  expect(model.delivered.size).toBe(100);
+  return model.counts.gets;
+}
+
+test("an owner that falls 2 s behind, but keeps reporting, causes no read", async () => {
+  expect(await countGets((index) => 20 * index)).toBe(0);
+});
+
+test("only a key that an owner has skipped is read", async () => {
+  expect(await countGets(() => 0, 10)).toBe(1);
+});
+
+test("the late report of a key that was read causes no second read", async () => {
+  expect(await countGets(() => 10_000)).toBe(100);
+});
+
+test("the last report of a failed owner does not stop the cursor while its key stays busy", async () => {
+  const model = new Model(() => 0.3);
+  model.sender = 0;
+  const store = (owner: number, version: number) => {
+    model.stored[owner]!.set("k", version);
+    model.logs[owner]!.push("k");
+    model.waiting[owner]?.();
+  };
+  // The sender skips version 11, which is the last that the third owner stores.
+  for (let version = 1; version <= 100; version++)
+    for (const owner of version === 11 ? [2] : version < 11 ? [0, 1, 2] : [0, 1])
+      model.after(50 * version, () => store(owner, version));
+  while (model.now < 4_000) await model.step([]);
+  expect(model.committed[0]).toBeGreaterThan(60);
 });
