@@ -56,7 +56,7 @@ import { supports } from "../ring/features.ts";
 import type { Consistency } from "../ring/ring-state.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
-import { WatchRequests } from "../watch/watch-requests.ts";
+import { WatchRequests, type WatchRequestsDeps } from "../watch/watch-requests.ts";
 import { type GetOrPut, groupCommands } from "./command-groups.ts";
 import { LoadShedder } from "./load-shedding.ts";
 import { TimerWheel } from "./timer-wheel.ts";
@@ -109,7 +109,7 @@ export class Coordinator {
       this.#routeToOwner(this.#now, command, undefined, answer, true),
   };
 
-  constructor(deps: CoordinatorDeps) {
+  constructor(deps: CoordinatorDeps & WatchRequestsDeps) {
     const tuning = deps.tuning ?? quorumDefaults;
     // Start at a random ID, so that a reply from before a restart cannot match a new request.
     this.#lastRequestId = deps.random.below(2 ** 30);

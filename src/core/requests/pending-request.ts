@@ -11,7 +11,6 @@ import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
-import type { StateReporter } from "../watch/state-reporter.ts";
 import type { KeyTask } from "./key-queues.ts";
 import type { OwnerProbes } from "./owner-probes.ts";
 import type { ReplicaBacklogs } from "./replica-backlogs.ts";
@@ -69,7 +68,6 @@ export interface CoordinatorDeps extends NodeContext {
   onForwardedTransaction(command: AtomicCommand, answer: ResultCallback): void;
   /** Serves the keys of consistent buckets. */
   readonly leader: { submit(task: KeyTask): void };
-  readonly stateReporter: StateReporter;
 }
 
 export interface RequestDeps extends CoordinatorDeps {

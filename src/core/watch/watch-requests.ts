@@ -14,7 +14,7 @@ import type { NodeContext } from "../node-context.ts";
 import { storesData } from "../ring/ring-state.ts";
 import type { StateReporter } from "./state-reporter.ts";
 
-interface WatchRequestsDeps extends NodeContext {
+export interface WatchRequestsDeps extends NodeContext {
   readonly stateReporter: StateReporter;
 }
 
