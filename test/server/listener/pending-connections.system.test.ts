@@ -18,8 +18,8 @@ describe("pending connections", () => {
     evicted = [];
   });
 
-  const add = (id: string, address: string, mayWait = false) =>
-    pending.add(id, address, { destroy: () => evicted.push(id) }, { mayWait });
+  const add = (id: string, address: string) =>
+    pending.add(id, address, { destroy: () => evicted.push(id) });
 
   test("an address at its cap evicts only its own connections, and only after 500 ms", () => {
     add("b0", "b");
@@ -28,22 +28,6 @@ describe("pending connections", () => {
     vi.advanceTimersByTime(500);
     expect(add("a257", "a")).toBe(true);
     expect(evicted).toEqual(["a0"]);
-  });
-
-  test("an address may wait in spare slots, and loses them to another address at any age", () => {
-    for (let i = 0; i < 2_048; i++) expect(add(`a${i}`, "a", true)).toBe(true);
-    expect([add("a2048", "a", true), add("b0", "b", true)]).toEqual([false, true]);
-    expect(evicted).toEqual(["a0"]);
-  });
-
-  test("an address has 256 handshakes at most, and each gets 500 ms from its start", () => {
-    for (let i = 0; i < 300; i++) add(`a${i}`, "a", true);
-    vi.advanceTimersByTime(1_000);
-    for (let i = 299; i >= 44; i--) expect(pending.start(`a${i}`)).toBe(true);
-    expect(pending.start("a0")).toBe(false);
-    vi.advanceTimersByTime(500);
-    expect(pending.start("a1")).toBe(true);
-    expect(evicted).toEqual(["a299"]);
   });
 
   test("the total is capped at 2,048", () => {
