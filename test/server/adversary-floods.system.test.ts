@@ -5,6 +5,7 @@
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import type { RunningNode } from "../../src/server/server.ts";
@@ -65,7 +66,12 @@ test.each([
     });
     expect(status).toBe(101);
     socket.destroy();
-    if (name === "slow-loris") expect(openSocketCount() - before).toBeLessThan(300);
+    if (name === "slow-loris") {
+      // For its first 2 s, the flood looks like a proxy that reconnects.
+      expect(openSocketCount() - before).toBeLessThan(1_024 + 44);
+      await sleep(2_100);
+      expect(openSocketCount() - before).toBeLessThan(256 + 44);
+    }
   } finally {
     attacker.kill("SIGKILL");
   }

@@ -149,13 +149,13 @@ class EventStream {
   /** Sends the waiting events in one write. */
   flush(first?: SharedEvent): void {
     if (this.#hasEnded || this.#unsentBytes !== undefined) return;
-    const { subscriber, encode } = this.#source;
+    const { subscriber } = this.#source;
     const { flusher } = this.#streams;
     const parts: string[] = [];
     let length = 0;
     try {
       for (let event = first ?? subscriber.take(); event !== undefined; event = subscriber.take()) {
-        const [text, cursor] = [encode(event), subscriber.cursor];
+        const [text, cursor] = [this.#source.encode(event), subscriber.cursor];
         parts.push(text, cursor === undefined ? "id:" : "id: ", cursor ?? "", "\n\n");
         this.#sentCursor = cursor;
         length += text.length;

@@ -13,7 +13,7 @@ import type { Refused } from "../../transport/refusal.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import { callerOf } from "../auth/authorization.ts";
 import { bearerToken } from "../listener/http-connections.ts";
-import type { TrackedConnection } from "../listener/port.ts";
+import type { TrackedConnection } from "../listener/tracked-connection.ts";
 import type { ProtocolStats } from "../metrics/request-metrics.ts";
 import { Operations } from "../requests/operations.ts";
 import type { RequestService } from "../requests/request-service.ts";

@@ -3,13 +3,13 @@ import { fromLatin1 } from "../../../native-free-engine/base/change-log.ts";
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { invalidArgument } from "../../errors.ts";
 import { authorizeSelection } from "../auth/authorization.ts";
-import { type SharedEvent, watchTarget } from "../requests/node-feed.ts";
+import { type SharedEvent, type Subscriber, watchTarget } from "../requests/node-feed.ts";
 import type { Operations } from "../requests/operations.ts";
 import { describeRead, settle } from "./batch-handlers.ts";
 import type { Query } from "./parameters.ts";
 import { percentEncode } from "./percent-encoding.ts";
 import { hasPreconditions } from "./preconditions.ts";
-import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+import type { AuthenticatedRequest, EventSource, HttpResponse } from "./route.ts";
 
 interface EncodedEvent {
   readonly encodedAt: number;
@@ -25,7 +25,7 @@ export async function watchKeys(
   request: AuthenticatedRequest,
   query: Query,
 ): Promise<HttpResponse> {
-  const { operations, message, streams, currentPrincipal } = request;
+  const { operations, message, streams } = request;
   const { bucket = "", key: keys, prefix, changesOnly = false } = query;
   if (hasPreconditions(message.headers))
     throw invalidArgument("a watch does not take If-Match or If-None-Match; pass cursor to resume");
@@ -35,17 +35,33 @@ export async function watchKeys(
   // An empty ID is that of the events between `reset` and `ready`.
   const cursor = lastEventId === undefined ? query.cursor : lastEventId || undefined;
   const target = watchTarget(operations, bucket, { keys, prefix }, changesOnly);
-  return streams.open({
-    subscriber: streams.watches.subscribe(target, cursor),
-    encode: (event) => encodeEvent(operations, event, query),
-    isAuthorized: () => {
-      const principal = currentPrincipal();
-      return (
-        principal !== undefined &&
-        authorizeSelection(principal, { bucket, prefix, keys: keys ?? [] })
-      );
-    },
-  });
+  const subscriber = streams.watches.subscribe(target, cursor);
+  return streams.open(new WatchSource(subscriber, request, query));
+}
+
+/** Retains only what an open stream needs of its request. */
+class WatchSource implements EventSource {
+  readonly subscriber: Subscriber;
+  readonly #operations: Operations;
+  readonly #currentPrincipal: AuthenticatedRequest["currentPrincipal"];
+  readonly #query: Query;
+
+  constructor(subscriber: Subscriber, request: AuthenticatedRequest, query: Query) {
+    this.subscriber = subscriber;
+    this.#operations = request.operations;
+    this.#currentPrincipal = request.currentPrincipal;
+    this.#query = query;
+  }
+
+  encode(event: SharedEvent): string {
+    return encodeEvent(this.#operations, event, this.#query);
+  }
+
+  isAuthorized(): boolean {
+    const principal = this.#currentPrincipal();
+    const { bucket = "", key: keys = [], prefix } = this.#query;
+    return principal !== undefined && authorizeSelection(principal, { bucket, prefix, keys });
+  }
 }
 
 function encodeEvent(operations: Operations, event: SharedEvent, query: Query): string {

@@ -4,9 +4,11 @@
  * probe, an HTTP request or a peer is served but a WebSocket client is refused.
  */
 import type { EventEmitter } from "node:events";
+import type { ServerResponse } from "node:http";
 import type { Refusal } from "../../transport/refusal.ts";
 import type { Protocol } from "../../transport/sockets.ts";
 import { type DescriptorBudget, descriptorBudget } from "../resource-limits.ts";
+import { sharedListener } from "./shared-listener.ts";
 
 type Connection = EventEmitter & { readonly destroyed: boolean; destroy(): unknown };
 type ConnectionBudget = Omit<DescriptorBudget, "engineFiles">;
@@ -21,6 +23,16 @@ export class ConnectionLimit {
   #openCount = 0;
   /** Connections that were closed as idle, but have not emitted "close" yet. */
   #closingCount = 0;
+  // All connections share these listeners, which saves about 100 bytes for each use.
+  readonly #onClose = () => this.#openCount--;
+  readonly #onLongLivedClose = {
+    client: () => this.#longLivedCounts.client--,
+    peer: () => this.#longLivedCounts.peer--,
+  };
+  readonly #onResponseFinish = sharedListener(({ req }: ServerResponse) => {
+    // Node.js detaches the socket from a request that a stream helper has destroyed.
+    if (req.socket) this.#markIdle(req.socket);
+  });
 
   constructor(
     budget: ConnectionBudget = descriptorBudget(Number.POSITIVE_INFINITY),
@@ -34,7 +46,7 @@ export class ConnectionLimit {
   add(socket: Connection): boolean {
     const { connectionsMax, reservedConnections } = this.#budget;
     this.#openCount += 1;
-    socket.on("close", () => this.#openCount--);
+    socket.on("close", this.#onClose);
     if (this.#descriptorCount > connectionsMax) this.#onReached(connectionsMax);
     for (const idle of this.#idle) {
       if (this.#descriptorCount <= connectionsMax) break;
@@ -45,13 +57,9 @@ export class ConnectionLimit {
     return this.#descriptorCount <= connectionsMax + reservedConnections;
   }
 
-  onHttpRequest(socket: Connection, response: EventEmitter): void {
-    if (!this.#httpConnections.has(socket)) {
-      this.#httpConnections.add(socket);
-      socket.on("close", () => this.#idle.delete(socket));
-    }
+  onHttpRequest(socket: Connection, response: ServerResponse): void {
     this.#idle.delete(socket);
-    response.on("finish", () => socket.destroyed || this.#idle.add(socket));
+    response.on("finish", this.#onResponseFinish);
   }
 
   /** Counts a connection that is never closed as idle, such as a WebSocket, or returns the reason to refuse it. */
@@ -64,8 +72,16 @@ export class ConnectionLimit {
       return { status: 503, code: "OVERLOADED", message: `${problem}; close unused clients` };
     }
     counts[protocol] += 1;
-    socket.on("close", () => counts[protocol]--);
+    socket.on("close", this.#onLongLivedClose[protocol]);
     return undefined;
+  }
+
+  #markIdle(socket: Connection): void {
+    if (socket.destroyed) return;
+    this.#idle.add(socket);
+    if (this.#httpConnections.has(socket)) return;
+    this.#httpConnections.add(socket);
+    socket.on("close", () => this.#idle.delete(socket));
   }
 
   /** A connection from a peer counts twice, because this node also connects to that peer. */

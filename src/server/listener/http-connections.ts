@@ -9,7 +9,8 @@ import type { Duplex } from "node:stream";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import { closingResponse } from "../../transport/refusal.ts";
 import { handshakeMsMax } from "../../transport/sockets.ts";
-import type { TrackedConnection } from "./port.ts";
+import { sharedListener } from "./shared-listener.ts";
+import type { TrackedConnection } from "./tracked-connection.ts";
 
 /** Serves a request. The handler is responsible for the Host and Expect headers. */
 export type HttpHandler = (
@@ -79,6 +80,7 @@ export class HttpConnections {
   readonly #states = new Map<Duplex, ConnectionState>();
   readonly #open: (socket: Socket) => TrackedConnection;
   readonly #handle: HttpHandler;
+  readonly #onClose = sharedListener((socket: Duplex) => this.#states.delete(socket));
 
   constructor(server: Server, { idleTimeoutMs, open, handle, keepIfUnused }: HttpConnectionsDeps) {
     this.#open = open;
@@ -126,7 +128,7 @@ export class HttpConnections {
   #track(socket: Socket, lastResponse: ServerResponse): ConnectionState {
     const state = { connection: this.#open(socket), lastResponse, queuedCount: 0 };
     this.#states.set(socket, state);
-    socket.on("close", () => this.#states.delete(socket));
+    socket.on("close", this.#onClose);
     return state;
   }
 

@@ -8,7 +8,6 @@ import { TLSSocket, type TlsOptions, type Server as TlsServer } from "node:tls";
 import { ClusterError } from "../../errors.ts";
 import { type Address, formatAddress } from "../../transport/address.ts";
 import { rateLimitKey } from "../../transport/rate-limit-key.ts";
-import type { Refusal } from "../../transport/refusal.ts";
 import { handshakeMsMax } from "../../transport/sockets.ts";
 import type { ConnectionSource } from "../auth/authenticator.ts";
 import { describeVerifyError, type PresentedCertificate } from "../auth/certificates.ts";
@@ -16,21 +15,13 @@ import type { NodeTls } from "../auth/credential-files.ts";
 import { ConnectionLimit } from "./connection-limit.ts";
 import { HandshakeLimiter } from "./handshake-limiter.ts";
 import { PendingConnections } from "./pending-connections.ts";
+import { PortConnection, type TrackedConnection } from "./tracked-connection.ts";
 
 export interface PortOptions extends Address {
   /** The certificate and key for accepting TLS connections. Default: plaintext. */
   readonly tls?: NodeTls | undefined;
   /** Shared by all ports of a node. Default: the budget without a limit on open files. */
   readonly connectionLimit?: ConnectionLimit;
-}
-
-export interface TrackedConnection extends ConnectionSource {
-  /** Records a served request: the handshake does not count towards the rate limit. */
-  markServed(): void;
-  /** Like `markServed`, and also lifts the limits on unauthenticated connections. */
-  markAuthenticated(): void;
-  /** Counts the connection as a client that stays open, or returns the reason to refuse that. */
-  keepOpen(): Refusal | undefined;
 }
 
 /** At most 500 plaintext or 100 TLS handshakes start per second. */
@@ -47,9 +38,9 @@ const ignore = (): void => undefined;
 export class Port {
   readonly pending = new PendingConnections();
   readonly connectionLimit: ConnectionLimit;
+  readonly limiter: HandshakeLimiter;
   readonly #server: Server | TlsServer;
   readonly #options: PortOptions;
-  readonly #limiter: HandshakeLimiter;
   readonly #closed: Promise<void>;
 
   /** `server` must already have its "connection" handlers. Create a TLS server with `tlsOptionsOf`. */
@@ -57,7 +48,7 @@ export class Port {
     this.#server = server;
     this.#options = options;
     this.connectionLimit = options.connectionLimit ?? new ConnectionLimit();
-    this.#limiter = new HandshakeLimiter(handshakeIntervalMs[options.tls ? "tls" : "plaintext"]);
+    this.limiter = new HandshakeLimiter(handshakeIntervalMs[options.tls ? "tls" : "plaintext"]);
     this.#closed = new Promise((resolve) => server.once("close", resolve));
     trustIntermediateCas(server);
     const handlers = server.listeners("connection");
@@ -85,24 +76,7 @@ export class Port {
 
   /** A connection that was served but has not authenticated may stay idle for `idleTimeoutMs`. */
   track(socket: Socket, idleTimeoutMs: number): TrackedConnection {
-    const id = connectionId(socket);
-    let state: "new" | "served" | "authenticated" = "new";
-    const advanceTo = (next: typeof state): void => {
-      if (state === "authenticated") return;
-      if (state === "new") this.#limiter.refund();
-      state = next;
-      if (next === "authenticated") this.pending.deleteAndRaiseCap(id);
-      else this.pending.extend(id, idleTimeoutMs);
-    };
-    // A spread would give each connection its own hidden class in V8.
-    const { remote, presented } = sourceOf(socket);
-    return {
-      remote,
-      presented,
-      markServed: () => advanceTo("served"),
-      markAuthenticated: () => advanceTo("authenticated"),
-      keepOpen: () => this.connectionLimit.addLongLived(socket, "client"),
-    };
+    return new PortConnection(this, socket, sourceOf(socket), connectionId(socket), idleTimeoutMs);
   }
 
   setTls(tls: NodeTls): void {
@@ -114,34 +88,37 @@ export class Port {
   /** Closes the unauthenticated connections. Resolves once the caller has closed the others. */
   close(): Promise<void> {
     if (this.#server.listening) this.#server.close();
-    this.#limiter.stop();
+    this.limiter.stop();
     this.pending.close();
     return this.#closed;
   }
 
   #limitHandshake(socket: Socket, start: () => void): void {
-    const { pending } = this;
+    const { pending, connectionLimit } = this;
     const id = connectionId(socket);
     const address = rateLimitKey(socket.remoteAddress ?? "");
-    const hasDescriptor = this.connectionLimit.add(socket) || pending.evictOldest();
-    if (!hasDescriptor || !pending.add(id, address, socket)) {
-      socket.destroy();
-      return;
-    }
-    socket.on("error", ignore);
     // If the peer closes a waiting connection without sending a byte, the protocol's handlers miss
     // the event, and the connection would stay half-open until its idle timeout.
     const closeUnused = (): void => void socket.destroy();
+    let hasBegun = false;
     const begin = (): void => {
+      hasBegun = true;
       socket.off("end", closeUnused);
       start();
     };
-    socket.once("end", closeUnused);
-    socket.on("close", () => {
-      pending.delete(id);
-      this.#limiter.cancel(address, begin);
-    });
-    this.#limiter.schedule(address, begin);
+    const onClose = (): void => pending.delete(id);
+    // Without its listener, an authenticated connection retains none of these closures.
+    const onDelete = (): void => {
+      socket.off("close", onClose);
+      if (!hasBegun) this.limiter.cancel(address, begin);
+    };
+    const hasDescriptor = connectionLimit.add(socket) || pending.evictOne();
+    if (!hasDescriptor || !pending.add(id, address, socket, onDelete)) {
+      socket.destroy();
+      return;
+    }
+    socket.on("error", ignore).on("end", closeUnused).on("close", onClose);
+    this.limiter.schedule(address, begin);
   }
 }
 

@@ -23,10 +23,31 @@ describe("pending connections", () => {
 
   test("an address at its cap evicts only its own connections, and only after 500 ms", () => {
     add("b0", "b");
-    for (let i = 0; i < 256; i++) add(`a${i}`, "a");
-    expect([add("a256", "a"), add("b1", "b")]).toEqual([false, true]);
+    for (let i = 0; i < 1_024; i++) add(`a${i}`, "a");
+    expect([add("a1024", "a"), add("b1", "b")]).toEqual([false, true]);
     vi.advanceTimersByTime(500);
-    expect(add("a257", "a")).toBe(true);
+    expect(add("a1025", "a")).toBe(true);
+    expect(evicted).toEqual(["a0"]);
+  });
+
+  test("a burst without an authentication is cut to 256 after 2 s, and is not repeated", () => {
+    for (let i = 0; i < 1_000; i++) expect(add(`a${i}`, "a")).toBe(true);
+    vi.advanceTimersByTime(2_000);
+    expect(evicted).toHaveLength(1_000 - 256);
+    const accepted = Array.from({ length: 1_000 }, (_, i) => add(`later${i}`, "a"));
+    expect([accepted.filter(Boolean).length, evicted.length]).toEqual([256, 1_000]);
+  });
+
+  test("a burst stays once one of its connections has authenticated", () => {
+    for (let i = 0; i < 1_000; i++) add(`a${i}`, "a");
+    pending.deleteAndRaiseCap("a999");
+    vi.advanceTimersByTime(10_000);
+    expect(evicted).toEqual([]);
+  });
+
+  test("another address takes a slot of a burst at any age", () => {
+    for (let i = 0; i < 1_024; i++) for (const address of "ab") add(`${address}${i}`, address);
+    expect([add("c0", "c"), add("a1024", "a")]).toEqual([true, false]);
     expect(evicted).toEqual(["a0"]);
   });
 
@@ -110,9 +131,8 @@ describe("a node with unauthenticated connections", () => {
         await open(node, transport === "over TLS" ? hello : request);
       }
       await early.put("key", "1");
-      // Connect a real client from the same address as the stalled handshakes. The node evicts a
-      // pending connection only once it is 500 ms old.
-      await sleep(600);
+      // Connect a real client from the same address as the stalled handshakes, after their burst.
+      await sleep(2_100);
       const late = await cluster.connect(node, { token, tls });
       expect((await late.get("key")).values).toHaveLength(1);
       await expect

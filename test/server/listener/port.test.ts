@@ -20,3 +20,19 @@ test.each([
   for (const response of await Promise.all(Array.from({ length: 32 }, exchange)))
     expect(response).toMatch(example.response);
 });
+
+test("1,000 connections from one address at once are all served", async () => {
+  const listener = await listen({
+    host: "127.0.0.1",
+    port: 0,
+    onRequest: (_request, response, connection) => {
+      connection.markAuthenticated();
+      response.end();
+    },
+  });
+  onTestFinished(() => listener.close());
+  const exchange = (): Promise<string> =>
+    text(connect(listener.address.port, "127.0.0.1").end("GET / HTTP/1.0\r\n\r\n"));
+  const responses = await Promise.all(Array.from({ length: 1_000 }, exchange));
+  expect(responses.filter((one) => one.startsWith("HTTP/1.1 200"))).toHaveLength(1_000);
+});
