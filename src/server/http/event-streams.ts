@@ -6,7 +6,7 @@ import { clearInterval, setInterval } from "../../../native-free-engine/base/rea
 import { watchReadsMax } from "../../../native-free-engine/base/watcher.ts";
 import { watchesMax } from "../../core/base/watch-poll.ts";
 import { ClusterError, isClusterError, messageOf } from "../../errors.ts";
-import { type SharedEvent, SharedWatches } from "../requests/node-feed.ts";
+import { type SharedEvent, SharedWatches } from "../requests/watch-target.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import { contentHeaders, problemResponse } from "./responses.ts";
 import type { EventSource, HttpResponse } from "./route.ts";

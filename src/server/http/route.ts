@@ -3,7 +3,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { ClusterError } from "../../errors.ts";
 import type { Principal } from "../auth/authorization.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
-import type { SharedEvent, SharedWatches, Subscriber } from "../requests/node-feed.ts";
+import type { SharedEvent, SharedWatches, Subscriber } from "../requests/watch-target.ts";
 import type { Operations } from "../requests/operations.ts";
 
 export interface HttpRequest {

@@ -3,7 +3,7 @@ import { fromLatin1 } from "../../../native-free-engine/base/change-log.ts";
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { invalidArgument } from "../../errors.ts";
 import { authorizeSelection } from "../auth/authorization.ts";
-import { type SharedEvent, type Subscriber, watchTarget } from "../requests/node-feed.ts";
+import { type SharedEvent, type Subscriber, watchTarget } from "../requests/watch-target.ts";
 import type { Operations } from "../requests/operations.ts";
 import { describeRead, settle } from "./batch-handlers.ts";
 import type { Query } from "./parameters.ts";
