@@ -1,6 +1,7 @@
 /** Records which nodes have received a request for each key. They need not be its owners. */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Key, toMapKey } from "../../src/core/base/key.ts";
+import type { Poll } from "../../src/core/base/watch-poll.ts";
 import type { Command } from "../../src/core/commands.ts";
 import type { Message } from "../../src/core/messages.ts";
 
@@ -21,13 +22,13 @@ export class KeyTraffic {
   readonly #arrivals = new Map<string, Arrival[]>();
   readonly #deliveries = new Map<string, number[]>();
   /** The polls that a node received for another node's change log. */
-  readonly forwardedPolls: { at: number; node: NodeId; bucket: string }[] = [];
+  readonly forwardedPolls: { at: number; relay: NodeId; poll: Poll }[] = [];
 
   record(at: number, node: NodeId, received: Command | Message): void {
     const request = "command" in received ? received.command : received;
     const isWatchRead = "watchDc" in request && request.watchDc !== undefined;
     if (request.kind === "changes" && request.node !== node)
-      this.forwardedPolls.push({ at, node, bucket: request.bucket });
+      this.forwardedPolls.push({ at, relay: node, poll: request });
     const keys = keysIn(request);
     for (const key of keys) append(this.#arrivals, key, { at, node, isWatchRead });
     if (readKinds.includes(request.kind)) return;

@@ -201,7 +201,7 @@ class SimWatcher implements ModelWatcher {
     const [from, to] = [this.#positionsAt, this.#now];
     this.#suspect(
       "a needless reset",
-      () => !mayReset(model, this.#bucket.name, logBytes, from, to),
+      () => !mayReset(model, { bucket: this.#bucket.name, ...this.#selection }, logBytes, from, to),
     );
     this.#positionsAt = Math.max(from, to - this.#pausedMsSince(to) - settleMs);
   }

@@ -2,9 +2,11 @@
  * Records when each condition held, such as a stopped node or a move. Most guarantees depend on
  * such conditions, so the model asks what held during a call.
  */
+
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, partitionOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import type { Poll } from "../../../src/core/base/watch-poll.ts";
 import { currentMemberIds, type RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../cluster.ts";
 import type { Host } from "../host.ts";
@@ -189,16 +191,15 @@ export class Conditions {
     return [...this.ownersOf(key, from, to), ...arrivals.map(({ node }) => node)];
   }
 
-  /** Whether a node had a fault while it forwarded a poll for the bucket. */
-  hadFaultyPollRelay(bucket: string, from: number, to: number): boolean {
+  /** The polls that a node forwarded while it had a fault. */
+  pollsThroughFaultyRelays(from: number, to: number): Poll[] {
     const faults = this.during(["disturbed", "paused"], from, to);
-    return this.#cluster.keyTraffic.forwardedPolls.some(
-      (poll) =>
-        poll.bucket === bucket &&
-        poll.at >= from &&
-        poll.at <= to &&
-        faults.some((one) => one.node === poll.node && one.from <= poll.at && poll.at <= one.to),
-    );
+    return this.#cluster.keyTraffic.forwardedPolls
+      .filter(({ at }) => at >= from && at <= to)
+      .filter(({ at, relay }) =>
+        faults.some((one) => one.node === relay && one.from <= at && at <= one.to),
+      )
+      .map(({ poll }) => poll);
   }
 
   /** Whether a node received a write of the key, or a copy from another node. */

@@ -1,5 +1,6 @@
 /** The causes for which docs/watch.md permits a reset after a watch's first. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Poll } from "../../../src/core/base/watch-poll.ts";
 import { type Conditions, faultConditions, settleMs } from "./conditions.ts";
 import { mayBeApplied } from "./history.ts";
 import type { Model } from "./model.ts";
@@ -7,10 +8,16 @@ import type { Model } from "./model.ts";
 /** A log entry takes about 64 bytes. Retries and repairs can log a write again. */
 const loggedBytesPerWrite = 4 * 64;
 
+interface WatchedKeys {
+  readonly bucket: string;
+  readonly prefix?: string;
+  readonly keys?: readonly string[];
+}
+
 /** `from` is when the watch last took positions, and `to` the time of the reset. */
 export function mayReset(
   { conditions, buckets }: Model,
-  bucket: string,
+  watched: WatchedKeys,
   logBytes: number,
   from: number,
   to: number,
@@ -18,14 +25,33 @@ export function mayReset(
   const calls = buckets.flatMap(({ keys }) => keys.flatMap((key) => key.calls));
   const writes = calls.filter((call) => mayBeApplied(call) && call.start <= to);
   const { exemptions } = conditions;
+  const relayed = conditions.pollsThroughFaultyRelays(from, to);
+  const unreached = relayed.filter((poll) => isPollOf(watched, poll)).map(({ node }) => node);
+  const mayHaveLost = (others: readonly NodeId[]): boolean =>
+    mayHaveLostMajority(conditions, others, from - settleMs, to);
   return (
-    exemptions.applies("watch-lost-owners", mayHaveLostMajority(conditions, from - settleMs, to)) ||
-    exemptions.applies("watch-faulty-relay", conditions.hadFaultyPollRelay(bucket, from, to)) ||
+    exemptions.applies("watch-lost-owners", mayHaveLost([])) ||
+    exemptions.applies("watch-faulty-relay", mayHaveLost(unreached)) ||
     exemptions.applies("watch-log-overflow", writes.length * loggedBytesPerWrite >= logBytes)
   );
 }
 
-function mayHaveLostMajority(conditions: Conditions, from: number, to: number): boolean {
+function isPollOf({ bucket, prefix, keys = [] }: WatchedKeys, poll: Poll): boolean {
+  const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
+  const names = (list: readonly string[]): string => [...new Set(list)].sort().join();
+  return (
+    poll.bucket === bucket &&
+    (poll.prefix && text(poll.prefix)) === prefix &&
+    names(poll.keys.map(text)) === names(keys)
+  );
+}
+
+function mayHaveLostMajority(
+  conditions: Conditions,
+  unreached: readonly NodeId[],
+  from: number,
+  to: number,
+): boolean {
   const faults = conditions.during(faultConditions, from, to);
   const rings = conditions.ringsDuring(from, to);
   // A rolling restart alone causes no reset, but a node that is down at a reset counts as crashed.
@@ -35,6 +61,7 @@ function mayHaveLostMajority(conditions: Conditions, from: number, to: number): 
     faults.length > 0 || rings.length > 1 ? to : from + 2 * settleMs,
   );
   const isLost = (id: NodeId, partition: number): boolean =>
+    unreached.includes(id) ||
     [...faults, ...restarts].some(({ node, peer }) => node === 0 || node === id || peer === id) ||
     rings.some(({ owners }) => !owners[partition]!.includes(id));
   return rings.some(({ owners, members }) =>
