@@ -42,8 +42,8 @@ const checkIntervalMs = 200;
 const lingerMs = 2_000;
 /** A watch is busy for this long after a reply with keys. */
 const busyMs = 500;
-/** Busy watchers share about 2,000 polls a second, up to the longest interval. */
-const pollIntervalMsPerWatch = 0.5;
+/** Busy watchers share about 500 polls a second, up to the longest interval. */
+const pollIntervalMsPerWatch = 2;
 const pollIntervalMsMax = 200;
 const selectionBytesMax = 128 << 20;
 const selectedKeyOverheadBytes = 256;
@@ -110,10 +110,12 @@ export class WatchRequests {
     if (now < this.#nextCheckAt) return;
     this.#nextCheckAt = now + checkIntervalMs;
     const { liveness, startedOf } = this.#deps;
-    this.#failForwarded(
-      ({ to, receiver, deadlineAt }) =>
-        now >= deadlineAt || !liveness.isLive(to) || startedOf(to) !== receiver,
-    );
+    // Thousands of polls go to the same few nodes.
+    const receivers = new Map<NodeId, Millis | undefined>();
+    this.#failForwarded(({ to, receiver, deadlineAt }) => {
+      if (!receivers.has(to)) receivers.set(to, liveness.isLive(to) ? startedOf(to) : undefined);
+      return now >= deadlineAt || receivers.get(to) !== receiver;
+    });
     if (this.#watches.size === 0) return;
     // A watcher may have lost a source, or must follow a new owner.
     const haveOwnersChanged = this.#noteOwners();
