@@ -4,7 +4,7 @@
  * if the key was reported meanwhile, so the last event of a key follows its last report.
  */
 
-import { createHash } from "node:crypto";
+import { hash as digest } from "node:crypto";
 import type { KeySelection } from "./change-log.ts";
 import {
   type Delivered,
@@ -518,7 +518,6 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
 }
 
 function hashOf({ values, metadata }: KeyState<unknown>): string {
-  const hash = createHash("sha256").update(`${metadata} ${values.map(({ length }) => length)} `);
-  for (const value of values) hash.update(value);
-  return hash.digest("binary");
+  const header = Buffer.from(`${metadata} ${values.map(({ length }) => length)} `);
+  return digest("sha256", Buffer.concat([header, ...values]), "binary");
 }

@@ -142,7 +142,8 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       budget,
       clock: this.clock,
       report: (keys, commit) => this.#sink.report(keys, commit),
-      ownersOf: (key) => this.#ownersOf!(this.#partitionOf(key, this.#ring!)),
+      partitionOf: (key) => this.#partitionOf(key, this.#ring!),
+      ownersOf: (partition) => this.#ownersOf!(partition),
       isFailed: (node) => this.#followers.get(node)?.status === "failed",
     });
     this.#followerDeps = {

@@ -13,7 +13,7 @@
 
 import { fromLatin1, toLatin1 } from "../../native-free-engine/base/change-log.ts";
 import type { WatchBudget, WatchClock } from "../../native-free-engine/base/delivered-keys.ts";
-import type { Hash, NodeId } from "../core/base/ids.ts";
+import type { Hash, NodeId, Partition } from "../core/base/ids.ts";
 import type { ReportedState, ResultOf, StateReport } from "../core/commands.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import { majorityOf } from "../core/ring/consistent-buckets.ts";
@@ -33,7 +33,8 @@ export interface ReportedStatesDeps {
   readonly clock: WatchClock;
   /** Passes keys to the watcher, which then calls `read` for each. */
   report(keys: readonly string[], commit?: () => void): void;
-  ownersOf(key: string): readonly NodeId[];
+  partitionOf(key: string): Partition;
+  ownersOf(partition: Partition): readonly NodeId[];
   isFailed(node: NodeId): boolean;
 }
 
@@ -61,6 +62,7 @@ interface HeldReport {
 }
 
 interface HeldKey {
+  readonly partition: Partition;
   /** The latest of each owner. */
   reports: HeldReport[];
   /** The latest state with values. */
@@ -177,7 +179,12 @@ export class ReportedStates {
   }
 
   #hold(key: string, state: ReportedState, reply: HeldReply): void {
-    const held = this.#held.get(key) ?? { reports: [], offer: undefined, since: this.#checkCount };
+    const held = this.#held.get(key) ?? {
+      partition: this.#deps.partitionOf(key),
+      reports: [],
+      offer: undefined,
+      since: this.#checkCount,
+    };
     this.#release(held, (one) => one.reply.node === reply.node);
     held.reports.push({ reply, digest: state.digest, at: this.#checkCount });
     reply.heldCount += 1;
@@ -201,15 +208,15 @@ export class ReportedStates {
     if (this.#unread.has(key)) this.#requireRead(key);
     else if (held.reports.length === 0) this.#onMatched(key, held);
     else if (isNewer) this.#accept(key, held);
-    else if (!this.#hasAllReports(key, held)) return;
+    else if (!this.#hasAllReports(held)) return;
     else if (this.#isUnanimous(held, last?.sequence ?? this.#last.forgottenAt))
       this.#accept(key, held);
     // The owners of a busy key seldom agree. Once it is read, its next state supersedes that one.
     else if (isNewer === undefined) this.#requireRead(key);
   }
 
-  #hasAllReports(key: string, { reports, offer }: HeldKey): boolean {
-    const owners = this.#deps.ownersOf(key);
+  #hasAllReports({ partition, reports, offer }: HeldKey): boolean {
+    const owners = this.#deps.ownersOf(partition);
     let count = 0;
     for (const node of owners) {
       if (reports.some(({ reply }) => reply.node === node)) count += 1;

@@ -29,6 +29,7 @@ class Model {
       for (const key of keys) this.due.add(key);
       this.commits.push(commit!);
     },
+    partitionOf: () => 0,
     ownersOf: () => owners,
     isFailed: () => false,
   });

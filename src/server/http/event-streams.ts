@@ -2,7 +2,11 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { WatchBudget } from "../../../native-free-engine/base/delivered-keys.ts";
-import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
+import {
+  clearInterval,
+  performance,
+  setInterval,
+} from "../../../native-free-engine/base/real-timers.ts";
 import { watchReadsMax } from "../../../native-free-engine/base/watcher.ts";
 import { watchesMax } from "../../core/base/watch-poll.ts";
 import { ClusterError, isClusterError, messageOf } from "../../errors.ts";
@@ -152,10 +156,11 @@ class EventStream {
     const { subscriber } = this.#source;
     const { flusher } = this.#streams;
     const parts: string[] = [];
+    const now = performance.now();
     let length = 0;
     try {
       for (let event = first ?? subscriber.take(); event !== undefined; event = subscriber.take()) {
-        const [text, cursor] = [this.#source.encode(event), subscriber.cursor];
+        const [text, cursor] = [this.#source.encode(event, now), subscriber.cursor];
         parts.push(text, cursor === undefined ? "id:" : "id: ", cursor ?? "", "\n\n");
         this.#sentCursor = cursor;
         length += text.length;

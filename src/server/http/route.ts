@@ -3,8 +3,8 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { ClusterError } from "../../errors.ts";
 import type { Principal } from "../auth/authorization.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
-import type { SharedEvent, SharedWatches, Subscriber } from "../requests/watch-target.ts";
 import type { Operations } from "../requests/operations.ts";
+import type { SharedEvent, SharedWatches, Subscriber } from "../requests/watch-target.ts";
 
 export interface HttpRequest {
   readonly message: IncomingMessage;
@@ -37,8 +37,8 @@ export interface HttpResponse {
 
 export interface EventSource {
   readonly subscriber: Subscriber;
-  /** Returns the `event` and `data` lines. */
-  encode(event: SharedEvent): string;
+  /** Returns the `event` and `data` lines. `now` is a monotonic time. */
+  encode(event: SharedEvent, now: number): string;
   /** Called periodically. */
   isAuthorized(): boolean;
 }

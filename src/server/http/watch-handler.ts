@@ -1,10 +1,9 @@
 /** Handles `GET /v1/watch`. */
 import { fromLatin1 } from "../../../native-free-engine/base/change-log.ts";
-import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { invalidArgument } from "../../errors.ts";
 import { authorizeSelection } from "../auth/authorization.ts";
-import { type SharedEvent, type Subscriber, watchTarget } from "../requests/watch-target.ts";
 import type { Operations } from "../requests/operations.ts";
+import { type SharedEvent, type Subscriber, watchTarget } from "../requests/watch-target.ts";
 import { describeRead, settle } from "./batch-handlers.ts";
 import type { Query } from "./parameters.ts";
 import { percentEncode } from "./percent-encoding.ts";
@@ -53,8 +52,8 @@ class WatchSource implements EventSource {
     this.#query = query;
   }
 
-  encode(event: SharedEvent): string {
-    return encodeEvent(this.#operations, event, this.#query);
+  encode(event: SharedEvent, now: number): string {
+    return encodeEvent(this.#operations, event, this.#query, now);
   }
 
   isAuthorized(): boolean {
@@ -64,8 +63,12 @@ class WatchSource implements EventSource {
   }
 }
 
-function encodeEvent(operations: Operations, event: SharedEvent, query: Query): string {
-  const now = performance.now();
+function encodeEvent(
+  operations: Operations,
+  event: SharedEvent,
+  query: Query,
+  now: number,
+): string {
   let encoded = encodedEvents.get(event);
   if (encoded === undefined || now - encoded.encodedAt > encodedAgeMsMax) {
     encoded = { encodedAt: now, byEncoding: {} };
