@@ -89,6 +89,8 @@ export class ConnectionPool implements ConnectionSource {
   #members: readonly Member[] = [];
   #addressByNode: ReadonlyMap<NodeId, string> = new Map();
   #nodeByAddress: ReadonlyMap<string, NodeId> = new Map();
+  /** A configured endpoint stays connected after its node has left, but only refuses requests. */
+  #leftAddresses: ReadonlySet<string> = new Set();
   #dcByNode: ReadonlyMap<NodeId, string> = new Map();
   #downNodes: ReadonlySet<NodeId> = new Set();
   #roundRobinIndex = 0;
@@ -279,12 +281,13 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   #isDown({ address }: Connection): boolean {
-    return this.#downNodes.has(this.#nodeByAddress.get(address) ?? 0);
+    const node = this.#nodeByAddress.get(address);
+    return node === undefined ? this.#leftAddresses.has(address) : this.#downNodes.has(node);
   }
 
   #rankOf({ address }: Connection): number {
     const node = this.#nodeByAddress.get(address);
-    if (node === undefined) return 0;
+    if (node === undefined) return this.#leftAddresses.has(address) ? 4 : 0;
     return (this.#dcSelector.isLocal(node) ? 0 : 2) + Number(this.#downNodes.has(node));
   }
 
@@ -430,6 +433,8 @@ export class ConnectionPool implements ConnectionSource {
     const members = state.members.filter((member) => member.state !== "left");
     this.#addressByNode = new Map(members.map(({ id, address }) => [id, address]));
     this.#nodeByAddress = new Map(members.map(({ id, address }) => [address, id]));
+    const left = state.members.filter((member) => member.state === "left");
+    this.#leftAddresses = new Set(left.map(({ address }) => address));
     this.#dcByNode = new Map(members.map(({ id, dc }) => [id, dc]));
     this.#members = members;
     this.#selectDataCentre();
