@@ -193,7 +193,7 @@ function runPlan(
     const owners = parts.flatMap(({ key }) =>
       conditions.ownersOf(keyOf(bucket.name, Buffer.from(key.name)), start, end),
     );
-    const hadFullOwner = conditions.heldAt(owners, ["full"], start, end);
+    const hadFullOwner = conditions.heldAt(owners, ["full", "out-of-space"], start, end);
     return conditions.exemptions.applies("redis-key-by-key", hadFullOwner);
   };
   const unversioned = parts.map((part) => ({ ...part, isRedis: true, pipeline }));

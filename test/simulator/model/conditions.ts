@@ -24,6 +24,8 @@ export type Condition =
   | "delayed"
   /** The node's disk is below its reserve. */
   | "full"
+  /** Writes to the node's disk fail with ENOSPC. The node is also `disturbed`. */
+  | "out-of-space"
   /** The node takes no client requests, for whatever reason. */
   | "unavailable"
   /** Some key's owners, or pending owners, lack a majority in some data centre. */
@@ -272,6 +274,7 @@ export class Conditions {
     if (isFrozen) report("paused", id);
     if (this.#isDelayed(id)) report("delayed", id);
     if (diskState.isBelowReserve) report("full", id);
+    if (image.disk.capacityBytes !== Infinity) report("out-of-space", id);
     if (diskState.slowdown > 1 || diskState.syncDelayMs > 0) report("disturbed", id, "slow-disk");
     if (diskState.isFailing || diskState.isDamaged || image.disk.capacityBytes !== Infinity)
       report("disturbed", id, "failing-disk");
