@@ -1,5 +1,5 @@
 /** Entry point for cluster nodes, which repair damaged tables online. Not part of the public API. */
-export { openLocalEngine } from "./open-local.ts";
+export { openLocalEngine, openVolatileEngine } from "./open-local.ts";
 export { getDirect } from "./read/direct-get.ts";
 export { summaryFileOf } from "./recovery/summary-file.ts";
 export type { LostRange } from "./repair/lost-range.ts";

@@ -11,6 +11,7 @@ import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thr
 import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
+import { volatileDisk } from "./env/volatile-disk.ts";
 import { openWithEnv } from "./open.ts";
 import type { EngineTuning } from "./options.ts";
 import type { DatabaseIdentity } from "./recovery/recovery.ts";
@@ -44,6 +45,23 @@ export async function openLocalEngine(
   const [engine] = await Promise.all([opened, loaded]);
   if (wantsThreads && !usesThreads) warnWithoutThreads("its worker script is missing");
   return engine;
+}
+
+/** Opens a new database that keeps its files in memory. */
+export async function openVolatileEngine(
+  directory: string,
+  options: EngineOptions<unknown, KeyEncoding>,
+  repair?: TableRepair,
+  tuning: Partial<EngineTuning> = {},
+): Promise<Engine> {
+  const disk = volatileDisk();
+  const env = { disk, clock: systemClock, workers: inlineWorkers(disk, systemClock) };
+  return openWithEnv(env, directory, options, {
+    memoryBytes: availableMemoryBytes(),
+    newIdentity,
+    repair,
+    tuning,
+  });
 }
 
 export function newIdentity(): DatabaseIdentity {
