@@ -97,6 +97,8 @@ export interface NodeOptions {
   readonly scriptCache?: AdminDeps["scriptCache"];
   /** The URL of the Redis port that `status` reports for this node. Default: none. */
   readonly redisUrl?: ReportDeps["redisUrl"];
+  /** Reads a wall clock whose steps must apply before the next tick. Default: the ticks' offset. */
+  readonly wallTime?: (() => Millis) | undefined;
 }
 
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
@@ -180,7 +182,7 @@ export class Node implements EffectSink {
       liveness: this.#liveness,
       health: this.#health,
       markers: this.#markers,
-      wallTime: (now) => now + this.#wallOffsetMs,
+      wallTime: options.wallTime ?? ((now) => now + this.#wallOffsetMs),
       clockSkewMs: () => this.#gossip.clockSkew.largestMs(),
       resumedAt: () => this.#resumedAt,
       ring: () => this.#ring,

@@ -43,9 +43,9 @@ export class NodeClock {
   }
 }
 
-/** Calls `action` every `everyMs`. Returns a function that cancels the timer. */
+/** Calls `action` every `everyMs`, without keeping the process alive. Returns a function that cancels it. */
 export function repeat(everyMs: Millis, action: () => void): () => void {
-  const timer = setInterval(action, everyMs);
+  const timer = setInterval(action, everyMs).unref();
   return () => clearInterval(timer);
 }
 

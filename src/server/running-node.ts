@@ -19,6 +19,7 @@ import type { Healer } from "../store/healing/healer.ts";
 import { decodeHello, encodeHello, isJoiningHello } from "../transport/handshake.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { OutboxFlusher } from "../transport/outbox.ts";
+import type { AdmittedConnection } from "../transport/sockets.ts";
 import type { RunningNode } from "./api.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
 import type { ContextKeys } from "./auth/context-keys.ts";
@@ -66,7 +67,8 @@ export interface NodeServerDeps {
   readonly engine: Engine;
   /** Runs the store. */
   readonly healer: Healer;
-  readonly listener: MainListener;
+  /** Undefined for a node of `open` without a TCP port. */
+  readonly listener: MainListener | undefined;
   /** All listeners, including `listener`. */
   readonly listeners: Listeners;
   readonly redisUrl: string | undefined;
@@ -82,6 +84,7 @@ export interface NodeServerDeps {
   readonly log: Log;
   readonly events: RecentEvents;
   readonly clock: NodeClock;
+  readonly isInMemory: boolean;
 }
 
 /** How long shutdown waits for requests in flight. */
@@ -119,14 +122,16 @@ export class NodeServer implements RunningNode {
   static async start(deps: NodeServerDeps): Promise<NodeServer> {
     const { engine, membership, log, settings } = deps;
     const { vectorEntriesMax } = settings;
-    const checkpoints =
+    const checkpoints = (): string =>
       settings.checkpoints ?? settings.backups ?? defaultCheckpointsDirectory(settings.data);
     await deps.healer.open({
       engine,
       newActor,
       partitions: membership.ring.owners.length,
       ...(vectorEntriesMax === undefined ? {} : { vectorEntriesMax }),
-      checkpoint: createCheckpointer(engine, checkpoints, membership.identity.id),
+      ...(deps.isInMemory
+        ? { clock: { now: deps.clock.wall, elapsed: () => performance.now() } }
+        : { checkpoint: createCheckpointer(engine, checkpoints(), membership.identity.id) }),
       scrub: settings,
       onDataRemoved: (partition) => server.#driver.onDamage(partition),
       refillState: (partition) => server.#core.refillState(partition),
@@ -270,6 +275,7 @@ export class NodeServer implements RunningNode {
       monitor: this.#activity,
       scriptCache: deps.scriptCache,
       redisUrl: deps.redisUrl,
+      wallTime: deps.isInMemory ? clock.wall : undefined,
     });
     this.#core = core;
     this.#driver = new Driver({
@@ -346,6 +352,10 @@ export class NodeServer implements RunningNode {
     return connect(this.address, { ...(tls && { tls: { ca: tls.ca } }), ...options }) as Promise<C>;
   }
 
+  admitLocalClient(): AdmittedConnection {
+    return this.#clients.admitLocal();
+  }
+
   reload(): void {
     this.#deps.auth.files.reloadChanged();
   }
@@ -379,7 +389,7 @@ export class NodeServer implements RunningNode {
     this.#health.start();
     this.#driver.onAddresses(this.#peers.confirmedAddresses());
     this.#discovery.start(this.#deps.membership.reports ?? []);
-    listener.setAdmit((incoming) => this.#admit(incoming));
+    listener?.setAdmit((incoming) => this.#admit(incoming));
     const certificateRecorder = new CertificateRecorder({
       self: this.id,
       log,

@@ -1,31 +1,41 @@
 /** Node startup: validates settings, opens the engine and listener, and establishes membership. */
 
-import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
+import {
+  type WithFileUrls,
+  withAbsolutePaths,
+} from "../../native-free-engine/base/absolute-path.ts";
 import { syncTimesOf } from "../../native-free-engine/online-repair.ts";
 import { retryFileCall } from "../busy-files.ts";
 import type { ClusterError } from "../errors.ts";
-import { pathSettings } from "../node-settings.ts";
+import { type PathSetting, pathSettings } from "../node-settings.ts";
 import { Healer } from "../store/healing/healer.ts";
 import { type Address, formatAddress, isWildcard, parseAddress } from "../transport/address.ts";
+import { findDatabaseDirectory } from "../volumes.ts";
 import type { RunningNode } from "./api.ts";
 import { Authenticator } from "./auth/authenticator.ts";
 import { NodeClock } from "./clock.ts";
-import { checkConfig, listenDefault, type NodeConfig, type Settings } from "./config/config.ts";
-import { apiRoutes } from "./http/api-routes.ts";
-import { consoleRoutes } from "./http/console-routes.ts";
-import { monitoringRoutes } from "./http/monitoring-routes.ts";
-import { openApiRoute } from "./http/openapi.ts";
-import { Router } from "./http/router.ts";
-import { listen } from "./listener/listener.ts";
+import {
+  checkConfig,
+  invalidConfig,
+  listenDefault,
+  type NodeConfig,
+  type Settings,
+} from "./config/config.ts";
 import { Listeners } from "./listener/listeners.ts";
 import { openLog } from "./logging/log.ts";
 import { RecentEvents } from "./logging/recent-events.ts";
+import { listenOnMainPort } from "./main-port.ts";
 import { bootstrapWithSeeds } from "./membership/bootstrap.ts";
 import { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import type { Identity } from "./membership/identity.ts";
 import { readInitialMembers } from "./membership/initial-members.ts";
 import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
-import { createCluster, joinAsNewNode, resumeMembership } from "./membership/startup.ts";
+import {
+  createCluster,
+  joinAsNewNode,
+  type Membership,
+  resumeMembership,
+} from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
 import { SyncMonitor } from "./metrics/sync-monitor.ts";
 import { listenForRedis } from "./redis/listener.ts";
@@ -42,9 +52,33 @@ export type { NodeConfig } from "./config/config.ts";
  * Creates, joins or resumes a cluster, and resolves once the node accepts connections. On failure,
  * closes everything it opened and rejects with a ClusterError.
  */
-export async function startNode(config: NodeConfig): Promise<RunningNode> {
-  const settings = await checkConfig(withAbsolutePaths(config, pathSettings));
-  const clock = new NodeClock();
+export function startNode(config: NodeConfig): Promise<RunningNode> {
+  return start(config, undefined);
+}
+
+/** Where the node of `open` keeps its data. */
+type LocalStorage =
+  | { readonly kind: "directory"; readonly wallTime?: undefined }
+  | { readonly kind: "memory"; readonly wallTime: () => number };
+
+/** Starts the node of `open`. It is its cluster's only member, and needs no TCP port. */
+export async function startLocalNode(
+  config: WithFileUrls<NodeConfig, PathSetting>,
+  storage: LocalStorage,
+): Promise<NodeServer> {
+  if (config.join?.length)
+    throw invalidConfig(["open does not join a cluster; pass the cluster's URL as the location"]);
+  return start(config, storage);
+}
+
+async function start(
+  config: WithFileUrls<NodeConfig, PathSetting>,
+  local: LocalStorage | undefined,
+): Promise<NodeServer> {
+  const resolved = withAbsolutePaths<NodeConfig>(config, pathSettings);
+  const settings = await checkConfig(resolved);
+  const isInMemory = local?.kind === "memory";
+  const clock = new NodeClock(local?.wallTime);
   const events = new RecentEvents(clock);
   const log = events.wrap(await openLog(settings.logLevel));
   const openResources: { close(): Promise<void> }[] = [];
@@ -52,34 +86,24 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const auth = await retryFileCall(() => new Authenticator(settings, { log, now: clock.wall }));
     openResources.push({ close: async () => auth.files.close() });
     const healer = new Healer(log);
-    const engine = await openNodeEngine(settings, healer);
+    const engine = await openNodeEngine(settings, healer, local?.kind);
     openResources.push(engine);
     const identity = await readIdentity(engine, settings.data);
     const bindAddress = addressToListenOn(settings, identity);
     const advertisedName = (parseAddress(settings.advertise ?? "") ?? bindAddress).host;
-    const requests = new RequestService(log);
+    const requests = new RequestService(log, local?.wallTime);
     openResources.push({ close: async () => requests.close() });
     const monitor = new NodeMonitor({
       engine,
       syncs: new SyncMonitor(syncTimesOf(engine), log),
       certificateExpiry: () => auth.files.certificateExpiry,
     });
-    const stats = monitor.addProtocol("http", (): number => listener.httpConnectionCount());
-    const { insecure } = settings;
-    const router = new Router({ auth, requests, stats, insecure, advertisedName });
-    router.add([...apiRoutes(), openApiRoute(router.routes)]);
-    router.add([...consoleRoutes(), ...monitoringRoutes(monitor)]);
     const listeners = new Listeners(settings, auth, log);
     openResources.push(listeners);
+    const hasPort = local === undefined || settings.listen !== undefined;
     // Listen before joining, because members connect as soon as they learn of this node.
-    const listener = await listeners.start(bindAddress, (options) =>
-      listen({
-        ...options,
-        idleTimeoutMs: settings.httpIdleTimeoutMs,
-        onRequest: (request, response, connection) =>
-          void router.serve(request, response, connection),
-      }),
-    );
+    const httpDeps = { settings, auth, requests, monitor, listeners, advertisedName };
+    const listener = hasPort ? await listenOnMainPort(bindAddress, httpDeps) : undefined;
     const scripts = new ScriptThreads(log);
     openResources.push(scripts);
     const scriptCache = new ScriptCache();
@@ -97,15 +121,24 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const redis =
       redisAddress &&
       (await listeners.start(redisAddress, (options) => listenForRedis(options, redisDeps)));
-    const { port } = listener.address;
+    const { port } = listener?.address ?? bindAddress;
     const address = settings.advertise ?? formatAddress({ host: bindAddress.host, port });
-    const deps = { engine, settings, address, log, auth, listener, now: clock.wall };
-    const contactSeeds =
-      settings.bootstrapExpect === undefined ? joinAsNewNode : bootstrapWithSeeds;
-    const initialize = settings.join.length === 0 ? createCluster : contactSeeds;
-    const membership =
-      identity === undefined ? await initialize(deps) : await resumeMembership(deps, identity);
-    if (identity !== undefined) warnAboutIgnoredSettings(config, membership, log);
+    const deps = {
+      engine,
+      settings,
+      address,
+      log,
+      auth,
+      local: local && { hasPort },
+      now: clock.wall,
+    };
+    const initialize = (): Promise<Membership> => {
+      if (listener === undefined || settings.join.length === 0) return createCluster(deps);
+      if (settings.bootstrapExpect === undefined) return joinAsNewNode(deps);
+      return bootstrapWithSeeds({ ...deps, listener });
+    };
+    const membership = await (identity ? resumeMembership(deps, identity) : initialize());
+    if (identity !== undefined) warnAboutIgnoredSettings(resolved, membership, log);
     const node = await NodeServer.start({
       engine,
       healer,
@@ -124,7 +157,12 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       log,
       events,
       clock,
+      isInMemory,
     });
+    if (!isInMemory)
+      await listeners.startLocal(findDatabaseDirectory(settings.data), () =>
+        node.admitLocalClient(),
+      );
     await node.waitForPeerContact();
     return node;
   } catch (error) {

@@ -61,6 +61,15 @@ export async function storeSupports(
   return format.kind === "store" && format.version >= storeVersionOfFeature[feature];
 }
 
+export function engineDirectoryError(): ClusterError {
+  return new ClusterError(
+    "DATA_DIR_INVALID",
+    "the directory contains an embedded database, not node data; use openEngine, or use another " +
+      'directory and copy the data with "kvctl --db OLD export > data.ndjson" and, once that ' +
+      'directory has been opened, "kvctl --db NEW import data.ndjson --bucket main"',
+  );
+}
+
 /** Raises the engine format, unless the database belongs to a node that may still roll back. */
 export async function raiseEngineFormatIfAllowed(engine: Engine): Promise<void> {
   const format = await detectStoreFormat(engine);
@@ -83,11 +92,7 @@ export async function ensureStoreFormat(engine: Engine): Promise<void> {
   else if (format.kind === "empty") {
     await engine.put(storeFormatKey, `${storeFormatMagic} ${versionMin}`, { sync: true });
   } else if (format.kind === "other") {
-    throw new ClusterError(
-      "DATA_DIR_INVALID",
-      "the directory contains an embedded database, not node data; use another directory, and " +
-        'copy the data with "kvctl export" and "kvctl import"',
-    );
+    throw engineDirectoryError();
   } else throw unsupportedVersionError(format.version);
 }
 

@@ -86,6 +86,8 @@ export interface DialOptions extends SocketEvents {
   readonly headers: Headers;
   /** TLS settings for the connection. Default: plaintext. */
   readonly tls?: DialTls | undefined;
+  /** A connected Unix socket or named pipe. `address` then serves only for messages. */
+  readonly localStream?: Duplex | undefined;
   /** Called when the connection opens, with the headers of the upgrade response. */
   onOpen(headers: Readonly<Record<string, unknown>>): void;
 }
@@ -121,13 +123,14 @@ function receiveLimits({ protocol, version }: Subprotocol): Record<string, numbe
 }
 
 export function dial(options: DialOptions): Socket {
-  const { address, protocol, headers, tls, versionMin = 1 } = options;
+  const { address, protocol, headers, tls, localStream, versionMin = 1 } = options;
   const offered = subprotocols
     .filter((one) => one.protocol === protocol && one.version >= versionMin)
     .map(({ name }) => name);
   const scheme = tls === undefined ? "ws" : "wss";
-  const socket = new WebSocket(`${scheme}://${address}/`, offered, {
+  const socket = new WebSocket(`${scheme}://${localStream ? "localhost" : address}/`, offered, {
     headers,
+    ...(localStream && { createConnection: () => localStream as IncomingMessage["socket"] }),
     ...(tls === undefined ? {} : { ...tls, minVersion: "TLSv1.3", rejectUnauthorized: true }),
     // Accept an intermediate CA in `ca` without its root, which may have issued other CAs.
     ...(tls?.ca === undefined ? {} : { allowPartialTrustChain: true }),
@@ -143,7 +146,13 @@ export function dial(options: DialOptions): Socket {
   let upgradeResponse: IncomingMessage | undefined;
   const classifyError = (error: Error): DialFailure =>
     upgradeResponse ? genericFailure(error) : classifyDialError(error, tls !== undefined);
-  const connection = new WebSocketConnection(socket, address, options, classifyError);
+  const connection = new WebSocketConnection(
+    socket,
+    address,
+    options,
+    !!localStream,
+    classifyError,
+  );
   socket.on("upgrade", (response) => {
     upgradeResponse = response;
   });
@@ -161,6 +170,8 @@ export function dial(options: DialOptions): Socket {
 export interface AdmittedConnection {
   /** Headers to add to the WebSocket upgrade response. */
   readonly headers: Headers;
+  /** True on a Unix socket or a named pipe. */
+  readonly isLocal?: boolean;
   /** Called when the upgrade completes. Returns the callbacks for the new socket. */
   attach(socket: Socket): SocketEvents;
 }
@@ -193,13 +204,14 @@ export class UpgradeHandler {
     const remote = `${address}:${remotePort}`;
     this.#server.handleUpgrade(request, socket, head, (opened) => {
       let events: SocketEvents | undefined;
-      const connection = new WebSocketConnection(opened, remote, {
+      const forwarded: SocketEvents = {
         onMessage: (bytes) => events?.onMessage(bytes),
         onClose: (reason, code) => {
           this.#openConnections.delete(connection);
           events?.onClose(reason, code);
         },
-      });
+      };
+      const connection = new WebSocketConnection(opened, remote, forwarded, !!admitted.isLocal);
       this.#openConnections.add(connection);
       acknowledgeReads(opened, socket);
       events = admitted.attach(connection);
@@ -239,6 +251,8 @@ type NodeStream = IncomingMessage["socket"] & {
 class WebSocketConnection implements Socket {
   readonly #socket: Ws.WebSocket;
   readonly #events: SocketEvents;
+  /** The OS closes a local connection if its other end dies. Silence only means that it is paused. */
+  readonly #isLocal: boolean;
   #isCloseReported = false;
   #isClosing = false;
   #receivedFrameCount = 0;
@@ -250,10 +264,12 @@ class WebSocketConnection implements Socket {
     socket: Ws.WebSocket,
     remote: string,
     events: SocketEvents,
+    isLocal: boolean,
     classifyError = genericFailure,
   ) {
     this.#socket = socket;
     this.#events = events;
+    this.#isLocal = isLocal;
     let failure: DialFailure | undefined;
     socket.on("message", (bytes: Buffer, isBinary: boolean) => {
       this.#receivedFrameCount += 1;
@@ -319,12 +335,14 @@ class WebSocketConnection implements Socket {
   }
 
   ping(): void {
-    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.ping();
+    if (this.#isLocal) this.#receivedFrameCount += 1;
+    else if (this.#socket.readyState === WebSocket.OPEN) this.#socket.ping();
   }
 
   probe(): boolean {
     const { readyState } = this.#socket;
     if (readyState !== WebSocket.OPEN) return readyState === WebSocket.CONNECTING;
+    if (this.#isLocal) return true;
     // On a slow link a pong queues behind large messages, so bytes that move either way count too.
     const { sendProgress, receiveProgress } = this;
     const received =

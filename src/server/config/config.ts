@@ -227,14 +227,22 @@ function override(lower: RawConfig, higher: RawConfig): RawConfig {
   return { ...("checkpoints" in higher || "backups" in higher ? others : lower), ...higher };
 }
 
-/** Validates settings and applies defaults. Throws CONFIG_INVALID or INSECURE_BIND. */
-export async function checkConfig(input: unknown): Promise<Settings> {
+/** Built once, because a test suite can open hundreds of databases. */
+let configSchema: ReturnType<typeof buildSchema> | undefined;
+
+async function buildSchema() {
   const { z } = await import("zod");
   const fields = settingEntries.map(([name, { schema, isRequired, default: value }]) => {
     if (value !== undefined) return [name, schema(z).default(value)];
     return [name, isRequired ? schema(z) : schema(z).optional()];
   });
-  const parsed = z.strictObject(Object.fromEntries(fields)).safeParse(input);
+  return z.strictObject(Object.fromEntries(fields));
+}
+
+/** Validates settings and applies defaults. Throws CONFIG_INVALID or INSECURE_BIND. */
+export async function checkConfig(input: unknown): Promise<Settings> {
+  configSchema ??= buildSchema();
+  const parsed = (await configSchema).safeParse(input);
   if (!parsed.success) throw invalidConfig(describeIssues(parsed.error.issues, input));
   const { bootstrapExpect, joinMsMax } = input as NodeConfig;
   if (bootstrapExpect !== undefined)

@@ -18,7 +18,11 @@ import { protocolSupports } from "../../core/ring/features.ts";
 import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
-import { type Headers, shutdownCloseText } from "../../transport/sockets.ts";
+import {
+  type AdmittedConnection,
+  type Headers,
+  shutdownCloseText,
+} from "../../transport/sockets.ts";
 import type { Authenticator, ClientGrant } from "../auth/authenticator.ts";
 import { type Caller, callerOf, type Principal } from "../auth/authorization.ts";
 import { bearerToken } from "../listener/http-connections.ts";
@@ -77,6 +81,11 @@ export class Clients {
     return this.#accept(incoming, result, {});
   }
 
+  /** Accepts a client in this process, or one that has proved that it can read the data directory. */
+  admitLocal(): AdmittedConnection {
+    return this.#accept({ remote: "local" }, { principal: localPrincipal }, {});
+  }
+
   /** Accepts a joining node as a restricted client. Adds `headers` to the handshake response. */
   admitJoiningNode(
     incoming: IncomingConnection,
@@ -107,7 +116,11 @@ export class Clients {
     }
   }
 
-  #accept({ remote }: IncomingConnection, grant: ClientGrant, headers: Headers): Admission {
+  #accept(
+    { remote }: Pick<IncomingConnection, "remote">,
+    grant: ClientGrant,
+    headers: Headers,
+  ): Admission & AdmittedConnection {
     const { flusher, keepAlive, limits, requests } = this.#deps;
     const caller = callerOf(grant.principal, remote);
     const writeAges = requests.newWriteAgeEstimator();
@@ -306,6 +319,7 @@ class WebSocketRequest implements ClientRequest {
   }
 }
 
+const localPrincipal: Principal = { name: "a local opener", role: "admin", scopes: undefined };
 const joiningNodePrincipal: Principal = { name: "node", role: "newcomer", scopes: undefined };
 
 /** A released client does not say whether a read belongs to a session. */

@@ -155,7 +155,7 @@ function admitUpgrade(
 }
 
 /** Selects the newest subprotocol that both sides support. */
-function negotiateSubprotocol(request: IncomingMessage): Subprotocol | Refusal {
+export function negotiateSubprotocol(request: IncomingMessage): Subprotocol | Refusal {
   if (request.headers.origin !== undefined) {
     const message = "requests with an Origin header (from web pages) are not allowed";
     return { status: 403, code: "ORIGIN_REFUSED", message };

@@ -1,7 +1,9 @@
 /** Starts, drains and closes a node's listeners, and applies the bind policy to each. */
 
 import { openFileLimit } from "../../../native-free-engine/base/open-file-limit.ts";
+import { messageOf } from "../../errors.ts";
 import { type Address, formatAddress } from "../../transport/address.ts";
+import type { AdmittedConnection } from "../../transport/sockets.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { NodeTls } from "../auth/credential-files.ts";
 import {
@@ -12,6 +14,7 @@ import {
 import { type Log, throttleLog } from "../logging/log.ts";
 import { descriptorBudget } from "../resource-limits.ts";
 import { ConnectionLimit } from "./connection-limit.ts";
+import { LocalListener } from "./local-listener.ts";
 import type { PortOptions } from "./port.ts";
 
 export interface Listener {
@@ -26,7 +29,7 @@ export interface Listener {
 }
 
 export class Listeners {
-  readonly #started: Listener[] = [];
+  readonly #started: Pick<Listener, "drain" | "close">[] = [];
   readonly #security: SecuritySettings;
   readonly #auth: Authenticator;
   readonly #log: Log;
@@ -62,6 +65,18 @@ export class Listeners {
     const lacking = missingSecurityFlags(formatAddress(listener.address), this.#security);
     if (lacking.length > 0) this.#log.warn("node.insecure", { lacking });
     return listener;
+  }
+
+  /** Lets the other openers of `directory` connect. A node without that socket still serves. */
+  async startLocal(directory: string, admit: () => AdmittedConnection): Promise<void> {
+    const listener = new LocalListener(directory, admit);
+    this.#started.push(listener);
+    try {
+      await listener.listen();
+    } catch (error) {
+      listener.drain();
+      this.#log.warn("node.not-shared", { why: messageOf(error) });
+    }
   }
 
   drain(): void {

@@ -42,6 +42,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "node.hint-kept": "stored a hint for an unreachable owner",
   "node.insecure": "listening on a non-loopback address with TLS or authentication missing",
   "node.moves-stuck": 'partition moves are not progressing; check "kvctl transfers"',
+  "node.not-shared": "other processes cannot open the data directory while this node runs",
   "node.recovering": "a node works again, and leads again after its hold-down",
   "node.rival":
     "stopping: this node created a new cluster, but another cluster lists it as a member",

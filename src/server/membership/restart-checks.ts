@@ -58,6 +58,15 @@ export async function checkRestart(
   }
 }
 
+/** A member that starts and stops with an application would leave its cluster short of a replica. */
+export function checkOnlyMember({ settings }: RestartDeps, ring: RingState): void {
+  const addresses = ring.members.flatMap(({ state, address }) => (state === "left" ? [] : address));
+  if (addresses.length < 2) return;
+  const problem = `${settings.data} belongs to a cluster of ${addresses.length} nodes`;
+  const remedy = `start it with "kvctl serve --data", and open everwrite://${addresses.join(",")}`;
+  throw new ClusterError("DATA_DIR_INVALID", `${problem}; ${remedy}`);
+}
+
 /** Returns the report of the node at `target`, or undefined if no member answers there. */
 async function checkTarget(
   { settings, address, auth }: RestartDeps,

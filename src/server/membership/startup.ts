@@ -30,7 +30,7 @@ import {
 } from "./identity.ts";
 import { initialMemberWrites } from "./initial-members.ts";
 import { type FixedRingSettings, type JoinOptions, type JoinResult, joinCluster } from "./join.ts";
-import { checkRestart } from "./restart-checks.ts";
+import { checkOnlyMember, checkRestart } from "./restart-checks.ts";
 import type { RingReport } from "./ring-report.ts";
 
 export interface Membership {
@@ -51,6 +51,8 @@ export interface StartupDeps {
   readonly address: string;
   readonly log: Log;
   readonly auth: OutboundAuth;
+  /** Set for a node of `open`, which must be its cluster's only member. */
+  readonly local?: { readonly hasPort: boolean } | undefined;
   now(): number;
 }
 
@@ -120,7 +122,9 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
     throw new ClusterError("IDENTITY_MISMATCH", message);
   }
   checkFixedSettings(settings, { n: ring.n, partitions: ring.owners.length });
-  const reports = await checkRestart(deps, saved, ring);
+  if (deps.local !== undefined) checkOnlyMember(deps, ring);
+  // Without a port, the node's address may belong to any program.
+  const reports = deps.local?.hasPort === false ? [] : await checkRestart(deps, saved, ring);
   if (address !== saved.address)
     deps.log.info("node.address-changed", { id, from: saved.address, to: address });
   const identity = { ...saved, address, started: nextStartTime(saved.started, now()) };

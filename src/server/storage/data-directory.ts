@@ -6,11 +6,15 @@ import {
   type EngineOptions,
   isEngineError,
 } from "../../../native-free-engine/index.ts";
-import { openLocalEngine } from "../../../native-free-engine/online-repair.ts";
-import { type ClusterCode, ClusterError } from "../../errors.ts";
+import { openLocalEngine, openVolatileEngine } from "../../../native-free-engine/online-repair.ts";
+import { type ClusterCode, ClusterError, isClusterError } from "../../errors.ts";
 import type { Healer } from "../../store/healing/healer.ts";
 import { metaKey } from "../../store/keyspace.ts";
-import { ensureStoreFormat } from "../../store/store-format.ts";
+import {
+  detectStoreFormat,
+  engineDirectoryError,
+  ensureStoreFormat,
+} from "../../store/store-format.ts";
 import type { Settings } from "../config/config.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import { cacheBudget, descriptorBudget } from "../resource-limits.ts";
@@ -44,20 +48,22 @@ export const nodeTuning = {
   opensLazily: true,
 };
 
-export async function openNodeEngine(settings: Settings, healer?: Healer): Promise<Engine> {
+/** With `local`, the node is a guest in an application, and has the engine's default cache. */
+export async function openNodeEngine(
+  settings: Settings,
+  healer?: Healer,
+  local?: "directory" | "memory",
+): Promise<Engine> {
   const openFilesMax = openFileLimit();
   if (openFilesMax < openFilesMin) {
     const remedy = `raise it to at least ${openFilesMin} with "ulimit -n ${openFilesMin}"`;
     const message = `the open-file limit is ${openFilesMax}; ${remedy}`;
     throw new ClusterError("RESOURCE_EXHAUSTED", message);
   }
-  const directory = prepareDirectory(settings.data);
-  if (hasUnfinishedRestore(directory)) {
-    const message = `a restore into ${settings.data} has not finished; run "kvctl restore" again`;
-    throw new ClusterError("DATA_DIR_INVALID", message);
-  }
+  const directory = local === "memory" ? settings.data : await prepareData(settings.data);
   const { memtableBytes, durability } = settings;
-  const cache = cacheBudget(settings.cacheBytes);
+  const cache =
+    local && settings.cacheBytes === undefined ? undefined : cacheBudget(settings.cacheBytes);
   try {
     const options: EngineOptions = {
       durability,
@@ -66,10 +72,11 @@ export async function openNodeEngine(settings: Settings, healer?: Healer): Promi
       formatVersion: 1,
       maxOpenFiles: descriptorBudget(openFilesMax).engineFiles,
       ...(memtableBytes === undefined ? {} : { memtableBytes }),
-      cacheBytes: cache.bytes,
+      ...(cache && { cacheBytes: cache.bytes }),
     };
-    const tuning = { ...nodeTuning, cachePolicy: cache.policy };
-    const engine = await openLocalEngine(directory, options, healer?.repair, tuning);
+    const tuning = { ...nodeTuning, ...(cache && { cachePolicy: cache.policy }) };
+    const openEngine = local === "memory" ? openVolatileEngine : openLocalEngine;
+    const engine = await openEngine(directory, options, healer?.repair, tuning);
     await healer?.recover(engine).catch(async (error: unknown) => {
       await engine.close();
       throw error;
@@ -80,6 +87,27 @@ export async function openNodeEngine(settings: Settings, healer?: Healer): Promi
     const code = clusterCodeByEngineCode[error.code] ?? "INTERNAL";
     throw new ClusterError(code, error.message, { cause: error });
   }
+}
+
+/** Returns the directory for the database. */
+async function prepareData(data: string): Promise<string> {
+  let directory: string;
+  try {
+    directory = prepareDirectory(data);
+  } catch (error) {
+    // An engine's directory is seldom private, but a chmod would not help.
+    if (isClusterError(error, "INSECURE_PERMISSIONS")) await refuseEngineDirectory(data);
+    throw error;
+  }
+  if (!hasUnfinishedRestore(directory)) return directory;
+  const message = `a restore into ${data} has not finished; run "kvctl restore" again`;
+  throw new ClusterError("DATA_DIR_INVALID", message);
+}
+
+async function refuseEngineDirectory(data: string): Promise<void> {
+  const engine = await openLocalEngine(data, { readOnly: true }).catch(() => undefined);
+  const format = await (engine && detectStoreFormat(engine).finally(() => engine.close()));
+  if (format?.kind === "other") throw engineDirectoryError();
 }
 
 /**

@@ -1,0 +1,103 @@
+/**
+ * Serves the other openers of a node's data directory on a Unix socket or a named pipe. They have the
+ * admin role, because they can read the directory. It never keeps the process alive.
+ */
+import { once } from "node:events";
+import { createServer, type IncomingMessage, type Server } from "node:http";
+import type { Socket } from "node:net";
+import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
+import {
+  type HolderRecord,
+  newHolderRecord,
+  removeHolderFiles,
+  type SocketPath,
+  socketCandidates,
+  socketPathOf,
+  verifyOpener,
+  writeHolderRecord,
+} from "../../transport/holder.ts";
+import { sendRefusal } from "../../transport/refusal.ts";
+import { type AdmittedConnection, subprotocols, UpgradeHandler } from "../../transport/sockets.ts";
+import { negotiateSubprotocol } from "./listener.ts";
+
+/** An opener that writes to a closed socket loses the replies that it has not read. */
+const closeWaitMsMax = 2_000;
+const closePollMs = 2;
+
+export class LocalListener {
+  readonly #directory: string;
+  readonly #admit: () => AdmittedConnection;
+  readonly #server: Server = createServer((_, response) => response.writeHead(404).end()).unref();
+  readonly #handlers = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
+  readonly #sockets = new Set<Socket>();
+  #listening: { readonly record: HolderRecord; readonly socket: SocketPath } | undefined;
+
+  constructor(directory: string, admit: () => AdmittedConnection) {
+    this.#directory = directory;
+    this.#admit = admit;
+    // A failed `accept` affects only that opener, which retries.
+    this.#server.on("error", () => {});
+    this.#server.on("connection", (socket: Socket) => socket.unref());
+    this.#server.on("upgrade", (request, socket, head) =>
+      this.#upgrade(request, socket as Socket, head),
+    );
+  }
+
+  /** Call with the directory's lock. */
+  async listen(): Promise<void> {
+    removeHolderFiles(this.#directory);
+    let failure: unknown;
+    for (const name of socketCandidates()) {
+      let socket: SocketPath | undefined;
+      try {
+        socket = socketPathOf(this.#directory, name);
+        // Without `exclusive`, the primary of a node:cluster worker would own the socket.
+        await once(this.#server.listen({ path: socket.path, exclusive: true }), "listening");
+      } catch (error) {
+        socket?.release();
+        failure ??= error;
+        continue;
+      }
+      this.#listening = { record: newHolderRecord(name), socket };
+      writeHolderRecord(this.#directory, this.#listening.record);
+      return;
+    }
+    throw failure;
+  }
+
+  /** Call before the directory's lock is released, because the next holder uses the same names. */
+  drain(): void {
+    if (this.#listening === undefined) return;
+    this.#server.close();
+    this.#listening.socket.release();
+    this.#listening = undefined;
+    try {
+      removeHolderFiles(this.#directory);
+    } catch {
+      // The next holder removes them.
+    }
+  }
+
+  async close(): Promise<void> {
+    this.drain();
+    this.#server.closeAllConnections();
+    const deadline = performance.now() + closeWaitMsMax;
+    while (this.#sockets.size > 0 && performance.now() < deadline) await sleep(closePollMs);
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  #upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
+    socket.on("error", () => socket.destroy());
+    const subprotocol = negotiateSubprotocol(request);
+    const headers = this.#listening && verifyOpener(this.#listening.record, request.headers);
+    if ("code" in subprotocol) sendRefusal(socket, subprotocol);
+    else if (headers === undefined || subprotocol.protocol !== "client") {
+      const message = "the caller lacks the current secret of the data directory";
+      sendRefusal(socket, { status: 403, code: "AUTH_FAILED", message });
+    } else {
+      this.#sockets.add(socket.on("close", () => this.#sockets.delete(socket)));
+      const admitted = { ...this.#admit(), headers, isLocal: true };
+      this.#handlers.get(subprotocol)?.accept(request, socket, head, admitted);
+    }
+  }
+}

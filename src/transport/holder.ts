@@ -1,0 +1,111 @@
+/**
+ * How the holder of a data directory and its other openers find and authenticate each other. The
+ * holder writes a record with its socket and a new secret into the directory. A named pipe has no
+ * permissions, and its name is free after a kill, so both sides prove that they have read the secret.
+ */
+import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
+import fs from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, isAbsolute, join } from "node:path";
+import type { Headers } from "./sockets.ts";
+
+export interface HolderRecord {
+  readonly pid: number;
+  /** A name in the directory, or an absolute path. */
+  readonly socket: string;
+  readonly secret: string;
+}
+
+/** A path for `listen` or `connect`. It is valid until `release`. */
+export interface SocketPath {
+  readonly path: string;
+  release(): void;
+}
+
+const recordName = "LOCK.holder";
+const socketName = "LOCK.socket";
+/** `sun_path` has 104 bytes on macOS and 108 on Linux, including the final zero. */
+const socketPathBytesMax = 103;
+const nonceHeader = "everwrite-nonce";
+const proofHeader = "everwrite-holder-proof";
+
+export function newHolderRecord(socket: string): HolderRecord {
+  return { pid: process.pid, socket, secret: randomBytes(32).toString("hex") };
+}
+
+/** Returns undefined unless a whole record is readable. */
+export function readHolderRecord(directory: string): HolderRecord | undefined {
+  try {
+    const { pid, socket, secret } = JSON.parse(
+      fs.readFileSync(join(directory, recordName), "utf8"),
+    );
+    const isValid =
+      Number.isInteger(pid) && typeof socket === "string" && typeof secret === "string";
+    return isValid ? { pid, socket, secret } : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Call only with the directory's lock. */
+export function writeHolderRecord(directory: string, record: HolderRecord): void {
+  fs.writeFileSync(join(directory, recordName), JSON.stringify(record), {
+    mode: 0o600,
+    flag: "wx",
+  });
+}
+
+/** Removes the files of this holder or of a killed one. Call only with the directory's lock. */
+export function removeHolderFiles(directory: string): void {
+  for (const name of [recordName, socketName]) fs.rmSync(join(directory, name), { force: true });
+}
+
+/**
+ * The sockets that a holder tries in turn. One in the directory also works between containers, but
+ * its path may be too long, and some file systems have no sockets.
+ */
+export function socketCandidates(): string[] {
+  const name = `everwrite-${randomBytes(12).toString("hex")}`;
+  if (process.platform === "win32") return [`\\\\.\\pipe\\${name}`];
+  return [socketName, join(tmpdir(), name), join("/tmp", name)];
+}
+
+/** Throws if the path is too long, because Node would truncate it. */
+export function socketPathOf(directory: string, socket: string): SocketPath {
+  const path = isAbsolute(socket) ? socket : join(directory, socket);
+  if (process.platform === "win32" || Buffer.byteLength(path) <= socketPathBytesMax)
+    return { path, release() {} };
+  if (process.platform !== "linux" || isAbsolute(socket))
+    throw new Error(`${path} is too long for a socket`);
+  const descriptor = fs.openSync(dirname(path), "r");
+  return { path: `/proc/self/fd/${descriptor}/${socket}`, release: () => fs.closeSync(descriptor) };
+}
+
+/** Returns an opener's handshake headers, and a check of the holder's response. */
+export function proveToHolder({ secret }: HolderRecord) {
+  const nonce = randomBytes(16).toString("hex");
+  return {
+    headers: { [nonceHeader]: nonce, [proofHeader]: proofOf(secret, "opener", nonce) },
+    verifyResponse: (headers: Readonly<Record<string, unknown>>): boolean =>
+      isSameProof(headers[proofHeader], proofOf(secret, "holder", nonce)),
+  };
+}
+
+/** Returns the holder's response headers, or undefined if the opener lacks the secret. */
+export function verifyOpener(
+  { secret }: HolderRecord,
+  headers: Readonly<Record<string, unknown>>,
+): Headers | undefined {
+  const nonce = String(headers[nonceHeader]);
+  if (!isSameProof(headers[proofHeader], proofOf(secret, "opener", nonce))) return undefined;
+  return { [proofHeader]: proofOf(secret, "holder", nonce) };
+}
+
+function proofOf(secret: string, side: "opener" | "holder", nonce: string): string {
+  return createHmac("sha256", secret).update(`${side} ${nonce}`).digest("hex");
+}
+
+function isSameProof(received: unknown, expected: string): boolean {
+  const bytes = Buffer.from(String(received));
+  return bytes.length === expected.length && timingSafeEqual(bytes, Buffer.from(expected));
+}
