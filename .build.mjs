@@ -40,6 +40,7 @@ const chunkPatterns = {
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
   client: /^src\/client\/client\.ts$/,
+  open: /^src\/open\/open\.ts$/,
   scripts: /^src\/server\/redis\/(lua|script-jobs)\.ts$/,
   node: /^src\/(?!server\/redis\/script-thread\.ts)/,
   bench: /^bench\/run\.ts$/,

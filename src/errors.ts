@@ -11,6 +11,7 @@ export interface ClusterErrorOptions {
   readonly cause?: unknown;
   readonly applied?: Applied;
   readonly index?: number | undefined;
+  readonly results?: ClusterError["results"];
 }
 
 /**
@@ -23,12 +24,20 @@ export class ClusterError extends Error {
   readonly applied: Applied;
   /** The position of the operation that made `atomic` fail. Absent from other errors. */
   declare readonly index?: number;
+  /** Each key's outcome, if `setMany` or `deleteMany` of a `Database` failed. Absent from other errors. */
+  declare readonly results?: readonly {
+    readonly key: string | Uint8Array;
+    readonly ok: boolean;
+    readonly version?: string | undefined;
+    readonly error?: Error & { readonly code: ClusterCode; readonly applied: Applied };
+  }[];
 
   constructor(code: ClusterCode, message: string, options: ClusterErrorOptions = {}) {
     super(message, "cause" in options ? { cause: options.cause } : undefined);
     this.code = code;
     this.applied = options.applied ?? clusterCodes[code].applied;
     if (options.index !== undefined) this.index = options.index;
+    if (options.results !== undefined) this.results = options.results;
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Package entry point: cluster node, cluster client and embedded engine. Each is loaded on first
+ * Package entry point: `open`, cluster node, cluster client and embedded engine. Each is loaded on first
  * use, so a client loads no engine or server code, and the engine loads no server or client.
  */
 
@@ -29,6 +29,8 @@ import type {
   ValueOf,
 } from "./client/api.ts";
 import { type PathSetting, pathSettings } from "./node-settings.ts";
+import type { Database, OpenOptions } from "./open/api.ts";
+import { locationOf } from "./open/location.ts";
 import type { NodeConfig } from "./server/config/config.ts";
 import type { RunningNode } from "./server/server.ts";
 import type { Restored, RestoreOptions } from "./server/storage/restore.ts";
@@ -79,15 +81,44 @@ export {
   isClusterError,
 } from "./errors.ts";
 export type {
+  Database,
   Engine,
   EngineOptions,
   NodeConfig,
+  OpenOptions,
   Restored,
   RestoreOptions,
   RunningNode,
   SalvageReport,
   VerifyReport,
 };
+
+export function open<
+  T = unknown,
+  E extends ValueEncoding = EncodingFor<T>,
+  F extends KeyEncoding = "utf8",
+>(
+  location: string | URL,
+  options: OpenOptions & EncodingOption<E> & Partial<KeyEncodingOption<F>>,
+): Promise<Database<ValueOf<T, E>, DecodedValue<F>>>;
+export function open<V = unknown>(
+  location: string | URL,
+  options: OpenOptions & KeyEncodingOption<"view">,
+): Promise<Database<V, Uint8Array>>;
+/**
+ * Opens a consistent bucket in a directory, in `":memory:"`, or in the cluster at a URL. Any number of
+ * processes may open one directory. Rejects with INVALID_ARGUMENT for any other location, and with
+ * DATA_DIR_INVALID for the directory of an engine or of a stopped member of a larger cluster.
+ */
+export function open<V = unknown>(
+  location: string | URL,
+  options?: OpenOptions,
+): Promise<Database<V>>;
+export async function open(location: string | URL, options?: OpenOptions): Promise<unknown> {
+  // The working directory may change during the import.
+  const resolved = locationOf(location);
+  return (await import("./open/open.ts")).open(resolved, options);
+}
 
 /**
  * Starts a node. With an empty data directory, the node joins the cluster given by `config.join`,

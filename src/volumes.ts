@@ -11,11 +11,18 @@ export const checkpointsDirectoryName = "checkpoints";
 
 const setgid = 0o2000;
 const groupWrite = 0o020;
+const worldAccess = 0o007;
 
 /** Returns the directory that holds the database files of the data directory `data`. */
 export function findDatabaseDirectory(data: string): string {
   const nested = join(data, privateDirectoryName);
   return existsSync(nested) ? nested : data;
+}
+
+/** False if the directory is missing or open to every user, which a node does not accept. */
+export function mayBeNodeDirectory(data: string): boolean {
+  const stats = statSync(findDatabaseDirectory(data), { throwIfNoEntry: false });
+  return stats !== undefined && (!hasUnixModes() || (stats.mode & worldAccess) === 0);
 }
 
 export function isVolumeRoot(directory: string): boolean {

@@ -91,6 +91,10 @@ export class CallDispatcher {
     this.#hedging = new Hedging(options.connections, options.hedge);
   }
 
+  get pendingCount(): number {
+    return this.#calls.length;
+  }
+
   /** True if one more call fits in half of the pending-call limit. Scans prefetch only if true. */
   get hasSpareCapacity(): boolean {
     return 2 * (this.#calls.length + 1) <= this.#callsMax;
@@ -351,7 +355,10 @@ export class CallDispatcher {
       const problem = "too many transactions of this client use the same key or have large values";
       return new ClusterError("OVERLOADED", `${problem}; retry later, or raise timeoutMs`);
     }
-    return callTimeoutError(call, connectFailure);
+    const error = callTimeoutError(call, connectFailure);
+    const holder = this.#connections.describeHolder?.();
+    if (holder === undefined) return error;
+    return new ClusterError(error.code, `${error.message}; ${holder}`, { applied: error.applied });
   }
 }
 

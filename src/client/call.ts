@@ -60,6 +60,8 @@ export interface ConnectionSource {
   isSuspect?(connection: NodeConnection): boolean;
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
+  /** Names the process that runs a shared directory's node. */
+  describeHolder?(): string | undefined;
 }
 
 export interface ConnectFailure {

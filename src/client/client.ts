@@ -6,7 +6,9 @@
 import {
   clearTimeout,
   performance,
+  setImmediate,
   setTimeout,
+  sleep,
 } from "../../native-free-engine/base/real-timers.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { dropBucket } from "../calls/drop-bucket.ts";
@@ -50,9 +52,10 @@ import {
 } from "./input.ts";
 import { requireFeature } from "./key-requests.ts";
 import { OutageRetries } from "./outage-retries.ts";
-import { ConnectionPool, type ConnectionPoolOptions } from "./pool.ts";
+import { ConnectionPool } from "./pool.ts";
 import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
+import type { LocalDatabase, Transport } from "./transport.ts";
 import type { UpdateDeps } from "./update.ts";
 import { UpdateQueue } from "./update-queue.ts";
 import { ClientWatches } from "./watch.ts";
@@ -80,12 +83,16 @@ export function connectWithOutageRetries(
   return openClient(endpoints, options, new OutageRetries(attemptMs));
 }
 
-/** The simulator passes `dial` to replace the WebSocket transport. */
+/** Resolves once the client has no request in flight, or after its timeout. */
+export function waitForCalls(client: Client): Promise<void> {
+  return ClusterClient.waitForCalls(client as unknown as ClusterClient);
+}
+
 export async function openClient(
   endpoints: Endpoint | readonly Endpoint[],
   rawOptions: ConnectOptions & EncodingOptions,
   outageRetries?: OutageRetries,
-  dial?: ConnectionPoolOptions["dial"],
+  transport?: Transport,
 ): Promise<Client> {
   const options = lenientOptions("connect", rawOptions);
   const encodings = checkedEncodings(options, { codec: viewCodec, keyEncoding: "view" });
@@ -94,7 +101,7 @@ export async function openClient(
     withUrlOptions(endpoints, options),
     encodings,
     outageRetries,
-    dial,
+    transport,
   );
   try {
     await client.ready(outageRetries !== undefined);
@@ -118,6 +125,7 @@ class ClusterClient
   readonly #calls: CallDispatcher;
   readonly #pool: ConnectionPool;
   readonly #deps: UpdateDeps;
+  readonly #local: LocalDatabase | undefined;
   readonly #changeListeners = new Set<() => void>();
 
   constructor(
@@ -125,14 +133,17 @@ class ClusterClient
     options: ConnectOptions,
     encodings: Encodings,
     outageRetries: OutageRetries | undefined,
-    dial: ConnectionPoolOptions["dial"],
+    transport: Transport | undefined,
   ) {
     const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
     const { callsMax, hedge, ...poolOptions } = resolveConnectOptions(options);
+    const local = transport?.local;
+    const prepare = () => local!.prepare().then(() => ({ headers: {}, tls: undefined }));
     const pool = new ConnectionPool({
       endpoints,
       ...poolOptions,
-      dial,
+      ...(local && { credentials: prepare }),
+      transport,
       onChange: () => {
         calls.dispatchWaiting();
         for (const listener of this.#changeListeners) listener();
@@ -146,12 +157,21 @@ class ClusterClient
       updateQueue: new UpdateQueue(),
       incrementer: new Incrementer(),
       watches: new ClientWatches(pool),
+      wallTime: local?.wallTime,
     };
     super("", deps, encodings);
     this.#encodings = encodings;
     this.#calls = calls;
     this.#pool = pool;
     this.#deps = deps;
+    this.#local = local;
+  }
+
+  static async waitForCalls(client: ClusterClient): Promise<void> {
+    const deadline = performance.now() + client.#deps.timeoutMs;
+    // A call of several requests sends its next one in a microtask.
+    await new Promise((resolve) => setImmediate(resolve));
+    while (client.#calls.pendingCount > 0 && performance.now() < deadline) await sleep(1);
   }
 
   /** Waits for the ring, and for up to `dcWaitMs` for a node in the requested data centre. */
@@ -267,6 +287,7 @@ class ClusterClient
     this.#deps.watches.close();
     this.#calls.close();
     this.#pool.close();
+    await this.#local?.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -277,7 +298,7 @@ class ClusterClient
     const { code = "NO_ENDPOINT", reason = "no node sent the ring" } =
       this.#pool.describeFailures() ?? {};
     const problem = code === "NO_ENDPOINT" ? "no node is reachable" : "connection rejected";
-    return new ClusterError(code, `${problem}: ${reason}`);
+    return new ClusterError(code, `${problem}: ${this.#pool.describeHolder() ?? reason}`);
   }
 }
 

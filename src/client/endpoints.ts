@@ -24,6 +24,11 @@ interface ParsedEndpoint {
   readonly token?: string | undefined;
 }
 
+/** Whether the text starts with a scheme that `connect` takes. */
+export function isClusterUrl(text: string): boolean {
+  return schemes.has(/^\s*(\w+):\/\//.exec(text)?.[1]?.toLowerCase() ?? "");
+}
+
 /** Returns the distinct `HOST:PORT` addresses of the endpoints. */
 export function parseEndpoints(input: Endpoints): readonly string[] {
   const addresses = parseAll(input).flatMap((endpoint) => endpoint.addresses);

@@ -32,6 +32,7 @@ import {
   pickPreferringLive,
   rankOwners,
 } from "./routing.ts";
+import type { Transport } from "./transport.ts";
 
 /** In clusters up to this size, the client connects to all members in advance, not on demand. */
 const preconnectMembersMax = 16;
@@ -73,8 +74,8 @@ export interface ConnectionPoolOptions {
   readonly credentials: CredentialSource;
   /** The preferred data centre. Undefined selects the nearest. */
   readonly dc: string | undefined;
-  /** Opens a socket. The simulator replaces the default, which opens a WebSocket. */
-  readonly dial?: typeof dial | undefined;
+  /** Default: WebSockets over TCP. */
+  readonly transport?: Transport | undefined;
   /** Called when the ring or a connection changes, so that waiting calls can proceed. */
   onChange(): void;
 }
@@ -223,6 +224,10 @@ export class ConnectionPool implements ConnectionSource {
     return best;
   }
 
+  describeHolder(): string | undefined {
+    return this.#options.transport?.local?.describeHolder();
+  }
+
   describeFailures(): ConnectFailure | undefined {
     const endpoints = [...this.#endpoints.values()];
     if (endpoints.some(({ connection }) => connection?.isUp)) return undefined;
@@ -315,6 +320,7 @@ export class ConnectionPool implements ConnectionSource {
 
   /** Connects to more members, local data centre first, up to `preconnectMembersMax` in total. */
   #dialMembers(): void {
+    if (this.#options.transport?.local !== undefined) return;
     let remaining = preconnectMembersMax;
     for (const endpoint of this.#endpoints.values()) if (isOpenOrOpening(endpoint)) remaining -= 1;
     const isRemote = ({ id }: Member): number => Number(!this.#dcSelector.isLocal(id));
@@ -362,7 +368,7 @@ export class ConnectionPool implements ConnectionSource {
   #connect(endpoint: EndpointState, { headers, tls }: Credentials): void {
     try {
       endpoint.connection = new Connection(endpoint.address, {
-        dial: this.#options.dial ?? dial,
+        dial: this.#options.transport?.dial ?? dial,
         headers,
         tls,
         keepAlive: this.#keepAlive,

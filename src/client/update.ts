@@ -30,6 +30,8 @@ export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
   readonly incrementer: Incrementer;
   readonly watches: ClientWatches;
+  /** The clock by which values expire. Default: the real one. */
+  readonly wallTime?: (() => number) | undefined;
 }
 
 /** Only the result of a delete has `existed`. */
@@ -221,7 +223,8 @@ export class KeyUpdate {
     const found = await this.#inClient.read();
     const expiresAt = found.values.length === 0 ? undefined : await this.#inClient.expiresAt(found);
     // The node's clock decides expiry. Report at least 1 ms even if the client's clock is ahead.
-    return expiresAt === undefined ? undefined : Math.max(1, expiresAt - dateNow());
+    const { wallTime = dateNow } = this.#deps;
+    return expiresAt === undefined ? undefined : Math.max(1, expiresAt - wallTime());
   }
 }
 

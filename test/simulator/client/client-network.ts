@@ -97,7 +97,9 @@ export class ClientNetwork {
   async open(options: ConnectOptions, nodes: readonly NodeId[]): Promise<Client> {
     const members = this.cluster.newestRing.members.filter(({ id }) => nodes.includes(id));
     const endpoints = members.map(({ address }) => address);
-    const client = await openClient(endpoints, options, undefined, (to) => this.#dial(to));
+    const client = await openClient(endpoints, options, undefined, {
+      dial: (to) => this.#dial(to),
+    });
     this.#openClients.push(client);
     return client;
   }

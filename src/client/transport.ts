@@ -1,0 +1,19 @@
+/** Replaces a client's TCP connections, for `open` and the simulator. */
+import type { dial } from "../transport/sockets.ts";
+
+export interface Transport {
+  readonly dial: typeof dial;
+  /** Set for a database that the client reaches through one node, whatever the ring lists. */
+  readonly local?: LocalDatabase;
+}
+
+export interface LocalDatabase {
+  /** Called before each connection attempt. Rejects with a `ClusterError`. */
+  prepare(): Promise<void>;
+  /** Names the other process that runs the node, for the message of a timeout. */
+  describeHolder(): string | undefined;
+  /** The wall clock by which values expire. Default: the real one. */
+  readonly wallTime?: () => number;
+  /** Called when the client has closed. */
+  close(): Promise<void>;
+}

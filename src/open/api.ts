@@ -1,0 +1,34 @@
+/** Public types of `open`. */
+import type { WithFileUrls } from "../../native-free-engine/base/absolute-path.ts";
+import type { KeyEncoding, ValueEncoding } from "../../native-free-engine/base/value-encoding.ts";
+import type { Bucket, Client, ConnectOptions } from "../client/api.ts";
+import type { PathSetting } from "../node-settings.ts";
+import type { NodeConfig } from "../server/config/config.ts";
+
+/** A directory or `":memory:"` ignores `routing`, `dc`, `token` and `tls`. */
+export interface OpenOptions extends ConnectOptions {
+  /** The consistent bucket to use. It is created if it is missing. Default: `main`. */
+  readonly bucket?: string | undefined;
+  /** Default: `json`. */
+  readonly valueEncoding?: ValueEncoding | undefined;
+  /** Default: `utf8`. */
+  readonly keyEncoding?: KeyEncoding | undefined;
+  /**
+   * Settings of the node, for as long as this opener runs it. Unused for a cluster. Without `listen`
+   * or `redis`, the node opens no TCP port.
+   */
+  readonly node?: WithFileUrls<Omit<NodeConfig, "data">, PathSetting> | undefined;
+}
+
+/**
+ * A consistent bucket at any location. Its calls are the client's, except that `setMany` and
+ * `deleteMany` reject if any key failed. The error's `results` then has each key's outcome.
+ */
+export interface Database<V = unknown, K = string>
+  extends Omit<Bucket<V, K>, "put" | "putMany" | "putSiblings" | "update" | "del">,
+    AsyncDisposable {
+  /** For other buckets and administration. It closes with the database. */
+  readonly client: Client<V, K>;
+  /** Waits for pending calls, then ends the watches. Later calls reject with CLOSED. Idempotent. */
+  close(): Promise<void>;
+}

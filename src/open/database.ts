@@ -1,0 +1,82 @@
+/** Implements `Database`: passes each call to a bucket, and lets `close` wait for the pending ones. */
+import type { Client, WriteResult } from "../client/api.ts";
+import { waitForCalls } from "../client/client.ts";
+import { ClusterError } from "../errors.ts";
+import type { Database } from "./api.ts";
+
+type Call = Exclude<keyof Database, "client" | "close" | "scan" | "keys" | "watch" | symbol>;
+type Method = (...args: unknown[]) => Promise<unknown>;
+
+export function databaseOf(client: Client, name: string): Database {
+  const bucket = client.bucket(name, { consistent: true });
+  let pendingCount = 0;
+  let onIdle: (() => void) | undefined;
+  let closing: Promise<void> | undefined;
+  const onSettled = (): void => {
+    if (--pendingCount === 0) onIdle?.();
+  };
+  const forward = (call: Call, finish?: (results: WriteResult[]) => WriteResult[]): Method => {
+    const method = (bucket[call] as Method).bind(bucket);
+    return (...args) => {
+      if (closing !== undefined)
+        return Promise.reject(new ClusterError("CLOSED", "the database was closed"));
+      pendingCount += 1;
+      // `finally` returns a new promise, so a failure that the caller ignores is still reported.
+      const result = method(...args).finally(onSettled);
+      return finish ? (result as Promise<WriteResult[]>).then(finish) : result;
+    };
+  };
+  const close = (): Promise<void> => {
+    closing ??= (async () => {
+      if (pendingCount > 0)
+        await new Promise<void>((resolve) => {
+          onIdle = resolve;
+        });
+      await waitForCalls(client);
+      await client.close();
+    })();
+    return closing;
+  };
+  const calls: Record<Call, Method> = {
+    get: forward("get"),
+    getMany: forward("getMany"),
+    getNumber: forward("getNumber"),
+    has: forward("has"),
+    ttl: forward("ttl"),
+    set: forward("set"),
+    setMany: forward("setMany", requireAllWritten),
+    delete: forward("delete"),
+    deleteMany: forward("deleteMany", requireAllWritten),
+    clear: forward("clear"),
+    expire: forward("expire"),
+    modify: forward("modify"),
+    increment: forward("increment"),
+    atomic: forward("atomic"),
+  };
+  const database = {
+    ...calls,
+    scan: bucket.scan.bind(bucket),
+    keys: bucket.keys.bind(bucket),
+    watch: bucket.watch.bind(bucket),
+    client,
+    close,
+    [Symbol.asyncDispose]: close,
+  };
+  // The client's encodings determine the types at run time. The overloads of `open` declare them.
+  return database as unknown as Database;
+}
+
+function requireAllWritten(results: WriteResult[]): WriteResult[] {
+  const failures = results.flatMap((result) => (result.ok ? [] : [result.error]));
+  const [cause] = failures;
+  if (cause === undefined) return results;
+  const isUnchanged =
+    failures.length === results.length && failures.every(({ applied }) => applied === "no");
+  const problem = `${failures.length} of ${results.length} keys failed, the first with: ${cause.message}`;
+  const message = `${problem}; error.results has each key's outcome`;
+  throw new ClusterError(cause.code, message, {
+    cause,
+    applied: isUnchanged ? "no" : "maybe",
+    results,
+  });
+}

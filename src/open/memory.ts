@@ -1,0 +1,26 @@
+/** Runs the node of a `":memory:"` database. */
+import type { Transport } from "../client/transport.ts";
+import { dialInProcess } from "../transport/pipe.ts";
+import type { OpenOptions } from "./api.ts";
+
+export async function openInMemory(settings: OpenOptions["node"]): Promise<Transport> {
+  const { startLocalNode } = await import("../server/server.ts");
+  // Unlike `dateNow`, this follows a fake date, so that an application's tests can expire TTLs.
+  const wallTime = (): number => globalThis.Date.now();
+  // Each partition adds to the time of a start, and this cluster never grows.
+  const config = { partitions: 2, ...settings, data: "/memory" };
+  const node = await startLocalNode(config, { kind: "memory", wallTime });
+  let failure: Error | undefined;
+  void node.died.then((error) => {
+    failure = error;
+  });
+  return {
+    dial: (options) => dialInProcess(options, node.admitLocalClient()),
+    local: {
+      prepare: () => (failure === undefined ? Promise.resolve() : Promise.reject(failure)),
+      describeHolder: () => undefined,
+      wallTime,
+      close: () => node.close(),
+    },
+  };
+}

@@ -1,0 +1,68 @@
+/** Implements `open`: connects a client to a location, and prepares its consistent bucket. */
+import { describeType } from "../../native-free-engine/base/text.ts";
+import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
+import type { Client, ConnectOptions } from "../client/api.ts";
+import { openClient } from "../client/client.ts";
+import {
+  checkBucket,
+  checkedCodec,
+  checkedKeyEncoding,
+  checkedTimeout,
+  lenientOptions,
+  resolveConnectOptions,
+} from "../client/input.ts";
+import { deadlineMsDefault } from "../core/base/limits.ts";
+import { invalidArgument, invalidType } from "../errors.ts";
+import type { Database, OpenOptions } from "./api.ts";
+import { databaseOf } from "./database.ts";
+import { SharedDirectory } from "./directory.ts";
+import type { Location } from "./location.ts";
+import { openInMemory } from "./memory.ts";
+
+/** The pool needs an address. A local transport ignores it. */
+const localEndpoint = "local";
+
+export async function open(location: Location, rawOptions: OpenOptions = {}): Promise<Database> {
+  const { bucket = "main", node, ...others } = lenientOptions("open", rawOptions);
+  const { valueEncoding = "json", keyEncoding = "utf8" } = others;
+  checkBucket(bucket);
+  const options = { ...others, valueEncoding, keyEncoding };
+  // Check them before a directory is created.
+  checkedCodec(valueEncoding, viewCodec);
+  checkedKeyEncoding(keyEncoding, "utf8");
+  resolveConnectOptions(options);
+  const client = await connectTo(location, options, node);
+  try {
+    // Listing needs no admin role, and accepts a bucket with further properties.
+    const record = (await client.buckets()).find(({ name }) => name === bucket);
+    if (!record?.consistent) await client.createBucket(bucket, { consistent: true });
+    return databaseOf(client, bucket);
+  } catch (error) {
+    await client.close().catch(() => undefined);
+    throw error;
+  }
+}
+
+/** Closing the client also stops a node that it runs. */
+export async function connectTo(
+  location: Location,
+  options: ConnectOptions,
+  node: OpenOptions["node"] = {},
+): Promise<Client> {
+  if (location.kind === "cluster") return openClient(location.url, options);
+  if (typeof node !== "object" || node === null || Array.isArray(node))
+    throw invalidType(`node must be an object of node settings, got ${describeType(node)}`);
+  if ("data" in node) throw invalidArgument("node has no setting data; the location sets it");
+  const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
+  const transport =
+    location.kind === "memory"
+      ? await openInMemory(node)
+      : await SharedDirectory.open(location.path, node, timeoutMs);
+  const { token: _, tls: __, dc: ___, ...local } = options;
+  try {
+    return await openClient(localEndpoint, { ...local, routing: "any" }, undefined, transport);
+  } catch (error) {
+    await transport.local?.close().catch(() => undefined);
+    throw error;
+  }
+}
