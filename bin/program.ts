@@ -61,6 +61,7 @@ import { verifyCommand } from "./commands/verify.ts";
 import { versionsCommand } from "./commands/versions.ts";
 import { watchCommand } from "./commands/watch.ts";
 import { weightCommand } from "./commands/weight.ts";
+import { withLocalNode } from "./data/local-node.ts";
 
 /** All commands, in the order shown by --help. */
 export const commands: readonly CommandSpec[] = [
@@ -218,7 +219,8 @@ async function run(spec: CommandSpec, request: CommandRequest): Promise<number> 
   };
   process.on("SIGINT", interrupt);
   try {
-    return (await spec.run(withParsedLocations(spec, invocation))) ?? exitCodes.ok;
+    const parsed = withParsedLocations(spec, invocation);
+    return (await spec.run(await withLocalNode(spec, parsed))) ?? exitCodes.ok;
   } finally {
     process.off("SIGINT", interrupt);
   }

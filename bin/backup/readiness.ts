@@ -72,7 +72,11 @@ export async function hasOnlyConsistentData(
 async function resumes({ invocation }: BackupJob, address: string): Promise<boolean> {
   if (invocation.options["allowDegraded"] === true) return false;
   try {
-    return await withBulkClient({ ...invocation, endpoints: address }, async () => true, "any");
+    return await withBulkClient(
+      { ...invocation, endpoints: address, isLocalNode: false },
+      async () => true,
+      "any",
+    );
   } catch (error) {
     if (!isClusterError(error)) throw error;
     return false;

@@ -15,6 +15,11 @@ export interface CommandSpec {
   /** If set, kvctl passes all arguments to the command unparsed, including `-h` and `--json`. */
   readonly parsesOwnArguments?: true;
   /**
+   * When `--db` names a node's directory, the command runs as a client of that node: `always`, or only
+   * with a cluster's options, because it otherwise reads the files.
+   */
+  readonly usesLocalNode?: "always" | "with-cluster-options";
+  /**
    * Runs the command and returns the exit code (default 0). Implementations import the database
    * code dynamically, so that --help starts quickly.
    */
@@ -26,7 +31,7 @@ export type OptionSpec = readonly [flags: string, meaning: string, kind?: "repea
 
 /** Options that every command accepts, before or after the command name. */
 export const globalOptions: readonly OptionSpec[] = [
-  ["--db <dir>", "database directory"],
+  ["--db <dir>", "directory of an engine, or of open() or a node, which then counts as a cluster"],
   ["-e, --endpoints <list>", "comma-separated HOST:PORT of cluster nodes"],
   ["--token-file <file>", "cluster only: file containing the access token (or set KVCTL_TOKEN)"],
   ["--tls", "cluster only: use TLS with the default trusted CAs"],
@@ -100,6 +105,8 @@ export interface Invocation {
   /** Path of the database directory, from --db or KVCTL_DB. */
   readonly db: string | undefined;
   readonly endpoints: string | undefined;
+  /** True if `endpoints` is the path of a node's directory. */
+  readonly isLocalNode?: boolean;
   readonly args: readonly (string | undefined)[];
   /** Used by `put` to tell a literal value argument from a request to read stdin. */
   readonly valueSyntax?: PutValueSyntax | undefined;
@@ -127,6 +134,10 @@ const directoryOnlyOptions = ["sync"];
 /** Converts an option's name, such as `ifVersion`, to its flag. */
 export function flagOf(name: string): string {
   return `--${name.replace(/[A-Z]/g, "-$&").toLowerCase()}`;
+}
+
+export function hasClusterOptions({ options }: Invocation): boolean {
+  return clusterOnlyOptions.some((name) => options[name] !== undefined);
 }
 
 /** True if the target is a cluster. Throws USAGE if the options conflict with the target. */

@@ -14,6 +14,11 @@ import { parseTimeout } from "../cli/units.ts";
 
 export type { AdminReply };
 
+interface BulkOptions {
+  readonly attemptMs: number;
+  readonly hedge: boolean;
+}
+
 /**
  * Connects a client, runs `use` and closes the client. With `routing: "any"`, one connection
  * carries all requests. With "aware", requests go directly to each key's replicas, which suits bulk
@@ -23,30 +28,38 @@ export async function withClient<T>(
   invocation: Invocation,
   use: (client: Client) => Promise<T>,
   routing: "any" | "aware" = "any",
-  bulk?: { readonly attemptMs: number; readonly hedge: boolean },
+  bulk?: BulkOptions,
 ): Promise<T> {
   const { db, endpoints } = invocation;
   if (!endpoints) {
     const message = db ? "this command requires a cluster, not --db" : "no cluster specified";
     throw usageError(message, "use -e HOST:PORT,… or set KVCTL_ENDPOINTS");
   }
-  const credentials = await loadClientCredentials(invocation);
-  const dc = invocation.options["dc"] ?? process.env["KVCTL_DC"];
-  const { connect, connectWithOutageRetries } = await import("../../src/client/client.ts");
-  const options = { routing, dc: nonEmptyString(dc), ...credentials };
-  const timeoutMs = timeoutOption(invocation);
-  const client = await (bulk === undefined
-    ? connect(endpoints, { ...options, timeoutMs })
-    : connectWithOutageRetries(
-        endpoints,
-        { ...options, timeoutMs: timeoutMs ?? deadlineMsMax, hedge: bulk.hedge },
-        bulk.attemptMs,
-      ));
+  const client = await connectClient(invocation, endpoints, routing, bulk);
   try {
     return await use(client);
   } finally {
     await client.close();
   }
+}
+
+async function connectClient(
+  invocation: Invocation,
+  endpoints: string,
+  routing: "any" | "aware",
+  bulk: BulkOptions | undefined,
+): Promise<Client> {
+  const timeoutMs = timeoutOption(invocation) ?? (bulk && deadlineMsMax);
+  if (invocation.isLocalNode) {
+    const { connectTo } = await import("../../src/open/open.ts");
+    return connectTo({ kind: "directory", path: endpoints }, { timeoutMs });
+  }
+  const credentials = await loadClientCredentials(invocation);
+  const dc = invocation.options["dc"] ?? process.env["KVCTL_DC"];
+  const { connect, connectWithOutageRetries } = await import("../../src/client/client.ts");
+  const options = { routing, dc: nonEmptyString(dc), ...credentials, timeoutMs };
+  if (bulk === undefined) return connect(endpoints, options);
+  return connectWithOutageRetries(endpoints, { ...options, hedge: bulk.hedge }, bulk.attemptMs);
 }
 
 /**

@@ -24,6 +24,7 @@ import { writeDirectory } from "../data/database.ts";
 
 export const delCommand: CommandSpec = {
   name: "del",
+  usesLocalNode: "always",
   summary: "delete a key, or all keys with a prefix; succeeds even if none exists",
   arguments: [["[key]", "the key; omit it with --prefix"]],
   options: [

@@ -26,6 +26,7 @@ import { type ImportWriter, loadEntryLimits, withWriter } from "../import/target
 
 export const importCommand: CommandSpec = {
   name: "import",
+  usesLocalNode: "always",
   summary: "load CSV, TSV, JSON or NDJSON from a file or standard input",
   arguments: [["<file>", "input file, LevelDB directory, or - for standard input"]],
   options: [

@@ -16,6 +16,7 @@ import { writeDirectory } from "../data/database.ts";
 
 export const incrementCommand: CommandSpec = {
   name: "increment",
+  usesLocalNode: "always",
   summary: "add to a counter and print the total; exit 4 if the value is not a counter",
   arguments: [
     ["<key>", "the key; an absent key counts as 0"],

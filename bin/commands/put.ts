@@ -22,6 +22,7 @@ import { writeDirectory } from "../data/database.ts";
 
 export const putCommand: CommandSpec = {
   name: "put",
+  usesLocalNode: "always",
   alias: "set",
   summary: "store a value under a key (alias: set)",
   arguments: [

@@ -15,6 +15,7 @@ import { formatKnown } from "../cluster/usage-text.ts";
 
 export const statusCommand: CommandSpec = {
   name: "status",
+  usesLocalNode: "always",
   summary: "show node states, key counts, pending hints and replica health; exit 9 if degraded",
   options: [
     flags.timeout,

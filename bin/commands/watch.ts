@@ -11,6 +11,7 @@ import { entryFormatter } from "../data/entry-formatter.ts";
 
 export const watchCommand: CommandSpec = {
   name: "watch",
+  usesLocalNode: "always",
   summary: "print keys of a cluster and then their changes; --json prints one event per line",
   arguments: [["[keys...]", "up to 1,000 keys"]],
   options: [
@@ -33,7 +34,7 @@ async function watch(invocation: Invocation): Promise<void> {
   const { db, output } = invocation;
   if (!targetsCluster(invocation) && db) {
     throw usageError(
-      "watch requires a cluster, not --db",
+      "watch requires a cluster or a node's directory, not an engine's",
       "use -e HOST:PORT, or call watch() in the process that has the database open",
     );
   }
