@@ -24,6 +24,7 @@ const usingBuild = {
   prometheus: "./prometheus.mjs",
   "redis-clients": "./redis-clients/main.mjs",
   runtimes: "../runtimes/run.mjs",
+  sharing: "./sharing/main.mjs",
   transfers: "./transfers/main.mjs",
   upgrade: "./upgrade.mjs",
 };

@@ -47,6 +47,7 @@ for (const runtime of runtimes) {
   const [version] = /\d+\.\d+\.\d+/.exec((await runProgram(program, ["--version"])).output);
   console.log(`${isNode(runtime) ? "node" : runtime} ${version}`);
   await check("engine, Level, client and server", [...command, "library.mjs"]);
+  await check("open at four locations", [...command, "open.mjs", ...command]);
   await check("engine smoke test", [...command, "smoke.mjs"]);
   await check("abstract-level suite", [...command, "level-suite.mjs"]);
   await check("kvctl, TLS and locking", [process.execPath, "kvctl.mjs", ...command]);

@@ -4,7 +4,7 @@
  *
  *   npm run campaign -- windows [STEP…] [test/PATH…] [--dir DIR]
  *
- * The steps are install, build, demo, readme and test; the default is all. A path selects test
+ * The steps are install, build, demo, readme, open and test; the default is all. A path selects test
  * files. DIR keeps Wine's prefix, the clone and the logs between runs, and serves one run at a time.
  */
 import { execFileSync } from "node:child_process";
@@ -31,6 +31,7 @@ const steps = {
   build: { minutes: 5, command: "node test/campaigns/windows/lower-case-drive.mjs" },
   demo: { minutes: 15, command: "npm run demo" },
   readme: { minutes: 15, command: "node test/campaigns/windows/readme.mjs" },
+  open: { minutes: 10, command: "node test/runtimes/app/open.mjs" },
   test: { minutes: 60, command: ["npm test --", ...testPaths].join(" ") },
 };
 
@@ -58,7 +59,7 @@ function selectSteps() {
   }
   if (wanted.length === 0) return names;
   if (!existsSync(join(clone, "node_modules/.package-lock.json"))) wanted.push("install");
-  if (wanted.includes("demo") || wanted.includes("readme")) wanted.push("build");
+  if (["demo", "readme", "open"].some((name) => wanted.includes(name))) wanted.push("build");
   return names.filter((name) => wanted.includes(name));
 }
 

@@ -1,0 +1,216 @@
+/** `open` within one process. sharing.system.test.ts covers several processes. */
+import { chmodSync, existsSync, readdirSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { pathToFileURL } from "node:url";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { WebSocketServer } from "ws";
+import { type OpenOptions, open, openEngine, startNode } from "../../src/index.ts";
+import { locationOf } from "../../src/open/location.ts";
+import { readHolderRecord, socketCandidates, socketPathOf } from "../../src/transport/holder.ts";
+import { scratch } from "../cli/run-kvctl.ts";
+import { contract } from "../runtimes/app/open-contract.mjs";
+import { eventsUntil, nextEvent } from "../support/watch-events.ts";
+
+const node = { partitions: 4 };
+const newPath = (): string => join(scratch(), "data");
+
+async function opened(location: string | URL, options: OpenOptions = {}) {
+  const db = await open<number>(location, { node, ...options });
+  onTestFinished(() => db.close());
+  return db;
+}
+
+async function started(data: string, seeds: string[] = []) {
+  const running = await startNode({ ...node, data, listen: "127.0.0.1:0", join: seeds });
+  onTestFinished(() => running.close());
+  return running;
+}
+
+test.each(Object.entries(contract))("in memory: %s", async (_, check) => {
+  await check(await opened(":memory:"));
+});
+
+describe("locations", () => {
+  test.each([
+    undefined,
+    7400,
+    "",
+    " ",
+    "localhost:7400",
+    "127.0.0.1:7400,127.0.0.1:7401",
+    "[::1]:7400",
+    "redis://secret@host",
+    "sqlite:data",
+    "file:data",
+    ":MEMORY:",
+    "$DATABASE_URL",
+    "a\0b",
+    new URL("postgres://secret@host"),
+  ])("%j is refused, and not quoted", async (location) => {
+    const error = await open(location as string).catch((cause) => cause);
+    expect(error).toMatchObject({ code: "INVALID_ARGUMENT" });
+    expect(error.message).not.toContain("secret");
+  });
+
+  test.each([
+    ["C:\\db", "directory"],
+    ["~/db", "directory"],
+    ["./localhost:7400", "directory"],
+    ["everwrites://token@a,b", "cluster"],
+    ["http://a:7400", "cluster"],
+  ])("%s is a %s", (location, kind) => {
+    expect(locationOf(location).kind).toBe(kind);
+  });
+
+  test("a directory is created with its parents, and keeps its data and versions", async () => {
+    const path = join(newPath(), "a b", "c");
+    const first = await opened(pathToFileURL(path));
+    const { version } = await first.set("k", 1);
+    await first.close();
+    expect(readdirSync(path).filter((name) => name.startsWith("LOCK"))).toEqual([]);
+    expect(await (await opened(path)).get("k")).toMatchObject({ value: 1, version });
+  });
+
+  test("each database in memory is new", async () => {
+    await (await opened(":memory:")).set("k", 1);
+    expect(await (await opened(":memory:")).has("k")).toBe(false);
+  });
+
+  test("a database in memory flushes and compacts", async () => {
+    const db = await opened(":memory:", { node: { memtableBytes: 64 << 10 } });
+    const entries = Array.from({ length: 300 }, (_, i) => [`k${i}`, `${i}`.repeat(900)] as const);
+    await db.setMany<never>(entries as never);
+    expect(
+      Object.fromEntries((await db.scan().toArray()).map(([k, { value }]) => [k, value])),
+    ).toEqual(Object.fromEntries(entries));
+  });
+
+  test.each([0o755, 0o700])("an engine's directory of mode %d is refused", async (mode) => {
+    const path = newPath();
+    const engine = await openEngine(path, { workers: false });
+    await engine.put("key", "value");
+    await engine.close();
+    chmodSync(path, mode);
+    await expect(open(path)).rejects.toMatchObject({
+      code: "DATA_DIR_INVALID",
+      message: expect.stringContaining("kvctl --db OLD export"),
+    });
+  });
+
+  test("a stopped member of a larger cluster is refused, with the cluster's URL", async () => {
+    const path = newPath();
+    const first = await started(newPath());
+    const second = await started(path, [first.address]);
+    await second.close();
+    await expect(open(path)).rejects.toMatchObject({
+      code: "DATA_DIR_INVALID",
+      message: expect.stringContaining(`everwrite://${first.address},${second.address}`),
+    });
+  });
+});
+
+describe("options", () => {
+  test.each([
+    [{ buckets: "a" }, "INVALID_ARGUMENT"],
+    [{ bucket: "" }, "INVALID_ARGUMENT"],
+    [{ valueEncoding: "yaml" }, "INVALID_ARGUMENT"],
+    [{ node: "fast" }, "INVALID_ARGUMENT"],
+    [{ node: { data: "other" } }, "INVALID_ARGUMENT"],
+    [{ node: { join: ["127.0.0.1:1"] } }, "CONFIG_INVALID"],
+    [{ node: { durability: "never" } }, "CONFIG_INVALID"],
+  ])("%j fails with %s, and creates nothing", async (options, code) => {
+    const path = newPath();
+    await expect(open(path, options as OpenOptions)).rejects.toMatchObject({ code });
+    expect(existsSync(path)).toBe(false);
+  });
+
+  test("an ordinary bucket is refused, and a consistent one keeps its properties", async () => {
+    const path = newPath();
+    const { client } = await opened(path);
+    await client.createBucket("cache", { resolver: "lww" });
+    await client.createBucket("sessions", { consistent: true, ttlMs: 60_000 });
+    await expect(open(path, { bucket: "cache" })).rejects.toMatchObject({ code: "BUCKET_EXISTS" });
+    const sessions = await opened(path, { bucket: "sessions" });
+    await sessions.set("k", 1);
+    expect(await sessions.ttl("k")).toBeLessThanOrEqual(60_000);
+  });
+
+  test("node.listen adds the console and the HTTP API", async () => {
+    const db = await opened(newPath(), { node: { ...node, listen: "127.0.0.1:0" } });
+    await db.set("k", 7);
+    const { nodes } = (await db.client.admin("status")) as { nodes: { address: string }[] };
+    const response = await fetch(`http://${nodes[0]!.address}/v1/kv/k?bucket=main`);
+    expect(await response.text()).toBe("7");
+  });
+});
+
+describe("a shared directory", () => {
+  test("calls and a watch continue while each holder closes in turn", async () => {
+    const path = join(newPath(), "long".repeat(30));
+    const [first, second, last] = [await opened(path), await opened(path), await opened(path)];
+    const watch = last.watch({ key: "done" });
+    await eventsUntil(watch, "ready");
+    let isClosing = true;
+    let count = 0;
+    const writers = Array.from({ length: 4 }, async () => {
+      for (; isClosing; count++) await last.increment("n");
+    });
+    for (const db of [first, second]) {
+      await db.increment("n");
+      await db.close();
+    }
+    isClosing = false;
+    await Promise.all(writers);
+    await last.set("done", 1);
+    expect([await last.getNumber("n"), await nextEvent(watch)]).toEqual([count + 2, "put done 1"]);
+  });
+
+  test("concurrent first opens create one database", async () => {
+    const path = newPath();
+    const all = await Promise.all([1, 2, 3].map(() => opened(path)));
+    expect((await Promise.all(all.map((db) => db.increment("n")))).sort()).toEqual([1, 2, 3]);
+  });
+
+  test("an opener uses a node that startNode runs, and succeeds it", async () => {
+    const path = newPath();
+    const running = await started(path);
+    const db = await opened(path);
+    await db.set("k", 1);
+    await running.close();
+    expect(await db.increment("k")).toBe(2);
+  });
+
+  test("the holder refuses a caller without the secret", async () => {
+    const path = newPath();
+    await opened(path);
+    const socket = socketPathOf(path, readHolderRecord(path)!.socket);
+    onTestFinished(socket.release);
+    const request = [
+      "GET / HTTP/1.1",
+      ...["Host: localhost", "Connection: Upgrade", "Upgrade: websocket"],
+      ...["Sec-WebSocket-Version: 13", `Sec-WebSocket-Key: ${"A".repeat(22)}==`],
+      "Sec-WebSocket-Protocol: everwrite.client.5\r\n\r\n",
+    ];
+    const stream = connect({ path: socket.path });
+    stream.write(request.join("\r\n"));
+    expect(await text(stream)).toMatch(/^HTTP\/1.1 403 /);
+  });
+
+  test("an opener sends nothing to a listener without the secret", async () => {
+    const path = scratch();
+    const socket = socketCandidates().at(-1)!;
+    const server = createServer().listen(socket);
+    onTestFinished(() => void server.close());
+    const counts = { connections: 0, messages: 0 };
+    new WebSocketServer({ server }).on("connection", (connection) => {
+      counts.connections += 1;
+      connection.on("error", () => {}).on("message", () => counts.messages++);
+    });
+    writeFileSync(join(path, "LOCK.holder"), JSON.stringify({ pid: 1, socket, secret: "unknown" }));
+    await expect(open(path, { timeoutMs: 500 })).rejects.toMatchObject({ code: "NO_ENDPOINT" });
+    expect([counts.connections > 0, counts.messages]).toEqual([true, 0]);
+  });
+});

@@ -1,0 +1,139 @@
+/** `open` with several processes, and kvctl on its directory. */
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { expect, onTestFinished, test } from "vitest";
+import { open } from "../../src/index.ts";
+import { runSharing } from "../campaigns/sharing/run.mjs";
+import { kvctl, scratch } from "../cli/run-kvctl.ts";
+import { TestProcess } from "../support/kvctl-process.mjs";
+import { root } from "../support/root.ts";
+
+const newPath = (): string => join(scratch(), "data");
+
+/** Runs a program that has `open` and `db`. */
+function program(location: string, body: string): TestProcess {
+  const url = pathToFileURL(join(root, "dist/src/index.js"));
+  const source = `import { open } from "${url}"; const db = await open(process.argv[1]); ${body}`;
+  const child = new TestProcess([process.execPath, "--input-type=module", "-e", source, location]);
+  onTestFinished(async () => void (await child.end("SIGKILL")));
+  return child;
+}
+
+test("the contract holds at all four locations", async () => {
+  const child = new TestProcess([process.execPath, join(root, "test/runtimes/app/open.mjs")]);
+  expect([await child.exited, child.stderr]).toEqual([0, ""]);
+  expect(child.stdout.match(/^ok/gm)).toHaveLength(4);
+});
+
+test.each([true, false])("processes lose and repeat no write (kills: %s)", async (kills) => {
+  const result = await runSharing({ directory: newPath(), processes: 3, seconds: 6, kills });
+  expect([result.problems, result.acknowledged > 0]).toEqual([[], true]);
+});
+
+test.each([":memory:", "a directory"])(
+  "%s is a quiet guest that lets the process exit",
+  async (kind) => {
+    const child = program(
+      kind === ":memory:" ? kind : newPath(),
+      `const signals = ["SIGINT", "SIGTERM"].map((name) => process.listenerCount(name));
+     const ports = process._getActiveHandles().filter((one) => one.address?.()?.port);
+     db.set("k", 1).then(() => console.log(JSON.stringify([signals, ports.length])));`,
+    );
+    expect([await child.exited, child.output]).toEqual([0, "[[0,0],0]\n"]);
+  },
+);
+
+test("a watch keeps its process alive, and continues when the holder is killed", async () => {
+  const path = newPath();
+  const holder = program(path, 'console.log("open"); setInterval(() => {}, 1000)');
+  await holder.prints("open");
+  const watcher = program(
+    path,
+    'for await (const { type } of db.watch({ key: "k" })) { console.log(type); if (type === "put") break; }',
+  );
+  await watcher.prints("ready");
+  await holder.end("SIGKILL");
+  await using db = await open(path);
+  await db.set("k", 1);
+  expect([await watcher.exited, watcher.stderr]).toEqual([0, ""]);
+});
+
+test.skipIf(process.platform === "win32")(
+  "a paused holder keeps the lock, and timeouts name it",
+  async () => {
+    const path = newPath();
+    const holder = program(path, 'console.log("open"); setInterval(() => {}, 1000)');
+    await holder.prints("open");
+    await using db = await open(path);
+    holder.child.kill("SIGSTOP");
+    const message = expect.stringContaining(`process ${holder.child.pid} holds`);
+    await expect(db.get("k", { timeoutMs: 200 })).rejects.toMatchObject({
+      code: "READ_TIMEOUT",
+      message,
+    });
+    await expect(open(path, { timeoutMs: 200 })).rejects.toMatchObject({
+      code: "NO_ENDPOINT",
+      message,
+    });
+    const write = db.increment("n", 1, { timeoutMs: 30_000 });
+    holder.child.kill("SIGCONT");
+    expect(await write).toBe(1);
+  },
+);
+
+test("500 databases in memory leak nothing", async () => {
+  const child = program(
+    ":memory:",
+    `const { setFlagsFromString } = await import("node:v8");
+     setFlagsFromString("--expose-gc");
+     const gc = (await import("node:vm")).runInNewContext("gc");
+     const usedAfter = async (count) => {
+       for (let i = 0; i < count; i++) {
+         const one = await open(":memory:");
+         await one.set("k", i);
+         await one.close();
+       }
+       for (let i = 0; i < 2; i++) await new Promise((resolve) => setTimeout(resolve, 50)).then(() => gc());
+       const { heapUsed, arrayBuffers } = process.memoryUsage();
+       return heapUsed + arrayBuffers;
+     };
+     const before = await usedAfter(100);
+     console.log(((await usedAfter(400)) - before) / 400);`,
+  );
+  expect([await child.exited, child.stderr]).toEqual([0, ""]);
+  // Optimized code accounts for a few kilobytes. A node that stayed in memory would take a megabyte.
+  expect(Number(child.stdout)).toBeLessThan(16 << 10);
+});
+
+test.each(["running", "stopped"])("kvctl works on a %s directory", async (state) => {
+  const path = newPath();
+  await using db = await open(path);
+  await db.set("tea", { stock: 1 });
+  if (state === "stopped") await db.close();
+  const run = (...args: string[]) => kvctl(["--db", path, ...args]);
+  const inMain = async (...args: string[]) => (await run(...args, "--bucket", "main")).stdout;
+  expect(await inMain("get", "tea")).toBe('{"stock":1}');
+  await inMain("put", "milk", "2");
+  expect(await inMain("increment", "milk")).toBe("3\n");
+  await inMain("del", "tea");
+  expect(await inMain("scan", "--reverse")).toBe("milk\t3\n");
+  expect(JSON.parse((await run("status", "--json")).stdout).nodes).toHaveLength(1);
+  const file = join(scratch(), "backup");
+  expect(await run("backup", "create", file)).toMatchObject({ code: 0 });
+  const copy = newPath();
+  await (await open(copy)).close();
+  expect(await kvctl(["--db", copy, "backup", "restore", file])).toMatchObject({ code: 0 });
+  await using restored = await open(copy);
+  expect(await restored.getNumber("milk")).toBe(3);
+});
+
+test("the commands in the error for an engine's directory copy its data", async () => {
+  const [old, path] = [newPath(), newPath()];
+  await kvctl(["--db", old, "put", "k", '{"n":1}']);
+  const { stdout } = await kvctl(["--db", old, "export"]);
+  await (await open(path)).close();
+  const args = ["--db", path, "import", "-", "--bucket", "main"];
+  expect(await kvctl(args, { input: stdout })).toMatchObject({ code: 0 });
+  await using db = await open(path);
+  expect((await db.get("k")).value).toEqual({ n: 1 });
+});

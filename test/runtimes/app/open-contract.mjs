@@ -1,0 +1,129 @@
+/** What `open` promises at every location. Each check gets an empty database. */
+import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+
+const rejects = (promise, code) => assert.rejects(promise, { code });
+
+async function eventsUntil(watch, last) {
+  const events = [];
+  while (events.at(-1) !== last) {
+    const { type, key, value } = (await watch.next()).value;
+    events.push([type, key, value].filter((part) => part !== undefined).join(" "));
+  }
+  return events;
+}
+
+export const contract = {
+  async "values are JSON, and an absent key has no value"(db) {
+    const { version } = await db.set("task/1", { title: "Buy tea" });
+    const found = await db.get("task/1");
+    assert.deepEqual([found.value, found.version], [{ title: "Buy tea" }, version]);
+    assert.deepEqual([(await db.get("none")).value, await db.has("none")], [undefined, false]);
+    assert.equal((await db.delete("task/1")).existed, true);
+    assert.equal((await db.delete("task/1")).existed, false);
+  },
+
+  async "conditions hold among concurrent calls"(db) {
+    const claims = [1, 2, 3].map((id) => db.set("name", id, { ifAbsent: true }));
+    const results = await Promise.allSettled(claims);
+    assert.equal(results.filter(({ status }) => status === "fulfilled").length, 1);
+    const { version } = await db.get("name");
+    assert.ok((await db.set("name", 4, { ifVersion: version })).version > version);
+    await rejects(db.set("name", 5, { ifVersion: version }), "PRECONDITION_FAILED");
+  },
+
+  async "each modify and increment applies once"(db) {
+    const calls = Array.from({ length: 20 }, () => [
+      db.modify("a", (n = 0) => n + 1),
+      db.increment("b", 2),
+    ]);
+    await Promise.all(calls.flat());
+    assert.deepEqual([(await db.get("a")).value, await db.getNumber("b")], [20, 40]);
+  },
+
+  async "a transaction applies whole or not at all"(db) {
+    const signUp = (id) =>
+      db.atomic([
+        { type: "set", key: `user/${id}`, value: { email: "a@example.com" } },
+        { type: "set", key: "email/a@example.com", value: id, ifAbsent: true },
+      ]);
+    await signUp(1);
+    await assert.rejects(signUp(2), { code: "PRECONDITION_FAILED", index: 1, applied: "no" });
+    assert.deepEqual(await db.keys({ prefix: "user/" }).toArray(), ["user/1"]);
+  },
+
+  async "scans are in key order, and continue from a cursor"(db) {
+    await db.setMany([3, 1, 4, 2, 5].map((n) => [`s/${n}`, n]));
+    const first = db.scan({ prefix: "s/", limit: 2 });
+    const values = async (scan) => (await scan.toArray()).map(([, { value }]) => value);
+    assert.deepEqual(await values(first), [1, 2]);
+    assert.deepEqual(await values(db.scan({ prefix: "s/", cursor: first.cursor })), [3, 4, 5]);
+    assert.deepEqual(await values(db.scan({ lt: "s/3", reverse: true })), [2, 1]);
+    assert.equal(await db.clear({ prefix: "s/" }), 5);
+  },
+
+  async "a batch rejects if any key failed, with each key's outcome"(db) {
+    const entries = [
+      ["a", 1],
+      ["b", "x".repeat(2 << 20)],
+    ];
+    const error = await db.setMany(entries).then(assert.fail, (cause) => cause);
+    assert.deepEqual([error.code, error.applied], ["VALUE_TOO_LARGE", "maybe"]);
+    assert.deepEqual(
+      error.results.map(({ key, ok }) => `${key} ${ok}`),
+      ["a true", "b false"],
+    );
+    await assert.rejects(db.deleteMany([""]), { code: "KEY_EMPTY", applied: "no" });
+    assert.equal((await db.deleteMany(["a"]))[0].existed, true);
+  },
+
+  async "limits and unknown options are the client's"(db) {
+    await rejects(db.set("k".repeat(1025), 1), "KEY_TOO_LARGE");
+    await rejects(db.get("k", { snapshot: true }), "INVALID_ARGUMENT");
+    const large = "x".repeat((1 << 20) - 2);
+    await db.set("large", large);
+    assert.equal((await db.get("large")).value, large);
+    assert.equal(db.put, undefined);
+  },
+
+  async "a value expires"(db) {
+    await db.set("session", 1, { ttlMs: 60_000 });
+    assert.ok((await db.ttl("session")) > 30_000);
+    await db.expire("session", 50);
+    await sleep(100);
+    assert.equal(await db.has("session"), false);
+  },
+
+  async "a watch lists, follows and resumes"(db) {
+    await db.set("w/1", 1);
+    const watch = db.watch({ prefix: "w/" });
+    assert.deepEqual(await eventsUntil(watch, "ready"), ["reset", "put w/1 1", "ready"]);
+    await db.delete("w/1");
+    assert.deepEqual(await eventsUntil(watch, "delete w/1"), ["delete w/1"]);
+    await watch.return();
+    await db.set("w/2", 2);
+    const resumed = db.watch({ prefix: "w/", cursor: watch.cursor });
+    const events = await eventsUntil(resumed, "ready");
+    assert.deepEqual([events.includes("reset"), events.includes("put w/2 2")], [false, true]);
+    await resumed.return();
+  },
+
+  async "the client reaches other buckets"(db) {
+    await db.client.createBucket("cache", { resolver: "lww" });
+    await db.client.bucket("cache").set("k", { n: 1 });
+    assert.deepEqual((await db.client.bucket("cache").get("k")).value, { n: 1 });
+    assert.equal(await db.has("k"), false);
+  },
+
+  async "close waits for pending calls, and refuses later ones"(db) {
+    const calls = [
+      db.modify("slow", () => sleep(50, "done")),
+      db.increment("n"),
+      db.client.bucket("other").set("k", 1),
+    ];
+    const closed = db.close();
+    await rejects(db.get("slow"), "CLOSED");
+    assert.deepEqual((await Promise.all(calls)).slice(0, 2), ["done", 1]);
+    await Promise.all([closed, db.close()]);
+  },
+};
