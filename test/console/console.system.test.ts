@@ -128,8 +128,10 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await Promise.all(Array.from({ length: 200 }, (_, i) => client.put(`${html}${i}`, html)));
     await client.put(`${html}last`, html);
     await open(`keys?prefix=${encodeURIComponent(html)}`);
+    await see("First 100 keys · more follow");
+    expect(await page.locator('td[data-label="Preview"]').first().textContent()).toBe(html);
     await click("Count");
-    await see("of 201 keys");
+    await see("First 100 of 201 keys");
     const idleFooter = page.locator(".key-list ~ footer:not(:has(:disabled))");
     while ((await idleFooter.textContent()) !== "201 keys") await click("Load more");
     await page.getByRole("link", { name: `${html}last` }).press("Enter");
@@ -151,13 +153,13 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
       .click();
     await field("Prefix").fill("old/");
     await page.keyboard.press("Enter");
-    await page.getByRole("link", { name: "old/a" }).click();
+    await page.getByRole("link", { name: "a", exact: true }).click();
     await edit("1234");
-    await page.getByRole("row", { name: "old/a Integer 1,234 4 bytes" }).waitFor();
+    await page.getByRole("row", { name: "a Integer 1,234 4 bytes" }).waitFor();
     await click("Delete all with this prefix");
     expect(await page.locator(".key-list td").allTextContents()).toEqual([
-      ...["old/a", "Integer 1,234", "4 bytes", "None"],
-      ...["old/b", "Integer 12,345", "5 bytes", "2 days"],
+      ...["a", "", "Integer 1,234", "4 bytes", "None"],
+      ...["b", "", "Integer 12,345", "5 bytes", "2 days"],
     ]);
     await field("Type the prefix to confirm").fill("o");
     expect(await page.getByRole("button", { name: "Delete keys" }).isDisabled()).toBe(true);
@@ -166,6 +168,23 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await see("Deleted 2 keys.");
     expect((await bucket.get("other")).values).toHaveLength(1);
     expect(await page.locator("main img").count()).toBe(0);
+  });
+
+  test("opens a folder by keyboard, returns from it, and keeps the view in the URL", async () => {
+    const bucket = client.bucket("folders");
+    for (const key of ["a/b/c", "a/d", "e"]) await bucket.put(key, "value");
+    const seeRows = (...names: string[]) =>
+      expect.poll(() => page.locator(".key-list a").allTextContents()).toEqual(names);
+    await open("keys?bucket=folders");
+    await seeRows("a/", "e");
+    await page.getByRole("link", { name: "a/", exact: true }).press("Enter");
+    await seeRows("b/", "d");
+    expect(await page.locator(".folder-path :focus").textContent()).toBe("a/");
+    await click("Flat");
+    await page.reload();
+    await seeRows("a/b/c", "a/d");
+    await page.getByRole("link", { name: "All keys" }).press("Enter");
+    await seeRows("a/b/c", "a/d", "e");
   });
 
   test("shows the items of a Redis hash as JSON strings, without Edit", async () => {
@@ -310,10 +329,10 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     ["a/../b +?#é", "a/../b +?#é"],
     ["%FF", Uint8Array.of(0xff)],
   ])("creates, lists and deletes the key %s", async (typed, key) => {
-    await open(`new?prefix=${encodeURIComponent(typed)}`);
+    await open(`new?view=flat&prefix=${encodeURIComponent(typed)}`);
     await field("New value").fill("created");
     await click("Save");
-    await page.getByRole("link", { name: typed, exact: true }).waitFor();
+    await page.getByRole("table").getByRole("link", { name: typed, exact: true }).waitFor();
     expect(await stored(key)).toEqual(["created"]);
     await click("Delete");
     await see("Key not found");
@@ -401,7 +420,8 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
       await field("Bucket").fill("team");
       await field("Prefix").fill("mine/");
       await page.keyboard.press("Enter");
-      await page.getByRole("link", { name: "mine/1" }).click();
+      await page.getByRole("link", { name: "1", exact: true }).click();
+      expect(await page.locator('td[data-label="Preview"]').textContent()).toBe("allowed");
       expect(await page.locator("pre").textContent()).toBe("allowed");
     });
   });

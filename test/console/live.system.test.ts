@@ -101,7 +101,7 @@ describe.skipIf(shouldSkipBrowserTests())("the console's live pages", () => {
     await seeKeys("<b>a", "m", "\uff5e", "😀", "%FF");
     await bucket.set("m", "<i>not JSON</i>");
     await seeValues("<i>not JSON</i>");
-    await page.getByRole("row", { name: "m Text 15 bytes" }).waitFor();
+    await page.getByRole("row", { name: "m <i>not JSON</i> Text 15 bytes" }).waitFor();
     await bucket.delete("m");
     await see("Key not found");
     await seeKeys("<b>a", "\uff5e", "😀", "%FF");
@@ -208,7 +208,7 @@ describe.skipIf(shouldSkipBrowserTests())("the console's live pages", () => {
     await signIn("renewed");
     await see("This key changed during your edit.");
     await team.set("mine/2", "value");
-    await seeKeys("mine/1", "mine/2");
+    await seeKeys("1", "2");
     expect(await draft().inputValue()).toBe("draft");
   });
 

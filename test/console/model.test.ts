@@ -5,9 +5,12 @@ import { expect, test } from "vitest";
 import { formatKey, indentJson, parseHex, parseKey } from "../../src/console/model/bytes.ts";
 import { formatCollection } from "../../src/console/model/collection.ts";
 import { createDraft, draftBytes } from "../../src/console/model/draft.ts";
+import { pathOf, relativeName } from "../../src/console/model/folders.ts";
 import { formatNumber } from "../../src/console/model/format.ts";
 import { addReply, alignSamples, groupEvents } from "../../src/console/model/history.ts";
 import { escapeText, unescapeText } from "../../src/console/model/invisible.ts";
+import { describeList, describeTotal } from "../../src/console/model/key-count.ts";
+import { previewOf } from "../../src/console/model/preview.ts";
 import { trafficOf } from "../../src/console/model/traffic.ts";
 import { utf8 } from "../../src/core/base/binary.ts";
 
@@ -75,6 +78,50 @@ test("indenting JSON keeps large numbers, duplicate fields and strings", () => {
   expect(indentJson('{"a":9007199254740993, "a":"\\", {"}')).toBe(
     '{\n  "a": 9007199254740993,\n  "a": "\\", {"\n}',
   );
+});
+
+test("the segments of a folder path parse to the bytes of its prefix", () => {
+  fc.assert(
+    fc.property(bytes, (prefix) => {
+      const path = pathOf(formatKey(prefix));
+      expect(parseKey(path.map(({ name }) => name).join(""))).toEqual(prefix);
+      expect(parseKey(path.at(-1)?.prefix ?? "")).toEqual(prefix);
+    }),
+  );
+});
+
+test.each([
+  ["a/b/c", "a/", "b/c"],
+  ["a/bc", "a/b", "bc"],
+  ["a/", "a/", "a/"],
+  ["%FF%2F%C3%A9", "%ff/", "é"],
+])("the key %s under the prefix %s is named %s", (key, prefix, name) => {
+  expect(relativeName(key, prefix)).toBe(name);
+});
+
+test("a preview is one line, and is not cut within a character", () => {
+  const preview = (text: string) => previewOf(new TextEncoder().encode(text));
+  expect(preview('{\r\n  "a":\t"b  c"\n}')).toBe('{ "a": "b  c" }');
+  expect(preview(`a${"😀".repeat(200)}`)).toBe(`a${"😀".repeat(159)}…`);
+});
+
+test.each([
+  [7, 0, false, undefined, "7 keys"],
+  [100, 0, true, undefined, "First 100 keys · more follow"],
+  [100, 0, true, "partial", "First 100 keys · 2,000 keys counted so far"],
+  [100, 0, true, "exact", "First 100 of 2,000 keys"],
+  [0, 1, false, undefined, "1 folder"],
+  [98, 2, true, "approximate", "First 2 folders and 98 keys · about 2,000 keys in total"],
+] as const)(
+  "describes %d keys and %d folders (more: %s, total: %s)",
+  (keys, folders, hasMore, accuracy, text) => {
+    const total = accuracy && { keys: 2_000, accuracy };
+    expect(describeList({ keys, folders, hasMore, total })).toBe(text);
+  },
+);
+
+test("the rows of a list with folders do not count as its number of keys", () => {
+  expect(describeTotal({ keys: 1, folders: 1, hasMore: false, total: undefined })).toBeUndefined();
 });
 
 /** A sample with 25 gets of up to 1 ms and 75 of 2.5 to 5 ms. */

@@ -16,7 +16,10 @@ const outerRadius = 88;
 const innerRadius = 56;
 const bandGap = 1.2;
 
-function selectedPartition({ cluster, selected: { bucket, key } }: RingProps): number | undefined {
+export function selectedPartition({
+  cluster,
+  selected: { bucket, key },
+}: RingProps): number | undefined {
   if (key === "") return undefined;
   return partitionOf(keyOf(bucket, parseKey(key)), cluster.ring.owners.length);
 }

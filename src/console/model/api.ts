@@ -67,7 +67,16 @@ export interface ListedKey extends ValueType {
   readonly expiresAt?: number;
 }
 
-export interface KeyPage {
+/** The bounds are in the notation of `formatKey`. */
+export interface PageRequest {
+  readonly gt?: string;
+  readonly gte?: string | undefined;
+  readonly cursor?: string;
+  /** Default: 100. */
+  readonly limit?: number | undefined;
+}
+
+interface KeyPage {
   readonly keys: readonly ListedKey[];
   readonly next: string | null;
 }
@@ -141,8 +150,18 @@ export async function fetchActivity(lastMs?: number): Promise<ActivityReply> {
   return (await request(`v1/activity${queryString({ lastMs: `${lastMs ?? ""}` })}`)).json();
 }
 
-export async function listKeys(bucket: string, prefix: string, cursor: string): Promise<KeyPage> {
-  const path = prefixPath(bucket, prefix, { cursor: encodeURIComponent(cursor), details: "true" });
+export async function listKeys(
+  bucket: string,
+  prefix: string,
+  { gt = "", gte = "", cursor = "", limit }: PageRequest,
+): Promise<KeyPage> {
+  const path = prefixPath(bucket, prefix, {
+    gt: percentEncode(parseKey(gt)),
+    gte: percentEncode(parseKey(gte)),
+    cursor: encodeURIComponent(cursor),
+    limit: `${limit ?? ""}`,
+    details: "true",
+  });
   const { keys, next }: KeyPage = await (await request(path)).json();
   return { keys: keys.map((one) => ({ ...one, key: formatKey(parseKey(one.key)) })), next };
 }
@@ -183,6 +202,23 @@ export async function readKey(name: KeyName): Promise<Entry> {
     isDegraded: headers.has("Everwrite-Degraded"),
     ...(await readValues(response)),
   };
+}
+
+/** Returns each key's value, or undefined if it is absent, has siblings or could not be read. */
+export async function readBatch(
+  bucket: string,
+  keys: readonly string[],
+): Promise<(Bytes | undefined)[]> {
+  const response = await request(
+    `v1/batch/get${queryString({ bucket: encodeURIComponent(bucket) })}`,
+    {
+      method: "POST",
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify({ keys: keys.map((key) => percentEncode(parseKey(key))) }),
+    },
+  );
+  const { results }: { results: { value?: string }[] } = await response.json();
+  return results.map(({ value }) => (value === undefined ? undefined : decodeBase64(value)));
 }
 
 async function readValues(response: Response): Promise<Pick<Entry, "values" | "writtenAt">> {

@@ -1,40 +1,45 @@
-/** The first keys of a prefix: a listing, with the changes that a watch has reported applied to it. */
+/** The first rows of a prefix: a listing, with the changes that a watch has reported applied to it. */
 import { valueTypeOf } from "../../core/updates/value-type.ts";
-import { type Change, type KeyPage, type ListedKey, listKeys } from "./api.ts";
-import { parseKey } from "./bytes.ts";
+import type { Change } from "./api.ts";
+import { formatPath, type SortKey, sortKeyOf } from "./folders.ts";
+import { KeyPages, type ListScope, type Page } from "./key-pages.ts";
+import { isPreviewable, type PreviewedKey, previewOf } from "./preview.ts";
 import type { WatchHandlers } from "./watch.ts";
 
-const keysPerLoad = 100;
-const unlisted: KeyPage = { keys: [], next: "" };
+const rowsPerLoad = 100;
 
-/** The last change of each key, by `sortKeyOf`. Undefined for a deleted key. */
-type Changes = Map<string, ListedKey | undefined>;
+export interface Row extends PreviewedKey {
+  /** For a folder, `key` is its prefix, and `expiresAt` is that of its first known key. */
+  readonly isFolder?: boolean;
+}
+
+/** The last change of each key. Undefined for a deleted key. */
+type Changes = Map<SortKey, PreviewedKey | undefined>;
 
 export class KeyListing implements WatchHandlers {
-  rows: readonly ListedKey[] = [];
+  rows: readonly Row[] = [];
   /** True if keys may follow `rows`. */
   hasMore = true;
   /** The error of the last load. */
   error: unknown;
   /** Increases whenever the number of keys may have changed. */
   revision = 0;
-  readonly #bucket: string;
-  readonly #prefix: string;
+  readonly #pages: KeyPages;
   readonly #onUpdate: () => void;
-  #listing = unlisted;
+  #listing: Page;
   /** A change overrides the listing, because the watch also reports any later write of its key. */
   #changes: Changes = new Map();
   /** Replaces `#changes` when the keys have been listed again. */
   #changesSinceReset = this.#changes;
-  #rowsMax = keysPerLoad;
+  #rowsMax = rowsPerLoad;
   #isOutdated = false;
   #resetCount = 0;
   #loading: Promise<void> = Promise.resolve();
   #isClosed = false;
 
-  constructor(bucket: string, prefix: string, onUpdate: () => void) {
-    this.#bucket = bucket;
-    this.#prefix = prefix;
+  constructor(scope: ListScope, onUpdate: () => void) {
+    this.#pages = new KeyPages(scope);
+    this.#listing = { keys: [], next: this.#pages.first };
     this.#onUpdate = onUpdate;
   }
 
@@ -65,7 +70,7 @@ export class KeyListing implements WatchHandlers {
   }
 
   loadMore(): Promise<void> {
-    this.#rowsMax = this.rows.length + keysPerLoad;
+    this.#rowsMax = this.rows.length + rowsPerLoad;
     this.#update();
     return this.#load();
   }
@@ -87,25 +92,47 @@ export class KeyListing implements WatchHandlers {
 
   /** A page may be short or empty before the end of the listing. */
   async #fill(): Promise<void> {
-    const isShort = ({ next }: KeyPage, count: number) =>
+    const isShort = ({ next }: Page, count: number) =>
       !this.#isClosed && next !== null && count < this.#rowsMax;
     if (this.#isOutdated) {
       this.#isOutdated = false;
       const changes = this.#changesSinceReset;
-      let listing = unlisted;
+      let listing: Page = { keys: [], next: this.#pages.first };
       while (isShort(listing, listing.keys.length)) listing = await this.#extend(listing);
       [this.#listing, this.#changes, this.error] = [listing, changes, undefined];
       this.#update();
     }
+    await this.#checkFolders();
     while (isShort(this.#listing, this.rows.length)) {
       this.#listing = await this.#extend(this.#listing);
       this.#update();
     }
   }
 
-  async #extend({ keys, next }: KeyPage): Promise<KeyPage> {
-    const page = await listKeys(this.#bucket, this.#prefix, next ?? "");
-    return { keys: [...keys, ...page.keys], next: page.next };
+  async #extend(listing: Page): Promise<Page> {
+    if (listing.next === null) return listing;
+    const { keys, next } = await this.#pages.read(listing.next);
+    return { keys: [...listing.keys, ...keys], next };
+  }
+
+  /**
+   * Replaces the listed key of a folder once it is deleted, or removes the folder if no key follows.
+   * The watch reports any new key that precedes it.
+   */
+  async #checkFolders(): Promise<void> {
+    for (const listed of this.#listing.keys) {
+      const sortKey = sortKeyOf(listed.key);
+      const folder = this.#pages.folderOf(sortKey);
+      if (folder === undefined || !this.#isDeleted(sortKey) || this.#isClosed) continue;
+      const successor = await this.#pages.nextInFolder(listed.key, folder);
+      const keys = this.#listing.keys.flatMap((one) => (one === listed ? (successor ?? []) : one));
+      this.#listing = { ...this.#listing, keys };
+      this.#update();
+    }
+  }
+
+  #isDeleted(key: SortKey): boolean {
+    return this.#changes.has(key) && this.#changes.get(key) === undefined;
   }
 
   #update(): void {
@@ -113,23 +140,40 @@ export class KeyListing implements WatchHandlers {
     const merged: Changes = new Map(keys.map((row) => [sortKeyOf(row.key), row]));
     // A changed key after the last listed one may follow keys that are not listed yet.
     const end = sortKeyOf(keys.at(-1)?.key ?? "");
-    for (const [sortKey, row] of this.#changes)
+    for (const [sortKey, row] of this.#changes) {
+      // A listed folder stays until `#checkFolders` finds it empty.
+      if (row === undefined && this.#pages.folderOf(sortKey) !== undefined) continue;
       if (next === null || sortKey <= end) merged.set(sortKey, row);
-    const rows = [...merged.keys()].sort().flatMap((sortKey) => merged.get(sortKey) ?? []);
+    }
+    const rows = this.#toRows(merged);
     this.rows = rows.slice(0, this.#rowsMax);
     this.hasMore = next !== null || rows.length > this.#rowsMax;
     this.#onUpdate();
   }
+
+  /** Sorts the keys, and replaces those of each folder with one row. */
+  #toRows(keys: Changes): Row[] {
+    const rows: Row[] = [];
+    let lastFolder: SortKey | undefined;
+    for (const sortKey of [...keys.keys()].sort()) {
+      const row = keys.get(sortKey);
+      if (row === undefined) continue;
+      const folder = this.#pages.folderOf(sortKey);
+      if (folder === undefined) rows.push(row);
+      else if (folder !== lastFolder) {
+        const expiry = row.expiresAt !== undefined && { expiresAt: row.expiresAt };
+        rows.push({ key: formatPath(folder), isFolder: true, ...expiry });
+      }
+      lastFolder = folder;
+    }
+    return rows;
+  }
 }
 
-/** Returns a string that sorts as the key's bytes do. */
-function sortKeyOf(key: string): string {
-  return String.fromCharCode(...parseKey(key));
-}
-
-function toRow({ key, entry: { values, expiresAt = Infinity } }: Change): ListedKey | undefined {
+function toRow({ key, entry: { values, expiresAt = Infinity } }: Change): PreviewedKey | undefined {
   if (values.length === 0) return undefined;
   const bytes = values.reduce((sum, { length }) => sum + length, 0);
   const expiry = expiresAt < Infinity && { expiresAt };
-  return { key, bytes, siblings: values.length, ...expiry, ...valueTypeOf(values) };
+  const row = { key, bytes, siblings: values.length, ...expiry, ...valueTypeOf(values) };
+  return isPreviewable(row) ? { ...row, preview: previewOf(values[0]) } : row;
 }

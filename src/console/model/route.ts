@@ -1,4 +1,4 @@
-/** Keeps the page, bucket, prefix and selected key in the URL fragment. */
+/** Keeps the page, bucket, prefix, list view and selected key in the URL fragment. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import { escapeKeyText } from "./bytes.ts";
 
@@ -7,6 +7,8 @@ export interface Route {
   readonly bucket: string;
   readonly prefix: string;
   readonly key: string;
+  /** The key list groups keys into folders unless this is "flat". */
+  readonly view: "" | "flat";
 }
 
 let hasUnsavedEdits = false;
@@ -29,6 +31,7 @@ function parseRoute(hash: string): Route {
     bucket: get("bucket"),
     prefix: escapeKeyText(get("prefix")),
     key: escapeKeyText(get("key")),
+    view: get("view") === "flat" ? "flat" : "",
   };
 }
 
@@ -42,7 +45,8 @@ export function useRoute(): Route {
   useLayoutEffect(() => {
     window.onhashchange = ({ oldURL }) => {
       const next = parseRoute(location.hash);
-      const closesEditor = routeHref({ ...next, prefix: route.prefix }) !== routeHref(route);
+      const { prefix, view } = route;
+      const closesEditor = routeHref({ ...next, prefix, view }) !== routeHref(route);
       if (hasUnsavedEdits && closesEditor && !confirm("Discard your unsaved changes?")) {
         history.replaceState(null, "", oldURL);
       } else setRoute(next);

@@ -68,7 +68,7 @@ function columnsOf(status: Status): Column<ListedBucket>[] {
       cell: ({ name }) => (
         <a
           class="bucket-name"
-          href={routeHref({ page: "keys", bucket: name, prefix: "", key: "" })}
+          href={routeHref({ page: "keys", bucket: name, prefix: "", key: "", view: "" })}
         >
           {name === "" ? <em>Default bucket</em> : escapeText(name)}
         </a>

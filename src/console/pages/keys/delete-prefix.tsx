@@ -10,8 +10,8 @@ export type DeleteResult = { readonly deleted: number } | { readonly error: unkn
 
 interface DeletePrefixProps {
   readonly route: Route;
-  /** Describes the number of keys, as in "at least 100 keys". */
-  readonly total: string;
+  /** Describes the number of keys, as in "about 100 keys". Undefined if it is unknown. */
+  readonly total: string | undefined;
   onDone(result: DeleteResult): void;
 }
 
@@ -37,10 +37,10 @@ export function DeletePrefix({ route: { bucket, prefix }, total, onDone }: Delet
   return (
     <Form class="stack notice danger" onSubmit={submit}>
       <p>
-        <strong>Delete {total}?</strong> This deletes every key that starts with{" "}
-        <code class="literal">{prefix}</code> in{" "}
+        <strong>Delete {total ?? "all keys with this prefix"}?</strong> This deletes every key that
+        starts with <code class="literal">{prefix}</code> in{" "}
         {bucket === "" ? "the default bucket" : <code class="literal">{escapeText(bucket)}</code>},
-        and cannot be undone.
+        including those in folders, and cannot be undone.
       </p>
       <Field label="Type the prefix to confirm" value={typed} onChange={setTyped} takesFocus />
       {isBusy && <p class="muted">Closing or reloading this page stops the deletion.</p>}

@@ -1,23 +1,16 @@
-/** The keys of a bucket that start with a prefix, in order, with their sizes and TTLs. It is live. */
+/** The folders and keys of a bucket that start with a prefix, in order. It is live. */
 import { useEffect, useReducer, useRef, useState } from "preact/hooks";
 import { Button } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Loading } from "../../components/feedback.tsx";
-import { type Column, Table } from "../../components/table.tsx";
 import { useAction } from "../../model/action.ts";
-import { ApiError, countKeys, type ListedKey } from "../../model/api.ts";
-import {
-  formatDuration,
-  formatKnown,
-  formatNumber,
-  formatSize,
-  plural,
-  typeNames,
-} from "../../model/format.ts";
+import { ApiError, countKeys } from "../../model/api.ts";
+import { describeList, describeTotal, type Total } from "../../model/key-count.ts";
 import { KeyListing } from "../../model/key-listing.ts";
 import { pollIntervalMs } from "../../model/polling.ts";
-import { type Route, routeHref } from "../../model/route.ts";
+import type { Route } from "../../model/route.ts";
 import { useWatch } from "../../model/watch.ts";
 import { DeletePrefix, type DeleteResult } from "./delete-prefix.tsx";
+import { KeyTable } from "./key-table.tsx";
 import { WatchNotice } from "./watch-notice.tsx";
 
 interface KeyListProps {
@@ -30,12 +23,18 @@ interface KeyListProps {
 
 /** setTimeout fires at once for a delay above 2^31 ms. */
 const timerMsMax = 86_400_000;
-const hints = { FORBIDDEN: "Enter a bucket and a prefix that your token allows." };
+const needsIndex = "Folders need the key index. Choose Flat to list keys without it.";
+const hints = {
+  FORBIDDEN: "Enter a bucket and a prefix that your token allows.",
+  INDEX_BUILDING: needsIndex,
+  PROTOCOL_UNSUPPORTED: needsIndex,
+};
 
 export function KeyList({ route, bucketKeys, onDeleted }: KeyListProps) {
   const { bucket, prefix } = route;
   const [, render] = useReducer<number, void>((count) => count + 1, 0);
-  const [listing] = useState(() => new KeyListing(bucket, prefix, render));
+  const isGrouped = route.view !== "flat";
+  const [listing] = useState(() => new KeyListing({ bucket, prefix, isGrouped }, render));
   const { rows, hasMore, revision } = listing;
   const { status } = useWatch({ bucket, prefix }, listing);
   const [counted, setCounted] = useState<{ keys: number; isComplete: boolean; revision: number }>();
@@ -85,22 +84,21 @@ export function KeyList({ route, bucketKeys, onDeleted }: KeyListProps) {
   }
   const estimate = prefix === "" && (bucketKeys ?? 0) >= rows.length ? bucketKeys : undefined;
   const isCounted = counted?.isComplete && counted.revision === revision;
-  const countedKeys = plural(Math.max(rows.length, counted?.keys ?? 0), "key");
-  let total = `at least ${countedKeys}`;
-  if (!hasMore) total = plural(rows.length, "key");
-  else if (isCounted) total = countedKeys;
-  else if (estimate !== undefined) total = `about ${plural(estimate, "key")}`;
-  else if (counted?.isComplete) total = `about ${countedKeys}`;
+  let total: Total | undefined;
+  if (isCounted) total = { keys: counted.keys, accuracy: "exact" };
+  else if (estimate !== undefined) total = { keys: estimate, accuracy: "approximate" };
+  else if (counted)
+    total = { keys: counted.keys, accuracy: counted.isComplete ? "approximate" : "partial" };
+  const folders = rows.filter(({ isFolder }) => isFolder).length;
+  const counts = { keys: rows.length - folders, folders, hasMore, total };
   return (
     <>
-      <div class="key-list">
-        <Table columns={columnsOf(route)} rows={rows} keyOf={({ key }) => key} />
-      </div>
+      <KeyTable route={route} rows={rows} />
       <ErrorNotice error={error ?? listing.error} />
       <WatchNotice status={status} />
       <footer class="row wrap muted">
-        <span class="grow">{hasMore ? `${formatNumber(rows.length)} of ${total}` : total}</span>
-        {hasMore && estimate === undefined && !isCounted && (
+        <span class="grow">{describeList(counts)}</span>
+        {(hasMore || folders > 0) && estimate === undefined && !isCounted && (
           <Button disabled={isBusy} onClick={() => run(countAll)}>
             Count
           </Button>
@@ -111,43 +109,9 @@ export function KeyList({ route, bucketKeys, onDeleted }: KeyListProps) {
           </Button>
         )}
       </footer>
-      {prefix !== "" && <DeletePrefix route={route} total={total} onDone={onDeleted} />}
+      {prefix !== "" && (
+        <DeletePrefix route={route} total={describeTotal(counts)} onDone={onDeleted} />
+      )}
     </>
   );
-}
-
-function columnsOf(route: Route): Column<ListedKey>[] {
-  return [
-    {
-      title: "Key",
-      cell: ({ key }) => (
-        <a
-          href={routeHref({ ...route, page: "keys", key })}
-          title={key}
-          aria-current={key === route.key}
-        >
-          {key}
-        </a>
-      ),
-    },
-    { title: "Type", cell: (row) => <KeyType row={row} /> },
-    { title: "Size", isNumber: true, cell: ({ bytes }) => formatKnown(bytes, formatSize) },
-    { title: "TTL", isNumber: true, cell: formatTtl },
-  ];
-}
-
-function KeyType({ row: { type, number, siblings = 1 } }: { row: ListedKey }) {
-  if (type === undefined)
-    return siblings > 1 ? <span class="badge warning">{siblings} siblings</span> : <>–</>;
-  return (
-    <>
-      {typeNames[type]}
-      {number !== undefined && <strong> {formatNumber(number)}</strong>}
-    </>
-  );
-}
-
-function formatTtl({ expiresAt }: ListedKey): string {
-  if (expiresAt === undefined) return "None";
-  return expiresAt > Date.now() ? formatDuration(expiresAt - Date.now()) : "Expired";
 }

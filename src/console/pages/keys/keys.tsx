@@ -2,14 +2,15 @@
 
 import { useLayoutEffect, useState } from "preact/hooks";
 import { Button, Field, Form } from "../../components/controls.tsx";
-import { Empty, ErrorNotice, Notice } from "../../components/feedback.tsx";
-import { Owners, Ring } from "../../components/ring.tsx";
+import { ErrorNotice, Notice } from "../../components/feedback.tsx";
+import { Owners, selectedPartition } from "../../components/ring.tsx";
 import type { BucketList } from "../../model/api.ts";
 import { plural } from "../../model/format.ts";
 import type { Cluster } from "../../model/health.ts";
 import { escapeText, unescapeText } from "../../model/invisible.ts";
-import { navigate, type Route } from "../../model/route.ts";
+import { navigate, type Route, routeHref } from "../../model/route.ts";
 import type { DeleteResult } from "./delete-prefix.tsx";
+import { FolderPath } from "./folder-path.tsx";
 import { KeyDetail } from "./key-detail.tsx";
 import { KeyList } from "./key-list.tsx";
 import { NewKey } from "./new-key.tsx";
@@ -25,7 +26,7 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
   const [listVersion, setListVersion] = useState(0);
   const reloadList = () => setListVersion((version) => version + 1);
   const [deletion, setDeletion] = useState<{ listId: string; result: DeleteResult }>();
-  const listIdOf = (version: number) => JSON.stringify([bucket, prefix, version]);
+  const listIdOf = (version: number) => JSON.stringify([bucket, prefix, route.view, version]);
   const listId = listIdOf(listVersion);
   const onDeleted = (result: DeleteResult) => {
     setDeletion({ listId: listIdOf(listVersion + 1), result });
@@ -52,38 +53,39 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
             bucketNames={listed.flatMap(({ name }) => name || [])}
             onReload={reloadList}
           />
+          <FolderPath route={route} />
           {deletion?.listId === listId && <DeleteNotice result={deletion.result} />}
           <KeyList key={listId} route={route} bucketKeys={bucketKeys} onDeleted={onDeleted} />
         </section>
-        <div class="stack" key={JSON.stringify([bucket, key])}>
-          {page === "new" && <NewKey route={route} onCreated={reloadList} />}
-          {page === "keys" && key === "" && (
-            <div class="card">
-              <Empty title="No key selected">Select a key to see its value and its owners.</Empty>
-            </div>
-          )}
-          {key !== "" && (
-            <KeyDetail
-              name={route}
-              resolver={settings?.resolver ?? "siblings"}
-              isConsistent={isConsistent}
-            />
-          )}
-          {key !== "" && cluster && (
-            <section class="card placement">
-              <Ring cluster={cluster} selected={route} />
-              <div class="stack grow">
-                <header>
-                  <h2>Owners</h2>
-                  <p class="muted">The nodes that store this key, in preference order</p>
-                </header>
-                <Owners cluster={cluster} selected={route} />
-              </div>
-            </section>
-          )}
-        </div>
+        {(page === "new" || key !== "") && (
+          <div class="stack selection" key={JSON.stringify([bucket, key])}>
+            {page === "new" && <NewKey route={route} onCreated={reloadList} />}
+            {key !== "" && (
+              <KeyDetail
+                name={route}
+                resolver={settings?.resolver ?? "siblings"}
+                isConsistent={isConsistent}
+              />
+            )}
+            {key !== "" && cluster && <Placement route={route} cluster={cluster} />}
+          </div>
+        )}
       </div>
     </>
+  );
+}
+
+function Placement({ route, cluster }: { route: Route; cluster: Cluster }) {
+  const partition = selectedPartition({ cluster, selected: route });
+  return (
+    <section class="card placement">
+      <header class="row wrap">
+        <h2>Owners</h2>
+        <span class="muted grow">of partition {partition}, in preference order</span>
+        <a href={routeHref({ ...route, page: "overview" })}>Show on the ring</a>
+      </header>
+      <Owners cluster={cluster} selected={route} />
+    </section>
   );
 }
 
@@ -108,7 +110,7 @@ function Filter(props: { route: Route; bucketNames: readonly string[]; onReload(
     else onReload();
   };
   return (
-    <Form class="stack" onSubmit={submit}>
+    <Form class="row wrap key-filter" onSubmit={submit}>
       <Field
         label="Bucket"
         placeholder="(default)"
@@ -129,7 +131,7 @@ function Filter(props: { route: Route; bucketNames: readonly string[]; onReload(
         <Button
           class="grow"
           disabled={prefix === ""}
-          onClick={() => navigate({ page: "keys", bucket, prefix, key: prefix })}
+          onClick={() => navigate({ ...route, page: "keys", bucket, prefix, key: prefix })}
         >
           Open as key
         </Button>

@@ -1,0 +1,66 @@
+/** Reads the pages of the key list. With grouping, it keeps only the first key of each folder. */
+import { type ListedKey, listKeys, type PageRequest } from "./api.ts";
+import { folderEnd, folderOf, formatPath, type SortKey, sortKeyOf } from "./folders.ts";
+import { addPreviews, type PreviewedKey } from "./preview.ts";
+
+/** The page size after a page that one folder filled. The next folder is likely to be large too. */
+const limitAfterLargeFolder = 10;
+
+export interface ListScope {
+  readonly bucket: string;
+  readonly prefix: string;
+  readonly isGrouped: boolean;
+}
+
+export interface Page {
+  readonly keys: readonly PreviewedKey[];
+  /** Null at the end of the listing. */
+  readonly next: PageRequest | null;
+}
+
+export class KeyPages {
+  readonly #scope: ListScope;
+  readonly #prefix: SortKey;
+  readonly first: PageRequest;
+
+  constructor(scope: ListScope) {
+    this.#scope = scope;
+    this.#prefix = sortKeyOf(scope.prefix);
+    // Skipping a folder needs key order. Without a bound, a node may fall back to token order.
+    this.first = scope.isGrouped ? { gte: "%00" } : {};
+  }
+
+  /** Returns the folder that the list shows instead of a key, if any. */
+  folderOf(key: SortKey): SortKey | undefined {
+    return this.#scope.isGrouped ? folderOf(key, this.#prefix) : undefined;
+  }
+
+  /** If the page ends in a folder, the next one starts after that folder's last key. */
+  async read(request: PageRequest): Promise<Page> {
+    const { bucket, prefix } = this.#scope;
+    const page = await listKeys(bucket, prefix, request);
+    const folders = page.keys.map(({ key }) => this.folderOf(sortKeyOf(key)));
+    const kept = page.keys.filter(
+      (_, i) => folders[i] === undefined || folders[i] !== folders[i - 1],
+    );
+    const isShown = ({ key }: ListedKey) => this.folderOf(sortKeyOf(key)) === undefined;
+    const keys = await addPreviews(bucket, kept, isShown);
+    if (page.next === null) return { keys, next: null };
+    const last = folders.at(-1);
+    // A cursor is valid only with the bound of its page.
+    if (last === undefined) return { keys, next: { gte: request.gte, cursor: page.next } };
+    const limit = kept.length === 1 ? limitAfterLargeFolder : undefined;
+    return { keys, next: { gte: formatPath(folderEnd(last)), limit } };
+  }
+
+  /** Returns the key that follows `key` in its folder, or undefined if there is none. */
+  async nextInFolder(key: string, folder: SortKey): Promise<ListedKey | undefined> {
+    for (let cursor: string | null = ""; cursor !== null; ) {
+      const request: PageRequest = { gt: key, cursor, limit: 1 };
+      const page = await listKeys(this.#scope.bucket, formatPath(folder), request);
+      if (page.keys.length > 0) return page.keys[0];
+      cursor = page.next;
+    }
+    return undefined;
+  }
+}

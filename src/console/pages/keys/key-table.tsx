@@ -1,0 +1,76 @@
+/** The rows of the key list: folders, and keys with their preview, type, size and TTL. */
+import { StoredText } from "../../components/stored-text.tsx";
+import { type Column, Table } from "../../components/table.tsx";
+import { relativeName } from "../../model/folders.ts";
+import {
+  formatDuration,
+  formatKnown,
+  formatNumber,
+  formatSize,
+  typeNames,
+} from "../../model/format.ts";
+import type { Row } from "../../model/key-listing.ts";
+import { isPreviewable, isTextual, previewBytesMax } from "../../model/preview.ts";
+import { type Route, routeHref } from "../../model/route.ts";
+
+export function KeyTable({ route, rows }: { route: Route; rows: readonly Row[] }) {
+  const columns: Column<Row>[] = [
+    { title: "Key", cell: (row) => <RowLink route={route} row={row} /> },
+    { title: "Preview", cell: (row) => <Preview row={row} /> },
+    { title: "Type", cell: (row) => <KeyType row={row} /> },
+    {
+      title: "Size",
+      isNumber: true,
+      cell: (row) => !row.isFolder && formatKnown(row.bytes, formatSize),
+    },
+    { title: "TTL", isNumber: true, cell: (row) => !row.isFolder && formatTtl(row) },
+  ];
+  return (
+    <div class="key-list">
+      <Table columns={columns} rows={rows} keyOf={({ key }) => key} />
+    </div>
+  );
+}
+
+function RowLink({ route, row: { key, isFolder } }: { route: Route; row: Row }) {
+  return (
+    <a
+      class={isFolder ? "folder" : ""}
+      href={routeHref(isFolder ? { ...route, prefix: key } : { ...route, page: "keys", key })}
+      title={key}
+      aria-current={!isFolder && key === route.key}
+    >
+      {route.view === "flat" ? key : relativeName(key, route.prefix)}
+    </a>
+  );
+}
+
+/** Other values than text and JSON have only the label in the Type column. */
+function Preview({ row }: { row: Row }) {
+  if (!isTextual(row)) return null;
+  if (!isPreviewable(row)) return <i>No preview above {formatSize(previewBytesMax)}</i>;
+  if (row.preview === undefined) return <i>Preview unavailable</i>;
+  if (row.preview === "") return <i>Empty value</i>;
+  return (
+    <code>
+      <StoredText text={row.preview} />
+    </code>
+  );
+}
+
+function KeyType({ row: { isFolder, type, number, siblings = 1 } }: { row: Row }) {
+  if (isFolder) return <>Folder</>;
+  if (type === undefined)
+    return siblings > 1 ? <span class="badge warning">{siblings} siblings</span> : <>–</>;
+  return (
+    <>
+      {typeNames[type]}
+      {number !== undefined && <strong> {formatNumber(number)}</strong>}
+    </>
+  );
+}
+
+function formatTtl({ expiresAt }: Row): string {
+  if (expiresAt === undefined) return "None";
+  return expiresAt > Date.now() ? formatDuration(expiresAt - Date.now()) : "Expired";
+}

@@ -1,0 +1,117 @@
+/** Tests the model of the key list against a node, without a browser. */
+import { afterAll, beforeAll, beforeEach, expect, test, vi } from "vitest";
+import { toChange } from "../../src/console/model/api.ts";
+import { parseKey } from "../../src/console/model/bytes.ts";
+import { KeyListing } from "../../src/console/model/key-listing.ts";
+import type { Client } from "../../src/index.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
+
+const fixture = new NodeFixture();
+let client: Client;
+let traffic: { requests: number; bytes: number };
+let failsBatches: boolean;
+
+beforeAll(async () => {
+  const node = await fixture.start("node", { n: 1 });
+  client = await fixture.connect(node);
+  const base = new URL(`http://${node.address}/console/`);
+  const realFetch = fetch;
+  vi.stubGlobal("location", base);
+  vi.stubGlobal("sessionStorage", { getItem: () => null });
+  vi.stubGlobal("fetch", async (path: string, init: RequestInit) => {
+    if (failsBatches && path.includes("/batch/")) throw new TypeError("fetch failed");
+    const response = await realFetch(new URL(path, base), init);
+    const body = await response.arrayBuffer();
+    traffic.requests += 1;
+    traffic.bytes += body.byteLength;
+    return new Response(body, response);
+  });
+});
+
+beforeEach(() => {
+  traffic = { requests: 0, bytes: 0 };
+  failsBatches = false;
+});
+
+afterAll(async () => {
+  vi.unstubAllGlobals();
+  await fixture.close();
+});
+
+const numbered = (prefix: string, count: number) =>
+  Array.from({ length: count }, (_, i) => prefix + String(i).padStart(4, "0"));
+const keysOf = ({ rows }: KeyListing) => rows.map(({ key }) => key);
+
+async function write(bucket: string, keys: readonly string[]): Promise<void> {
+  await Promise.all(keys.map((key) => client.bucket(bucket).put(parseKey(key), "value")));
+}
+
+async function list(bucket: string, prefix = "", isGrouped = true): Promise<KeyListing> {
+  const listing = new KeyListing({ bucket, prefix, isGrouped }, () => undefined);
+  await listing.poll();
+  expect(listing.error).toBeUndefined();
+  return listing;
+}
+
+test("a large folder is skipped, and the keys and folders after it are listed", async () => {
+  await write("large", ["a", ...numbered("a/", 2_000), "a/%FF%FF", "a0", "b/c", "d"]);
+  const listing = await list("large");
+  expect([keysOf(listing), listing.hasMore]).toEqual([["a", "a/", "a0", "b/", "d"], false]);
+  // Two pages, each with one batch of previews.
+  expect(traffic.requests).toBe(4);
+  expect(traffic.bytes).toBeLessThan(10_000);
+});
+
+test("a folder that is not UTF-8 is skipped and opened by its bytes", async () => {
+  await write("binary", ["%00", "/a", ...numbered("%FF/é/", 150), "%FF//", "%FF/z", "%FF%FF"]);
+  expect(keysOf(await list("binary"))).toEqual(["%00", "/", "%FF/", "%FF%FF"]);
+  expect(keysOf(await list("binary", "%FF/"))).toEqual(["%FF//", "%FF%2Fz", "%FF/é/"]);
+});
+
+test("more rows load after a skipped folder, each once", async () => {
+  await write("paged", [...numbered("a/", 150), ...numbered("b", 150)]);
+  const listing = await list("paged");
+  expect([listing.rows.length, listing.hasMore]).toEqual([100, true]);
+  await listing.loadMore();
+  expect([keysOf(listing), listing.hasMore]).toEqual([["a/", ...numbered("b", 150)], false]);
+  expect(keysOf(await list("paged", "", false))).toEqual(numbered("a/", 100));
+});
+
+test("a folder appears with its first key, and disappears with its last", async () => {
+  await write("live", ["a/1", "a/2", "z"]);
+  const listing = await list("live");
+  const remove = async (key: string) => {
+    await client.bucket("live").delete(key);
+    listing.onChanges([toChange({ type: "delete", key })]);
+    // Resolves after the load that the change has started.
+    await listing.loadMore();
+    return keysOf(listing);
+  };
+  await write("live", ["b/1"]);
+  listing.onChanges([toChange({ type: "put", key: "b/1", value: btoa("value") })]);
+  expect(await remove("a/1")).toEqual(["a/", "b/", "z"]);
+  expect(await remove("a/2")).toEqual(["b/", "z"]);
+  expect(await remove("b/1")).toEqual(["z"]);
+});
+
+test("only small text and JSON values are downloaded for previews", async () => {
+  const bucket = client.bucket("previews");
+  await bucket.put("binary", new Uint8Array(10_000));
+  await bucket.put("folder/text", "x".repeat(10_000));
+  await bucket.put("json %41", '{\n  "a": 1\n}');
+  await bucket.put("large", "x".repeat(1 << 20));
+  for (const value of ["one", "two"]) await bucket.put("siblings", value);
+  const { rows } = await list("previews");
+  expect(rows).toHaveLength(5);
+  expect(rows.flatMap(({ key, preview }) => (preview ? [key, preview] : []))).toEqual([
+    "json %2541",
+    '{ "a": 1 }',
+  ]);
+  expect(traffic.bytes).toBeLessThan(2_000);
+});
+
+test("keys are listed although their previews cannot be read", async () => {
+  await write("failing", ["a"]);
+  failsBatches = true;
+  expect((await list("failing")).rows).toMatchObject([{ key: "a", preview: undefined }]);
+});
