@@ -16,12 +16,15 @@ const libraryEntries = {
   index: "src/index.ts",
   engine: "native-free-engine/index.ts",
   level: "native-free-engine/level.ts",
+  keyv: "src/adapters/keyv.ts",
+  unstorage: "src/adapters/unstorage.ts",
 };
 
 /** Modules that are spawned or imported by path. */
 const entries = [
   ...["bin/kvctl", "bin/demo/writer"],
   ...["src/index", "native-free-engine/index", "native-free-engine/level"],
+  ...["src/adapters/keyv", "src/adapters/unstorage"],
   ...["native-free-engine/compaction/thread-entry", "src/server/redis/script-thread"],
   ...["bench/main", "bench/engine/child", "bench/engine/scene-child"],
   "bench/engine/micro/micro-child",
@@ -41,6 +44,7 @@ const chunkPatterns = {
   engine: /^native-free-engine\/index\.ts$/,
   client: /^src\/client\/client\.ts$/,
   open: /^src\/open\/open\.ts$/,
+  adapters: /^src\/adapters\//,
   scripts: /^src\/server\/redis\/(lua|script-jobs)\.ts$/,
   node: /^src\/(?!server\/redis\/script-thread\.ts)/,
   bench: /^bench\/run\.ts$/,
@@ -135,6 +139,7 @@ const commonJsBuild = build({
     dir: "dist",
     format: "cjs",
     strict: true,
+    exports: "named",
     dynamicImportInCjs: false,
     entryFileNames: "cjs/[name].cjs",
     chunkFileNames: "cjs/chunk-[name].cjs",

@@ -247,6 +247,13 @@ describe("imports", () => {
     ]);
   });
 
+  test.each(["keyv", "unstorage"])("the %s adapter loads the client and server lazily", (name) => {
+    const loaded = transitiveImports(`src/adapters/${name}.ts`);
+    expect(loaded).toContain("src/adapters/backend.ts");
+    const heavy = /^src\/(server\/|client\/client\.ts|open\/open\.ts)/;
+    expect(loaded.filter((path) => heavy.test(path))).toEqual([]);
+  });
+
   test("no module of the package awaits at its top level, so that require() can load it", () => {
     expect(
       offenders(({ tree }) => tree.statements.filter(hasTopLevelAwait).map(firstLine), shipped),

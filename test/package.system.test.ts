@@ -28,7 +28,13 @@ interface Manifest {
 
 const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as Manifest;
 const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
-const entryPoints = ["everwrite", "everwrite/engine", "everwrite/level"];
+const entryPoints = [
+  "everwrite",
+  "everwrite/engine",
+  "everwrite/level",
+  "everwrite/keyv",
+  "everwrite/unstorage",
+];
 
 let scratch = "";
 let packed: readonly string[] = [];
@@ -92,6 +98,7 @@ describe("the tarball", () => {
     expect(importsOfChunk("kvctl")).toEqual([]);
     expect(importsOfChunk("base")).toEqual([]);
     expect(importsOfChunk("client")).toEqual(["base"]);
+    expect(importsOfChunk("adapters")).toEqual(["base"]);
     expect(importsOfChunk("threads")).toEqual(["base"]);
     expect(importsOfChunk("engine").sort()).toEqual(["base", "threads"]);
   });
@@ -125,7 +132,13 @@ describe("the build", () => {
     for (const name of ["gone.js", "gone.d.ts", "index.d.ts"])
       writeFileSync(join(output, name), "");
     run(process.execPath, [".build.mjs"], directory);
-    expect(readdirSync(output).sort()).toEqual(["index.d.ts", "index.js", "script-thread.js"]);
+    expect(readdirSync(output).sort()).toEqual([
+      "index.d.ts",
+      "index.js",
+      "keyv.js",
+      "script-thread.js",
+      "unstorage.js",
+    ]);
   });
 
   test("regenerates deleted declarations", () => {
@@ -201,7 +214,8 @@ describe("an installation without optional dependencies", () => {
   });
 
   test.each(entryPoints)("loads %s with import and with require", (entryPoint) => {
-    const names = "JSON.stringify(Object.keys(api).sort())";
+    // `require` adds `__esModule` to an ES module that has a default export.
+    const names = 'JSON.stringify(Object.keys(api).filter((name) => name !== "__esModule").sort())';
     const imported = node(
       `const api = await import("${entryPoint}"); console.log(${names})`,
       "module",
@@ -243,6 +257,19 @@ describe("an installation without optional dependencies", () => {
     expect(printed.trim().split("\n")).toEqual(["hello", "1", "0"]);
   });
 
+  test("has adapters that let the process exit without being closed", () => {
+    const printed = node(
+      `import KeyvEverwrite from "everwrite/keyv";
+       import everwriteDriver from "everwrite/unstorage";
+       const [store, driver] = [new KeyvEverwrite("adapters"), everwriteDriver("adapters")];
+       await store.set("key", "one");
+       await driver.setItem("key", "two");
+       console.log(await store.get("key"), await driver.getItem("key"));`,
+      "module",
+    );
+    expect(printed).toBe("one two\n");
+  });
+
   test("has a kvctl that runs", () => {
     const bin = join(scratch, "node_modules", ".bin", "kvctl");
     expect(execFileSync(bin, ["--version"], { encoding: "utf8" })).toMatch(/^\d+\.\d+\.\d+\n$/);
@@ -256,6 +283,9 @@ describe("an installation without optional dependencies", () => {
       join(scratch, "consumer.ts"),
       `import { openEngine, type Engine } from "everwrite/engine";
        import { EverwriteLevel } from "everwrite/level";
+       import KeyvEverwrite from "everwrite/keyv";
+       import everwriteDriver from "everwrite/unstorage";
+       export const adapters = [new KeyvEverwrite("data"), everwriteDriver({ location: "data" })];
        export const engine: Promise<Engine> = openEngine("data", { durability: "sync" });
        export const level = new EverwriteLevel<string, string>("data");
        export const found: Promise<Uint8Array | undefined> = engine.then((open) => open.get("a"));`,

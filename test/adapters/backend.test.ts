@@ -1,0 +1,59 @@
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { Backend, prefixOf, ttlMsOf } from "../../src/adapters/backend.ts";
+import { open } from "../../src/index.ts";
+// Compiles the server before the first test, whose timeout would otherwise include that.
+import "../../src/server/server.ts";
+
+test("a failed open rejects the waiting calls, and the next call opens again", async () => {
+  const parent = mkdtempSync(join(tmpdir(), "everwrite-adapter-"));
+  const location = join(parent, "data");
+  const backend = new Backend({ location, node: { partitions: 2 } });
+  onTestFinished(() => backend.close().finally(() => rmSync(parent, { recursive: true })));
+  const has = () => backend.run((db) => db.has("a"));
+  writeFileSync(location, "a file in place of the directory");
+  const results = await Promise.allSettled([has(), has()]);
+  expect(results.map(({ status }) => status)).toEqual(["rejected", "rejected"]);
+  rmSync(location);
+  expect(await has()).toBe(false);
+});
+
+test.each([undefined, "", "other://name"])("the location %j rejects each call", async (uri) => {
+  const backend = new Backend({ uri });
+  await expect(backend.readMany(["a"], String)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  await expect(backend.close()).resolves.toBeUndefined();
+});
+
+test("close waits for a batch, closes its own database and rejects later calls", async () => {
+  const backend = new Backend({ location: ":memory:" });
+  const keys = Array.from({ length: 600 }, (_, i) => `key${i}`);
+  const [database, read] = [backend.run((db) => db), backend.readMany(keys, ({ value }) => value)];
+  await backend.close();
+  expect(await read).toHaveLength(600);
+  await expect((await database).has("a")).rejects.toMatchObject({ code: "CLOSED" });
+  await expect(backend.readMany([], String)).rejects.toMatchObject({ code: "CLOSED" });
+});
+
+test("the caller's database stays open, and accepts no options of open", async () => {
+  await using db = await open(":memory:");
+  const backend = new Backend({ location: db });
+  await backend.run((same) => same.set("a", 1));
+  await backend.close();
+  expect(await db.has("a")).toBe(true);
+  const misconfigured = new Backend({ location: db, bucket: "other" });
+  await expect(misconfigured.readMany(["a"], String)).rejects.toThrow(
+    "option bucket has no effect",
+  );
+});
+
+test("no namespace's prefix starts with that of another", () => {
+  const prefixes = [undefined, "a", "a:b", "a%3Ab"].map((name) => prefixOf("keyv", name));
+  expect(prefixes).toEqual(["keyv::", "keyv:a:", "keyv:a%3Ab:", "keyv:a%253Ab:"]);
+});
+
+test("TTLs outside the database's range are converted", () => {
+  const ttls = [undefined, 0, -5, 250, Number.MAX_SAFE_INTEGER].map(ttlMsOf);
+  expect(ttls).toEqual([undefined, undefined, 1, 250, Number.POSITIVE_INFINITY]);
+});
