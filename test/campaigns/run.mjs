@@ -3,6 +3,7 @@ import { execSync } from "node:child_process";
 
 /** Campaigns that run the built package, with the path of each script. */
 const usingBuild = {
+  adapters: "./adapters/main.mjs",
   adversary: "./adversary.mjs",
   "backup-memory": "./backup-memory.mjs",
   backups: "./transfers/backups.mjs",

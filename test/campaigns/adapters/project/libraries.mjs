@@ -1,0 +1,137 @@
+/** Calls the adapters through Keyv 5, Keyv 6 and unstorage. The process must end by itself. */
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { rmSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { test } from "node:test";
+import { open } from "everwrite";
+import KeyvEverwrite from "everwrite/keyv";
+import everwriteDriver from "everwrite/unstorage";
+import Keyv5 from "keyv";
+import Keyv6 from "keyv6";
+import { createStorage } from "unstorage";
+
+const keys = Array.from({ length: 5_000 }, (_, i) => `key${i}`);
+const items = keys.map((key, value) => ({ key, value }));
+const allTrue = keys.map(() => true);
+
+async function entriesOf(keyv) {
+  const entries = [];
+  for await (const entry of keyv.iterator()) entries.push(entry);
+  return entries;
+}
+
+async function openInMemory(t) {
+  const db = await open(":memory:");
+  t.after(() => db.close());
+  return db;
+}
+
+for (const [version, Keyv] of [
+  [5, Keyv5],
+  [6, Keyv6],
+]) {
+  test(`Keyv ${version} runs batches of 5,000 keys with 200 pending calls`, async () => {
+    const keyv = new Keyv({ store: new KeyvEverwrite(`batch${version}`, { requestsMax: 200 }) });
+    assert.deepEqual(await keyv.setMany(items), allTrue);
+    assert.deepEqual(await keyv.getMany(keys), [...keys.keys()]);
+    assert.deepEqual(await keyv.hasMany([...keys, "absent"]), [...allTrue, false]);
+    assert.equal((await entriesOf(keyv)).length, keys.length);
+    const deleted = await keyv.deleteMany([...keys, "absent"]);
+    assert.deepEqual(deleted, version === 5 ? false : [...allTrue, false]);
+    assert.deepEqual(await entriesOf(keyv), []);
+    await keyv.disconnect();
+  });
+
+  test(`Keyv ${version} keeps namespaces apart`, async (t) => {
+    const db = await openInMemory(t);
+    const options = [{}, { namespace: "a" }, { namespace: "a:b", useKeyPrefix: false }];
+    const keyvs = options.map((each) => new Keyv({ store: new KeyvEverwrite(db), ...each }));
+    for (const [index, keyv] of keyvs.entries()) await keyv.set("b:key", Buffer.of(index));
+    for (const [index, keyv] of keyvs.entries()) {
+      assert.deepEqual(await entriesOf(keyv), [["b:key", Buffer.of(index)]]);
+      await keyv.clear();
+      assert.equal(await keyv.has("b:key"), false);
+    }
+  });
+
+  test(`Keyv ${version} passes TTLs to the database`, async (t) => {
+    const db = await openInMemory(t);
+    const keyv = new Keyv({ store: new KeyvEverwrite(db) });
+    await keyv.set("a", 1, 60_000);
+    await keyv.setMany([{ key: "b", value: 2, ttl: 120_000 }]);
+    const ttls = await Promise.all((await db.keys().toArray()).map((key) => db.ttl(key)));
+    assert.deepEqual(
+      ttls.map((ms) => Math.round(ms / 60_000)),
+      [1, 2],
+    );
+  });
+
+  test(`Keyv ${version} emits one error per failed call, and recovers from a failed open`, async () => {
+    const location = `blocked${version}`;
+    writeFileSync(location, "");
+    const keyv = new Keyv({ store: new KeyvEverwrite({ location }) });
+    const errors = [];
+    keyv.on("error", (error) => errors.push(error));
+    assert.deepEqual([await keyv.get("a"), await keyv.set("a", 1)], [undefined, false]);
+    assert.equal(errors.length, 2);
+    rmSync(location);
+    assert.equal(await keyv.set("a", 1), true);
+    // The store stays open, and must not keep this process alive.
+  });
+}
+
+test("unstorage runs batches of 5,000 items with 200 pending calls", async () => {
+  const storage = createStorage({
+    driver: everwriteDriver({ location: "batch", requestsMax: 200 }),
+  });
+  await storage.setItems(items);
+  assert.deepEqual(await storage.getItems(keys), items);
+  assert.deepEqual(await storage.getKeys(), keys.toSorted());
+  await storage.clear();
+  assert.deepEqual(await storage.getKeys(), []);
+  await storage.dispose();
+});
+
+test("unstorage mounts bases, and stores raw items, metadata and TTLs", async (t) => {
+  const db = await openInMemory(t);
+  const storage = createStorage({ driver: everwriteDriver(db) });
+  storage.mount("cache", everwriteDriver({ location: db, base: "cache" }));
+  await storage.setItem("users/ada", { admin: true }, { ttl: 60 });
+  await storage.setMeta("users/ada", { owner: "grace" });
+  await storage.setItemRaw("cache/a/logo", Uint8Array.of(0, 255));
+  assert.deepEqual(await storage.getItem("users:ada"), { admin: true });
+  assert.equal((await storage.getMeta("users:ada")).owner, "grace");
+  assert.equal(Math.ceil((await db.ttl("unstorage::users:ada")) / 60_000), 1);
+  assert.deepEqual(await storage.getItemRaw("cache:a:logo"), Buffer.of(0, 255));
+  assert.deepEqual(await storage.getKeys("cache:a"), ["cache:a:logo"]);
+  assert.deepEqual(await storage.getKeys("", { maxDepth: 1 }), ["users:ada"]);
+  await storage.clear("cache");
+  assert.deepEqual(await storage.getKeys(), ["users:ada"]);
+});
+
+test("unstorage watches other openers and expiries, also after the holder closes", async () => {
+  const openStorage = () =>
+    createStorage({ driver: everwriteDriver({ location: "watch", base: "app" }) });
+  const [holder, watched, writer] = [openStorage(), openStorage(), openStorage()];
+  const changes = new EventEmitter();
+  await holder.setItem("old", 1);
+  await watched.watch((...change) => changes.emit("change", ...change));
+  const changeAfter = async (action) => (await Promise.all([once(changes, "change"), action()]))[0];
+  assert.deepEqual(await changeAfter(() => holder.setItem("a", 1)), ["update", "a"]);
+  await holder.dispose();
+  assert.deepEqual(await changeAfter(() => writer.removeItem("old")), ["remove", "old"]);
+  assert.deepEqual(await changeAfter(() => writer.setItem("b", 1, { ttl: 3 })), ["update", "b"]);
+  assert.deepEqual(await once(changes, "change"), ["remove", "b"]);
+  await Promise.all([watched.dispose(), writer.dispose()]);
+});
+
+test("the CommonJS copies have both exports, and open a database", async () => {
+  const require = createRequire(import.meta.url);
+  const keyv = require("./node_modules/everwrite/dist/cjs/keyv.cjs");
+  const unstorage = require("./node_modules/everwrite/dist/cjs/unstorage.cjs");
+  assert.equal(keyv.default, keyv.KeyvEverwrite);
+  assert.equal(unstorage.default, unstorage.everwriteDriver);
+  assert.equal(await new Keyv5({ store: new keyv.default(":memory:") }).set("a", 1), true);
+  assert.deepEqual(await createStorage({ driver: unstorage.default(":memory:") }).getKeys(), []);
+});
