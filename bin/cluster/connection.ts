@@ -4,6 +4,7 @@ import type { Context } from "../../src/calls/context.ts";
 import type { Bucket, Client, Stored } from "../../src/client/api.ts";
 import type { AdminCommandName, AdminReply } from "../../src/core/admin/command-table.ts";
 import { deadlineMsDefault, deadlineMsMax } from "../../src/core/base/limits.ts";
+import { isClusterError } from "../../src/errors.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
 import { parseKeyArgument, parseRange } from "../cli/arguments.ts";
 import type { Invocation } from "../cli/command.ts";
@@ -52,7 +53,10 @@ async function connectClient(
   const timeoutMs = timeoutOption(invocation) ?? (bulk && deadlineMsMax);
   if (invocation.isLocalNode) {
     const { connectTo } = await import("../../src/open/open.ts");
-    return connectTo({ kind: "directory", path: endpoints }, { timeoutMs });
+    return connectTo({ kind: "directory", path: endpoints }, { timeoutMs }).catch((error) => {
+      if (!isClusterError(error, "DATA_DIR_INVALID")) throw error;
+      throw new CommandError("NODE_DIRECTORY", error.message, { hint: "use -e HOST:PORT" });
+    });
   }
   const credentials = await loadClientCredentials(invocation);
   const dc = invocation.options["dc"] ?? process.env["KVCTL_DC"];

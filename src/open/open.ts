@@ -12,7 +12,7 @@ import {
   resolveConnectOptions,
 } from "../client/input.ts";
 import { deadlineMsDefault } from "../core/base/limits.ts";
-import { invalidArgument, invalidType } from "../errors.ts";
+import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type { Database, OpenOptions } from "./api.ts";
 import { databaseOf } from "./database.ts";
 import { SharedDirectory } from "./directory.ts";
@@ -35,7 +35,11 @@ export async function open(location: Location, rawOptions: OpenOptions = {}): Pr
   try {
     // Listing needs no admin role, and accepts a bucket with further properties.
     const record = (await client.buckets()).find(({ name }) => name === bucket);
-    if (!record?.consistent) await client.createBucket(bucket, { consistent: true });
+    if (record === undefined) await client.createBucket(bucket, { consistent: true });
+    else if (!record.consistent) {
+      const problem = `bucket ${JSON.stringify(bucket)} is not consistent`;
+      throw new ClusterError("BUCKET_EXISTS", `${problem}; use db.client.bucket(name) for it`);
+    }
     return databaseOf(client, bucket);
   } catch (error) {
     await client.close().catch(() => undefined);

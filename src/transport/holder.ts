@@ -22,8 +22,8 @@ export interface SocketPath {
   release(): void;
 }
 
-const recordName = "LOCK.holder";
-const socketName = "LOCK.socket";
+const recordName = "LOCK-holder";
+const socketName = "LOCK-holder.socket";
 /** `sun_path` has 104 bytes on macOS and 108 on Linux, including the final zero. */
 const socketPathBytesMax = 103;
 const nonceHeader = "everwrite-nonce";

@@ -209,7 +209,7 @@ describe("a shared directory", () => {
       counts.connections += 1;
       connection.on("error", () => {}).on("message", () => counts.messages++);
     });
-    writeFileSync(join(path, "LOCK.holder"), JSON.stringify({ pid: 1, socket, secret: "unknown" }));
+    writeFileSync(join(path, "LOCK-holder"), JSON.stringify({ pid: 1, socket, secret: "unknown" }));
     await expect(open(path, { timeoutMs: 500 })).rejects.toMatchObject({ code: "NO_ENDPOINT" });
     expect([counts.connections > 0, counts.messages]).toEqual([true, 0]);
   });
