@@ -1,7 +1,6 @@
-import { connect, isClusterError } from "everwrite";
+import { isClusterError, open } from "everwrite";
 
-const url = process.env.CLUSTER_URL ?? "everwrite://127.0.0.1:7400,127.0.0.1:7401";
-export const db = await connect(url, { valueEncoding: "json" });
+export const db = await open(process.env.DATABASE_URL ?? "./data");
 
 /** Repeats `call` if its outcome is unknown. `call` must be safe to apply twice. */
 export async function retry<T>(call: () => Promise<T>, attempts = 3): Promise<T> {

@@ -1,7 +1,7 @@
 import { db, retry } from "./db.ts";
 
-await db.createBucket("rate-limits", { consistent: true });
-export const counters = db.bucket<number>("rate-limits");
+await db.client.createBucket("rate-limits", { consistent: true });
+export const counters = db.client.bucket<number>("rate-limits");
 
 /** Allows `limit` calls for `key` in each window. */
 export async function isAllowed(key: string, limit: number, windowMs: number): Promise<boolean> {

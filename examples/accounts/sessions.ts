@@ -3,8 +3,8 @@ import { db, retry } from "./db.ts";
 
 const ttlMs = 30 * 60_000;
 
-await db.createBucket("sessions", { consistent: true });
-export const sessions = db.bucket<{ name: string }>("sessions");
+await db.client.createBucket("sessions", { consistent: true });
+export const sessions = db.client.bucket<{ name: string }>("sessions");
 
 /** Returns the session's token. Check the password first. */
 export function logIn(name: string): Promise<string> {

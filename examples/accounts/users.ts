@@ -4,8 +4,8 @@ import { db, retry } from "./db.ts";
 
 type User = { id: string; passwordHash: string; topics: string[] };
 
-await db.createBucket("users", { consistent: true });
-export const users = db.bucket<User>("users");
+await db.client.createBucket("users", { consistent: true });
+export const users = db.client.bucket<User>("users");
 
 /** Returns false if the name is taken. */
 export async function signUp(name: string, passwordHash: string): Promise<boolean> {

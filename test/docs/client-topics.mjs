@@ -3,6 +3,7 @@
 const names = (text) => text.trim().split(/\s+/);
 
 export const clientTopics = [
+  ["Opening a database", names("open OpenOptions Database")],
   [
     "Connecting",
     names("connect Endpoint ConnectOptions TlsOptions EncodingOption KeyEncodingOption"),

@@ -72,7 +72,7 @@ describe("accounts", () => {
     await build({ input, platform: "node", external: ["everwrite"], output: { file } });
     mkdirSync(join(directory, "node_modules"));
     symlinkSync(root, join(directory, "node_modules/everwrite"), "junction");
-    const start = () => startServer([file, "0"], { CLUSTER_URL: node.address });
+    const start = () => startServer([file, "0"], { DATABASE_URL: `everwrite://${node.address}` });
     urls = await Promise.all([start(), start()]);
   });
 
