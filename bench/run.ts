@@ -15,6 +15,7 @@ import { runEngineSuite } from "./engine/suite.ts";
 import { UsageError } from "./lib/arguments.ts";
 import { installExitCleanup } from "./lib/cleanup.ts";
 import type { BenchOutput } from "./lib/output.ts";
+import { runOpenSuite } from "./open/suite.ts";
 import { renderBenchChart } from "./report/chart.ts";
 import { compareReports } from "./report/compare.ts";
 import { readReport } from "./report/report.ts";
@@ -34,6 +35,7 @@ export async function runBench(
     if (argv[0] === "cpu") return await runCpuSuite(argv.slice(1), output);
     if (argv[0] === "scale") return await runScaleSuite(argv.slice(1), output);
     if (argv[0] === "redis") return await runRedisSuite(argv.slice(1), output);
+    if (argv[0] === "open") return await runOpenSuite(argv.slice(1), output);
     if (argv[0] === "watch") return await runWatchSuite(argv.slice(1), output);
     const options = parseBenchOptions(argv);
     if (options === undefined) {

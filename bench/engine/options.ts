@@ -73,6 +73,7 @@ bench cluster [PART…]        compare replicated stores; add -h for options
 bench cpu                    server CPU time against another build; add -h for options
 bench scale                  costs of a cluster with 0.5 and 5 GB a node; add -h for options
 bench redis                  the Redis port beside the Node client and Redis; add -h for options
+bench open                   open() on a directory, beside Deno KV; add -h for options
 bench watch                  watches and pub/sub beside etcd and Redis; add -h for options
 bench -e HOST:PORT,…         run YCSB against an existing cluster; add -h for options
 bench compare A.json B.json  report significant changes; exit 1 if Everwrite regressed

@@ -36,8 +36,12 @@ export function usePeersDirectory(path: string): void {
 
 /** Imports a package that the benchmark installed. Rejects if it is missing or fails to load. */
 export async function loadPeer<T>(name: string): Promise<T> {
+  return (await import(peerUrl(name))) as T;
+}
+
+export function peerUrl(name: string): string {
   const require = createRequire(join(peersDirectory(), "package.json"));
-  return (await import(pathToFileURL(require.resolve(name)).href)) as T;
+  return pathToFileURL(require.resolve(name)).href;
 }
 
 /** Installs missing packages. Returns the reason for each failure, by package name. */
