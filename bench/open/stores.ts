@@ -28,7 +28,10 @@ interface DenoKv {
   get(key: string[]): Promise<unknown>;
   set(key: string[], value: string): Promise<unknown>;
   atomic(): DenoAtomic;
-  list(range: { start: string[]; end: string[] }, options: { limit: number }): AsyncIterable<unknown>;
+  list(
+    range: { start: string[]; end: string[] },
+    options: { limit: number },
+  ): AsyncIterable<unknown>;
   close(): void;
 }
 

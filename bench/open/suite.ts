@@ -32,7 +32,11 @@ const anyKey = (): number => Math.floor(Math.random() * (keyCount - scanLength))
 const calls: readonly (readonly [string, number[], (store: LocalStore) => Promise<unknown>])[] = [
   ["get", [1, 64], (store) => store.get(anyKey())],
   ["set", [1, 64], (store) => store.set(anyKey())],
-  ["atomic write of 3 keys", [1, 64], (store) => store.setAtomically([anyKey(), anyKey(), anyKey()])],
+  [
+    "atomic write of 3 keys",
+    [1, 64],
+    (store) => store.setAtomically([anyKey(), anyKey(), anyKey()]),
+  ],
   [`scan of ${scanLength}`, [1], scanPage],
 ];
 

@@ -55,7 +55,7 @@ import { OutageRetries } from "./outage-retries.ts";
 import { ConnectionPool } from "./pool.ts";
 import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
-import type { LocalDatabase, Transport } from "./transport.ts";
+import type { ClientState, LocalDatabase, Transport } from "./transport.ts";
 import type { UpdateDeps } from "./update.ts";
 import { UpdateQueue } from "./update-queue.ts";
 import { ClientWatches } from "./watch.ts";
@@ -138,7 +138,11 @@ class ClusterClient
     const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
     const { callsMax, hedge, ...poolOptions } = resolveConnectOptions(options);
     const local = transport?.local;
-    const prepare = () => local!.prepare().then(() => ({ headers: {}, tls: undefined }));
+    const state: ClientState = {
+      isWaiting: () => calls.pendingCount > 0 || deps.watches.runningCount > 0,
+      ring: () => pool.ring,
+    };
+    const prepare = () => local!.prepare(state).then(() => ({ headers: {}, tls: undefined }));
     const pool = new ConnectionPool({
       endpoints,
       ...poolOptions,

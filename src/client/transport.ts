@@ -1,4 +1,5 @@
 /** Replaces a client's TCP connections, for `open` and the simulator. */
+import type { RingState } from "../core/ring/ring-state.ts";
 import type { dial } from "../transport/sockets.ts";
 
 export interface Transport {
@@ -7,9 +8,16 @@ export interface Transport {
   readonly local?: LocalDatabase;
 }
 
+export interface ClientState {
+  /** True while a call or a watch waits for the connection. */
+  isWaiting(): boolean;
+  /** Undefined until the first connection. */
+  ring(): RingState | undefined;
+}
+
 export interface LocalDatabase {
   /** Called before each connection attempt. Rejects with a `ClusterError`. */
-  prepare(): Promise<void>;
+  prepare(client: ClientState): Promise<void>;
   /** Names the other process that runs the node, for the message of a timeout. */
   describeHolder(): string | undefined;
   /** The wall clock by which values expire. Default: the real one. */

@@ -63,6 +63,10 @@ export class ClientWatches {
     this.#pool = pool;
   }
 
+  get runningCount(): number {
+    return this.#running.size;
+  }
+
   open(
     deps: ClientDeps,
     bucket: string,

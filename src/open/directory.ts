@@ -10,7 +10,8 @@ import {
   setInterval,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
-import type { LocalDatabase, Transport } from "../client/transport.ts";
+import type { ClientState, LocalDatabase, Transport } from "../client/transport.ts";
+import { currentMemberIds } from "../core/ring/ring-state.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { NodeServer } from "../server/running-node.ts";
 import {
@@ -23,15 +24,9 @@ import { dialInProcess } from "../transport/pipe.ts";
 import { type DialOptions, dial, type Socket } from "../transport/sockets.ts";
 import { findDatabaseDirectory } from "../volumes.ts";
 import type { OpenOptions } from "./api.ts";
+import { onBeforeExit } from "./before-exit.ts";
 
 const retryMs = 20;
-
-/** The function that stops each node of this thread. They share one `beforeExit` listener. */
-const stopsAtExit = new Set<() => void>();
-
-function stopNodes(): void {
-  for (const stop of stopsAtExit) stop();
-}
 
 export class SharedDirectory implements Transport, LocalDatabase {
   readonly local: LocalDatabase = this;
@@ -44,6 +39,9 @@ export class SharedDirectory implements Transport, LocalDatabase {
   #stream: NetSocket | undefined;
   #preparing: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
+  #removeExitHandler: (() => void) | undefined;
+  /** Set when the process has run out of work. */
+  #isExiting = false;
   #isClosed = false;
 
   static async open(
@@ -53,6 +51,11 @@ export class SharedDirectory implements Transport, LocalDatabase {
   ): Promise<SharedDirectory> {
     const directory = new SharedDirectory(path, settings, timeoutMs);
     await keepingProcessAlive(directory.prepare());
+    // A process that ends by itself first answers the requests of the other openers.
+    directory.#removeExitHandler = onBeforeExit(() => {
+      directory.#isExiting = true;
+      directory.#stopInBackground();
+    });
     return directory;
   }
 
@@ -62,8 +65,8 @@ export class SharedDirectory implements Transport, LocalDatabase {
     this.#timeoutMs = timeoutMs;
   }
 
-  prepare(): Promise<void> {
-    this.#preparing ??= this.#findNode().finally(() => {
+  prepare(client?: ClientState): Promise<void> {
+    this.#preparing ??= this.#findNode(client).finally(() => {
       this.#preparing = undefined;
     });
     return this.#preparing;
@@ -99,21 +102,25 @@ export class SharedDirectory implements Transport, LocalDatabase {
 
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#removeExitHandler?.();
     await keepingProcessAlive(this.#preparing?.catch(() => undefined));
     this.#stream?.destroy();
     await this.#stopNode();
   }
 
-  async #findNode(): Promise<void> {
-    if (this.#stopping !== undefined) {
-      await this.#stopping.catch(() => undefined);
-      // The process exits during this pause, unless it has made another call.
-      await pause();
-    }
+  async #findNode(client: ClientState | undefined): Promise<void> {
+    await this.#stopping?.catch(() => undefined);
+    // Otherwise two openers in an exiting process would succeed each other forever.
+    while (this.#isExiting && !this.#isClosed && !client?.isWaiting()) await pause();
+    this.#isExiting = false;
     const deadline = performance.now() + this.#timeoutMs;
     while (this.#node === undefined && !this.#stream?.writable) {
       if (this.#isClosed) throw new ClusterError("CLOSED", "the database was closed");
       if (await this.#connectToHolder()) return;
+      // Even a refused start takes the lock, which could make the member's own restart fail.
+      const ring = client?.ring();
+      if (ring !== undefined && currentMemberIds(ring).length > 1)
+        throw new ClusterError("NOT_READY", `the cluster member in ${this.#path} has stopped`);
       try {
         await this.#startNode();
       } catch (error) {
@@ -144,20 +151,18 @@ export class SharedDirectory implements Transport, LocalDatabase {
     const config = { ...this.#settings, data: this.#path };
     const node = await startLocalNode(config, { kind: "directory" });
     [this.#node, this.#stopping] = [node, undefined];
-    if (stopsAtExit.size === 0) process.on("beforeExit", stopNodes);
-    stopsAtExit.add(this.#stopAtExit);
-    void node.died.then(() => node === this.#node && this.#stopAtExit());
+    void node.died.then(() => node === this.#node && this.#stopInBackground());
   }
 
-  /** A process that ends by itself first answers the requests of the other openers. */
-  readonly #stopAtExit = (): void => void this.#stopNode().catch(() => undefined);
+  /** `close` reports a failure, unless a later start has succeeded. */
+  #stopInBackground(): void {
+    this.#stopNode().catch(() => undefined);
+  }
 
   async #stopNode(): Promise<void> {
     if (this.#node !== undefined) {
       this.#stopping = keepingProcessAlive(this.#node.close());
       this.#node = undefined;
-      stopsAtExit.delete(this.#stopAtExit);
-      if (stopsAtExit.size === 0) process.off("beforeExit", stopNodes);
     }
     await this.#stopping;
   }

@@ -28,7 +28,9 @@ async function grow(cwd: string) {
   for (const command of commands) {
     const words = command.replace(/ 2>.*/, "").split(" ");
     const isAddress = (word: string) => word.startsWith("127.0.0.1:");
-    const args = words.map((word) => (isAddress(word) ? (addresses.get(word) ?? "127.0.0.1:0") : word));
+    const args = words.map((word) =>
+      isAddress(word) ? (addresses.get(word) ?? "127.0.0.1:0") : word,
+    );
     const child = spawnKvctl(args, { cwd });
     onTestFinished(async () => void (await child.end("SIGKILL")));
     if (words[0] !== "serve") expect(await child.exited, child.output).toBe(0);

@@ -1,5 +1,7 @@
 import { afterEach, expect, test, vi } from "vitest";
 import { open } from "../../src/index.ts";
+// Compile the server before the first test starts its clock.
+import "../../src/server/server.ts";
 
 afterEach(() => vi.useRealTimers());
 

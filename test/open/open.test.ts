@@ -7,8 +7,9 @@ import { text } from "node:stream/consumers";
 import { pathToFileURL } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { WebSocketServer } from "ws";
-import { type OpenOptions, open, openEngine, startNode } from "../../src/index.ts";
+import { type OpenOptions, open, openEngine } from "../../src/index.ts";
 import { locationOf } from "../../src/open/location.ts";
+import { startNode } from "../../src/server/server.ts";
 import { readHolderRecord, socketCandidates, socketPathOf } from "../../src/transport/holder.ts";
 import { scratch } from "../cli/run-kvctl.ts";
 import { contract } from "../runtimes/app/open-contract.mjs";
@@ -181,6 +182,18 @@ describe("a shared directory", () => {
     await db.set("k", 1);
     await running.close();
     expect(await db.increment("k")).toBe(2);
+  });
+
+  test("an opener of a larger cluster's member waits for that member's restart", async () => {
+    const path = newPath();
+    const { address } = await started(newPath());
+    const member = await started(path, [address]);
+    const db = await opened(path);
+    await db.set("k", 1);
+    await member.close();
+    await expect(db.get("k", { timeoutMs: 200 })).rejects.toThrow("has stopped");
+    await started(path, [address]);
+    expect(await db.getNumber("k", { timeoutMs: 20_000 })).toBe(1);
   });
 
   test("the holder refuses a caller without the secret", async () => {

@@ -43,6 +43,15 @@ test.each([":memory:", "a directory"])(
   },
 );
 
+test("a process with several openers exits, and can still call when it is about to", async () => {
+  const child = program(
+    newPath(),
+    `for (let i = 0; i < 12; i++) await open(process.argv[1]);
+     process.once("beforeExit", () => db.increment("n").then((n) => console.log(String(n))));`,
+  );
+  expect([await child.exited, child.output]).toEqual([0, "1\n"]);
+});
+
 test("a watch keeps its process alive, and continues when the holder is killed", async () => {
   const path = newPath();
   const holder = program(path, 'console.log("open"); setInterval(() => {}, 1000)');

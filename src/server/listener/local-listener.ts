@@ -30,6 +30,7 @@ export class LocalListener {
   readonly #server: Server = createServer((_, response) => response.writeHead(404).end()).unref();
   readonly #handlers = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
   readonly #sockets = new Set<Socket>();
+  #isDraining = false;
   #listening: { readonly record: HolderRecord; readonly socket: SocketPath } | undefined;
 
   constructor(directory: string, admit: () => AdmittedConnection) {
@@ -59,7 +60,8 @@ export class LocalListener {
         continue;
       }
       this.#listening = { record: newHolderRecord(name), socket };
-      writeHolderRecord(this.#directory, this.#listening.record);
+      if (this.#isDraining) this.drain();
+      else writeHolderRecord(this.#directory, this.#listening.record);
       return;
     }
     throw failure;
@@ -67,6 +69,7 @@ export class LocalListener {
 
   /** Call before the directory's lock is released, because the next holder uses the same names. */
   drain(): void {
+    this.#isDraining = true;
     if (this.#listening === undefined) return;
     this.#server.close();
     this.#listening.socket.release();
