@@ -67,7 +67,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/server/storage/checkpoint-files.ts",
     "src/server/storage/private-directory.ts",
     "src/server/storage/restore-staging.ts",
-    "src/transport/holder.ts",
+    "src/directory-holder.ts",
     "src/volumes.ts",
   ],
   "csv-parse": ["bin/import/table-rows.ts"],
@@ -82,7 +82,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/(client|calls)/|^src/(index|open/open|transport/holder|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
+    "^bin/|^src/(client|calls)/|^src/(index|open/open|directory-holder|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
     "^native-free-engine/(index|inspect|open-local|env/(node-disk|platform)|base/(expiry-unit|file-names|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
@@ -228,7 +228,7 @@ describe("imports", () => {
 
   test("the main entry point loads the engine, client and server lazily", () => {
     const eager =
-      /^src\/((index|errors|node-settings)\.ts|calls\/(context|resolvers)\.ts|client\/crdt\/)/;
+      /^src\/((index|errors|node-settings)\.ts|calls\/(context|resolvers)\.ts|open\/location\.ts|client\/endpoints\.ts|client\/crdt\/)/;
     const shared =
       /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(base\/error-codes|crdt\/[\w-]+|updates\/counter|versions\/last-write-wins|base\/(failure|limits))|transport\/address)\.ts)/;
     const loaded = transitiveImports("src/index.ts");

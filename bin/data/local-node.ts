@@ -27,7 +27,7 @@ export async function withLocalNode(
 async function holdsNode(data: string): Promise<boolean> {
   if (!mayBeNodeDirectory(data)) return false;
   const directory = findDatabaseDirectory(data);
-  const { readHolderRecord } = await import("../../src/transport/holder.ts");
+  const { readHolderRecord } = await import("../../src/directory-holder.ts");
   if (readHolderRecord(directory) !== undefined) return true;
   const { openLocalEngine } = await import("../../native-free-engine/open-local.ts");
   const { isNodeDirectory } = await import("../../src/store/store-format.ts");

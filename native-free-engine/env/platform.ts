@@ -1,9 +1,19 @@
-/** Differences between operating systems in file modes, memory statistics and thread priority. */
+/** Differences between operating systems in file modes, sockets, memory statistics and thread priority. */
 import os from "node:os";
 
 /** False on Windows, which uses ACLs. Its modes show only the read-only attribute. */
 export function hasUnixModes(): boolean {
   return process.platform !== "win32";
+}
+
+/** True on Windows, where a local socket is a named pipe instead of a file. */
+export function hasNamedPipes(): boolean {
+  return process.platform === "win32";
+}
+
+/** True on Linux, where /proc/self/fd gives an open directory a short path. */
+export function hasProcDescriptors(): boolean {
+  return process.platform === "linux";
 }
 
 /** True on Linux. Elsewhere `os.setPriority` affects the whole process. */

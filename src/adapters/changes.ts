@@ -76,5 +76,6 @@ export function forwardChanges(
 }
 
 function warn(problem: string, cause: unknown): void {
-  process.emitWarning(`everwrite/unstorage: ${problem}: ${messageOf(cause)}`);
+  const message = `everwrite/unstorage: ${problem}: ${messageOf(cause)}`;
+  process.emitWarning(message, { code: "EVERWRITE_WATCH_FAILED" });
 }

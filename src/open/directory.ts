@@ -19,7 +19,7 @@ import {
   proveToHolder,
   readHolderRecord,
   socketPathOf,
-} from "../transport/holder.ts";
+} from "../directory-holder.ts";
 import { dialInProcess } from "../transport/pipe.ts";
 import { type DialOptions, dial, type Socket } from "../transport/sockets.ts";
 import { findDatabaseDirectory } from "../volumes.ts";

@@ -29,7 +29,7 @@ test("later failures of the listener and of the watch become warnings", async ()
     throw new Error("a bug");
   });
   await expect
-    .poll(() => emitWarning.mock.calls.flat())
+    .poll(() => emitWarning.mock.calls.map(([message]) => message))
     .toEqual([
       "everwrite/unstorage: a watch listener failed: a bug",
       "everwrite/unstorage: a watch ended: the token expired",

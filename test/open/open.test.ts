@@ -10,7 +10,7 @@ import { WebSocketServer } from "ws";
 import { type OpenOptions, open, openEngine } from "../../src/index.ts";
 import { locationOf } from "../../src/open/location.ts";
 import { startNode } from "../../src/server/server.ts";
-import { readHolderRecord, socketCandidates, socketPathOf } from "../../src/transport/holder.ts";
+import { readHolderRecord, socketCandidates, socketPathOf } from "../../src/directory-holder.ts";
 import { scratch } from "../cli/run-kvctl.ts";
 import { contract } from "../runtimes/app/open-contract.mjs";
 import { eventsUntil, nextEvent } from "../support/watch-events.ts";

@@ -22,6 +22,7 @@ import { HttpConnections, type HttpHandler, httpOptions } from "./http-connectio
 import type { Listener } from "./listeners.ts";
 import type { PendingConnections } from "./pending-connections.ts";
 import { connectionId, Port, type PortOptions, sourceOf, tlsOptionsOf } from "./port.ts";
+import { negotiateSubprotocol } from "./subprotocol.ts";
 
 export interface IncomingConnection extends ConnectionRequest {
   readonly protocol: Protocol;
@@ -152,20 +153,4 @@ function admitUpgrade(
   const { headers, socket } = request;
   const admission = admit({ protocol, version, headers, ...sourceOf(socket) });
   return admission.kind === "refused" ? admission : { ...admission, subprotocol };
-}
-
-/** Selects the newest subprotocol that both sides support. */
-export function negotiateSubprotocol(request: IncomingMessage): Subprotocol | Refusal {
-  if (request.headers.origin !== undefined) {
-    const message = "requests with an Origin header (from web pages) are not allowed";
-    return { status: 403, code: "ORIGIN_REFUSED", message };
-  }
-  const header = String(request.headers["sec-websocket-protocol"] ?? "");
-  const names = header.split(",").map((name) => name.trim());
-  const selected = subprotocols.find(({ name }) => names.includes(name));
-  if (selected !== undefined) return selected;
-  const supported = subprotocols.map(({ name }) => name).join(", ");
-  const requested = JSON.stringify(names.join(", ").slice(0, 64));
-  const message = `unsupported protocol ${requested}; this node supports ${supported}`;
-  return { status: 400, code: "PROTOCOL_UNSUPPORTED", message };
 }

@@ -15,10 +15,10 @@ import {
   socketPathOf,
   verifyOpener,
   writeHolderRecord,
-} from "../../transport/holder.ts";
+} from "../../directory-holder.ts";
 import { sendRefusal } from "../../transport/refusal.ts";
 import { type AdmittedConnection, subprotocols, UpgradeHandler } from "../../transport/sockets.ts";
-import { negotiateSubprotocol } from "./listener.ts";
+import { negotiateSubprotocol } from "./subprotocol.ts";
 
 /** An opener that writes to a closed socket loses the replies that it has not read. */
 const closeWaitMsMax = 2_000;

@@ -7,7 +7,8 @@ import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, isAbsolute, join } from "node:path";
-import type { Headers } from "./sockets.ts";
+import { hasNamedPipes, hasProcDescriptors } from "../native-free-engine/env/platform.ts";
+import type { Headers } from "./transport/sockets.ts";
 
 export interface HolderRecord {
   readonly pid: number;
@@ -66,16 +67,16 @@ export function removeHolderFiles(directory: string): void {
  */
 export function socketCandidates(): string[] {
   const name = `everwrite-${randomBytes(12).toString("hex")}`;
-  if (process.platform === "win32") return [`\\\\.\\pipe\\${name}`];
+  if (hasNamedPipes()) return [`\\\\.\\pipe\\${name}`];
   return [socketName, join(tmpdir(), name), join("/tmp", name)];
 }
 
 /** Throws if the path is too long, because Node would truncate it. */
 export function socketPathOf(directory: string, socket: string): SocketPath {
   const path = isAbsolute(socket) ? socket : join(directory, socket);
-  if (process.platform === "win32" || Buffer.byteLength(path) <= socketPathBytesMax)
+  if (hasNamedPipes() || Buffer.byteLength(path) <= socketPathBytesMax)
     return { path, release() {} };
-  if (process.platform !== "linux" || isAbsolute(socket))
+  if (!hasProcDescriptors() || isAbsolute(socket))
     throw new Error(`${path} is too long for a socket`);
   const descriptor = fs.openSync(dirname(path), "r");
   return { path: `/proc/self/fd/${descriptor}/${socket}`, release: () => fs.closeSync(descriptor) };
