@@ -12,14 +12,14 @@ import {
 } from "../../native-free-engine/base/real-timers.ts";
 import type { ClientState, LocalDatabase, Transport } from "../client/transport.ts";
 import { currentMemberIds } from "../core/ring/ring-state.ts";
-import { ClusterError, isClusterError } from "../errors.ts";
-import type { NodeServer } from "../server/running-node.ts";
 import {
   type HolderRecord,
   proveToHolder,
   readHolderRecord,
   socketPathOf,
 } from "../directory-holder.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
+import type { NodeServer } from "../server/running-node.ts";
 import { dialInProcess } from "../transport/pipe.ts";
 import { type DialOptions, dial, type Socket } from "../transport/sockets.ts";
 import { findDatabaseDirectory } from "../volumes.ts";
