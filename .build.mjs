@@ -46,7 +46,8 @@ const chunkPatterns = {
   open: /^src\/open\/open\.ts$/,
   adapters: /^src\/adapters\//,
   scripts: /^src\/server\/redis\/(lua|script-jobs)\.ts$/,
-  node: /^src\/(?!server\/redis\/script-thread\.ts)/,
+  // A node loads the code of a port only if it opens that port.
+  node: /^src\/(?!server\/(redis\/|http\/|main-port\.ts))/,
   bench: /^bench\/run\.ts$/,
   // Keep this chunk last. Otherwise it would also contain the library modules that kvctl imports.
   kvctl: /^bin\/program\.ts$/,

@@ -4,7 +4,7 @@
  */
 
 export const advice: Readonly<Record<string, string>> = {
-  ABORTED: "a write may have been applied; read the key before retrying",
+  ABORTED: "an aborted write may still be applied; repeat it only if it is safe to apply twice",
   ADDRESS_UNAVAILABLE: "the port may be in use; choose another with --listen",
   AUTH_FAILED: 'check for expired credentials; create new ones with "kvctl token" or "kvctl cert"',
   AUTH_REQUIRED:
@@ -18,7 +18,7 @@ export const advice: Readonly<Record<string, string>> = {
   CHECKPOINT_EXISTS: "to reuse the name, first delete the old checkpoint directory on each node",
   CHECKPOINT_INVALID: 'pass one node\'s directory (such as node-2) from "kvctl checkpoint"',
   CONFLICT: "print all values with --siblings, or merge them with --resolve lww|union|counter",
-  CONNECTION_LOST: 'read the key before retrying a write; check the nodes with "kvctl status"',
+  CONNECTION_LOST: 'repeat a write only if it is safe to apply twice; check the nodes with "kvctl status"',
   CONTEXT_INVALID: "read the key again and pass the returned context unchanged",
   CONTEXT_TOO_LARGE: "read the key again and use the returned context",
   CONTEXT_WRONG_CLUSTER: "read the key from this cluster and use the returned context",
@@ -70,7 +70,7 @@ export const advice: Readonly<Record<string, string>> = {
   TOO_MANY_SIBLINGS:
     'inspect the values with "get KEY --siblings", then replace them using "put" without --blind',
   TTL_INVALID: "use a positive duration of at most ten years, such as 500ms, 1h or 7d",
-  WRITE_TIMEOUT: "read the key before retrying the write",
+  WRITE_TIMEOUT: "the write may still be applied; repeat it only if it is safe to apply twice",
   WRONG_TYPE: 'inspect the value with "kvctl get", and delete it or use another key',
   PACKAGE_MISSING: 'run "npm install classic-level" in the working directory',
   BACKUP_INVALID: "copy the file again, or use another backup",

@@ -59,7 +59,7 @@ async function loadExplanations(): Promise<readonly Explanation[]> {
 
 const appliedText = {
   no: "nothing was changed",
-  maybe: "the write may have been applied; read the key before retrying",
+  maybe: "the write may have been applied, or may be applied later",
   yes: "the write was applied",
 } as const;
 

@@ -24,7 +24,6 @@ import {
 import { Listeners } from "./listener/listeners.ts";
 import { openLog } from "./logging/log.ts";
 import { RecentEvents } from "./logging/recent-events.ts";
-import { listenOnMainPort } from "./main-port.ts";
 import { bootstrapWithSeeds } from "./membership/bootstrap.ts";
 import { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
 import type { Identity } from "./membership/identity.ts";
@@ -38,7 +37,6 @@ import {
 } from "./membership/startup.ts";
 import { NodeMonitor } from "./metrics/node-monitor.ts";
 import { SyncMonitor } from "./metrics/sync-monitor.ts";
-import { listenForRedis } from "./redis/listener.ts";
 import { ScriptCache } from "./redis/script-cache.ts";
 import { ScriptThreads } from "./redis/script-threads.ts";
 import { RequestService } from "./requests/request-service.ts";
@@ -103,7 +101,8 @@ async function start(
     const hasPort = local === undefined || settings.listen !== undefined;
     // Listen before joining, because members connect as soon as they learn of this node.
     const httpDeps = { settings, auth, requests, monitor, listeners, advertisedName };
-    const listener = hasPort ? await listenOnMainPort(bindAddress, httpDeps) : undefined;
+    const mainPort = hasPort ? await import("./main-port.ts") : undefined;
+    const listener = await mainPort?.listenOnMainPort(bindAddress, httpDeps);
     const scripts = new ScriptThreads(log);
     openResources.push(scripts);
     const scriptCache = new ScriptCache();
@@ -120,7 +119,9 @@ async function start(
     const redisAddress = parseAddress(settings.redis ?? "");
     const redis =
       redisAddress &&
-      (await listeners.start(redisAddress, (options) => listenForRedis(options, redisDeps)));
+      (await listeners.start(redisAddress, async (options) =>
+        (await import("./redis/listener.ts")).listenForRedis(options, redisDeps),
+      ));
     const { port } = listener?.address ?? bindAddress;
     const address = settings.advertise ?? formatAddress({ host: bindAddress.host, port });
     const deps = {

@@ -241,6 +241,8 @@ async function buildSchema() {
 
 /** Validates settings and applies defaults. Throws CONFIG_INVALID or INSECURE_BIND. */
 export async function checkConfig(input: unknown): Promise<Settings> {
+  // Defaults need no validation, and loading zod takes a quarter of the start of `open`.
+  if (hasOnlyData(input)) return { ...defaultSettings(), ...input } as Settings;
   configSchema ??= buildSchema();
   const parsed = (await configSchema).safeParse(input);
   if (!parsed.success) throw invalidConfig(describeIssues(parsed.error.issues, input));
@@ -253,6 +255,17 @@ export async function checkConfig(input: unknown): Promise<Settings> {
   enforceBindPolicy(settings.listen ?? listenDefault, settings);
   if (settings.redis !== undefined) enforceBindPolicy(settings.redis, settings);
   return settings;
+}
+
+function hasOnlyData(input: unknown): input is Pick<NodeConfig, "data"> {
+  if (!isObject(input) || Object.getPrototypeOf(input) !== Object.prototype) return false;
+  const { data, ...others } = input;
+  return typeof data === "string" && data !== "" && Object.keys(others).length === 0;
+}
+
+function defaultSettings(): Partial<Settings> {
+  const entries = settingEntries.map(([name, { default: value }]) => [name, value]);
+  return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
 }
 
 export function invalidConfig(problems: readonly string[]): ClusterError {
