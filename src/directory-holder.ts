@@ -7,6 +7,7 @@ import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, isAbsolute, join } from "node:path";
+import { currentFileName } from "../native-free-engine/base/file-names.ts";
 import { hasNamedPipes, hasProcDescriptors } from "../native-free-engine/env/platform.ts";
 import type { Headers } from "./transport/sockets.ts";
 
@@ -15,6 +16,8 @@ export interface HolderRecord {
   /** A name in the directory, or an absolute path. */
   readonly socket: string;
   readonly secret: string;
+  /** The directory's device and inode numbers. A copy must not lead to the original's socket. */
+  readonly directoryId: string;
 }
 
 /** A path for `listen` or `connect`. It is valid until `release`. */
@@ -30,19 +33,36 @@ const socketPathBytesMax = 103;
 const nonceHeader = "everwrite-nonce";
 const proofHeader = "everwrite-holder-proof";
 
-export function newHolderRecord(socket: string): HolderRecord {
-  return { pid: process.pid, socket, secret: randomBytes(32).toString("hex") };
+export function newHolderRecord(directory: string, socket: string): HolderRecord {
+  const secret = randomBytes(32).toString("hex");
+  return { pid: process.pid, socket, secret, directoryId: idOf(directory) };
+}
+
+function idOf(directory: string): string {
+  const { dev, ino } = fs.statSync(directory, { bigint: true });
+  return `${dev}:${ino}`;
+}
+
+export function hasDatabase(directory: string): boolean {
+  return fs.existsSync(join(directory, currentFileName));
+}
+
+/** Returns the owner of an existing database, if this process runs as root and that is another user. */
+export function otherOwnerOf(directory: string): number | undefined {
+  if (process.geteuid?.() !== 0 || !hasDatabase(directory)) return undefined;
+  return fs.statSync(join(directory, currentFileName)).uid || undefined;
 }
 
 /** Returns undefined unless a whole record is readable. */
 export function readHolderRecord(directory: string): HolderRecord | undefined {
   try {
-    const { pid, socket, secret } = JSON.parse(
+    const { pid, socket, secret, directoryId } = JSON.parse(
       fs.readFileSync(join(directory, recordName), "utf8"),
     );
     const isValid =
       Number.isInteger(pid) && typeof socket === "string" && typeof secret === "string";
-    return isValid ? { pid, socket, secret } : undefined;
+    const isOwn = isValid && (!isAbsolute(socket) || directoryId === idOf(directory));
+    return isOwn ? { pid, socket, secret, directoryId } : undefined;
   } catch {
     return undefined;
   }

@@ -18,7 +18,8 @@ export const advice: Readonly<Record<string, string>> = {
   CHECKPOINT_EXISTS: "to reuse the name, first delete the old checkpoint directory on each node",
   CHECKPOINT_INVALID: 'pass one node\'s directory (such as node-2) from "kvctl checkpoint"',
   CONFLICT: "print all values with --siblings, or merge them with --resolve lww|union|counter",
-  CONNECTION_LOST: 'repeat a write only if it is safe to apply twice; check the nodes with "kvctl status"',
+  CONNECTION_LOST:
+    'repeat a write only if it is safe to apply twice; check the nodes with "kvctl status"',
   CONTEXT_INVALID: "read the key again and pass the returned context unchanged",
   CONTEXT_TOO_LARGE: "read the key again and use the returned context",
   CONTEXT_WRONG_CLUSTER: "read the key from this cluster and use the returned context",

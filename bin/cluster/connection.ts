@@ -55,7 +55,9 @@ async function connectClient(
     const { connectTo } = await import("../../src/open/open.ts");
     return connectTo({ kind: "directory", path: endpoints }, { timeoutMs }).catch((error) => {
       if (!isClusterError(error, "DATA_DIR_INVALID")) throw error;
-      throw new CommandError("NODE_DIRECTORY", error.message, { hint: "use -e HOST:PORT" });
+      throw new CommandError("NODE_DIRECTORY", error.message, {
+        hint: "a running node also takes -e HOST:PORT",
+      });
     });
   }
   const credentials = await loadClientCredentials(invocation);

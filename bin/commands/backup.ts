@@ -103,7 +103,8 @@ function parseArguments(invocation: Invocation): { verb: Verb; path: string } {
     throw usageError('--rate applies only to "backup create" and "backup restore"');
   }
   if (verb !== "verify" && !targetsCluster(invocation)) {
-    const hint = 'use -e HOST:PORT; back up an embedded database with "kvctl checkpoint"';
+    const hint =
+      'use -e HOST:PORT; back up an engine with db.checkpoint(), or "kvctl checkpoint" if it is closed';
     throw usageError(`"backup ${verb}" requires a cluster`, hint);
   }
   return { verb, path };

@@ -1,8 +1,13 @@
-/** Lets a command with `--db` run as a client of the node in that directory, running or stopped. */
+/**
+ * Lets a command with `--db` run as a client of the node in that directory, running or stopped. It never
+ * starts one in a checkpoint or in an older release's directory, because a start upgrades the files.
+ */
 
 import { resolve } from "node:path";
 import { findDatabaseDirectory, mayBeNodeDirectory } from "../../src/volumes.ts";
 import { type CommandSpec, hasClusterOptions, type Invocation } from "../cli/command.ts";
+
+const checkpointPath = /checkpoints[/\\][^/\\]+[/\\]node-\d+$/;
 
 export async function withLocalNode(
   { usesLocalNode }: CommandSpec,
@@ -29,8 +34,9 @@ async function holdsNode(data: string): Promise<boolean> {
   const directory = findDatabaseDirectory(data);
   const { readHolderRecord } = await import("../../src/directory-holder.ts");
   if (readHolderRecord(directory) !== undefined) return true;
+  if (checkpointPath.test(resolve(data))) return false;
   const { openLocalEngine } = await import("../../native-free-engine/open-local.ts");
-  const { isNodeDirectory } = await import("../../src/store/store-format.ts");
+  const { hasNewestStoreFormat } = await import("../../src/store/store-format.ts");
   const engine = await openLocalEngine(directory, { readOnly: true });
-  return isNodeDirectory(engine).finally(() => engine.close());
+  return hasNewestStoreFormat(engine).finally(() => engine.close());
 }

@@ -55,7 +55,7 @@ import { OutageRetries } from "./outage-retries.ts";
 import { ConnectionPool } from "./pool.ts";
 import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
-import type { ClientState, LocalDatabase, Transport } from "./transport.ts";
+import type { LocalDatabase, Transport } from "./transport.ts";
 import type { UpdateDeps } from "./update.ts";
 import { UpdateQueue } from "./update-queue.ts";
 import { ClientWatches } from "./watch.ts";
@@ -97,8 +97,9 @@ export async function openClient(
   const options = lenientOptions("connect", rawOptions);
   const encodings = checkedEncodings(options, { codec: viewCodec, keyEncoding: "view" });
   const client = new ClusterClient(
-    parseEndpoints(endpoints),
-    withUrlOptions(endpoints, options),
+    // The endpoint of a local database only names it in messages.
+    transport?.local ? [String(endpoints)] : parseEndpoints(endpoints),
+    transport?.local ? options : withUrlOptions(endpoints, options),
     encodings,
     outageRetries,
     transport,
@@ -138,15 +139,9 @@ class ClusterClient
     const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
     const { callsMax, hedge, ...poolOptions } = resolveConnectOptions(options);
     const local = transport?.local;
-    const state: ClientState = {
-      isWaiting: () => calls.pendingCount > 0 || deps.watches.runningCount > 0,
-      ring: () => pool.ring,
-    };
-    const prepare = () => local!.prepare(state).then(() => ({ headers: {}, tls: undefined }));
     const pool = new ConnectionPool({
       endpoints,
       ...poolOptions,
-      ...(local && { credentials: prepare }),
       transport,
       onChange: () => {
         calls.dispatchWaiting();

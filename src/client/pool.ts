@@ -48,6 +48,9 @@ const permanentErrorCodes: readonly ClusterCode[] = [
   "FORBIDDEN",
   "TLS_FAILED",
   "PROTOCOL_UNSUPPORTED",
+  // Only for a local database.
+  "DATA_DIR_INVALID",
+  "CONFIG_INVALID",
 ];
 
 interface EndpointState {
@@ -320,7 +323,11 @@ export class ConnectionPool implements ConnectionSource {
 
   /** Connects to more members, local data centre first, up to `preconnectMembersMax` in total. */
   #dialMembers(): void {
-    if (this.#options.transport?.local !== undefined) return;
+    if (this.#options.transport?.local !== undefined) {
+      for (const endpoint of this.#endpoints.values())
+        if (!isOpenOrOpening(endpoint) && !endpoint.reconnectTimer) this.#dial(endpoint.address);
+      return;
+    }
     let remaining = preconnectMembersMax;
     for (const endpoint of this.#endpoints.values()) if (isOpenOrOpening(endpoint)) remaining -= 1;
     const isRemote = ({ id }: Member): number => Number(!this.#dcSelector.isLocal(id));
@@ -346,7 +353,10 @@ export class ConnectionPool implements ConnectionSource {
     };
     this.#endpoints.set(address, endpoint);
     endpoint.reconnectTimer = undefined;
-    const { credentials } = this.#options;
+    const local = this.#options.transport?.local;
+    const credentials = local
+      ? () => local.prepare(this.#ring).then(() => ({ headers: {}, tls: undefined }))
+      : this.#options.credentials;
     if (typeof credentials !== "function") {
       this.#connect(endpoint, credentials);
       return;
@@ -392,10 +402,16 @@ export class ConnectionPool implements ConnectionSource {
       const delayMs = endpoint.backoffMs * (0.5 + Math.random() / 2);
       endpoint.backoffMs = Math.min(backoffMsMax, endpoint.backoffMs * 2);
       // A reconnect timer must not keep the process alive.
-      endpoint.reconnectTimer = setTimeout(() => this.#dial(endpoint.address), delayMs).unref();
+      endpoint.reconnectTimer = setTimeout(() => this.#endBackoff(endpoint), delayMs).unref();
     } else this.#endpoints.delete(endpoint.address);
     this.#updateDownNodes();
     this.#options.onChange();
+  }
+
+  /** A connection to a local database may start its node, so it waits until a call needs one. */
+  #endBackoff(endpoint: EndpointState): void {
+    endpoint.reconnectTimer = undefined;
+    if (!this.#options.transport?.local || this.#ring === undefined) this.#dial(endpoint.address);
   }
 
   #isMemberOrEndpoint(address: string): boolean {

@@ -8,16 +8,12 @@ export interface Transport {
   readonly local?: LocalDatabase;
 }
 
-export interface ClientState {
-  /** True while a call or a watch waits for the connection. */
-  isWaiting(): boolean;
-  /** Undefined until the first connection. */
-  ring(): RingState | undefined;
-}
-
 export interface LocalDatabase {
-  /** Called before each connection attempt. Rejects with a `ClusterError`. */
-  prepare(client: ClientState): Promise<void>;
+  /**
+   * Called before each connection attempt, with the client's ring if it has been connected. It then
+   * reconnects only for a call or a watch. Rejects with a `ClusterError`.
+   */
+  prepare(ring: RingState | undefined): Promise<void>;
   /** Names the other process that runs the node, for the message of a timeout. */
   describeHolder(): string | undefined;
   /** The wall clock by which values expire. Default: the real one. */

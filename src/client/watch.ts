@@ -63,10 +63,6 @@ export class ClientWatches {
     this.#pool = pool;
   }
 
-  get runningCount(): number {
-    return this.#running.size;
-  }
-
   open(
     deps: ClientDeps,
     bucket: string,

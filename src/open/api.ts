@@ -29,6 +29,6 @@ export interface Database<V = unknown, K = string>
     AsyncDisposable {
   /** For other buckets and administration. It closes with the database. */
   readonly client: Client<V, K>;
-  /** Waits for pending calls, then ends the watches. Later calls reject with CLOSED. Idempotent. */
+  /** Waits for pending calls, then ends the watches. Later calls, also by a running `modify` function, reject with CLOSED. Idempotent. */
   close(): Promise<void>;
 }

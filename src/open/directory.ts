@@ -3,23 +3,29 @@
  * lock and runs the node. It decides again before each connection, so it can succeed a holder.
  */
 import { once } from "node:events";
-import { connect, type Socket as NetSocket } from "node:net";
+import type { Socket as NetSocket } from "node:net";
+import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
 import {
   clearInterval,
   performance,
   setInterval,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
-import type { ClientState, LocalDatabase, Transport } from "../client/transport.ts";
-import { currentMemberIds } from "../core/ring/ring-state.ts";
+import type { LocalDatabase, Transport } from "../client/transport.ts";
+import { currentMemberIds, type RingState } from "../core/ring/ring-state.ts";
 import {
   type HolderRecord,
+  hasDatabase,
+  otherOwnerOf,
   proveToHolder,
   readHolderRecord,
   socketPathOf,
 } from "../directory-holder.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
+import { pathSettings } from "../node-settings.ts";
+import type { NodeConfig } from "../server/config/config.ts";
 import type { NodeServer } from "../server/running-node.ts";
+import { LocalStream } from "../transport/local-stream.ts";
 import { dialInProcess } from "../transport/pipe.ts";
 import { type DialOptions, dial, type Socket } from "../transport/sockets.ts";
 import { findDatabaseDirectory } from "../volumes.ts";
@@ -31,7 +37,7 @@ const retryMs = 20;
 export class SharedDirectory implements Transport, LocalDatabase {
   readonly local: LocalDatabase = this;
   readonly #path: string;
-  readonly #settings: OpenOptions["node"];
+  readonly #config: NodeConfig;
   readonly #timeoutMs: number;
   #node: NodeServer | undefined;
   /** The other holder, and a connection that the next `dial` takes. */
@@ -40,8 +46,6 @@ export class SharedDirectory implements Transport, LocalDatabase {
   #preparing: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
   #removeExitHandler: (() => void) | undefined;
-  /** Set when the process has run out of work. */
-  #isExiting = false;
   #isClosed = false;
 
   static async open(
@@ -49,24 +53,25 @@ export class SharedDirectory implements Transport, LocalDatabase {
     settings: OpenOptions["node"],
     timeoutMs: number,
   ): Promise<SharedDirectory> {
-    const directory = new SharedDirectory(path, settings, timeoutMs);
-    await keepingProcessAlive(directory.prepare());
+    const config = withAbsolutePaths<NodeConfig>({ ...settings, data: path }, pathSettings);
+    // An opener that does not run the node yet must not learn of an invalid setting at a takeover.
+    if (Object.keys(config).length > 1)
+      await (await import("../server/server.ts")).checkLocalConfig(config);
+    const directory = new SharedDirectory(config, timeoutMs);
+    await keepingProcessAlive(directory.prepare(undefined));
     // A process that ends by itself first answers the requests of the other openers.
-    directory.#removeExitHandler = onBeforeExit(() => {
-      directory.#isExiting = true;
-      directory.#stopInBackground();
-    });
+    directory.#removeExitHandler = onBeforeExit(() => directory.#stopInBackground());
     return directory;
   }
 
-  private constructor(path: string, settings: OpenOptions["node"], timeoutMs: number) {
-    this.#path = path;
-    this.#settings = settings;
+  private constructor(config: NodeConfig, timeoutMs: number) {
+    this.#path = config.data;
+    this.#config = config;
     this.#timeoutMs = timeoutMs;
   }
 
-  prepare(client?: ClientState): Promise<void> {
-    this.#preparing ??= this.#findNode(client).finally(() => {
+  prepare(ring: RingState | undefined): Promise<void> {
+    this.#preparing ??= this.#findNode(ring).finally(() => {
       this.#preparing = undefined;
     });
     return this.#preparing;
@@ -75,7 +80,6 @@ export class SharedDirectory implements Transport, LocalDatabase {
   readonly dial = (options: DialOptions): Socket => {
     const named: DialOptions = {
       ...options,
-      address: this.#path,
       // The holder may be changing, so every failure is worth another attempt.
       onClose: (reason) => options.onClose(reason, "NOT_READY"),
     };
@@ -108,21 +112,15 @@ export class SharedDirectory implements Transport, LocalDatabase {
     await this.#stopNode();
   }
 
-  async #findNode(client: ClientState | undefined): Promise<void> {
+  async #findNode(ring: RingState | undefined): Promise<void> {
     await this.#stopping?.catch(() => undefined);
-    // Otherwise two openers in an exiting process would succeed each other forever.
-    while (this.#isExiting && !this.#isClosed && !client?.isWaiting()) await pause();
-    this.#isExiting = false;
     const deadline = performance.now() + this.#timeoutMs;
     while (this.#node === undefined && !this.#stream?.writable) {
       if (this.#isClosed) throw new ClusterError("CLOSED", "the database was closed");
       if (await this.#connectToHolder()) return;
-      // Even a refused start takes the lock, which could make the member's own restart fail.
-      const ring = client?.ring();
-      if (ring !== undefined && currentMemberIds(ring).length > 1)
-        throw new ClusterError("NOT_READY", `the cluster member in ${this.#path} has stopped`);
+      this.#checkMayStart(ring);
       try {
-        await this.#startNode();
+        await this.#startNode(ring);
       } catch (error) {
         if (!isClusterError(error, "DATA_DIR_LOCKED") || performance.now() > deadline) throw error;
         await pause();
@@ -137,7 +135,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
     if (holder === undefined) return false;
     try {
       const { path, release } = socketPathOf(directory, holder.socket);
-      const stream = connect({ path }).on("error", () => {});
+      const stream = new LocalStream().connect({ path }).on("error", () => {});
       await once(stream, "connect").finally(release);
       [this.#holder, this.#stream] = [holder, stream.unref()];
       return true;
@@ -146,10 +144,28 @@ export class SharedDirectory implements Transport, LocalDatabase {
     }
   }
 
-  async #startNode(): Promise<void> {
+  #checkMayStart(ring: RingState | undefined): void {
+    // Even a refused start takes the lock, which could make the member's own restart fail.
+    if (ring !== undefined && currentMemberIds(ring).length > 1)
+      throw new ClusterError("NOT_READY", "its node, a member of a larger cluster, has stopped");
+    const directory = findDatabaseDirectory(this.#path);
+    if (ring !== undefined && !hasDatabase(directory)) throw replacedError();
+    const owner = otherOwnerOf(directory);
+    if (owner === undefined) return;
+    const problem = `${directory} belongs to user ${owner}, who could not use the files that root writes`;
+    throw new ClusterError(
+      "DATA_DIR_INVALID",
+      `${problem}; run as that user, or while it has the database open`,
+    );
+  }
+
+  async #startNode(ring: RingState | undefined): Promise<void> {
     const { startLocalNode } = await import("../server/server.ts");
-    const config = { ...this.#settings, data: this.#path };
-    const node = await startLocalNode(config, { kind: "directory" });
+    const node = await startLocalNode(this.#config, { kind: "directory" });
+    if (ring !== undefined && node.clusterId !== ring.clusterId) {
+      await node.close();
+      throw replacedError();
+    }
     [this.#node, this.#stopping] = [node, undefined];
     void node.died.then(() => node === this.#node && this.#stopInBackground());
   }
@@ -166,6 +182,13 @@ export class SharedDirectory implements Transport, LocalDatabase {
     }
     await this.#stopping;
   }
+}
+
+function replacedError(): ClusterError {
+  return new ClusterError(
+    "DATA_DIR_INVALID",
+    "the database was deleted or replaced; open it again",
+  );
 }
 
 /** Does not keep the process alive. */

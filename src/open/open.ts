@@ -19,9 +19,6 @@ import { SharedDirectory } from "./directory.ts";
 import type { Location } from "./location.ts";
 import { openInMemory } from "./memory.ts";
 
-/** The pool needs an address. A local transport ignores it. */
-const localEndpoint = "local";
-
 export async function open(location: Location, rawOptions: OpenOptions = {}): Promise<Database> {
   const { bucket = "main", node, ...others } = lenientOptions("open", rawOptions);
   const { valueEncoding = "json", keyEncoding = "utf8" } = others;
@@ -62,9 +59,10 @@ export async function connectTo(
     location.kind === "memory"
       ? await openInMemory(node)
       : await SharedDirectory.open(location.path, node, timeoutMs);
+  const name = location.kind === "memory" ? ":memory:" : location.path;
   const { token: _, tls: __, dc: ___, ...local } = options;
   try {
-    return await openClient(localEndpoint, { ...local, routing: "any" }, undefined, transport);
+    return await openClient(name, { ...local, routing: "any" }, undefined, transport);
   } catch (error) {
     await transport.local?.close().catch(() => undefined);
     throw error;

@@ -26,7 +26,7 @@ import { openLog } from "./logging/log.ts";
 import { RecentEvents } from "./logging/recent-events.ts";
 import { bootstrapWithSeeds } from "./membership/bootstrap.ts";
 import { BootstrapBarrier } from "./membership/bootstrap-barrier.ts";
-import type { Identity } from "./membership/identity.ts";
+import { noPortAddress } from "./membership/identity.ts";
 import { readInitialMembers } from "./membership/initial-members.ts";
 import { warnAboutIgnoredSettings } from "./membership/restart-checks.ts";
 import {
@@ -64,9 +64,13 @@ export async function startLocalNode(
   config: WithFileUrls<NodeConfig, PathSetting>,
   storage: LocalStorage,
 ): Promise<NodeServer> {
-  if (config.join?.length)
-    throw invalidConfig(["open does not join a cluster; pass the cluster's URL as the location"]);
+  await checkLocalConfig(withAbsolutePaths<NodeConfig>(config, pathSettings));
   return start(config, storage);
+}
+
+export async function checkLocalConfig(config: NodeConfig): Promise<void> {
+  if ((await checkConfig(config)).join.length > 0)
+    throw invalidConfig(["open does not join a cluster; pass the cluster's URL as the location"]);
 }
 
 async function start(
@@ -87,7 +91,8 @@ async function start(
     const engine = await openNodeEngine(settings, healer, local?.kind);
     openResources.push(engine);
     const identity = await readIdentity(engine, settings.data);
-    const bindAddress = addressToListenOn(settings, identity);
+    const saved = identity?.address === noPortAddress ? undefined : identity?.address;
+    const bindAddress = addressToListenOn(settings, saved);
     const advertisedName = (parseAddress(settings.advertise ?? "") ?? bindAddress).host;
     const requests = new RequestService(log, local?.wallTime);
     openResources.push({ close: async () => requests.close() });
@@ -122,8 +127,9 @@ async function start(
       (await listeners.start(redisAddress, async (options) =>
         (await import("./redis/listener.ts")).listenForRedis(options, redisDeps),
       ));
-    const { port } = listener?.address ?? bindAddress;
-    const address = settings.advertise ?? formatAddress({ host: bindAddress.host, port });
+    const bound =
+      listener && formatAddress({ host: bindAddress.host, port: listener.address.port });
+    const address = settings.advertise ?? bound ?? saved ?? noPortAddress;
     const deps = {
       engine,
       settings,
@@ -174,10 +180,10 @@ async function start(
 }
 
 /** A restarted node reuses its previous address unless the settings override it. */
-function addressToListenOn(settings: Settings, identity: Identity | undefined): Address {
-  const listenAt = settings.listen ?? (settings.advertise ? undefined : identity?.address);
+function addressToListenOn(settings: Settings, saved: string | undefined): Address {
+  const listenAt = settings.listen ?? (settings.advertise ? undefined : saved);
   const address = parseAddress(listenAt ?? listenDefault) as Address;
-  const previous = parseAddress(identity?.address ?? "");
+  const previous = parseAddress(saved ?? "");
   const useConfiguredPort =
     address.port !== 0 || settings.advertise !== undefined || previous === undefined;
   return useConfiguredPort ? address : { host: address.host, port: previous.port };

@@ -53,6 +53,12 @@ export async function isNodeDirectory(engine: Engine): Promise<boolean> {
   return kind === "store" || kind === "other-version";
 }
 
+/** Whether starting the node of this database leaves it readable by the release that wrote it. */
+export async function hasNewestStoreFormat(engine: Engine): Promise<boolean> {
+  const format = await detectStoreFormat(engine);
+  return format.kind === "store" && format.version === versionMax;
+}
+
 export async function storeSupports(
   engine: Engine,
   feature: keyof typeof storeVersionOfFeature,

@@ -1,13 +1,19 @@
 /** `open` within one process. sharing.system.test.ts covers several processes. */
-import { chmodSync, existsSync, readdirSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { WebSocketServer } from "ws";
-import { readHolderRecord, socketCandidates, socketPathOf } from "../../src/directory-holder.ts";
+import {
+  newHolderRecord,
+  readHolderRecord,
+  socketCandidates,
+  socketPathOf,
+} from "../../src/directory-holder.ts";
 import { type OpenOptions, open, openEngine } from "../../src/index.ts";
 import { locationOf } from "../../src/open/location.ts";
 import { startNode } from "../../src/server/server.ts";
@@ -196,6 +202,47 @@ describe("a shared directory", () => {
     expect(await db.getNumber("k", { timeoutMs: 20_000 })).toBe(1);
   });
 
+  test("an idle opener leaves the directory to a node that restarts", async () => {
+    const path = newPath();
+    const running = await started(path);
+    const db = await opened(path);
+    await running.close();
+    await sleep(200);
+    await started(path);
+    expect(await db.increment("k")).toBe(1);
+  });
+
+  test("a takeover does not recreate a deleted directory", async () => {
+    const path = newPath();
+    const [first, second] = [await opened(path), await opened(path)];
+    await first.close();
+    rmSync(path, { recursive: true });
+    await expect(second.get("k")).rejects.toMatchObject({ code: "DATA_DIR_INVALID" });
+    expect(existsSync(path)).toBe(false);
+  });
+
+  test("an opener's invalid setting fails at once, although another runs the node", async () => {
+    const path = newPath();
+    await opened(path);
+    await expect(open(path, { node: { n: 0 } })).rejects.toMatchObject({ code: "CONFIG_INVALID" });
+  });
+
+  test("a copied record does not lead to the original's socket", () => {
+    const [original, copy] = [scratch(), scratch()];
+    const record = newHolderRecord(original, socketCandidates().at(-1)!);
+    for (const path of [original, copy])
+      writeFileSync(join(path, "LOCK-holder"), JSON.stringify(record));
+    expect([original, copy].map(readHolderRecord)).toEqual([record, undefined]);
+  });
+
+  test("port 0 picks a free port for a directory that has never had one", async () => {
+    const path = newPath();
+    await (await opened(path)).close();
+    const running = await started(path);
+    expect(running.address).not.toMatch(/:7400$/);
+    expect(await (await opened(`everwrite://${running.address}`)).increment("k")).toBe(1);
+  });
+
   test("the holder refuses a caller without the secret", async () => {
     const path = newPath();
     await opened(path);
@@ -222,7 +269,7 @@ describe("a shared directory", () => {
       counts.connections += 1;
       connection.on("error", () => {}).on("message", () => counts.messages++);
     });
-    writeFileSync(join(path, "LOCK-holder"), JSON.stringify({ pid: 1, socket, secret: "unknown" }));
+    writeFileSync(join(path, "LOCK-holder"), JSON.stringify(newHolderRecord(path, socket)));
     await expect(open(path, { timeoutMs: 500 })).rejects.toMatchObject({ code: "NO_ENDPOINT" });
     expect([counts.connections > 0, counts.messages]).toEqual([true, 0]);
   });

@@ -1,4 +1,5 @@
 /** `open` with several processes, and kvctl on its directory. */
+import { chownSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
@@ -7,6 +8,7 @@ import { runSharing } from "../campaigns/sharing/run.mjs";
 import { kvctl, scratch } from "../cli/run-kvctl.ts";
 import { TestProcess } from "../support/kvctl-process.mjs";
 import { root } from "../support/root.ts";
+import { skipIf, skipOnWindows } from "../support/skips.ts";
 
 const newPath = (): string => join(scratch(), "data");
 
@@ -52,6 +54,42 @@ test("a process with several openers exits, and can still call when it is about 
   expect([await child.exited, child.output]).toEqual([0, "1\n"]);
 });
 
+test("an opener that was blocked while the holder closed loses no call", async () => {
+  const [path, flag] = [newPath(), newPath()];
+  const holder = await open(path);
+  const opener = program(
+    path,
+    `const { existsSync, writeSync } = await import("node:fs");
+     await db.get("k");
+     writeSync(1, "blocked\\n");
+     while (!existsSync(${JSON.stringify(flag)})) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+     console.log(String(await db.increment("n")));`,
+  );
+  await opener.prints("blocked").finally(holder.close);
+  writeFileSync(flag, "");
+  expect([await opener.exited, opener.output]).toEqual([0, "blocked\n1\n"]);
+});
+
+test("kvctl starts no node in a checkpoint", async () => {
+  const path = newPath();
+  await using db = await open(path);
+  await db.client.admin("checkpoint", { name: "monday" });
+  const checkpoint = join(`${path}-checkpoints`, "monday", "node-1");
+  const { stderr } = await kvctl(["--db", checkpoint, "put", "k", "1"]);
+  expect(stderr).toContain("NODE_DIRECTORY");
+});
+
+test(
+  "root starts no node in another user's directory",
+  skipIf(process.geteuid?.() !== 0, "needs root"),
+  async () => {
+    const path = newPath();
+    await (await open(path)).close();
+    chownSync(join(path, "CURRENT"), 65534, 65534);
+    await expect(open(path)).rejects.toThrow("belongs to user 65534");
+  },
+);
+
 test("a watch keeps its process alive, and continues when the holder is killed", async () => {
   const path = newPath();
   const holder = program(path, 'console.log("open"); setInterval(() => {}, 1000)');
@@ -67,8 +105,9 @@ test("a watch keeps its process alive, and continues when the holder is killed",
   expect([await watcher.exited, watcher.stderr]).toEqual([0, ""]);
 });
 
-test.skipIf(process.platform === "win32")(
+test(
   "a paused holder keeps the lock, and timeouts name it",
+  skipOnWindows("there is no SIGSTOP"),
   async () => {
     const path = newPath();
     const holder = program(path, 'console.log("open"); setInterval(() => {}, 1000)');

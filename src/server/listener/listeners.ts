@@ -1,6 +1,7 @@
 /** Starts, drains and closes a node's listeners, and applies the bind policy to each. */
 
 import { openFileLimit } from "../../../native-free-engine/base/open-file-limit.ts";
+import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { messageOf } from "../../errors.ts";
 import { type Address, formatAddress } from "../../transport/address.ts";
 import type { AdmittedConnection } from "../../transport/sockets.ts";
@@ -28,12 +29,16 @@ export interface Listener {
   close(): Promise<void>;
 }
 
+const localRetryMs = 2_000;
+
 export class Listeners {
   readonly #started: Pick<Listener, "drain" | "close">[] = [];
   readonly #security: SecuritySettings;
   readonly #auth: Authenticator;
   readonly #log: Log;
   readonly #connectionLimit: ConnectionLimit;
+  #localRetry: NodeJS.Timeout | undefined;
+  #isDraining = false;
 
   constructor(security: SecuritySettings, auth: Authenticator, log: Log) {
     this.#security = security;
@@ -67,19 +72,30 @@ export class Listeners {
     return listener;
   }
 
-  /** Lets the other openers of `directory` connect. A node without that socket still serves. */
-  async startLocal(directory: string, admit: () => AdmittedConnection): Promise<void> {
+  /** Lets the other openers of `directory` connect. After a failure, as on a full disk, it retries. */
+  async startLocal(
+    directory: string,
+    admit: () => AdmittedConnection,
+    isRetry = false,
+  ): Promise<void> {
+    if (this.#isDraining) return;
     const listener = new LocalListener(directory, admit);
     this.#started.push(listener);
     try {
       await listener.listen();
     } catch (error) {
       listener.drain();
-      this.#log.warn("node.not-shared", { why: messageOf(error) });
+      this.#started.splice(this.#started.indexOf(listener), 1);
+      if (this.#isDraining) return;
+      if (!isRetry) this.#log.warn("node.not-shared", { why: messageOf(error) });
+      const retry = (): void => void this.startLocal(directory, admit, true);
+      this.#localRetry = setTimeout(retry, localRetryMs).unref();
     }
   }
 
   drain(): void {
+    this.#isDraining = true;
+    clearTimeout(this.#localRetry);
     for (const listener of this.#started) listener.drain();
   }
 

@@ -20,7 +20,7 @@ import { sendRefusal } from "../../transport/refusal.ts";
 import { type AdmittedConnection, subprotocols, UpgradeHandler } from "../../transport/sockets.ts";
 import { negotiateSubprotocol } from "./subprotocol.ts";
 
-/** An opener that writes to a closed socket loses the replies that it has not read. */
+/** The time for openers to take the replies that exceed the OS's buffer. */
 const closeWaitMsMax = 2_000;
 const closePollMs = 2;
 
@@ -59,7 +59,7 @@ export class LocalListener {
         failure ??= error;
         continue;
       }
-      this.#listening = { record: newHolderRecord(name), socket };
+      this.#listening = { record: newHolderRecord(this.#directory, name), socket };
       if (this.#isDraining) this.drain();
       else writeHolderRecord(this.#directory, this.#listening.record);
       return;

@@ -12,6 +12,9 @@ import { metaKey } from "../../store/keyspace.ts";
 import { ContextKeys, type MacKeys } from "../auth/context-keys.ts";
 import type { Log } from "../logging/log.ts";
 
+/** The address of a node of `open` that has never had a TCP port. No such host can exist. */
+export const noPortAddress = "no-port.invalid:7400";
+
 export interface Identity {
   readonly clusterId: string;
   readonly id: NodeId;

@@ -9,7 +9,7 @@ import { ClusterError } from "../../errors.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
 import type { NodeConfig, Settings } from "../config/config.ts";
 import type { Log } from "../logging/log.ts";
-import type { Identity } from "./identity.ts";
+import { type Identity, noPortAddress } from "./identity.ts";
 import { fetchRingReport, type RingReport } from "./ring-report.ts";
 
 interface RestartDeps {
@@ -44,6 +44,7 @@ export async function checkRestart(
   // The targets may include this process, which refuses connections until it has started.
   const targets = new Set([...settings.join, saved.address, ringAddress]);
   for (const member of members) targets.add(member.address);
+  targets.delete(noPortAddress);
   const deadline = performance.now() + disconnectWaitMsMax;
   for (;;) {
     const queries = [...targets].map((target) => checkTarget(deps, saved, target, timeoutMs));
