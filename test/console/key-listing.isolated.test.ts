@@ -43,7 +43,9 @@ const numbered = (prefix: string, count: number) =>
 const keysOf = ({ rows }: KeyListing) => rows.map(({ key }) => key);
 
 async function write(bucket: string, keys: readonly string[]): Promise<void> {
-  await Promise.all(keys.map((key) => client.bucket(bucket).put(parseKey(key), "value")));
+  // A batch limits its concurrency, so the node does not shed any of these writes.
+  const results = await client.bucket(bucket).putMany(keys.map((key) => [parseKey(key), "value"]));
+  expect(results.filter(({ ok }) => !ok)).toEqual([]);
 }
 
 async function list(bucket: string, prefix = "", isGrouped = true): Promise<KeyListing> {

@@ -1,12 +1,13 @@
 /** Runs the recipes of Getting started as two application servers, each with its own client. */
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
-import { connect } from "../../src/client/client.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
+import { locationOf } from "../../src/open/location.ts";
+import { open } from "../../src/open/open.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 
 // The entry point loads the client lazily, so after `resetModules` it would mix two error classes.
-vi.doMock("everwrite", () => ({ connect, isClusterError }));
+vi.doMock("everwrite", () => ({ open: (url: string) => open(locationOf(url)), isClusterError }));
 
 const fixture = new NodeFixture();
 let a: Server;
@@ -16,7 +17,7 @@ type Server = Awaited<ReturnType<typeof loadServer>>;
 
 async function loadServer(address: string) {
   vi.resetModules();
-  vi.stubEnv("CLUSTER_URL", address);
+  vi.stubEnv("DATABASE_URL", `everwrite://${address}`);
   return {
     ...(await import("../../examples/accounts/db.ts")),
     ...(await import("../../examples/accounts/users.ts")),
