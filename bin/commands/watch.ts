@@ -34,7 +34,7 @@ async function watch(invocation: Invocation): Promise<void> {
   const { db, output } = invocation;
   if (!targetsCluster(invocation) && db) {
     throw usageError(
-      "watch requires a cluster or a node's directory, not an engine's",
+      "watch requires a cluster, not --db with an engine's directory",
       "use -e HOST:PORT, or call watch() in the process that has the database open",
     );
   }
