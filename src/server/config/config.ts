@@ -241,7 +241,7 @@ async function buildSchema() {
 
 /** Validates settings and applies defaults. Throws CONFIG_INVALID or INSECURE_BIND. */
 export async function checkConfig(input: unknown): Promise<Settings> {
-  // Defaults need no validation, and loading zod takes a quarter of the start of `open`.
+  // Defaults need no validation, so `open` does not load zod for them.
   if (hasOnlyData(input)) return { ...defaultSettings(), ...input } as Settings;
   configSchema ??= buildSchema();
   const parsed = (await configSchema).safeParse(input);
