@@ -8,6 +8,7 @@ import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, isAbsolute, join } from "node:path";
 import { currentFileName } from "../native-free-engine/base/file-names.ts";
+import { fileIdSync } from "../native-free-engine/env/node-lock.ts";
 import { hasNamedPipes, hasProcDescriptors } from "../native-free-engine/env/platform.ts";
 import type { Headers } from "./transport/sockets.ts";
 
@@ -17,7 +18,7 @@ export interface HolderRecord {
   readonly socket: string;
   readonly secret: string;
   /** The directory's device and inode numbers. A copy must not lead to the original's socket. */
-  readonly directoryId: string;
+  readonly directoryId: string | undefined;
 }
 
 /** A path for `listen` or `connect`. It is valid until `release`. */
@@ -35,12 +36,7 @@ const proofHeader = "everwrite-holder-proof";
 
 export function newHolderRecord(directory: string, socket: string): HolderRecord {
   const secret = randomBytes(32).toString("hex");
-  return { pid: process.pid, socket, secret, directoryId: idOf(directory) };
-}
-
-function idOf(directory: string): string {
-  const { dev, ino } = fs.statSync(directory, { bigint: true });
-  return `${dev}:${ino}`;
+  return { pid: process.pid, socket, secret, directoryId: fileIdSync(directory) };
 }
 
 export function hasDatabase(directory: string): boolean {
@@ -61,7 +57,7 @@ export function readHolderRecord(directory: string): HolderRecord | undefined {
     );
     const isValid =
       Number.isInteger(pid) && typeof socket === "string" && typeof secret === "string";
-    const isOwn = isValid && (!isAbsolute(socket) || directoryId === idOf(directory));
+    const isOwn = isValid && (!isAbsolute(socket) || directoryId === fileIdSync(directory));
     return isOwn ? { pid, socket, secret, directoryId } : undefined;
   } catch {
     return undefined;
