@@ -4,7 +4,7 @@
  *
  * 1. `claim`: the owners report their promises. A leader among them first finishes its writes, whose
  *    outcome it may not learn after it is fenced. The claim therefore also goes to the other nodes
- *    that may lead: recent owners, and a data centre that is moving its buckets to this one.
+ *    that may lead: recent owners, and data centres that share a quorum with this one in a move.
  *    An owner that follows a working leader refuses the claim, until the candidate has its verdict.
  * 2. `promise`: a majority promises a higher ballot. Only then does the leader read or write, so an
  *    owner that loses its disk can learn from the others every ballot that it has served.
@@ -16,7 +16,7 @@ import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { supports } from "../ring/features.ts";
-import { predecessorsOf } from "../ring/move-rule.ts";
+import { formerLeadersOf, rivalsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
 import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
 import type { Dot } from "../versions/versions.ts";
@@ -149,7 +149,7 @@ export class Elections {
           this.#deps.onElected();
         },
       });
-    const others = [...predecessorsOf(ring(), partition), ...this.formerOwnersOf(now, partition)];
+    const others = [...rivalsOf(ring(), partition), ...this.formerOwnersOf(now, partition)];
     const isFirst = (): boolean => probes.firstOwnerOf(partition) === self;
     // A node that is not first runs for requests that the first owner has failed.
     const isRefusable =
@@ -198,7 +198,8 @@ export class Elections {
     });
     for (const partition of ring.heldPartitions()) {
       if (isSameSet(previous.owners(partition), ring.owners(partition))) continue;
-      const nodes = unionOf(previous.owners(partition), this.formerOwnersOf(now, partition));
+      const earlier = this.formerOwnersOf(now, partition);
+      const nodes = unionOf(formerLeadersOf(previous, ring, partition), earlier);
       this.#stateOf(partition).formerOwners = { nodes, until: now + tuning.formerOwnersMs };
     }
   }

@@ -59,11 +59,36 @@ export function bucketQuorumsOf(ring: RingView, partition: Partition, home: stri
   return { owners: homeOwnersOf(ring, partition, home), pending };
 }
 
-/** Returns the owners in other data centres whose buckets this node's data centre will serve. */
-export function predecessorsOf(ring: RingView, partition: Partition): readonly NodeId[] {
-  return servingDcChangesOf(ring, partition)
-    .filter(({ to }) => to === ring.dcOf(ring.self))
+/**
+ * Returns the owners in other data centres whose leader shares a quorum with one in this node's: they
+ * move buckets to this data centre, or to the same one as it does.
+ */
+export function rivalsOf(ring: RingView, partition: Partition): readonly NodeId[] {
+  const dc = ring.dcOf(ring.self);
+  const changes = servingDcChangesOf(ring, partition);
+  const shared = [dc, ...changes.flatMap(({ from, to }) => (from === dc ? [to] : []))];
+  return changes
+    .filter(({ from, to }) => from !== dc && shared.includes(to))
     .flatMap(({ from }) => inDc(ring, ring.owners(partition), from));
+}
+
+/**
+ * Returns the owners in `before` that may have led a key which this node's data centre serves in
+ * `after`. It leaves out those that only keep leading the buckets of another data centre.
+ */
+export function formerLeadersOf(
+  before: RingView,
+  after: RingView,
+  partition: Partition,
+): readonly NodeId[] {
+  const dc = after.dcOf(after.self);
+  const [former, owners] = [before.owners(partition), after.owners(partition)];
+  const formerDcs = homesOf(after)
+    .filter((home) => servingDcOf(after, owners, home) === dc)
+    .map((home) => servingDcOf(before, former, home));
+  return former.filter(
+    (node) => !owners.includes(node) || [dc, ...formerDcs].includes(before.dcOf(node)),
+  );
 }
 
 /**
@@ -124,12 +149,15 @@ export function mustRebuildAfterRemoval(
 function servingDcChangesOf(ring: RingView, partition: Partition): readonly DcChange[] {
   const next = ring.pendingOwners(partition);
   if (next === undefined) return none;
-  const homes = new Set([...consistentBucketsOf(ring.state).values()].map(({ home }) => home));
-  return [...homes].sort().flatMap((home) => {
+  return homesOf(ring).flatMap((home) => {
     const from = servingDcOf(ring, ring.owners(partition), home);
     const to = servingDcOf(ring, next, home);
     return from === to ? [] : [{ from, to }];
   });
+}
+
+function homesOf({ state }: RingView): readonly string[] {
+  return [...new Set([...consistentBucketsOf(state).values()].map(({ home }) => home))].sort();
 }
 
 function inDc(ring: RingView, nodes: readonly NodeId[], dc: string | undefined): OwnerGroup {

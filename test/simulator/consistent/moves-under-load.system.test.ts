@@ -65,3 +65,26 @@ test("no call fails while a bucket moves to a distant data centre that serves an
   cluster.network.crossDcConditions = { ...healthyNetwork, delayMsMin: 60, delayMsMax: 70 };
   expect(await problemsDuring(scenario, () => leave(cluster, 1))).toEqual([]);
 });
+
+test("no call fails while two distant data centres move their buckets to a third", async () => {
+  const scenario = await Scenario.start({ dcOf: (id) => "bca"[id - 1]! });
+  const { cluster } = scenario;
+  await cluster.admin(2, "bucket-create", { name: "leases", consistent: true });
+  cluster.network.crossDcConditions = { ...healthyNetwork, delayMsMin: 60, delayMsMax: 70 };
+  expect(await problemsDuring(scenario, () => leave(cluster, 1, 2))).toEqual([]);
+});
+
+test("after a change of owners, the leaders of two data centres keep their terms", async () => {
+  const scenario = await Scenario.start({ dcOf: (id) => (id === 1 ? "a" : "b") });
+  const { cluster } = scenario;
+  await cluster.admin(2, "bucket-create", { name: "leases", consistent: true });
+  await leave(cluster, 3);
+  let elections = 0;
+  const problems = await problemsDuring(scenario, async () => {
+    cluster.onEffect = (_, effect) => {
+      if (effect.kind === "notice" && effect.notice.kind === "elected") elections += 1;
+    };
+    await cluster.run(2_000);
+  });
+  expect({ problems, elections }).toEqual({ problems: [], elections: 0 });
+});
